@@ -129,7 +129,7 @@ export async function createClient(init: ClientInit): Promise<Client> {
   const transport = new Libp2pTransport(node)
   const wires = wiresOf(fleet, transport)
   const ticket = () => credentials?.ticket
-  return new LightClient(wires, await createCalls({ wires, ticket }), seeds, trust, ticket, () => transport.close())
+  return new LightClient(wires, createCalls({ wires, ticket }), seeds, trust, ticket, () => transport.close())
 }
 
 async function readCredentials(

@@ -22,10 +22,6 @@ export interface CallsInit {
   unreached?(peer: string): void
   /** What admits this program to a private fleet. */
   ticket?: TicketSource
-  /** Why a peer may not call here. @default every peer may */
-  admit?: Admit
-  /** Executes calls of other peers. @default none are accepted */
-  serve?: Serve
   /** Calls of one caller that run at once. Others wait in the caller's own queue. @default 256 */
   concurrency?: number
   /** Bound on dialling and opening a wire, ms. It leaves time to call another replica. @default 3000 */
@@ -38,6 +34,11 @@ export interface Calls {
   /** Rejects with CallError; `Unavailable` only if the callee certainly did not receive the call. */
   call(peer: string, addresses: string[], call: Call): Promise<Encoded>
   inFlight(peer: string): number
+  /**
+   * Accepts calls of other peers, and executes them with `serve`.
+   * @param admit why a peer may not call here; by default every peer may
+   */
+  serve(serve: Serve, admit?: Admit): Promise<void>
   close(): Promise<void>
 }
 
@@ -45,13 +46,7 @@ export const CALL_PROTOCOL = 'call/1.1.0'
 /** A peer that cannot be reached may be restarting. */
 const UNREACHED_RETRY_MS = 200
 
-export async function createCalls(init: CallsInit): Promise<Calls> {
-  // A program that only calls need not load what serves calls.
-  const serving = init.serve === undefined ? undefined : await import('./server.ts')
-  const connections = new CallConnections(init)
-  if (serving !== undefined) await init.wires.serve(CALL_PROTOCOL, (wire) => connections.accept(wire, serving))
-  return connections
-}
+export const createCalls = (init: CallsInit): Calls => new CallConnections(init)
 
 class CallConnections implements Calls {
   readonly #init: CallsInit
@@ -98,23 +93,24 @@ class CallConnections implements Calls {
     await Promise.all([...this.#servers].map((server) => server.close()))
   }
 
-  accept(wire: Wire, { CallerQueue, CallServer }: typeof import('./server.ts')): void {
-    if (this.#isClosed) {
-      wire.abort('this peer stops')
-      return
-    }
-    const queue = this.#queues.get(wire.peer) ?? new CallerQueue(this.#init.concurrency ?? 256)
-    this.#queues.set(wire.peer, queue)
-    const server = new CallServer({
-      wire,
-      queue,
-      header: new LogHeadHeader(this.#head),
-      headSeen: this.#headSeen,
-      admit: this.#init.admit ?? (() => undefined),
-      serve: this.#init.serve!,
-      ended: () => this.#servers.delete(server)
+  async serve(serve: Serve, admit: Admit = () => undefined): Promise<void> {
+    // A program that only calls need not load what serves calls.
+    const { CallerQueue, CallServer } = await import('./server.ts')
+    await this.#init.wires.serve(CALL_PROTOCOL, (wire) => {
+      if (this.#isClosed) return wire.abort('this peer stops')
+      const queue = this.#queues.get(wire.peer) ?? new CallerQueue(this.#init.concurrency ?? 256)
+      this.#queues.set(wire.peer, queue)
+      const server = new CallServer({
+        wire,
+        queue,
+        header: new LogHeadHeader(this.#head),
+        headSeen: this.#headSeen,
+        admit,
+        serve,
+        ended: () => this.#servers.delete(server)
+      })
+      this.#servers.add(server)
     })
-    this.#servers.add(server)
   }
 
   /** All calls that need a wire share one attempt to open it. Each waits only until its own deadline or cancellation. */

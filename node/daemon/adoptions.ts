@@ -1,7 +1,4 @@
-/**
- * The peer's part of `upstart adopt` (SPEC Z1, Z3): answers its requests, and closes the listeners of a class while the service has
- * the data, since it uses the same port.
- */
+/** The peer's part of `upstart adopt` (SPEC Z1, Z3): answers its requests, and takes over or returns the ports of the service. */
 import { createServer } from 'node:net'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Logger } from 'pino'
@@ -9,22 +6,21 @@ import { Refusal, receivedRefusal } from '../../src/errors.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
 import type { AdoptionOrder } from '../../src/overlay/protocol/events.ts'
 import { hasLeft } from '../../src/overlay/protocol/record.ts'
-import { type Adoption, adoptedVersion, hasData, notHosted } from '../../src/overlay/rollout/adoptions.ts'
+import { adoptedVersion, hasData, notHosted } from '../../src/overlay/rollout/adoptions.ts'
 import type { Request, View } from '../adoption/peer-requests.ts'
-import { type Place, pinnedOf } from '../config/http-address.ts'
 import type { Problem } from '../config/setting-problems.ts'
 import type { Sandbox } from '../host/sandbox.ts'
-import type { Addresses, Gateway } from '../http/gateway/gateway.ts'
 import { makeDirectories } from '../os/directories.ts'
 import type { EventLoop } from './event-loop.ts'
+import type { LocalListeners } from './local-listeners.ts'
 import type { ObjectSupervisor } from './object-supervisor.ts'
 import type { PeerChanges } from './peer-changes.ts'
 import type { ReturningService } from './returning-service.ts'
 import type { TrialStart } from './trial-start.ts'
 
-/** Pause between two looks at a port that the service is about to release, and between two looks whether the command still runs. */
+/** Time between two polls of a port that the service is about to release, and of whether the command still runs. */
 const [PORT_POLL_MS, COMMAND_POLL_MS] = [5, 1_000]
-/** Pause between two looks for a request, and how long after one the next is expected soon. */
+/** Time between two polls for a request, except within `ACTIVE_MS` after one. */
 const IDLE_POLL_MS = 250
 const ACTIVE_MS = 60_000
 /** How long an object's process waits for data that is still copied. Without one the installation takes a little longer. */
@@ -36,9 +32,10 @@ export interface AdoptionRequestsInit {
   data: string
   objects: Pick<ObjectSupervisor, 'isBusy' | 'filesOf' | 'warmTrial'>
   loop: Pick<EventLoop, 'adopt'>
-  changes: Pick<PeerChanges, 'settled'>
-  /** All listeners of the configuration. */
-  configured: Addresses
+  changes: Pick<PeerChanges, 'notify'>
+  listeners: Pick<LocalListeners, 'keepOpen' | 'release' | 'isKeptOpen' | 'isChanging' | 'proxiesOf'>
+  /** Class → the service that takes its data back. Written here, and read by the routes of its listeners. */
+  returning: Map<string, ReturningService>
   /** How the peer confines hosted code. */
   sandbox: Sandbox
   log: Logger
@@ -46,21 +43,11 @@ export interface AdoptionRequestsInit {
 
 export class AdoptionRequests {
   readonly #init: AdoptionRequestsInit
-  /** Undefined before its start, and without listeners. */
-  #gateway: Gateway | undefined
-  #updated: Promise<void> = Promise.resolve()
-  /** Number of updates that have not ended: ports are about to open or to close. */
-  #updates = 0
   #timer: NodeJS.Timeout | undefined
   #isClosed = false
   #isBooting = false
   /** When the last request came, at first when the peer started, ms. */
   #askedAt = 0
-  /** The classes whose listeners were closed at the last step. */
-  #closed: string | undefined
-  /** Classes whose listeners are open although the peer does not have their data yet, or any more. */
-  readonly #opened = new Set<string>()
-  readonly #returning = new Map<string, ReturningService>()
   readonly #trials = new Map<string, TrialStart>()
   /** Undefined while no class waits for data. */
   #isInterrupted: ((data: string, name: string) => boolean) | undefined
@@ -72,6 +59,13 @@ export class AdoptionRequests {
   /** Called when the core is about to boot. Until it has, it does not know which of its objects have data. */
   start(): void {
     this.#isBooting = true
+  }
+
+  /** Called after each step of the core. */
+  onSettled(): void {
+    if (!this.#isBooting) return
+    this.#isBooting = false
+    void this.#begin()
   }
 
   async #begin(): Promise<void> {
@@ -88,46 +82,6 @@ export class AdoptionRequests {
   close(): void {
     this.#isClosed = true
     clearTimeout(this.#timer)
-  }
-
-  /** @param gateway opened with `listeners`, which may have changed since */
-  watchGateway(gateway: Gateway): void {
-    this.#gateway = gateway
-    this.#closed = undefined
-    this.settled()
-  }
-
-  /** Called after each step of the core. */
-  settled(): void {
-    if (this.#isBooting) {
-      this.#isBooting = false
-      void this.#begin()
-    }
-    const gateway = this.#gateway
-    if (gateway === undefined || (this.#init.core.adoptions.size === 0 && this.#closed === '')) return
-    const closed = this.#closedClasses().join(' ')
-    if (closed === this.#closed) return
-    this.#closed = closed
-    const failed = (error: unknown) =>
-      this.#init.log.error({ error }, 'the listeners of an adopted class did not change')
-    this.#updates += 1
-    this.#updated = this.#updated
-      .then(() => gateway.update(this.listeners()))
-      .catch(failed)
-      .finally(() => {
-        this.#updates -= 1
-      })
-  }
-
-  /** The listeners that may be open now. */
-  listeners(): Addresses {
-    const { core, configured } = this.#init
-    const closed = new Set(this.#closedClasses())
-    const isOpen = (text: string): boolean => {
-      const { class: name } = pinnedOf(text)!
-      return !closed.has(core.log.schema.lineageOf(name) ?? name)
-    }
-    return { gateway: configured.gateway.filter(isOpen), proxy: configured.proxy.filter(isOpen) }
   }
 
   /** What each class waits for, among the settings that need the operator. */
@@ -162,11 +116,6 @@ export class AdoptionRequests {
     }
   }
 
-  #closedClasses(): string[] {
-    const isClosed = ([name, { step }]: [string, Adoption]): boolean => step !== 'given' && !this.#opened.has(name)
-    return [...this.#init.core.adoptions].filter(isClosed).map(([name]) => name)
-  }
-
   async #answer(): Promise<void> {
     const { core, data, log } = this.#init
     const { answerRequest, POLL_MS } = await import('../adoption/peer-requests.ts')
@@ -192,11 +141,6 @@ export class AdoptionRequests {
         .adopt(name, 'cancel')
         .catch((error: unknown) => this.#init.log.warn({ error }, 'it stays prepared'))
     }
-  }
-
-  /** Where clients find the service that takes its data back, or will find it. */
-  returning(name: string): ReturningService | undefined {
-    return this.#returning.get(name)
   }
 
   async #obey(name: string, request: Request): Promise<View> {
@@ -226,19 +170,20 @@ export class AdoptionRequests {
   }
 
   async #order(name: string, order: AdoptionOrder, { discardFuture, holdsPorts = false }: Request): Promise<void> {
-    if (order === 'install') await this.#openFor(name)
+    const { loop, listeners, returning } = this.#init
+    // Before the object starts: a service that is given no port takes the one that it always had, if it is free.
+    if (order === 'install') await listeners.keepOpen(name)
     if (order === 'stop' && holdsPorts) await this.#hold(name)
     // When the object starts again the waiting requests reach it.
     else if (order !== 'release' && order !== 'start') this.#stopHolding(name)
     let isDone = false
     try {
-      await this.#init.loop.adopt(name, order, discardFuture)
+      await loop.adopt(name, order, discardFuture)
       isDone = true
     } finally {
-      const isHeld = isDone && (order === 'stop' || order === 'release') && this.#returning.has(name)
+      const isHeld = isDone && (order === 'stop' || order === 'release') && returning.has(name)
       if (!isHeld) this.#stopHolding(name)
-      if (!isHeld && order !== 'prepare') this.#opened.delete(name)
-      this.settled()
+      if (!isHeld && order !== 'prepare') void listeners.release(name)
     }
   }
 
@@ -258,44 +203,38 @@ export class AdoptionRequests {
       import('../adoption/journal.ts')
     ])
     const returning = new ReturningService()
-    this.#returning.set(name, returning)
-    this.#opened.add(name)
+    this.#init.returning.set(name, returning)
+    void this.#init.listeners.keepOpen(name)
     const watch = setInterval(() => {
       if (returning.step === 'stopping' && !this.#isClosed && isAtWork(this.#init.data, name)) return
       clearInterval(watch)
       if (returning.step !== 'stopping') return
       this.#stopHolding(name)
-      this.#opened.delete(name)
-      this.settled()
+      void this.#init.listeners.release(name)
     }, COMMAND_POLL_MS).unref()
   }
 
   #stopHolding(name: string): void {
-    this.#returning.get(name)?.close()
+    const { returning, changes } = this.#init
+    returning.get(name)?.close()
     // Requests that wait for the service look for another way.
-    if (this.#returning.delete(name)) this.#init.changes.settled()
+    if (returning.delete(name)) changes.notify()
   }
 
   /** Closes the held listeners, whose requests then wait for the service. @param port of the service */
   async #vacate(name: string, port: number | null): Promise<void> {
-    const returning = this.#returning.get(name)
+    const { listeners, changes } = this.#init
+    const returning = this.#init.returning.get(name)
     if (returning === undefined) return
-    const listener = this.#placesOf(name).find(({ place }) => 'port' in place && place.port === port)
-    await this.#closeAgain(name)
-    void returning.start(listener?.place).then(() => this.#init.changes.settled())
-  }
-
-  /** Opens the listeners before the object starts: a service that is told no port takes the one that it always had, if it is free. */
-  async #openFor(name: string): Promise<void> {
-    this.#opened.add(name)
-    this.settled()
-    await this.#updated
+    const listener = listeners.proxiesOf(name).find(({ place }) => 'port' in place && place.port === port)
+    await listeners.release(name)
+    void returning.start(listener?.place).then(() => changes.notify())
   }
 
   /** @throws Refusal if a listener could not be opened for another reason than that the service has its port */
   async #checkListeners(name: string): Promise<void> {
     const { openPort } = await import('../http/listener.ts')
-    for (const { place } of this.#placesOf(name)) {
+    for (const { place } of this.#init.listeners.proxiesOf(name)) {
       const server = createServer()
       try {
         await openPort(server, place, 'proxy')
@@ -323,52 +262,33 @@ export class AdoptionRequests {
    * installed or the adoption is given up. Ends with the command, whose operator may start the service by hand.
    */
   async #takePorts(name: string): Promise<void> {
-    const { core, data } = this.#init
+    const { core, data, listeners } = this.#init
     const [{ isPortTaken }, { isAtWork }] = await Promise.all([
       import('../os/listening-ports.ts'),
       import('../adoption/journal.ts')
     ])
-    const ports = this.#placesOf(name).flatMap(({ place }) => ('port' in place ? [place.port] : []))
+    const ports = listeners.proxiesOf(name).flatMap(({ place }) => ('port' in place ? [place.port] : []))
     const areTaken = async () => (await Promise.all(ports.map(isPortTaken))).includes(true)
     const isWanted = () => !this.#isClosed && core.adoptions.get(name)?.step === 'prepared'
     let askedAt = performance.now()
     while (isWanted()) {
-      const isOpen = this.#opened.has(name)
+      const isOpen = listeners.isKeptOpen(name)
       if (performance.now() > askedAt + COMMAND_POLL_MS) {
         if (!isAtWork(data, name)) break
         askedAt = performance.now()
       }
       if (!isOpen && !(await areTaken())) {
-        await this.#openFor(name)
+        await listeners.keepOpen(name)
         // Another program was quicker.
-        if (this.#placesOf(name).some(({ obstacle }) => obstacle !== '')) await this.#closeAgain(name)
+        if (listeners.proxiesOf(name).some(({ obstacle }) => obstacle !== '')) await listeners.release(name)
       }
       await delay(isOpen ? COMMAND_POLL_MS : PORT_POLL_MS, undefined, { ref: false })
     }
-    if (this.#opened.has(name) && core.adoptions.get(name)?.step === 'prepared') await this.#closeAgain(name)
-  }
-
-  async #closeAgain(name: string): Promise<void> {
-    this.#opened.delete(name)
-    this.settled()
-    await this.#updated
-  }
-
-  /** The `--proxy` listeners of a class, and why they are closed; empty if they are open. */
-  #placesOf(name: string): { value: string; place: Place; obstacle: string }[] {
-    const closed = new Map(this.#gateway?.closed().map(({ text, refusal }) => [text, refusal.message]))
-    const open = new Set(this.listeners().proxy)
-    return this.#init.configured.proxy
-      .map((value) => ({ value, ...pinnedOf(value)! }))
-      .filter((one) => one.class === name)
-      .map(({ value, place }) => ({
-        ...{ value, place },
-        obstacle: closed.get(value) ?? (open.has(value) ? '' : 'it waits for the data')
-      }))
+    if (listeners.isKeptOpen(name) && core.adoptions.get(name)?.step === 'prepared') await listeners.release(name)
   }
 
   #view(name: string): View {
-    const { core, objects, sandbox } = this.#init
+    const { core, objects, listeners, returning, sandbox } = this.#init
     const adoption = core.adoptions.get(name)
     const object = core.objects.get(name)
     if (object === undefined && hasData(adoption)) throw receivedRefusal('Usage', notHosted(name))
@@ -385,16 +305,16 @@ export class AdoptionRequests {
       reason: object?.reason ?? `no upgrade of this fleet has a class ${name}`,
       version: current?.version ?? 0,
       serves: object?.isServing ?? false,
-      busy: this.#updates > 0 || objects.isBusy(name) || (object?.busy ?? false),
+      busy: listeners.isChanging || objects.isBusy(name) || (object?.busy ?? false),
       directory: current === null ? null : objects.filesOf(name, current.attempt),
       place: phase !== undefined && 'attempt' in phase ? objects.filesOf(name, phase.attempt) : null,
       others: core.view
         .all()
         .filter(({ record }) => !hasLeft(record) && hosts(record))
         .map(({ record }) => record.peer),
-      listeners: this.#placesOf(name).map(({ value, obstacle }) => ({ value, obstacle })),
+      listeners: listeners.proxiesOf(name).map(({ value, obstacle }) => ({ value, obstacle })),
       trial: this.#trials.get(name) ?? null,
-      isHeld: this.#returning.get(name)?.step === 'stopping',
+      isHeld: returning.get(name)?.step === 'stopping',
       isConfined: sandbox.bwrap !== null
     }
   }

@@ -111,12 +111,16 @@ export class Bootstrap {
     this.addresses = init.addresses.filter((address) => peerIn(address) !== init.core.id)
   }
 
-  onConnected(peer: string): void {
+  /** A dial of the core has ended. @param error undefined if there is a session */
+  onDial(peer: string, addresses: readonly string[], error?: unknown): void {
+    const { dials } = this.#init
+    if (error !== undefined) return this.#onFailed(peer, dials.onFailure(peer, addresses, error))
+    dials.onSuccess(peer)
     for (const address of this.#ofPeer(peer)) this.#note(address, null)
   }
 
   /** @param failed the failure at each address that a dial of the peer tried */
-  onFailed(peer: string, failed: readonly FailedAddress[]): void {
+  #onFailed(peer: string, failed: readonly FailedAddress[]): void {
     for (const address of this.#ofPeer(peer)) {
       const failure = failed.find((one) => one.address === address)
       if (failure !== undefined) this.#note(address, failure)

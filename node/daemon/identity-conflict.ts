@@ -21,7 +21,7 @@ const ALARM = 'DuplicateIdentity'
 /** Key of the store: before its last restart this peer stopped serving in favour of another process. */
 const GAVE_WAY = 'gave-way'
 
-export interface IdentityInit {
+export interface IdentityConflictInit {
   readonly key: PeerKey
   /** The data directory. */
   readonly directory: string
@@ -33,17 +33,17 @@ export interface IdentityInit {
   alarm(name: AlarmName, text: string): void
   /** The result of `problems` has changed. */
   changed(): void
-  /** Ends the objects of this process in favour of the other one, which has these addresses. */
-  withdraw(reason: string, duplicates: readonly string[]): Promise<void>
+  /** This process must stop serving in favour of the other one, which has these addresses. */
+  withdrawn(reason: string, duplicates: readonly string[]): void
 }
 
-export class Identity {
-  readonly #init: IdentityInit
+export class IdentityConflict {
+  readonly #init: IdentityConflictInit
   readonly #duplicates: OwnDuplicates
   readonly #peerDuplicates: PeerDuplicates
   #isWithdrawn = false
 
-  constructor(init: IdentityInit) {
+  constructor(init: IdentityConflictInit) {
     this.#init = init
     const { key, network, store, log, addressesOf } = init
     const form = attestationForm(network.fleet, key.seed)
@@ -66,7 +66,7 @@ export class Identity {
   }
 
   /** Wraps the handlers of the network, to observe connections. */
-  watching(handlers: NetworkHandlers): NetworkHandlers {
+  observe(handlers: NetworkHandlers): NetworkHandlers {
     const { network } = this.#init
     return {
       ...handlers,
@@ -84,7 +84,7 @@ export class Identity {
   }
 
   /** Another process signs records with this peer's key. */
-  contested(addresses: readonly string[]): void {
+  onContested(addresses: readonly string[]): void {
     this.#duplicates.suspect(addresses)
   }
 
@@ -125,7 +125,7 @@ export class Identity {
   }
 
   #changed({ role, others }: DuplicateStatus): void {
-    const { store, log, post, alarm, withdraw, changed } = this.#init
+    const { store, log, post, alarm, withdrawn, changed } = this.#init
     changed()
     if (this.#isWithdrawn) return
     if (others.length === 0) {
@@ -139,9 +139,7 @@ export class Identity {
     const kept = attempt(() => store.commit({ put: [[GAVE_WAY, true]], delete: [] }))
     // Without it the next start may take the place of the other process, and that of this one must end in any case.
     if (kept instanceof Refusal) log.warn({ reason: kept.message }, 'it is not stored that another process serves')
-    withdraw(this.#reason, duplicates).catch((error: unknown) =>
-      log.error({ error }, 'not all that it served has ended')
-    )
+    withdrawn(this.#reason, duplicates)
   }
 
   #found(peer: string, processes: Pair): void {

@@ -68,7 +68,7 @@ export class Joining {
   }
 
   /** Called after every step of the core. */
-  settled(): void {
+  poll(): void {
     if (this.#hasJoined) return
     const { core, store, log } = this.#init
     // Joining takes a neighbour and the upgrades that it knows: before that this peer does not know what to host.

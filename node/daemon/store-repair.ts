@@ -152,7 +152,7 @@ class Repair {
     const { store } = this.#init
     const put = found.filter(([key]) => store.damaged.has(key)).map(([key, bytes]): [string, unknown] => [key, bytes])
     if (put.length > 0) store.commit({ put, delete: [] })
-    this.#changes.settled()
+    this.#changes.notify()
   }
 
   /** Applies roots up to the first one that does not follow. */

@@ -57,13 +57,10 @@ describe('client', () => {
     const network = await createNetwork({ fleet: trust.fleet, key, listen: ['/ip4/127.0.0.1/tcp/0'] })
     const served: Served = { network, answered: [], refuse: undefined, pieces: new Map(), bundle: BUNDLE }
     record(network)
-    await createCalls({
-      wires: network,
-      serve: async ({ class: name, version, method, args, from }) => {
-        if (served.refuse !== undefined) throw served.refuse
-        served.answered.push(from)
-        return Encoded.of([name, version, method, ...(args.value as unknown[])])
-      }
+    await createCalls({ wires: network }).serve(async ({ class: name, version, method, args, from }) => {
+      if (served.refuse !== undefined) throw served.refuse
+      served.answered.push(from)
+      return Encoded.of([name, version, method, ...(args.value as unknown[])])
     })
     const handlers: ControlHandlers = {
       admit: () => undefined,

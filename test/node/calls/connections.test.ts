@@ -84,14 +84,20 @@ for (const [name, create] of forms) {
   describe(`calls: sessions over ${name}`, () => {
     let nodes: Node[] = []
 
-    const make = async (options: Partial<CallsInit> = {}): Promise<Node> => {
+    const make = async (options: Partial<CallsInit> = {}, isServing = true): Promise<Node> => {
       const network = await create()
       let release = (): void => undefined
       const gate = new Promise<void>((resolve) => {
         release = resolve
       })
-      const node: Node = { network, calls: undefined as unknown as Calls, running: [], began: [], release }
-      node.calls = await createCalls({ wires: network, serve: (call) => serve(node, gate, call), ...options })
+      const node: Node = {
+        network,
+        calls: createCalls({ wires: network, ...options }),
+        running: [],
+        began: [],
+        release
+      }
+      if (isServing) await node.calls.serve((call) => serve(node, gate, call))
       record(network)
       nodes.push(node)
       return node
@@ -214,7 +220,7 @@ for (const [name, create] of forms) {
     })
 
     it('N9: a peer that cannot be reached, or serves nothing, is Unavailable', async () => {
-      const [a, b] = [await make(), await make({ serve: undefined })]
+      const [a, b] = [await make(), await make({}, false)]
       await assert.rejects(call(a, b, message('echo')), { name: 'Unavailable' })
       const addresses = b.network.addresses()
       await b.network.close()

@@ -72,8 +72,9 @@ describe('the cost of calls, in counts (SPEC N8)', () => {
       return { transport, wires }
     }
     const callee = await make(['/ip4/127.0.0.1/tcp/0'], answered)
-    const served = await createCalls({ wires: callee.wires, serve: async ({ args }) => args })
-    calls = await createCalls({ wires: (await make([], asked)).wires })
+    const served = createCalls({ wires: callee.wires })
+    await served.serve(async ({ args }) => args)
+    calls = createCalls({ wires: (await make([], asked)).wires })
     ends.unshift(() => served.close())
     ends.unshift(() => calls.close())
     peer = callee.transport.peer

@@ -20,14 +20,13 @@ function scripted(answers: Record<string, Answer>, options: Partial<RouterInit> 
   const asked: string[] = []
   const ids: string[] = []
   const busy = new Map<string, number>()
-  const calls: Calls = {
+  const calls: Pick<Calls, 'call' | 'inFlight'> = {
     call: async (peer, _addresses, message) => {
       asked.push(peer)
       ids.push(message.callId)
       return Encoded.of(await answers[peer]!(message, asked.filter((one) => one === peer).length))
     },
-    inFlight: (peer) => busy.get(peer) ?? 0,
-    close: async () => undefined
+    inFlight: (peer) => busy.get(peer) ?? 0
   }
   const candidates = Object.keys(answers).map(
     (peer): Candidate => ({ peer, addresses: [], serving: true, serves: [1, 2] })

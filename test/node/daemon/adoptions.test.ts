@@ -25,7 +25,8 @@ describe('Z3: the answers of a peer', () => {
     const objects = new Map<string, object>()
     const core = { id: 'a', objects, adoptions: new Map([['Notes', { step: 'returned' }]]), view: { all: () => [] } }
     const others = {
-      configured: { gateway: [], proxy: [] },
+      listeners: { isChanging: false, proxiesOf: () => [] },
+      returning: new Map(),
       loop: {},
       sandbox: { bwrap: null },
       log: { error: assert.fail }
@@ -41,7 +42,7 @@ describe('Z3: the answers of a peer', () => {
     const asked = askPeer(data, 'Notes', { order: 'look' })
     await delay(100)
     objects.set('Notes', { state: { current: { version: 1, attempt: 1 } } })
-    adoptions.settled()
+    adoptions.onSettled()
     assert.equal((await asked).version, 1)
     adoptions.close()
   })

@@ -9,13 +9,13 @@ describe('changes of the core', () => {
     const end = changes.watch(() => {
       told += 1
     })
-    changes.settled()
+    changes.notify()
     assert.equal(told, 1)
-    for (let step = 0; step < 100; step++) changes.settled()
+    for (let step = 0; step < 100; step++) changes.notify()
     assert.equal(told, 1)
     await until('the last change is told', () => told === 2)
     end()
-    changes.settled()
+    changes.notify()
     changes.close()
     assert.equal(told, 2)
   })

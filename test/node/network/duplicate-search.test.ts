@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { pino } from 'pino'
-import { Identity } from '../../../node/daemon/identity-conflict.ts'
+import { IdentityConflict } from '../../../node/daemon/identity-conflict.ts'
 import { createPeerKey, type PeerKey } from '../../../node/keys/peer-key.ts'
 import type { Pair } from '../../../node/network/attest-protocol.ts'
 import { OwnDuplicates, PeerDuplicates } from '../../../node/network/duplicate-search.ts'
@@ -173,7 +173,7 @@ describe('two processes with one identity, over libp2p (SPEC I6, I7)', () => {
     const network = await create(key)
     const withdrawn: string[] = []
     const nothing = (): void => undefined
-    const identity = new Identity({
+    const identity = new IdentityConflict({
       ...{ key, network, directory: '/data', log: pino({ level: 'silent' }) },
       ...{ post: nothing, alarm: nothing, changed: nothing, addressesOf: () => [] },
       store: {
@@ -182,7 +182,7 @@ describe('two processes with one identity, over libp2p (SPEC I6, I7)', () => {
           throw new Refusal('NoSpace', 'no space left')
         }
       },
-      withdraw: async (reason) => void withdrawn.push(reason)
+      withdrawn: (reason) => withdrawn.push(reason)
     })
     closing.push(() => identity.close())
     await identity.serve()

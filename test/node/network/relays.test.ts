@@ -222,10 +222,8 @@ describe('network: relays (SPEC N24, N26)', () => {
     const running: (() => void)[] = []
     const serve = ({ method, args }: ReceivedCall): Promise<Encoded> =>
       new Promise((resolve) => (method === 'late' ? running.push(() => resolve(args)) : resolve(args)))
-    const ends = [
-      await createCalls({ wires: a.network, serve }),
-      await createCalls({ wires: b.network, idleMs: 400 })
-    ] as const
+    const ends = [createCalls({ wires: a.network }), createCalls({ wires: b.network, idleMs: 400 })] as const
+    await ends[0].serve(serve)
     const call = async (method: string): Promise<Value> => {
       const [about, args] = [{ class: 'Echo', version: 1, callId: method }, Encoded.of([method])]
       const message = { ...about, method, args, held: false, timeoutMs: 30_000, observersOnly: false }

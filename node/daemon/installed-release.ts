@@ -1,4 +1,4 @@
-/** The program of a running peer, whose files another release may replace (SPEC J14). */
+/** The release that a peer was started from, whose files another release may replace (SPEC J14). */
 import type { Problem } from '../config/setting-problems.ts'
 import { type Host, NotStarted } from '../host/host.ts'
 import { ProgramFiles } from '../startup/program-files.ts'
@@ -6,7 +6,7 @@ import { ProgramFiles } from '../startup/program-files.ts'
 /** As this process was started from them: all peers of a process share them. */
 let files: ProgramFiles | undefined
 
-export class Program {
+export class InstalledRelease {
   readonly #startsProcesses: boolean
 
   /** @param startsProcesses whether objects run in processes of their own */
@@ -28,8 +28,8 @@ export class Program {
     return [{ source: 'upstart-peer', value: '', grade: 'bad', cause: text, fix: 'restart the peer' }]
   }
 
-  /** The host for code that may wait: of schedules, and of simulation objects for callers. */
-  hostOf(host: Host): Pick<Host, 'ask' | 'warmGuest'> {
+  /** A host that starts nothing once the files are replaced. For code that can wait: schedules, and SOs for callers. */
+  guarded(host: Host): Pick<Host, 'ask' | 'warmGuest'> {
     const unlessReplaced = (): void => {
       const reason = this.replaced()
       if (reason !== undefined) throw new NotStarted(reason)

@@ -1,0 +1,181 @@
+/**
+ * The `--gateway` and `--proxy` listeners of a peer (SPEC Y7, Y8). They follow the configuration. Those of a class are closed while a
+ * service has its data, since the service uses the same port (SPEC Z1, Z3).
+ */
+import type { Adoption } from '../../src/overlay/rollout/adoptions.ts'
+import { type Place, pinnedOf } from '../config/http-address.ts'
+import type { CallingPeer } from '../http/gateway/calls.ts'
+import type { Addresses, Gateway } from '../http/gateway/gateway.ts'
+import type { Monitors } from './monitors.ts'
+import type { ObjectsAndCalls } from './objects-and-calls.ts'
+import type { Resources } from './resources.ts'
+import type { ReturningService } from './returning-service.ts'
+import type { RunningCore } from './running-core.ts'
+
+export interface LocalListenersInit
+  extends Pick<Resources, 'options'>,
+    Pick<RunningCore, 'core' | 'changes' | 'post'>,
+    Pick<Monitors, 'conflict'>,
+    Pick<ObjectsAndCalls, 'objects' | 'incomingCalls' | 'router' | 'metrics'> {
+  /** Class → the service that takes its data back. */
+  returning: ReadonlyMap<string, ReturningService>
+}
+
+export interface ProxyListener {
+  /** As the flag has it. */
+  value: string
+  place: Place
+  /** Why it is closed; empty if it is open. */
+  obstacle: string
+}
+
+export class LocalListeners {
+  readonly #init: LocalListenersInit
+  #configured: Addresses
+  #isStarted = false
+  /** Undefined until there is a listener: its code is loaded only then. */
+  #gateway: Gateway | undefined
+  /** Classes whose listeners are open although the peer does not have their data yet, or any more. */
+  readonly #keptOpen = new Set<string>()
+  /** The names of the classes whose listeners were closed by the last update; undefined before the first. */
+  #closedClasses: string | undefined
+  #updated: Promise<void> = Promise.resolve()
+  #pendingUpdates = 0
+
+  constructor(init: LocalListenersInit) {
+    this.#init = init
+    this.#configured = { gateway: init.options.gateway, proxy: init.options.proxy }
+  }
+
+  /** As the configuration has them now. */
+  get configured(): Addresses {
+    return this.#configured
+  }
+
+  /** Whether ports are about to open or to close for an adoption. */
+  get isChanging(): boolean {
+    return this.#pendingUpdates > 0
+  }
+
+  /** @throws Refusal AddressInUse, Usage */
+  async start(): Promise<void> {
+    this.#isStarted = true
+    await this.configure(this.#configured)
+  }
+
+  /** Opens and closes listeners until they are the given ones; before the start it only stores them. */
+  async configure({ gateway, proxy }: Addresses): Promise<void> {
+    this.#configured = { gateway, proxy }
+    if (!this.#isStarted) return
+    if (this.#gateway !== undefined) return await this.#gateway.update(this.#allowed())
+    if (gateway.length + proxy.length === 0) return
+    this.#gateway = await this.#openGateway()
+    // An adoption may have advanced while the ports were opened.
+    this.reconcile()
+  }
+
+  /** Opens and closes the listeners of adopted classes. Called after each step of the core. */
+  reconcile(): void {
+    const { core, options } = this.#init
+    const gateway = this.#gateway
+    if (gateway === undefined || (core.adoptions.size === 0 && this.#closedClasses === '')) return
+    const closedClasses = this.#classesToClose().join(' ')
+    if (closedClasses === this.#closedClasses) return
+    this.#closedClasses = closedClasses
+    this.#pendingUpdates += 1
+    this.#updated = this.#updated
+      .then(() => gateway.update(this.#allowed()))
+      .catch((error: unknown) => options.log.error({ error }, 'the listeners of an adopted class did not change'))
+      .finally(() => {
+        this.#pendingUpdates -= 1
+      })
+  }
+
+  /** Opens the listeners of a class whether or not the peer has its data. Never rejects: `proxiesOf` has the outcome. */
+  keepOpen(className: string): Promise<void> {
+    this.#keptOpen.add(className)
+    this.reconcile()
+    return this.#updated
+  }
+
+  /** Ends `keepOpen`: the listeners close unless the peer has the data. Never rejects. */
+  release(className: string): Promise<void> {
+    this.#keptOpen.delete(className)
+    this.reconcile()
+    return this.#updated
+  }
+
+  isKeptOpen(className: string): boolean {
+    return this.#keptOpen.has(className)
+  }
+
+  /** Listeners that wait for their port, with the reason. */
+  waiting(): ReturnType<Gateway['closed']> {
+    return this.#gateway?.closed() ?? []
+  }
+
+  /** The `--proxy` listeners of a class. */
+  proxiesOf(className: string): ProxyListener[] {
+    const waiting = new Map(this.waiting().map(({ text, refusal }) => [text, refusal.message]))
+    const allowed = new Set(this.#allowed().proxy)
+    return this.#configured.proxy
+      .map((value) => ({ value, ...pinnedOf(value)! }))
+      .filter((one) => one.class === className)
+      .map(({ value, place }) => ({
+        value,
+        place,
+        obstacle: waiting.get(value) ?? (allowed.has(value) ? '' : 'it waits for the data')
+      }))
+  }
+
+  /** Accepts no more requests, and waits at most `timeoutMs` for the running ones. */
+  async close(timeoutMs: number): Promise<void> {
+    await this.#gateway?.close(timeoutMs)
+  }
+
+  /** The listeners that may be open now. */
+  #allowed(): Addresses {
+    const { schema } = this.#init.core.log
+    const closed = new Set(this.#classesToClose())
+    const isAllowed = (text: string): boolean => {
+      const { class: name } = pinnedOf(text)!
+      return !closed.has(schema.lineageOf(name) ?? name)
+    }
+    return { gateway: this.#configured.gateway.filter(isAllowed), proxy: this.#configured.proxy.filter(isAllowed) }
+  }
+
+  #classesToClose(): string[] {
+    const isToClose = ([name, { step }]: [string, Adoption]): boolean => step !== 'given' && !this.#keptOpen.has(name)
+    return [...this.#init.core.adoptions].filter(isToClose).map(([name]) => name)
+  }
+
+  async #openGateway(): Promise<Gateway> {
+    const { proxyNames, proxyWaitMs, recordRequests, awaitsPorts, log } = this.#init.options
+    const [{ openGateway }, peer] = await Promise.all([import('../http/gateway/gateway.ts'), callingPeer(this.#init)])
+    return await openGateway({ ...this.#allowed(), proxyNames, proxyWaitMs, recordRequests, awaitsPorts }, peer, log)
+  }
+}
+
+/** The peer as its listeners use it. */
+async function callingPeer(init: LocalListenersInit): Promise<CallingPeer> {
+  const { core, changes, post, conflict, objects, incomingCalls, router, metrics, returning } = init
+  const { HttpRoutes } = await import('./http-routes.ts')
+  const routes = new HttpRoutes({
+    peer: core,
+    calls: incomingCalls,
+    objects,
+    router,
+    changes,
+    post,
+    refusal: () => conflict.refusal,
+    returning: (object) => returning.get(object),
+    ended: (object, attempt, error) => metrics.onCallEnded(object, attempt, error)
+  })
+  return {
+    id: core.id,
+    call: (request) => router.call(request),
+    interfaceOf: (name, version) => core.resolve(name, version)?.upgrade.interface,
+    route: (name, version) => routes.route(name, version),
+    settledRoute: (...wanted) => routes.settledRoute(...wanted)
+  }
+}

@@ -1,0 +1,58 @@
+/** The layer of the daemon that watches the peer itself: its dials, its joining, its settings, its identity and its health. */
+import { Bootstrap, Dials } from './bootstrap-addresses.ts'
+import { IdentityConflict } from './identity-conflict.ts'
+import { hasJoinedIn, Joining } from './joining.ts'
+import { OwnAnnex } from './own-annex.ts'
+import type { Resources } from './resources.ts'
+import type { RunningCore } from './running-core.ts'
+import { SettingsMonitor, sourceOf } from './settings-monitor.ts'
+
+export interface Monitors {
+  readonly dials: Dials
+  readonly joining: Joining
+  readonly settings: SettingsMonitor
+  readonly conflict: IdentityConflict
+  readonly annex: OwnAnnex
+}
+
+export function createMonitors(below: Resources & RunningCore): Monitors {
+  const { options, store, snapshot, key, network, release, core, loop, upcalls, post, now } = below
+  const { data: directory, log, checks = [] } = options
+
+  const dials = new Dials(core.id, post)
+  const bootstrap = new Bootstrap({
+    core,
+    addresses: options.bootstrap,
+    source: sourceOf(options.sources, 'bootstrap'),
+    dials,
+    connect: (peer, addresses) => network.connect(peer, addresses),
+    disconnect: (peer, reason) => network.disconnect(peer, reason),
+    now
+  })
+  upcalls.on('dialled', (peer, addresses, error) => bootstrap.onDial(peer, addresses, error))
+
+  const joining = new Joining({ core, bootstrap, store, hasJoined: hasJoinedIn(snapshot), log, now })
+  upcalls.on('settled', () => joining.poll())
+
+  const settings = new SettingsMonitor({ ...below, bootstrap, joining })
+  for (const check of checks) settings.add(check)
+  settings.add(() => release.problems())
+
+  const conflict = new IdentityConflict({
+    key,
+    network,
+    store,
+    directory,
+    log,
+    post,
+    addressesOf: (peer) => core.view.get(peer)?.addresses ?? [],
+    alarm: (name, text) => loop.alarm(name, text),
+    changed: () => settings.problems(),
+    withdrawn: (reason, duplicates) => upcalls.emit('withdrawn', reason, duplicates)
+  })
+  upcalls.on('contested', (addresses) => conflict.onContested(addresses))
+  settings.add(() => conflict.problems())
+
+  const annex = new OwnAnnex({ core, store, snapshot, directory, log, post, now, problems: () => settings.problems() })
+  return { dials, joining, settings, conflict, annex }
+}

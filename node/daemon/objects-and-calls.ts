@@ -1,0 +1,195 @@
+/** The layer of the daemon that runs the objects of a peer, and makes and answers calls. */
+import { join } from 'node:path'
+import type { Logger } from 'pino'
+import type { Event } from '../../src/overlay/protocol/events.ts'
+import { type Calls, createCalls } from '../calls/connections.ts'
+import { Router } from '../calls/router.ts'
+import type { Serve } from '../calls/server.ts'
+import type { Outward } from '../host/host.ts'
+import type { ClassCounters } from '../http/class-counters.ts'
+import { CallMetrics } from './call-metrics.ts'
+import { CallerAuthorization } from './caller-authorization.ts'
+import { CallerSideCalls } from './caller-side-calls.ts'
+import { IncomingCalls } from './incoming-calls.ts'
+import type { Monitors } from './monitors.ts'
+import { ObjectSupervisor, type ObjectSupervisorInit } from './object-supervisor.ts'
+import type { Resources } from './resources.ts'
+import type { RunningCore } from './running-core.ts'
+import {
+  absenceOf,
+  candidates,
+  entryOf,
+  isRepeatable,
+  isServedElsewhere,
+  mayHostForCaller,
+  versionsOf
+} from './service-directory.ts'
+
+/** Bound on stopping an object when the daemon ends. */
+export const STOP_MS = 2_500
+
+type Below = Resources & RunningCore & Monitors
+
+export interface ObjectsAndCalls {
+  readonly objects: ObjectSupervisor
+  /** Object → the fraction of its state that is transformed. */
+  readonly progress: ReadonlyMap<string, number>
+  readonly metrics: CallMetrics
+  readonly counters: LazyClassCounters
+  readonly authorization: CallerAuthorization
+  readonly calls: Calls
+  readonly incomingCalls: IncomingCalls
+  readonly callerSideCalls: CallerSideCalls
+  readonly router: Router
+  /** Accepts calls of other peers and of clients. */
+  serveCalls(): Promise<void>
+  /** Stops the processes of objects and of caller-side SOs. Further calls wait for the same stop. */
+  stopObjects(): Promise<unknown>
+}
+
+export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
+  const { core, upcalls, changes, logs, post, conflict, annex } = below
+  const postHealth = (event: Event): void => {
+    post(event)
+    annex.note(event)
+  }
+  const metrics = new CallMetrics({ post: postHealth })
+  upcalls.on('watchLoad', (thresholds) => metrics.watchLoad(thresholds))
+
+  const progress = new Map<string, number>()
+  const counters = new LazyClassCounters(logs.objects)
+  const objects = createSupervisor(below, {
+    post: postHealth,
+    progress: (object, fraction) => progress.set(object, fraction),
+    ended: (object, attempt, error) => metrics.onCallEnded(object, attempt, error),
+    stops: (object, attempt) => metrics.onStopped(object, attempt),
+    outward: (object) => ({
+      // The one cycle among the parts: an object calls through the router, and the router calls objects.
+      call: ({ to, ...call }) => router.route({ ...call, by: object }, to),
+      members: () => core.members(),
+      watchMembers: (changed) => changes.watch(changed),
+      // Nested, so that hosted code cannot imitate log lines of the daemon.
+      log: (message, fields) => logs.objects.info({ object, fields }, message),
+      faulty: (version, reason) => post({ type: 'quarantined', object, version, reason }),
+      counted: (...counted) => counters.add(object, ...counted)
+    })
+  })
+  upcalls.on('run', (command) => objects.run(command))
+
+  const authorization = new CallerAuthorization(core)
+  const incomingCalls = new IncomingCalls({ peer: core, authorization, objects, changes, post })
+  const serve: Serve = (call) => {
+    const { refusal } = conflict
+    return refusal === undefined ? incomingCalls.call(call) : Promise.reject(refusal)
+  }
+  const calls = createPeerCalls(below)
+  const callerSideCalls = createCallerSideCalls(below, calls, objects)
+  const router: Router = createRouter(below, calls, callerSideCalls, serve)
+
+  let stopped: Promise<unknown> | undefined
+  return {
+    objects,
+    progress,
+    metrics,
+    counters,
+    authorization,
+    calls,
+    incomingCalls,
+    callerSideCalls,
+    router,
+    serveCalls: () => calls.serve(serve, (peer, ticket) => authorization.refusal(peer, ticket)),
+    stopObjects: () => {
+      stopped ??= Promise.all([objects.close(STOP_MS), callerSideCalls.close()])
+      return stopped
+    }
+  }
+}
+
+function createSupervisor(
+  { options, host, release, network, core, loop, upcalls, logs }: Below,
+  handlers: Pick<ObjectSupervisorInit, 'post' | 'progress' | 'ended' | 'stops' | 'outward'>
+): ObjectSupervisor {
+  return new ObjectSupervisor({
+    ...handlers,
+    host,
+    directory: join(options.data, 'objects'),
+    peer: core.id,
+    group: options.group,
+    schema: (object, version) => core.schemaFor(object, version),
+    futureSchema: (object, version) => core.log.schemaOf(core.objects.get(object)?.state.simulated?.[version] ?? ''),
+    bundlePath: (sha256) => loop.bundles.codeOf(sha256),
+    replaced: () => release.replaced(),
+    mustEnd: (reason) => upcalls.emit('replaced', reason),
+    isServedElsewhere: (object) => isServedElsewhere(core, object, (peer) => network.reachable(peer)),
+    cut: (object, calls) =>
+      logs.objects.warn({ object, calls }, 'calls that ran longer than the drain allows were cut (OutcomeUnknown)')
+  })
+}
+
+function createPeerCalls({ network, core, post }: Below): Calls {
+  return createCalls({
+    wires: network,
+    head: () => ({ head: core.log.head, statements: core.statements.digest }),
+    headSeen: (from, head, statements) => post({ type: 'head-seen', from, head, statements }),
+    unreached: (peer) => post({ type: 'unreached', peer }),
+    ticket: () => core.admission.own?.text
+  })
+}
+
+function createCallerSideCalls(
+  { host, release, core, loop, logs }: Below,
+  calls: Calls,
+  objects: ObjectSupervisor
+): CallerSideCalls {
+  return new CallerSideCalls({
+    peer: core.id,
+    host: release.guarded(host),
+    calls,
+    versions: (className, version) => versionsOf(core, className, version),
+    isReady: (sha256) => core.pieces.isReady(sha256),
+    bundlePath: (sha256) => loop.bundles.codeOf(sha256),
+    mayHost: (versions, version) => mayHostForCaller(core, versions, version),
+    place: (object, plan, needs) => objects.place(object, plan, needs),
+    log: logs.objects
+  })
+}
+
+function createRouter({ network, core }: Below, calls: Calls, callerSideCalls: CallerSideCalls, local: Serve): Router {
+  return new Router({
+    self: core.id,
+    calls,
+    local,
+    attempt: (candidate, call) => callerSideCalls.call(candidate, call),
+    reachable: (peer) => network.reachable(peer),
+    candidates: (className, version, to) => candidates(core, className, version, to),
+    roster: (group, number) => core.statements.roster(group, number),
+    entry: (className, version) => entryOf(core, className, version),
+    absence: (className, version) => absenceOf(core, className, version),
+    idempotent: (className, version, method) => isRepeatable(core, className, version, method)
+  })
+}
+
+/** Few classes count, so the code for their counters is loaded with the first count. */
+export class LazyClassCounters {
+  readonly #log: Logger
+  #loaded: ClassCounters | undefined
+
+  constructor(log: Logger) {
+    this.#log = log
+  }
+
+  /** Undefined if no class has counted. */
+  get loaded(): ClassCounters | undefined {
+    return this.#loaded
+  }
+
+  add(object: string, ...counted: Parameters<NonNullable<Outward['counted']>>): void {
+    import('../http/class-counters.ts').then(
+      ({ ClassCounters }) => {
+        this.#loaded ??= new ClassCounters()
+        this.#loaded.add(object, ...counted)
+      },
+      (error) => this.#log.warn({ object, error: String(error) }, 'the counters of a class were not kept')
+    )
+  }
+}

@@ -1,0 +1,134 @@
+/** The highest layer of the daemon: the control protocol and the page, by which operators read the status and inject (SPEC N15, W). */
+import { timingSafeEqual } from 'node:crypto'
+import { Refusal } from '../../src/errors.ts'
+import { ROLLBACK_MANIFEST } from '../bundles/rollback.ts'
+import { placeOf } from '../config/http-address.ts'
+import { type Listener, listen } from '../http/listener.ts'
+import type { ObservedPeer } from '../http/readiness.ts'
+import { localToken } from '../keys/peer-key.ts'
+import { type ControlHandlers, type LockChange, serveControl } from '../network/operator-protocol.ts'
+import { PendingSubmissions } from '../operator/pending-submissions.ts'
+import { RolloutProgress } from '../operator/rollout-progress.ts'
+import type { Status } from '../operator/status.ts'
+import { statusOf } from '../operator/status-report.ts'
+import { RELEASE } from '../startup/package.ts'
+import type { LocalListeners } from './local-listeners.ts'
+import type { Monitors } from './monitors.ts'
+import type { ObjectsAndCalls } from './objects-and-calls.ts'
+import type { Resources } from './resources.ts'
+import type { RunningCore } from './running-core.ts'
+import { heldEntry } from './service-directory.ts'
+
+type Below = Resources & RunningCore & Monitors & ObjectsAndCalls & { listeners: Pick<LocalListeners, 'configured'> }
+
+export class OperatorEndpoints {
+  readonly submissions: PendingSubmissions
+  readonly #below: Below
+  readonly #rollout = new RolloutProgress()
+  readonly #startedAt = performance.now()
+  #page: Listener | undefined
+
+  constructor(below: Below) {
+    const { bundles, core, loop, upcalls } = below
+    this.#below = below
+    this.submissions = new PendingSubmissions({
+      peer: core,
+      bundles,
+      inject: (topic, bytes) => loop.inject(topic, bytes)
+    })
+    upcalls.on('settled', () => this.#rollout.poll(core))
+  }
+
+  /** Address of the page; null: none. */
+  get pageUrl(): string | null {
+    return this.#page?.url ?? null
+  }
+
+  /** @throws Refusal if the address of the page cannot be opened */
+  async start(): Promise<void> {
+    const { options, network } = this.#below
+    await serveControl(network, this.#controlHandlers())
+    const place = placeOf(options.http) ?? null
+    if (place !== null) this.#page = await listen(place, this.#observedPeer(), options.log)
+  }
+
+  /** Closes the page. The control protocol ends with the network. */
+  async close(): Promise<void> {
+    await this.#page?.close()
+  }
+
+  status(): Status {
+    const { options, sandbox, bundles, network, core, loop, settings, joining, dials, listeners } = this.#below
+    const { objects, progress, authorization, incomingCalls, callerSideCalls, router } = this.#below
+    return statusOf({
+      tally: this.#rollout.of(core),
+      peer: core,
+      now: loop.time(),
+      release: RELEASE,
+      http: this.pageUrl,
+      proxies: listeners.configured.proxy,
+      sandbox,
+      problems: settings.problems(),
+      joined: joining.isIn,
+      failure: (peer) => dials.failure(peer),
+      alarms: loop.alarms,
+      sent: loop.sent,
+      relaying: network.relays?.report(),
+      bundles: {
+        usedBytes: bundles.usedBytes,
+        quotaBytes: options.bundleQuotaMib * 2 ** 20,
+        sentBytes: loop.bundles.sentBytes
+      },
+      rollbackIn: ({ content }) => bundles.textIn(content.bundle.sha256, ROLLBACK_MANIFEST),
+      upMs: performance.now() - this.#startedAt,
+      calls: router.counts(),
+      answered: incomingCalls.answered(),
+      guests: callerSideCalls.counts(),
+      operators: authorization.operators(),
+      unavailable: (object) => objects.unavailable(object),
+      progress: (object) => progress.get(object) ?? 0
+    })
+  }
+
+  #controlHandlers(): ControlHandlers {
+    const { options, bundles, core, loop, authorization } = this.#below
+    const { submissions } = this
+    return {
+      admit: ({ peer, ticket }) => authorization.check(peer, ticket),
+      status: () => this.status(),
+      history: async () => (await import('../operator/history.ts')).historyOf(core),
+      fault: (error) => options.log.error({ error }, 'a request of an operator failed here'),
+      injectEntry: (bytes, client) => submissions.entry(bytes, client),
+      injectPiece: (bundle, index, bytes, client) => submissions.piece(bundle, index, bytes, client),
+      injectStatement: (bytes) => submissions.statement(bytes),
+      injectRoot: (bytes) => loop.inject('root', bytes),
+      signed: async (from) => (await import('../operator/history.ts')).signedIn(core).slice(from),
+      entry: (hash) => heldEntry(core, hash),
+      piece: (bundle, index) => bundles.read(bundle, index),
+      roots: (after) => core.roots.trust.roots.slice(after).map((root) => root.bytes),
+      lock: (token, name, change) => this.#lock(token, name, change)
+    }
+  }
+
+  /** Programs of this host prove by a token that they can read the data directory. */
+  async #lock(token: string, name: string, change: LockChange | null): Promise<string> {
+    const { key, loop } = this.#below
+    const own = Buffer.from(localToken(key.seed))
+    if (token.length === own.length && timingSafeEqual(Buffer.from(token), own)) return loop.lock(name, change)
+    throw new Refusal('Unsigned', 'only programs that can read the data directory of this peer may lock its upgrades')
+  }
+
+  #observedPeer(): ObservedPeer {
+    const { metering, core, loop, joining, conflict, counters } = this.#below
+    return {
+      core,
+      timeline: this.#rollout.timeline,
+      injection: this.submissions,
+      outside: () => (conflict.withdrawal === undefined ? joining.obstacle : `serves no calls: ${conflict.withdrawal}`),
+      metering,
+      counters: () => counters.loaded,
+      status: () => this.status(),
+      injectRoot: (bytes) => loop.inject('root', bytes)
+    }
+  }
+}

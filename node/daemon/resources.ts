@@ -1,0 +1,206 @@
+/** The lowest layer of the daemon: the options of a peer, and what it opens with them on its host. */
+import { mkdir } from 'node:fs/promises'
+import { join } from 'node:path'
+import type { Logger } from 'pino'
+import { Refusal } from '../../src/errors.ts'
+import { isReplaceable, keptBytes } from '../../src/overlay/protocol/snapshot.ts'
+import { openTrust, type Trust } from '../../src/trust/trust.ts'
+import { type Bundles, openBundles } from '../bundles/bundles.ts'
+import { ROLLBACK_MANIFEST } from '../bundles/rollback.ts'
+import type { ConfigurationSource } from '../config/configuration-watch.ts'
+import type { Check } from '../config/setting-problems.ts'
+import { type Configuration, isBeyondLoopback, type Sources } from '../config/settings.ts'
+import type { Host } from '../host/host.ts'
+import { ProcessHost } from '../host/process-host.ts'
+import { type Sandbox, sandboxOf } from '../host/sandbox.ts'
+import { loadPeerKey, type PeerKey } from '../keys/peer-key.ts'
+import type { Libp2pMetrics } from '../network/libp2p-metrics.ts'
+import { createNetwork, type Network } from '../network/network.ts'
+import { storeFile, syncDirectory } from '../store/data-directory.ts'
+import { openStore, type Store } from '../store/store.ts'
+import { contactsOf } from './bootstrap-addresses.ts'
+import { Listening, ownAddress } from './default-listen-address.ts'
+import { InstalledRelease } from './installed-release.ts'
+import type { Standing, TicketFile } from './own-ticket.ts'
+
+const MIB = 1024 * 1024
+
+export interface PeerOptions extends Configuration {
+  /** Contents of the configuration's `root` file. */
+  rootBytes: Uint8Array
+  log: Logger
+  /** Where each value of the configuration comes from. @default nowhere: values are named as options */
+  sources?: Sources
+  /** The configuration file, which the peer reads again when it changes. @default none */
+  source?: ConfigurationSource | undefined
+  /** Start although the port of a --gateway or --proxy is taken, and listen there once it is free. @default false */
+  awaitsPorts?: boolean
+  /** Another host than child processes. */
+  host?: Host
+  /** Further checks, whose problems are reported with those of the settings. */
+  checks?: readonly Check[]
+  /** The peer has failed, or cannot start an object, and is closing. @default the error is thrown, and ends the process */
+  failed?(error: unknown): void
+  /** The peer has left the fleet and is closing. */
+  left?(): void
+}
+
+export interface Resources {
+  readonly options: PeerOptions
+  readonly store: Store
+  /** The store at the start. */
+  readonly snapshot: ReadonlyMap<string, unknown>
+  readonly trust: Trust
+  readonly key: PeerKey
+  readonly standing: Standing
+  /** Undefined in an open fleet, which does not load the code for tickets. */
+  readonly TicketFile: typeof TicketFile | undefined
+  readonly bundles: Bundles
+  readonly host: Host
+  readonly release: InstalledRelease
+  readonly sandbox: Sandbox
+  readonly network: Network
+  readonly listening: Listening
+  readonly metering: Libp2pMetrics | undefined
+}
+
+/** Closes resources in the reverse order of their opening, each once. */
+export class CloseStack {
+  readonly #closers: (() => Promise<void> | void)[] = []
+
+  get isEmpty(): boolean {
+    return this.#closers.length === 0
+  }
+
+  push(close: () => Promise<void> | void): void {
+    this.#closers.push(close)
+  }
+
+  async close(): Promise<void> {
+    for (const close of this.#closers.splice(0).reverse()) await close()
+  }
+}
+
+/**
+ * @param opened receives each resource as soon as it is open, the store first. The caller closes it, also after a failure.
+ * @throws Refusal
+ */
+export async function openResources(options: PeerOptions, opened: CloseStack): Promise<Resources> {
+  const { data, labels, classes, log } = options
+  // Runs while the rest starts. A failure is reported by the `await` below.
+  const probedSandbox = sandboxOf(options.sandbox)
+  probedSandbox.catch(() => undefined)
+
+  const { store, key, trust } = await openPeerStore(options, opened)
+  const tickets = trust.isPrivate ? await import('./own-ticket.ts') : undefined
+  const standing = (await tickets?.standingOf(options, trust, key.peer)) ?? { labels, classes }
+
+  const bundles = await openBundles(join(data, 'bundles'), {
+    quotaBytes: options.bundleQuotaMib * MIB,
+    texts: [ROLLBACK_MANIFEST]
+  })
+  opened.push(() => bundles.close())
+  await mkdir(join(data, 'objects'), { recursive: true })
+  // The key and the new directories must have durable names before other data depends on them.
+  syncDirectory(data)
+
+  const host = options.host ?? (await openProcessHost(options))
+  opened.push(() => host.close())
+  const { network, listening, metering } = await openNetwork(options, { store, key, trust }, opened)
+
+  const sandbox = await probedSandbox
+  // A sandbox that is installed and does not work is reported with the settings.
+  if (options.sandbox === 'auto' && sandbox.bwrap === null && !sandbox.isInstalled)
+    log.info({ reason: sandbox.reason }, 'the code of upgrades is not confined')
+  return {
+    options,
+    store,
+    snapshot: store.read(),
+    trust,
+    key,
+    standing,
+    TicketFile: tickets?.TicketFile,
+    bundles,
+    host,
+    release: new InstalledRelease(options.host === undefined),
+    sandbox,
+    network,
+    listening,
+    metering
+  }
+}
+
+type PeerStore = Pick<Resources, 'store' | 'key' | 'trust'>
+
+/** The store, repaired if it is damaged, with the key and the roots that belong to it. */
+async function openPeerStore(options: PeerOptions, opened: CloseStack): Promise<PeerStore> {
+  const { data, rootBytes, ticket, log } = options
+  const given = openTrust(rootBytes)
+  const store = openStore(data, isReplaceable)
+  opened.push(() => store.close())
+  checkFleet(store.read(), given.fleet, data)
+  const known = store.read().get('identity')
+  const key = await loadPeerKey(join(data, 'peer.key'), known === undefined ? undefined : String(known))
+  if (store.damaged.size > 0) {
+    const bootstrap = contactsOf(options.bootstrap)
+    const { repairStore } = await import('./store-repair.ts')
+    await repairStore({ store, trust: given, key, bootstrap, ticket, log, file: storeFile(data) })
+  }
+  const trust = keptBytes(store.read(), 'root/').reduce((older, bytes) => older.withRoot(bytes), given)
+  return { store, key, trust }
+}
+
+/** Refuses a data directory that belongs to another fleet. */
+function checkFleet(snapshot: ReadonlyMap<string, unknown>, fleet: string, data: string): void {
+  const known = snapshot.get('fleet')
+  if (known === undefined || known === fleet) return
+  throw new Refusal(
+    'WrongFleet',
+    `${data} belongs to fleet ${String(known).slice(0, 16)}, the root file to ${fleet.slice(0, 16)}`,
+    { fix: "give that fleet's root.json or another --data" }
+  )
+}
+
+async function openProcessHost(options: PeerOptions): Promise<Host> {
+  const directory = join(options.data, 'host')
+  await mkdir(directory, { recursive: true })
+  const host = new ProcessHost({
+    directory,
+    sandbox: options.sandbox,
+    allowed: options.allow,
+    codeDirectories: [join(options.data, 'bundles')],
+    stateDirectory: join(options.data, 'objects'),
+    outputDirectory: join(options.data, 'logs'),
+    maxResidentBytes: options.memoryLimitMib * MIB,
+    maxProcessors: options.cpuLimit ?? Number.POSITIVE_INFINITY,
+    logArguments: options.logArguments
+  })
+  const ended = await host.endSurvivors()
+  if (ended > 0) options.log.warn({ ended }, 'ended processes that an earlier daemon left behind')
+  return host
+}
+
+async function openNetwork(
+  options: PeerOptions,
+  { store, key, trust }: PeerStore,
+  opened: CloseStack
+): Promise<Pick<Resources, 'network' | 'listening' | 'metering'>> {
+  const metering = options.libp2pMetrics
+    ? (await import('../network/libp2p-metrics.ts')).createLibp2pMetrics()
+    : undefined
+  const listening = await Listening.of({ ...options, peer: key.peer, isPrivate: trust.isPrivate, store })
+  // In an open fleet only members of one group relay for each other, unless the operator says more.
+  const isRelay = options.relay ?? (trust.isPrivate || options.group !== null)
+  const network = await createNetwork({
+    key,
+    metrics: metering?.metrics,
+    listen: listening.addresses,
+    announce: options.announce.map((address) => ownAddress(key.peer, address)),
+    fleet: trust.fleet,
+    ...(isRelay ? { relay: { bytesPerSecond: options.relayLimitKib * 1024 } } : {}),
+    mdns: options.mdns ?? listening.addresses.some(isBeyondLoopback)
+  })
+  opened.push(() => network.close())
+  opened.push(listening.follow(network))
+  return { network, listening, metering }
+}
