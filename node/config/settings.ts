@@ -8,11 +8,20 @@ import { z } from 'zod'
 import { groupSchema, nameSchema, peerNameSchema } from '../../src/names.ts'
 import { MAX_LABELS } from '../../src/overlay/protocol/record.ts'
 import { DURATION_FORM, formatDuration, parseDuration } from '../../src/schedule/duration.ts'
+import { type DailyWindow, dailyWindow, windowError } from '../../src/schedule/window.ts'
 import { MAX_CLASSES } from '../../src/upgrade/manifest.ts'
 import { filePathSchema, NETWORK, OUTSIDE_NETWORK } from '../../src/upgrade/permissions.ts'
 import { LISTENER_FORM, pinnedOf, placeOf, socketProblem } from './http-address.ts'
 import { AREAS, LEVELS, levelsOf } from './log-levels.ts'
-import { HOURS_FORM, uploadHoursOf } from './upload-hours.ts'
+
+const HOURS_FORM = '22:00-06:00, or with a time zone 22:00-06:00 Europe/Berlin'
+
+/** The hours of the setting `uploadHours`. Without a time zone they are those of the host; undefined for other texts. */
+export function uploadHoursOf(text: string): DailyWindow | undefined {
+  const [hours = '', zone, ...more] = text.trim().split(/\s+/)
+  const window = dailyWindow(hours, zone ?? new Intl.DateTimeFormat().resolvedOptions().timeZone)
+  return window === undefined || more.length > 0 || windowError(window) !== undefined ? undefined : window
+}
 
 /** Documentation of a field, for the help and docs/configuration.md. */
 export interface FieldHelp {

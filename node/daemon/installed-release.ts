@@ -1,11 +1,92 @@
-/** The release that a peer was started from, whose files another release may replace (SPEC J14). */
+/**
+ * The files of this program from which processes of objects start (SPEC J14). An installation over a running peer replaces them; what
+ * then starts is another release, and its failure is no fault of the version that it runs.
+ */
+
+import { hash } from 'node:crypto'
+import { existsSync, readFileSync, statSync } from 'node:fs'
 import type { Problem } from '../config/setting-problems.ts'
 import { type Host, NotStarted } from '../host/host.ts'
-import { ProgramFiles } from '../startup/program-files.ts'
+
+/** Imports of a module by relative names, also those that it makes later. Types are not loaded. */
+const IMPORTS = /^import type .*|\b(?:from|import)\s*\(?\s*['"](\.{1,2}\/[^'"\n]+)['"]/gm
+
+const isBuilt = import.meta.url.endsWith('.js')
+/** The directory of this package. */
+const ROOT = new URL(isBuilt ? '../../../' : '../../', import.meta.url)
+const EXTENSION = isBuilt ? '.js' : '.ts'
+const SOURCES = isBuilt ? 'dist/node/' : 'node/'
+/** The program of objects, what loads its libraries, and the list of these, whose names have their hashes. */
+const ENTRIES = [
+  'node/bin/hosted.js',
+  `${SOURCES}host/hosted-main${EXTENSION}`,
+  `${SOURCES}startup/bundled-dependencies${EXTENSION}`,
+  isBuilt ? 'dist/libraries/index.json' : 'node_modules/.libraries/index.json'
+]
+
+interface KnownFile {
+  /** Changes with everything that replaces a file. */
+  state: string
+  sum: string
+}
+
+const stateOf = (file: URL): string | undefined => {
+  const found = statSync(file, { throwIfNoEntry: false })
+  return found === undefined ? undefined : `${found.dev} ${found.ino} ${found.size} ${found.mtimeMs}`
+}
+
+const sumOf = (text: Buffer): string => hash('sha256', text)
+
+function isUnchanged(file: URL, known: KnownFile): boolean {
+  try {
+    const state = stateOf(file)
+    if (state === known.state) return true
+    // The same release may have been installed again.
+    if (state === undefined || sumOf(readFileSync(file)) !== known.sum) return false
+    known.state = state
+    return true
+  } catch {
+    // An installation may leave the user of the peer no rights: its processes cannot load the file either.
+    return false
+  }
+}
+
+export class ProgramFiles {
+  readonly #files = new Map<string, KnownFile>()
+
+  /** Reads the files as they are now. @param entries modules that processes begin with, as paths in the package */
+  constructor(root = ROOT, entries: readonly string[] = ENTRIES) {
+    const left = entries.map((entry) => new URL(entry, root))
+    for (let file = left.pop(); file !== undefined; file = left.pop()) {
+      const state = stateOf(file)
+      // Names in comments and texts lead nowhere.
+      if (state === undefined || this.#files.has(file.href)) continue
+      const text = readFileSync(file)
+      this.#files.set(file.href, { state, sum: sumOf(text) })
+      for (const [, name] of text.toString('latin1').matchAll(IMPORTS))
+        if (name !== undefined) left.push(new URL(name, file))
+    }
+  }
+
+  get size(): number {
+    return this.#files.size
+  }
+
+  /** What is no longer there as this program was started from it; undefined if all is. */
+  changed(): string | undefined {
+    if (!existsSync(process.execPath)) return process.execPath
+    for (const [href, known] of this.#files) {
+      const file = new URL(href)
+      if (!isUnchanged(file, known)) return file.pathname
+    }
+    return undefined
+  }
+}
 
 /** As this process was started from them: all peers of a process share them. */
 let files: ProgramFiles | undefined
 
+/** The release that a peer was started from. */
 export class InstalledRelease {
   readonly #startsProcesses: boolean
 

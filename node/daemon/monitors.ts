@@ -1,7 +1,7 @@
 /** The layer of the daemon that watches the peer itself: its dials, its joining, its settings, its identity and its health. */
-import { Bootstrap, Dials } from './bootstrap-addresses.ts'
+
 import { IdentityConflict } from './identity-conflict.ts'
-import { hasJoinedIn, Joining } from './joining.ts'
+import { Bootstrap, Dials, hasJoinedIn, Joining } from './joining.ts'
 import { OwnAnnex } from './own-annex.ts'
 import type { Resources } from './resources.ts'
 import type { RunningCore } from './running-core.ts'

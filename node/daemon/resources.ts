@@ -18,9 +18,9 @@ import type { Libp2pMetrics } from '../network/libp2p-metrics.ts'
 import { createNetwork, type Network } from '../network/network.ts'
 import { storeFile, syncDirectory } from '../store/data-directory.ts'
 import { openStore, type Store } from '../store/store.ts'
-import { contactsOf } from './bootstrap-addresses.ts'
 import { Listening, ownAddress } from './default-listen-address.ts'
 import { InstalledRelease } from './installed-release.ts'
+import { contactsOf } from './joining.ts'
 import type { Standing, TicketFile } from './own-ticket.ts'
 
 const MIB = 1024 * 1024

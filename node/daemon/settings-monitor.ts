@@ -10,9 +10,8 @@ import type { Host } from '../host/host.ts'
 import type { Sandbox } from '../host/sandbox.ts'
 import type { Gateway } from '../http/gateway/gateway.ts'
 import { repeat } from '../os/repeating.ts'
-import type { Bootstrap } from './bootstrap-addresses.ts'
 import type { Listening } from './default-listen-address.ts'
-import type { Joining } from './joining.ts'
+import type { Bootstrap, Joining } from './joining.ts'
 import type { TicketFile } from './own-ticket.ts'
 import {
   classProblems,

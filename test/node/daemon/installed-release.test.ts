@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, renameSync, rmSync, symlinkSync, writeFileSync 
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
-import { ProgramFiles } from '../../../node/startup/program-files.ts'
+import { ProgramFiles } from '../../../node/daemon/installed-release.ts'
 
 describe('program files', () => {
   let directory: string
