@@ -1,6 +1,6 @@
 /**
- * The typed errors of the project: failed calls and refused inputs. Programs and tests compare the `name`; the message is for
- * people, and says what is wrong and how to fix it.
+ * The typed errors of the project: failed calls and refused inputs, and their one codec. Programs and tests compare the `name`;
+ * the message is for people, and says what is wrong and how to fix it.
  */
 
 /** What an error means, and what to do. docs/signals.md is written from these tables. */
@@ -371,3 +371,53 @@ export function attempt<T>(action: () => T): T | Refusal {
     throw error
   }
 }
+
+/**
+ * An error as plain data, in which form it crosses every boundary: to a hosted process, a thread, another peer, an operator. Each
+ * protocol decides which of the fields it carries, and how it lays them out.
+ */
+export interface ErrorFields {
+  /** `call`: a CallError; `refusal`: a Refusal; `other`: anything else that was thrown. */
+  family: 'call' | 'refusal' | 'other'
+  name: string
+  message: string
+  /** Not negative; it may have a fraction, and may be infinite. */
+  retryAfterMs?: number
+  serves?: ServedRange
+}
+
+/** Fields as they arrive. Hosted code may have sent them, so their types are not known. */
+type ReceivedFields = { readonly [Field in keyof ErrorFields]?: unknown }
+
+const MAX_NAME_LENGTH = 64
+
+/** Accepts whatever was thrown. The stack and the cause stay in this process. */
+export function encodeError(thrown: unknown, maxMessageLength = Number.POSITIVE_INFINITY): ErrorFields {
+  const error = thrown instanceof Error ? thrown : new Error(String(thrown))
+  const family = error instanceof CallError ? 'call' : error instanceof Refusal ? 'refusal' : 'other'
+  return { family, ...textsOf(error, maxMessageLength), ...hintsOf(error) }
+}
+
+/** A CallError, a Refusal, or an Error with the name that was sent. A call error of an unknown name is a plain Error. */
+export function decodeError(fields: ReceivedFields, maxMessageLength = Number.POSITIVE_INFINITY): Error {
+  const { name, message } = textsOf(fields, maxMessageLength)
+  if (fields.family === 'call' && CALL_ERROR_NAMES.has(name))
+    return new CallError(name as CallErrorName, message, hintsOf(fields))
+  if (fields.family === 'refusal') return receivedRefusal(name, message)
+  return Object.assign(new Error(message), { name })
+}
+
+function textsOf({ name, message }: ReceivedFields, maxMessageLength: number): Pick<ErrorFields, 'name' | 'message'> {
+  return { name: String(name).slice(0, MAX_NAME_LENGTH), message: String(message).slice(0, maxMessageLength) }
+}
+
+/** Hosted code can throw any hint. One that makes no sense is left out. */
+function hintsOf({ retryAfterMs, serves }: ReceivedFields): Pick<ErrorFields, 'retryAfterMs' | 'serves'> {
+  return {
+    ...(typeof retryAfterMs === 'number' && retryAfterMs >= 0 ? { retryAfterMs } : {}),
+    ...(isRange(serves) ? { serves } : {})
+  }
+}
+
+const isRange = (value: unknown): value is ServedRange =>
+  Array.isArray(value) && value.length === 2 && value.every((one) => Number.isInteger(one) && one >= 0)

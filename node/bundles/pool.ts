@@ -2,7 +2,7 @@
 import { getCompileCacheDir } from 'node:module'
 import { dirname, extname } from 'node:path'
 import { Worker } from 'node:worker_threads'
-import { receivedRefusal } from '../../src/errors.ts'
+import { decodeError } from '../../src/errors.ts'
 import { LOADING } from '../startup/package.ts'
 import type { Answer, Request, ThreadData, Work, WorkResult } from './worker-messages.ts'
 
@@ -85,8 +85,7 @@ class Thread {
     this.#waiting.delete(answer.id)
     if (this.#waiting.size === 0) this.#worker?.unref()
     if (answer.ok) waiting?.resolve(answer.result)
-    else if (answer.refusal === null) waiting?.reject(new Error(answer.message))
-    else waiting?.reject(receivedRefusal(answer.refusal, answer.message))
+    else waiting?.reject(decodeError(answer.error))
   }
 }
 

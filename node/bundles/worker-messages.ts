@@ -1,4 +1,5 @@
 /** Messages between the bundle store and its worker threads (SPEC D12). */
+import type { ErrorFields } from '../../src/errors.ts'
 import type { BundleTable } from '../../src/upgrade/manifest.ts'
 
 /** Where the bytes of a piece are: in a file of its own, or in the unpacked files of a bundle. */
@@ -38,8 +39,7 @@ export interface ThreadData {
 export type Request = { id: number; work: Work }
 export type Answer =
   | { id: number; ok: true; result: WorkResult[Work['kind']] }
-  /** `refusal` is the name of a Refusal, null for any other error. */
-  | { id: number; ok: false; refusal: string | null; message: string }
+  | { id: number; ok: false; error: ErrorFields }
 
 /** A record of the unpacked files beside their directory, by which damage is found and repaired. */
 export interface UnpackRecord {

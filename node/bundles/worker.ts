@@ -6,7 +6,7 @@ import { closeSync, fsync, fsyncSync, linkSync, openSync, renameSync, rmSync, wr
 import { dirname } from 'node:path'
 import { promisify } from 'node:util'
 import { parentPort, workerData } from 'node:worker_threads'
-import { Refusal } from '../../src/errors.ts'
+import { type ErrorFields, encodeError } from '../../src/errors.ts'
 import { makeDirectories } from '../os/directories.ts'
 import { lacksSpace } from '../os/system-errors.ts'
 import { syncDirectory } from '../store/data-directory.ts'
@@ -41,15 +41,11 @@ const succeed = (id: number, result: Extract<Answer, { ok: true }>['result']) =>
   port.postMessage({ id, ok: true, result } satisfies Answer, transfer)
 }
 
-const fail = (id: number, error: unknown) => {
-  const known = refusalOf(error)
-  const message = error instanceof Error ? error.message : String(error)
-  port.postMessage({ id, ok: false, refusal: known, message } satisfies Answer)
-}
-
-const refusalOf = (error: unknown): string | null => {
-  if (error instanceof Refusal) return error.code
-  return lacksSpace(error) ? 'NoSpace' : null
+const fail = (id: number, thrown: unknown) => {
+  const fields = encodeError(thrown)
+  const isFull = fields.family !== 'refusal' && lacksSpace(thrown)
+  const error: ErrorFields = isFull ? { family: 'refusal', name: 'NoSpace', message: fields.message } : fields
+  port.postMessage({ id, ok: false, error } satisfies Answer)
 }
 
 const sync = promisify(fsync)

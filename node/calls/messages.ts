@@ -3,7 +3,7 @@
  * followed by the arguments or the result as bytes, which no peer on the way decodes. All other messages are maps.
  */
 import { z } from 'zod'
-import { CALL_ERROR_NAMES, CallError, type CallErrorName, Refusal } from '../../src/errors.ts'
+import { CALL_ERROR_NAMES, CallError, decodeError, encodeError, Refusal } from '../../src/errors.ts'
 import { headSchema } from '../../src/overlay/protocol/record.ts'
 import { MAX_TICKET_BYTES } from '../../src/trust/ticket.ts'
 import { decode, decodeFirst } from '../encoding/cbor.ts'
@@ -145,27 +145,23 @@ export const writeFrame = (frame: z.infer<typeof fromCaller> | z.infer<typeof fr
 
 export const costOf = (bytes: number): number => Math.max(bytes, MIN_COST_BYTES)
 
-/** An error of an object's code: call errors keep their name, all others become `ApplicationError`. */
-export function errorFrame(callId: number, error: unknown): Extract<FromCallee, { kind: 'error' }> {
-  const isCallError = error instanceof CallError || CALL_ERROR_NAMES.has((error as Error)?.name)
-  const { message, name } = error instanceof Error ? error : new Error(String(error))
-  const { retryAfterMs, serves } = (isCallError ? error : {}) as Partial<CallError>
+type ErrorFrame = Extract<FromCallee, { kind: 'error' }>
+
+/** An error of an object's code: those with the name of a call error keep it, all others become `ApplicationError`. */
+export function errorFrame(id: number, error: unknown): ErrorFrame {
+  const { name, message: text, retryAfterMs, serves } = encodeError(error, MAX_TEXT)
+  if (!CALL_ERROR_NAMES.has(name)) return { kind: 'error', id, name: 'ApplicationError', text }
   return {
     kind: 'error',
-    id: callId,
-    name: isCallError ? name : 'ApplicationError',
-    text: message.slice(0, MAX_TEXT),
-    // Hosted code can throw any hint. A malformed frame would end the wire, and every call on it.
-    ...(retryAfterMs !== undefined && retryAfterMs >= 0
-      ? { retryAfterMs: Math.min(Math.round(retryAfterMs), MAX_TIMEOUT_MS) }
-      : {}),
+    id,
+    name,
+    text,
+    // A frame that the other end refuses would end the wire, and every call on it.
+    ...(retryAfterMs === undefined ? {} : { retryAfterMs: Math.min(Math.round(retryAfterMs), MAX_TIMEOUT_MS) }),
     ...(serves === undefined ? {} : { serves: [...serves] })
   }
 }
 
-export function errorOf({ name, text, retryAfterMs, serves }: Extract<FromCallee, { kind: 'error' }>): CallError {
-  return new CallError(name as CallErrorName, text, {
-    ...(retryAfterMs === undefined ? {} : { retryAfterMs }),
-    ...(serves === undefined ? {} : { serves })
-  })
-}
+/** The name in a frame that was read is that of a call error. */
+export const errorOf = ({ name, text, retryAfterMs, serves }: ErrorFrame): CallError =>
+  decodeError({ family: 'call', name, message: text, retryAfterMs, serves }) as CallError

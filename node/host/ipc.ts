@@ -4,14 +4,7 @@
  * `Encoded` as the last argument or as the answer is sent without decoding it.
  */
 import type { Duplex } from 'node:stream'
-import {
-  CALL_ERROR_NAMES,
-  CallError,
-  type CallErrorName,
-  Refusal,
-  receivedRefusal,
-  type ServedRange
-} from '../../src/errors.ts'
+import { CallError, decodeError, encodeError, Refusal } from '../../src/errors.ts'
 import type { Value } from '../../src/versions/author-api.ts'
 import { InFlight } from '../calls/in-flight.ts'
 import { decodeFirst } from '../encoding/cbor.ts'
@@ -322,37 +315,13 @@ function tooMany(): CallError {
   return new CallError('Unavailable', 'too many calls of or at this object are in flight', { retryAfterMs: 100 })
 }
 
-type Family = 'call' | 'refusal' | 'other'
-
 function failure(id: number, error: unknown): unknown[] {
-  const thrown = (error instanceof Error ? error : new Error(String(error))) as CallError
-  const { name, message, retryAfterMs, serves } = thrown
-  const family: Family = error instanceof CallError ? 'call' : error instanceof Refusal ? 'refusal' : 'other'
-  return [
-    id,
-    'fail',
-    family,
-    String(name).slice(0, 64),
-    String(message).slice(0, MAX_ERROR_LENGTH),
-    retryAfterMs,
-    serves
-  ]
+  const { family, name, message, retryAfterMs, serves } = encodeError(error, MAX_ERROR_LENGTH)
+  return [id, 'fail', family, name, message, retryAfterMs, serves]
 }
 
-function errorOf([family, name, message, retryAfterMs, serves]: any[]): Error {
-  const text = String(message).slice(0, MAX_ERROR_LENGTH)
-  if (family === 'call' && CALL_ERROR_NAMES.has(name)) {
-    return new CallError(name as CallErrorName, text, {
-      ...(typeof retryAfterMs === 'number' ? { retryAfterMs } : {}),
-      ...(isRange(serves) ? { serves } : {})
-    })
-  }
-  if (family === 'refusal') return receivedRefusal(String(name), text)
-  return Object.assign(new Error(text), { name: String(name).slice(0, 64) })
-}
-
-const isRange = (value: unknown): value is ServedRange =>
-  Array.isArray(value) && value.length === 2 && value.every((one) => Number.isInteger(one) && one >= 0)
+const errorOf = ([family, name, message, retryAfterMs, serves]: unknown[]): Error =>
+  decodeError({ family, name, message, retryAfterMs, serves }, MAX_ERROR_LENGTH)
 
 /**
  * Encodes arguments or a result of hosted code. Throws CallError `ApplicationError` for what is no plain value.

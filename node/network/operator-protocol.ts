@@ -4,7 +4,7 @@
  */
 import { pipe } from 'it-pipe'
 import { z } from 'zod'
-import { Refusal, receivedRefusal } from '../../src/errors.ts'
+import { decodeError, encodeError, Refusal } from '../../src/errors.ts'
 import { hashSchema } from '../../src/names.ts'
 import { MAX_ROOTS_TOLD } from '../../src/overlay/protocol/messages.ts'
 import { MAX_LOCK_MS, MAX_LOCK_NAME, MAX_LOCK_REASON } from '../../src/overlay/rollout/upgrade-locks.ts'
@@ -219,11 +219,10 @@ async function answered(payload: Uint8Array, handlers: ControlHandlers, client: 
   try {
     return frameOf(await answerTo(requestOf(payload), handlers, client), MAX_REPLY_BYTES)
   } catch (error) {
-    if (!(error instanceof Refusal)) {
-      handlers.fault(error)
-      throw error
-    }
-    return frameOf({ answer: 'refused', name: error.name, text: error.message.slice(0, MAX_TEXT) }, MAX_REPLY_BYTES)
+    const { family, name, message } = encodeError(error, MAX_TEXT)
+    if (family === 'refusal') return frameOf({ answer: 'refused', name, text: message }, MAX_REPLY_BYTES)
+    handlers.fault(error)
+    throw error
   }
 }
 
@@ -400,7 +399,7 @@ class ControlWire implements Control {
       if (this.#pending.length === 1) this.#restartTimer()
       this.#wire.send(frame)
     })
-    if (reply.answer === 'refused') throw receivedRefusal(reply.name, reply.text)
+    if (reply.answer === 'refused') throw decodeError({ family: 'refusal', name: reply.name, message: reply.text })
     return reply
   }
 

@@ -1,17 +1,16 @@
 import assert from 'node:assert/strict'
-import { errorFrame, errorOf } from '../../node/calls/messages.ts'
-import { CallError, type CallErrorName, Refusal, receivedRefusal } from '../../src/errors.ts'
+import { CallError, type CallErrorName, decodeError, encodeError, Refusal, receivedRefusal } from '../../src/errors.ts'
 
 /** As the caller sees it, whether the error comes from this process or from another peer. */
 function executedOf(name: CallErrorName, message: string): string {
   const error = new CallError(name, message)
-  const received = errorOf(errorFrame(1, error))
+  const received = decodeError(encodeError(error)) as CallError
   assert.equal(received.executed, error.executed)
   return error.executed
 }
 
 describe('errors of calls', () => {
-  it('N9: a time-out says whether the call was executed, in the words of every release', () => {
+  it('N9: a time-out says whether the call was executed', () => {
     for (const waited of [
       'no time was left for the call; it was not executed',
       'its time was over before it was executed',
@@ -27,7 +26,7 @@ describe('errors of calls', () => {
       assert.equal(executedOf('DeadlineExceeded', sent), 'maybe', sent)
   })
 
-  it('N9: of others the name says it, whatever the message ends with', () => {
+  it('N9: other errors say it by their name', () => {
     const nested = 'Shop@1.buy: Unavailable: Seats does not serve now; not executed'
     assert.equal(executedOf('ApplicationError', nested), 'maybe')
     assert.equal(executedOf('OutcomeUnknown', nested), 'maybe')
@@ -36,11 +35,56 @@ describe('errors of calls', () => {
 })
 
 describe('refusals', () => {
-  it('have problem and fix as fields, also beyond a process', () => {
+  it('have problem and fix as fields', () => {
     const local = new Refusal('Usage', 'a; b', { fix: 'c; d' })
     assert.deepEqual([local.problem, local.fix, local.message], ['a; b', 'c; d', 'a; b; c; d'])
+  })
+
+  it('of another process are split at the first semicolon', () => {
     const received = receivedRefusal('Usage', 'the port is taken; give another; or none')
     assert.deepEqual([received.problem, received.fix], ['the port is taken', 'give another; or none'])
-    assert.equal(new Refusal('Usage', 'no').fix, undefined)
+  })
+
+  it('are made from a message alone, as released programs do', () => {
+    const cause = new Error('below')
+    const made = new Refusal('Usage', 'it is taken; give another', { cause })
+    assert.deepEqual([made.code, made.message, made.cause], ['Usage', 'it is taken; give another', cause])
+  })
+})
+
+describe('the codec of errors', () => {
+  const passed = (thrown: unknown, maxLength?: number): Error =>
+    decodeError(structuredClone(encodeError(thrown, maxLength)))
+
+  it('keeps a call error with its hints', () => {
+    const sent = new CallError('Misplaced', 'elsewhere', { retryAfterMs: 20, serves: [2, 3] })
+    assert.deepEqual(passed(sent), sent)
+  })
+
+  it('keeps a refusal with its fix', () => {
+    const sent = new Refusal('Locked', 'it is in use', { fix: 'stop the other' })
+    assert.deepEqual(passed(sent), sent)
+  })
+
+  it('keeps name and message of other errors', () => {
+    assert.equal(String(passed(new RangeError('too far'))), 'RangeError: too far')
+    assert.equal(String(passed(404)), 'Error: 404')
+  })
+
+  it('makes no call error of a name that it does not know', () => {
+    assert.equal(decodeError({ family: 'call', name: 'Invented', message: '' }) instanceof CallError, false)
+  })
+
+  it('bounds texts in both directions', () => {
+    assert.equal(passed(new Error('abcdef'), 3).message, 'abc')
+    const { name, message } = decodeError({ name: 'n'.repeat(100), message: 'abcdef' }, 3)
+    assert.deepEqual([name.length, message], [64, 'abc'])
+  })
+
+  it('drops hints that make no sense', () => {
+    for (const hints of [{ retryAfterMs: -1 }, { retryAfterMs: '5' }, { serves: [1] }, { serves: [1, 0.5] }]) {
+      const { retryAfterMs, serves } = decodeError({ family: 'call', name: 'Unavailable', ...hints }) as CallError
+      assert.deepEqual([retryAfterMs, serves], [undefined, undefined])
+    }
   })
 })

@@ -304,6 +304,17 @@ for (const [name, create] of forms) {
 const said = (frame: object) => Object.fromEntries(Object.entries(frame).filter(([, value]) => value !== undefined))
 
 describe('calls: frames', () => {
+  it('N9: whatever hosted code throws makes a frame that the other end accepts', () => {
+    const named = (fields: object): Error => Object.assign(new Error('no'), { name: 'Disallowed', ...fields })
+    for (const [thrown, name] of [
+      [named({}), 'Disallowed'],
+      [named({ serves: 'all' }), 'Disallowed'],
+      [new RangeError('far'), 'ApplicationError'],
+      [{ name: 'Disallowed' }, 'ApplicationError']
+    ] as const)
+      assert.partialDeepStrictEqual(readFromCallee(writeFrame(errorFrame(1, thrown)).subarray(4)), { name })
+  })
+
   it('N9: a retry hint of hosted code is bounded to what the other end accepts', () => {
     for (const [retryAfterMs, told] of [
       [Number.POSITIVE_INFINITY, 86_400_000],
