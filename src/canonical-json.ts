@@ -48,18 +48,22 @@ export function encode(value: unknown): Uint8Array {
 /** Where a name lies in the first header of a tar file, and the first file of every upgrade. */
 const FIRST_OF_UPGRADE = 'entry.json\0'
 
+const ANOTHER_FILE = 'give another file'
+
+export const EMPTY_FILE = { problem: 'it is empty', fix: 'copy it or make it again' }
+
 /** What the contents of a file are that is none of those expected, with the fix; undefined if that cannot be told. */
-export function mistakenFor(bytes: Uint8Array): string | undefined {
+export function mistakenFor(bytes: Uint8Array): { problem: string; fix: string } | undefined {
   const [first, second] = bytes
   const begin = new TextDecoder('latin1').decode(bytes.subarray(0, 200))
-  if (begin.trim() === '' && bytes.length <= 200) return 'it is empty; copy it or make it again'
+  if (begin.trim() === '' && bytes.length <= 200) return EMPTY_FILE
   const isWide = (first === 0xff && second === 0xfe) || (first === 0xfe && second === 0xff) || /^(.\0){8}/s.test(begin)
-  if (isWide) return 'it is in UTF-16, as some editors and shells write text; save it as UTF-8'
+  if (isWide) return { problem: 'it is in UTF-16, as some editors and shells write text', fix: 'save it as UTF-8' }
   const key = /-----BEGIN [A-Z ]*(PUBLIC|PRIVATE) KEY/.exec(begin)?.[1]
-  if (key !== undefined) return `it is a ${key.toLowerCase()} key; give another file`
-  if (begin.startsWith(FIRST_OF_UPGRADE)) return 'it is an upgrade file; give another file'
+  if (key !== undefined) return { problem: `it is a ${key.toLowerCase()} key`, fix: ANOTHER_FILE }
+  if (begin.startsWith(FIRST_OF_UPGRADE)) return { problem: 'it is an upgrade file', fix: ANOTHER_FILE }
   return begin.startsWith('{"signatures"')
-    ? 'it is signed metadata, such as a root.json or a statement; give another file'
+    ? { problem: 'it is signed metadata, such as a root.json or a statement', fix: ANOTHER_FILE }
     : undefined
 }
 
@@ -71,9 +75,11 @@ export function decode(bytes: Uint8Array, limit: number, what: string): unknown 
   try {
     return JSON.parse(new TextDecoder('utf-8', { fatal: true }).decode(bytes))
   } catch (cause) {
-    const found =
-      mistakenFor(bytes) ?? 'it is not JSON in UTF-8, perhaps since it is truncated; fetch it or make it again'
-    throw new Refusal('Malformed', `${what}: ${found}`, { cause })
+    const { problem, fix } = mistakenFor(bytes) ?? {
+      problem: 'it is not JSON in UTF-8, perhaps since it is truncated',
+      fix: 'fetch it or make it again'
+    }
+    throw new Refusal('Malformed', `${what}: ${problem}`, { fix, cause })
   }
 }
 

@@ -102,8 +102,11 @@ async function readable(handle: Source, path: string): Promise<Layout> {
     const begin = Buffer.alloc(200)
     const { bytesRead } = await handle.read(begin, 0, begin.length, 0)
     const found = begin.includes('entry.json') ? undefined : mistakenFor(begin.subarray(0, bytesRead))
-    const damaged = `not an upgrade file, or a damaged one (${(error as Error).message}); pack or copy it again`
-    throw new Refusal('Malformed', `${path}: ${found ?? damaged}`, { cause: error })
+    const { problem, fix } = found ?? {
+      problem: `not an upgrade file, or a damaged one (${(error as Error).message})`,
+      fix: 'pack or copy it again'
+    }
+    throw new Refusal('Malformed', `${path}: ${problem}`, { fix, cause: error })
   }
 }
 

@@ -1,7 +1,7 @@
 /** Reads and writes the configuration as a YAML file (SPEC J1). A JSON file is read too, since JSON is YAML. */
 import { readFileSync } from 'node:fs'
 import { Document, isMap, isNode, LineCounter, type Node, type Pair, parseDocument, type Scalar, visit } from 'yaml'
-import { mistakenFor } from '../../src/canonical-json.ts'
+import { EMPTY_FILE, mistakenFor } from '../../src/canonical-json.ts'
 import { attempt, Refusal } from '../../src/errors.ts'
 import { decodeText } from '../../src/text-decoding.ts'
 import { obstacle } from '../os/system-errors.ts'
@@ -74,8 +74,8 @@ function textOf(path: string): { text: string; undecoded?: Refusal } {
   const text = attempt(() => decodeText(path, bytes))
   const mistaken = mistakenFor(typeof text === 'string' ? Buffer.from(text) : bytes)
   // A file without any setting is one, too.
-  if (mistaken !== undefined && !mistaken.startsWith('it is empty'))
-    throw new Refusal('Usage', `--config ${path}: ${mistaken}`)
+  if (mistaken !== undefined && mistaken !== EMPTY_FILE)
+    throw new Refusal('Usage', `--config ${path}: ${mistaken.problem}`, { fix: mistaken.fix })
   if (typeof text === 'string') return { text }
   return {
     text: bytes.toString('utf8'),

@@ -1,8 +1,8 @@
 /** Reads the configuration of `upstart-peer` from flags, environment and file, in this order of precedence; and its help (SPEC J1). */
 import { parseArgs } from 'node:util'
 import type { z } from 'zod'
-import { didYouMean } from '../../src/did-you-mean.ts'
-import { Refusal } from '../../src/errors.ts'
+import { didYouMean, nearest } from '../../src/did-you-mean.ts'
+import { Refusal, splitReason } from '../../src/errors.ts'
 import type { ConfigurationFile } from './configuration-file.ts'
 import { plainVariables, withoutQuotes } from './environment.ts'
 import { type Configuration, configurationSchema, FIELDS, type Field, type Sources, TASKS } from './settings.ts'
@@ -147,10 +147,11 @@ function* fromFile(file: ConfigurationFile | null): Iterable<[string, Given]> {
   const known = FIELDS.map(({ name }) => name)
   for (const [name, value] of Object.entries(file.values)) {
     const source = file.placeOf([name])
-    if (!(known as string[]).includes(name))
-      throw new Refusal('Usage', `${source}: unknown setting ${name}${didYouMean(name, known)}`, {
-        fix: 'see upstart-peer --print-config'
-      })
+    if (!(known as string[]).includes(name)) {
+      const meant = nearest(name, known)
+      const fix = `${meant === null ? '' : `did you mean ${meant}?; `}see upstart-peer --print-config`
+      throw new Refusal('Usage', `${source}: unknown setting ${name}`, { fix })
+    }
     yield [name, { source, value: alone(name, value, source) }]
   }
 }
@@ -188,7 +189,10 @@ function refusalOf(
   const isOfFile = file !== null && source === file.placeOf([String(name)])
   const where = isOfFile ? `${file.placeOf(issue.path)}: ${issue.path.join('.')}` : (source ?? `--${field?.flag}`)
   const shown = valueAt(given.get(String(name))?.value, issue.path.slice(1))
-  return new Refusal('Usage', `${where}: ${shown}${issue.message}`, { fix: 'see upstart-peer --help' })
+  // The schema's library has one text for both.
+  const { problem, fix } = splitReason(issue.message)
+  const help = 'see upstart-peer --help'
+  return new Refusal('Usage', `${where}: ${shown}${problem}`, { fix: fix === undefined ? help : `${fix}; ${help}` })
 }
 
 /** The value that an issue is about, and a colon; empty if it is missing, or no text that fits a line. */

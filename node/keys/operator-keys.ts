@@ -53,16 +53,14 @@ function parsed(path: string, text: string, parse: () => KeyObject, what: string
     return parse()
   } catch (cause) {
     const isPublic = what === 'a private key' && text.includes('BEGIN PUBLIC KEY')
-    const fix = isPublic
-      ? `it is a public key; give the private one, ${path.replace(/\.pub$/, '')}`
+    const mistaken = isPublic
+      ? { problem: 'it is a public key', fix: `give the private one, ${path.replace(/\.pub$/, '')}` }
       : mistakenFor(Buffer.from(text))
-    throw new Refusal(
-      'Malformed',
-      `${path}: ${fix ?? `not ${what} in PEM; give a key file that "upstart keygen" wrote`}`,
-      {
-        cause
-      }
-    )
+    const { problem, fix } = mistaken ?? {
+      problem: `not ${what} in PEM`,
+      fix: 'give a key file that "upstart keygen" wrote'
+    }
+    throw new Refusal('Malformed', `${path}: ${problem}`, { fix, cause })
   }
 }
 

@@ -16,8 +16,8 @@ describe('upstart doctor --peer', () => {
     const code = await run(args, { connect, release: '1.2.3', terminal: { width: 0, out: say, error: say } as never })
     return { code, out: said.join('') }
   }
-  const examine = (name: RefusalName, message: string) =>
-    upstart(new Refusal(name, message), 'doctor', '--root', at('root.json'), '--peer', ADDRESS)
+  const examine = (name: RefusalName, problem: string, fix?: string) =>
+    upstart(new Refusal(name, problem, { fix }), 'doctor', '--root', at('root.json'), '--peer', ADDRESS)
 
   before(async () => {
     directory = await mkdtemp(join(tmpdir(), 'upstart-doctor-'))
@@ -29,12 +29,16 @@ describe('upstart doctor --peer', () => {
   })
   after(() => rm(directory, { recursive: true }))
 
-  it('J4: a peer that does not answer may be behind a firewall; one that refuses says itself what to do', async () => {
-    const silent = await examine('Unreachable', 'no answer; try another')
+  it('J4: a peer that does not answer may be behind a firewall', async () => {
+    const silent = await examine('Unreachable', 'no answer', 'try another')
     assert.match(silent.out, /BAD .*no answer; try another\n.*open its port in the firewall/s)
-    const refused = await examine('NotAdmitted', 'it has sent no ticket; give one')
+    assert.equal(silent.code, 1)
+  })
+
+  it('J4: a peer that refuses names the fix itself', async () => {
+    const refused = await examine('NotAdmitted', 'it has sent no ticket', 'give one')
     assert.match(refused.out, /BAD .*NotAdmitted: it has sent no ticket\n\s+fix: give one\n/s)
-    assert.deepEqual([silent.code, refused.code], [1, 1])
+    assert.equal(refused.code, 1)
   })
 
   it('J4: a mistake in the command is no finding', async () => {

@@ -353,7 +353,7 @@ export const CASES: Case[] = [
     ...daemon('--data', '/proc/peer/data', '--root', 'root.json'),
     name: 'Usage',
     code: 1,
-    names: ['/proc/peer/data']
+    names: ['/proc/peer ']
   },
   {
     about: 'nothing said to upstart-peer',

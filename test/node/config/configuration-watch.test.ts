@@ -2,12 +2,14 @@ import assert from 'node:assert/strict'
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { readConfiguration } from '../../../node/config/configuration-loader.ts'
 import { ConfigurationWatch } from '../../../node/config/configuration-watch.ts'
 import type { Configuration } from '../../../node/config/settings.ts'
+import type { Refusal } from '../../../src/errors.ts'
 import { until } from '../../harness/fleet.ts'
 
 describe('configuration file', () => {
-  it('J1: what changed while the peer started is followed, too, and later changes', async () => {
+  it('J1: changes are followed, also those during the start', async () => {
     const directory = await mkdtemp(join(tmpdir(), 'upstart-configuration-'))
     const file = join(directory, 'peer.yaml')
     const read = async () => ({ name: await readFile(file, 'utf8') }) as Configuration
@@ -23,6 +25,24 @@ describe('configuration file', () => {
       assert.deepEqual(followed, ['changed while it started', 'changed again'])
     } finally {
       watch.close()
+      await rm(directory, { recursive: true })
+    }
+  })
+
+  it('J9: a mistake has its whole fix in the field that the status shows', async () => {
+    const directory = await mkdtemp(join(tmpdir(), 'upstart-configuration-'))
+    const file = join(directory, 'peer.yaml')
+    try {
+      for (const [text, fix] of [
+        ['lables: {}', /^did you mean labels\?; see /],
+        ['ticket: ~/ticket', /^write .*ticket; see /],
+        ['-----BEGIN PUBLIC KEY-----', /^give another file$/]
+      ] as const) {
+        await writeFile(file, text)
+        const read = readConfiguration(['--config', file, '--data', 'data', '--root', 'root.json'], {})
+        await assert.rejects(read, (refusal: Refusal) => fix.test(refusal.fix ?? '') && !refusal.problem.includes('; '))
+      }
+    } finally {
       await rm(directory, { recursive: true })
     }
   })
