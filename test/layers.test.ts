@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { globSync, readFileSync } from 'node:fs'
+import { existsSync, globSync, readFileSync } from 'node:fs'
 import { dirname, join, normalize } from 'node:path'
 
 const ROOT = join(import.meta.dirname, '..')
@@ -65,7 +65,6 @@ const LAYERS = {
     'sim/runs',
     'sim/report',
     'sim/cli',
-    'sim/permits',
     'sim/swarm'
   ]
 }
@@ -77,6 +76,14 @@ function imports(file: string): string[] {
   return [...text.matchAll(/\b(?:from|import)\s*\(?\s*'(\.[^']+)'/g)].map(([, path]) =>
     normalize(join(dirname(file), path!))
   )
+}
+
+/** The files, and all that they import, directly or not. */
+function withImported(files: readonly string[]): string[] {
+  const found = new Set(files)
+  // Texts in tests have imports of files that do not exist.
+  for (const file of found) for (const target of imports(file)) if (existsSync(join(ROOT, target))) found.add(target)
+  return [...found]
 }
 
 describe('layers', () => {
@@ -94,6 +101,27 @@ describe('layers', () => {
         )
       assert.deepEqual(upward, [])
     })
+
+  it('the tests of the core do not load the simulator', () => {
+    const loaded = withImported(globSync('test/src/**/*.ts', { cwd: ROOT }))
+    assert.ok(loaded.includes('src/overlay/peer.ts'))
+    assert.deepEqual(
+      loaded.filter((file) => /^(test\/)?sim\//.test(file)),
+      []
+    )
+  })
+
+  it('the package has no swarm', () => {
+    const { include, exclude } = JSON.parse(readFileSync(join(ROOT, 'tsconfig.build.json'), 'utf8'))
+    const sources = globSync(`{${include.join(',')}}/**/*.ts`, { cwd: ROOT, exclude })
+    // The compiler also builds an excluded file if another one imports it.
+    const built = withImported(sources)
+    assert.ok(built.includes('sim/cli/main.ts'))
+    assert.deepEqual(
+      built.filter((file) => file.startsWith('sim/swarm/')),
+      []
+    )
+  })
 
   it('no files import each other in a circle', () => {
     const imported = new Map(
