@@ -118,7 +118,7 @@ const NOT_EXECUTED: ReadonlySet<string> = new Set<CallErrorName>([
   'Forbidden',
   'Misplaced'
 ])
-/** These tell it by the end of their message, since that is all that peers of every release send of it. */
+/** These state it at the end of their message, since that is all that peers of every release send of it. */
 const MAY_HAVE_WAITED: ReadonlySet<string> = new Set<CallErrorName>(['DeadlineExceeded', 'Cancelled'])
 const ENDED_WAITING = /\b(not|before (it|the call) was) (executed|sent)$/
 

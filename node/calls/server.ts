@@ -213,7 +213,7 @@ export class CallServer {
     this.#deadlines.watch(running.endsAt)
   }
 
-  /** In time for the caller to hear why, and where it may call instead. */
+  /** Early enough for the caller to receive the reason, and where it may call instead. */
   #refuseWaiting(running: RunningCall): void {
     const text = 'too many calls of this caller wait here; not executed'
     this.#stop(running, new CallError('Unavailable', text, { retryAfterMs: RETRY_AFTER_MS }))

@@ -100,7 +100,7 @@ export function written(configuration: Configuration, sources: Sources): string 
  *
  * @param isJson without comments
  */
-export function given(
+export function givenAsFile(
   configuration: Configuration,
   sources: Sources,
   file: ConfigurationFile | null,

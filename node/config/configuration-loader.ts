@@ -27,7 +27,7 @@ const CALLED_ELSEWHERE: Readonly<Record<string, string>> = {
 }
 const CONFIG_VARIABLE = 'UPSTART_PEER_CONFIG'
 
-export type Request =
+export type Invocation =
   | {
       action: 'run' | 'print' | 'write' | 'peer-id'
       configuration: Configuration
@@ -48,7 +48,7 @@ interface Given {
 }
 
 /** @throws Refusal Usage, in one line with the fix */
-export async function readConfiguration(args: string[], variables: NodeJS.ProcessEnv = {}): Promise<Request> {
+export async function readConfiguration(args: string[], variables: NodeJS.ProcessEnv = {}): Promise<Invocation> {
   const environment = plainVariables(variables)
   const values = flags(args)
   if (values['help'] === true) return { action: 'help' }

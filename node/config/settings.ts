@@ -32,7 +32,7 @@ export interface FieldHelp {
   otherwise?: string
   /** @default the field's name without its unit, in words joined by hyphens */
   flag?: string
-  /** The variable by which `upstart` is told the same. It counts where nothing else gives the value. */
+  /** The variable from which `upstart` reads the same value. It counts where nothing else gives the value. */
   shared?: string
 }
 

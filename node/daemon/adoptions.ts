@@ -156,7 +156,7 @@ export class AdoptionRequests {
         break
       case 'listen':
         await this.#loadListeners()
-        this.#takePorts(name).catch((error: unknown) =>
+        this.#acquirePorts(name).catch((error: unknown) =>
           this.#init.log.error({ error }, 'the ports of an adopted class could not be taken')
         )
         break
@@ -261,7 +261,7 @@ export class AdoptionRequests {
    * Opens the listeners of a class as soon as its service has released their ports. Requests wait from then on, until the object is
    * installed or the adoption is given up. Ends with the command, whose operator may start the service by hand.
    */
-  async #takePorts(name: string): Promise<void> {
+  async #acquirePorts(name: string): Promise<void> {
     const { core, data, listeners } = this.#init
     const [{ isPortTaken }, { isAtWork }] = await Promise.all([
       import('../os/listening-ports.ts'),

@@ -21,7 +21,7 @@ const MAX_PLACEMENTS = 4
 /** Callees whose served versions are stored. */
 const MAX_REMEMBERED = 1_000
 /** An object that was given SOs, and does not use them, is given them again after this time, ms. */
-const GIVEN_MS = 10_000
+const MOVE_AGAIN_MS = 10_000
 /** Retry hint, ms: a bundle is being fetched, or the callee changes its version. */
 const RETRY_MS = 200
 
@@ -233,7 +233,7 @@ export class CallerSideCalls {
     if (by === undefined || place === undefined) return
     const key = [by, plan.object, call.version, plan.delegate.version].join('\n')
     const now = performance.now()
-    if (now - (this.#movedAt.get(key) ?? Number.NEGATIVE_INFINITY) < GIVEN_MS) return
+    if (now - (this.#movedAt.get(key) ?? Number.NEGATIVE_INFINITY) < MOVE_AGAIN_MS) return
     if (this.#movedAt.size >= MAX_REMEMBERED) this.#movedAt.clear()
     this.#movedAt.set(key, now)
     const needs = placement.links.map((link) => link.needs)

@@ -37,7 +37,7 @@ export interface ListeningInit extends Pick<Configuration, 'listen' | 'announce'
 }
 
 /** The network, which can change its listening addresses while it runs. */
-export interface Listener {
+export interface ListeningNetwork {
   listen(addresses: string[]): Promise<void>
 }
 
@@ -78,7 +78,7 @@ export class Listening {
   }
 
   /** Listens on the new addresses when those of this host have changed. @returns how to stop */
-  follow(listener: Listener, everyMs = COMPARE_MS): () => void {
+  follow(listener: ListeningNetwork, everyMs = COMPARE_MS): () => void {
     if (!this.#isChosen) return () => undefined
     const { log } = this.#init
     const timer = setInterval(() => {
@@ -99,7 +99,7 @@ export class Listening {
     return this.#init.announce.length === 0 && this.addresses.length > 0 && !this.addresses.some(isBeyondLoopback)
   }
 
-  async #compare(listener: Listener): Promise<void> {
+  async #compare(listener: ListeningNetwork): Promise<void> {
     const hosts = hostAddresses()
     if (this.addresses.every((address) => hosts.some((host) => address.startsWith(`${host}/`)))) return
     const before = this.addresses

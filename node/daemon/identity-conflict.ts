@@ -10,7 +10,7 @@ import { attestationForm } from '../../src/overlay/protocol/attestation-signing.
 import type { Event } from '../../src/overlay/protocol/events.ts'
 import type { Problem } from '../config/setting-problems.ts'
 import type { PeerKey } from '../keys/peer-key.ts'
-import type { Pair } from '../network/attest-protocol.ts'
+import type { ProcessPair } from '../network/attest-protocol.ts'
 import { OwnDuplicates, PeerDuplicates } from '../network/duplicate-search.ts'
 import type { Network, NetworkHandlers } from '../network/network.ts'
 import type { Store } from '../store/store.ts'
@@ -19,7 +19,7 @@ import type { Store } from '../store/store.ts'
 const RETRY_MS = 1_000
 const ALARM = 'DuplicateIdentity'
 /** Key of the store: before its last restart this peer stopped serving in favour of another process. */
-const GAVE_WAY = 'gave-way'
+const HAS_YIELDED = 'gave-way'
 
 export interface IdentityConflictInit {
   readonly key: PeerKey
@@ -51,8 +51,8 @@ export class IdentityConflict {
       log.error({ error }, 'a check whether another process runs failed on this host')
     this.#duplicates = new OwnDuplicates({
       ...{ network, form, addressesOf, failed },
-      gaveWay: store.read().get(GAVE_WAY) === true,
-      changed: (standing) => this.#changed(standing)
+      hasYielded: store.read().get(HAS_YIELDED) === true,
+      changed: (status) => this.#changed(status)
     })
     this.#peerDuplicates = new PeerDuplicates({
       ...{ fleet: network.fleet, form, failed },
@@ -102,7 +102,7 @@ export class IdentityConflict {
 
   /** Reported to operators as long as another process lives. */
   problems(): Problem[] {
-    const { role, others } = this.#duplicates.standing
+    const { role, others } = this.#duplicates.status
     if (role !== 'stopped' && others.length === 0) return []
     const { directory } = this.#init
     return [{ source: 'identity', value: '', grade: 'bad', cause: this.#reason, fix: fixOf(directory) }]
@@ -114,7 +114,7 @@ export class IdentityConflict {
   }
 
   get #reason(): string {
-    const { role, others } = this.#duplicates.standing
+    const { role, others } = this.#duplicates.status
     const own = at(this.#init.network.addresses())
     const elsewhere = at(others.flatMap(({ addresses }) => addresses))
     if (role !== 'stopped')
@@ -136,13 +136,13 @@ export class IdentityConflict {
     const duplicates = others.flatMap(({ addresses }) => addresses).slice(0, 8)
     if (role !== 'stopped') return post({ type: 'annex', fields: { duplicates } })
     this.#isWithdrawn = true
-    const kept = attempt(() => store.commit({ put: [[GAVE_WAY, true]], delete: [] }))
+    const kept = attempt(() => store.commit({ put: [[HAS_YIELDED, true]], delete: [] }))
     // Without it the next start may take the place of the other process, and that of this one must end in any case.
     if (kept instanceof Refusal) log.warn({ reason: kept.message }, 'it is not stored that another process serves')
     withdrawn(this.#reason, duplicates)
   }
 
-  #found(peer: string, processes: Pair): void {
+  #found(peer: string, processes: ProcessPair): void {
     const [one, other] = processes.map((process) =>
       process === undefined ? 'one of a release that cannot be asked' : `one${at(process.addresses)}`
     )

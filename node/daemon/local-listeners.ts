@@ -21,7 +21,7 @@ export interface LocalListenersInit
   returning: ReadonlyMap<string, ReturningService>
 }
 
-export interface ProxyListener {
+export interface ProxyState {
   /** As the flag has it. */
   value: string
   place: Place
@@ -115,7 +115,7 @@ export class LocalListeners {
   }
 
   /** The `--proxy` listeners of a class. */
-  proxiesOf(className: string): ProxyListener[] {
+  proxiesOf(className: string): ProxyState[] {
     const waiting = new Map(this.waiting().map(({ text, refusal }) => [text, refusal.message]))
     const allowed = new Set(this.#allowed().proxy)
     return this.#configured.proxy

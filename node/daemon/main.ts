@@ -67,11 +67,11 @@ async function main(args: string[]): Promise<void> {
     }
     case 'write': {
       const { configuration, sources, read, target = '' } = request
-      const [{ given }, { writeWhole }] = await Promise.all([
+      const [{ givenAsFile }, { writeWhole }] = await Promise.all([
         import('../config/configuration-file.ts'),
         import('../os/whole-file.ts')
       ])
-      const text = given(configuration, sources, read, /\.json$/i.test(target))
+      const text = givenAsFile(configuration, sources, read, /\.json$/i.test(target))
       // Readable for the user that runs the peer, although root writes it. The file names keys and tickets, and has none.
       await writeWhole(target, Buffer.from(text), 0o644)
       return await print(`${target} written\n`)

@@ -116,7 +116,7 @@ export class OwnAnnex {
   readonly #failing = new Map<string, { attempt: number; percent: number }>()
   #published: AnnexFields
   #endPolls: (() => void) | undefined
-  /** Peer → the name that it had at the last look. */
+  /** Peer → the name that it had at the last poll. */
   readonly #names = new Map<string, string | undefined>()
 
   constructor(init: OwnAnnexInit) {
@@ -172,7 +172,7 @@ export class OwnAnnex {
     this.#endPolls?.()
   }
 
-  /** Tells what has changed. */
+  /** Posts the fields of the annex if they have changed. */
   publishChanges(): void {
     const [health, faults] = [this.#health(), this.#faults()]
     this.#noteNames()

@@ -20,10 +20,10 @@ export async function readTicket(path: string, fix = FIX): Promise<string> {
 }
 
 /** Labels and classes with which this peer takes part: those of its configuration, within the bounds of its ticket. */
-export type Standing = Pick<Configuration, 'labels' | 'classes'> & { ticket?: string }
+export type Entitlement = Pick<Configuration, 'labels' | 'classes'> & { ticket?: string }
 
 /** In a private fleet. @throws Refusal NotAdmitted, with the fix, unless a ticket names this peer */
-export async function standingOf(configuration: Configuration, trust: Trust, peer: string): Promise<Standing> {
+export async function entitlementOf(configuration: Configuration, trust: Trust, peer: string): Promise<Entitlement> {
   const { labels, classes, ticket: path } = configuration
   const fix = `have an operator make one ("upstart admit ${peer}")`
   if (path === null) {

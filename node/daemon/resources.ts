@@ -21,7 +21,7 @@ import { openStore, type Store } from '../store/store.ts'
 import { Listening, ownAddress } from './default-listen-address.ts'
 import { InstalledRelease } from './installed-release.ts'
 import { contactsOf } from './joining.ts'
-import type { Standing, TicketFile } from './own-ticket.ts'
+import type { Entitlement, TicketFile } from './own-ticket.ts'
 
 const MIB = 1024 * 1024
 
@@ -52,7 +52,7 @@ export interface Resources {
   readonly snapshot: ReadonlyMap<string, unknown>
   readonly trust: Trust
   readonly key: PeerKey
-  readonly standing: Standing
+  readonly entitlement: Entitlement
   /** Undefined in an open fleet, which does not load the code for tickets. */
   readonly TicketFile: typeof TicketFile | undefined
   readonly bundles: Bundles
@@ -93,7 +93,7 @@ export async function openResources(options: PeerOptions, opened: CloseStack): P
 
   const { store, key, trust } = await openPeerStore(options, opened)
   const tickets = trust.isPrivate ? await import('./own-ticket.ts') : undefined
-  const standing = (await tickets?.standingOf(options, trust, key.peer)) ?? { labels, classes }
+  const entitlement = (await tickets?.entitlementOf(options, trust, key.peer)) ?? { labels, classes }
 
   const bundles = await openBundles(join(data, 'bundles'), {
     quotaBytes: options.bundleQuotaMib * MIB,
@@ -118,7 +118,7 @@ export async function openResources(options: PeerOptions, opened: CloseStack): P
     snapshot: store.read(),
     trust,
     key,
-    standing,
+    entitlement,
     TicketFile: tickets?.TicketFile,
     bundles,
     host,

@@ -80,7 +80,7 @@ export function createRunningCore(resources: Resources): RunningCore {
   return { core, loop, upcalls, changes, logs, post: (event) => loop.post(event), now: () => loop.time() }
 }
 
-function peerInit({ options, snapshot, network, key, standing, sandbox }: Resources): PeerInit {
+function peerInit({ options, snapshot, network, key, entitlement, sandbox }: Resources): PeerInit {
   const { name, group, drainMs, keepMs, adopt, uploadHours } = options
   const seed = randomBytes(6).readUIntBE(0, 6)
   return {
@@ -88,7 +88,7 @@ function peerInit({ options, snapshot, network, key, standing, sandbox }: Resour
     group,
     annex: namesOf(name, snapshot),
     addresses: network.addresses(),
-    ...standing,
+    ...entitlement,
     adopt,
     ...(sandbox.bwrap === null ? {} : { allowed: options.allow }),
     bootstrap: contactsOf(options.bootstrap),

@@ -97,7 +97,7 @@ class Repair {
       log.info({ peer, reason: error.message }, 'not reached')
       return
     }
-    if (ticket !== undefined) this.#network.send(peer, { kind: 'ticket', ticket, ...this.#said })
+    if (ticket !== undefined) this.#network.send(peer, { kind: 'ticket', ticket, ...this.#rootField })
     const keys = SIGNED_KEYS.flatMap((kind) => [...store.damaged].filter((key) => key.startsWith(kind)).sort())
     for (const key of keys) {
       if (this.#isOver) return
@@ -117,7 +117,7 @@ class Repair {
     this.#changes.close()
   }
 
-  get #said(): { root?: Head } {
+  get #rootField(): { root?: Head } {
     const { version, hash } = this.#trust.root
     return version === 1 ? {} : { root: { version, hash } }
   }
@@ -130,7 +130,7 @@ class Repair {
     const last = key.startsWith('entry/') ? version - 1 : Math.max(0, ...heads.map((one) => one.version))
     return {
       kind: 'digest',
-      ...this.#said,
+      ...this.#rootField,
       tips: heads.filter((one) => one.version === last).slice(0, MAX_TIPS),
       statements: [],
       slice: [sliceOf(hash, MAX_SLICES), MAX_SLICES],

@@ -11,11 +11,11 @@ import { unreadable } from '../os/system-errors.ts'
 const MIN_LENGTH = 8
 const MAX_LENGTH = 1024
 
-let taken: string | undefined
+let fromEnvironment: string | undefined
 
 /** Removes the passphrase from the environment, so that programs started by this one do not inherit it. */
 export function takePassphrase(environment: NodeJS.ProcessEnv = process.env): void {
-  taken = environment['UPSTART_PASSPHRASE'] ?? taken
+  fromEnvironment = environment['UPSTART_PASSPHRASE'] ?? fromEnvironment
   delete environment['UPSTART_PASSPHRASE']
 }
 
@@ -27,7 +27,7 @@ export async function readPassphrase(what: string, isNew = false): Promise<strin
     const text = await readFile(file, 'utf8').catch(unreadable(file, 'UPSTART_PASSPHRASE_FILE names it'))
     return checked(text.replace(/\r?\n$/, ''), isNew, file)
   }
-  if (taken !== undefined) return checked(taken, isNew, 'UPSTART_PASSPHRASE')
+  if (fromEnvironment !== undefined) return checked(fromEnvironment, isNew, 'UPSTART_PASSPHRASE')
   if (!process.stdin.isTTY) {
     const text = `${what} is encrypted, and there is no terminal to ask for its passphrase`
     throw new Refusal('Usage', text, {

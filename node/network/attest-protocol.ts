@@ -183,14 +183,14 @@ export class WireRespondent implements Respondent {
 }
 
 /** Two live processes, in the order of the respondents; undefined: of a release that attests nothing. */
-export type Pair = readonly [Attestation | undefined, Attestation | undefined]
+export type ProcessPair = readonly [Attestation | undefined, Attestation | undefined]
 
 /** Whether two respondents are different processes of one peer (SPEC I6). Undefined where that is not proven. Throws Refusal. */
 export async function inquire(
   peer: string,
   form: AttestationForm,
   respondents: readonly [Respondent, Respondent]
-): Promise<Pair | undefined> {
+): Promise<ProcessPair | undefined> {
   const inquiry = new Inquiry(peer, form, randomBytes(32))
   for (let { next } = inquiry; next !== undefined; next = inquiry.next) {
     const answer = await respondents[next.way].ask(next.chain)

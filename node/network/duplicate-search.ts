@@ -15,7 +15,7 @@ import {
   AttestWire,
   inquire,
   OPEN_TIMEOUT_MS,
-  type Pair,
+  type ProcessPair,
   type Respondent,
   serveAttest,
   WireRespondent
@@ -40,10 +40,10 @@ export interface OwnDuplicatesInit {
   /** The known addresses of a peer. */
   addressesOf(peer: string): readonly string[]
   /** The role of this process among those with its identity has changed. */
-  changed(standing: DuplicateStatus): void
+  changed(status: DuplicateStatus): void
   failed(error: unknown): void
   /** This process stopped for another one before it was restarted. @default false */
-  readonly gaveWay?: boolean
+  readonly hasYielded?: boolean
   /** How often the state is checked while other processes are known, ms. @default 5000 */
   readonly tickMs?: number
 }
@@ -57,7 +57,7 @@ export class OwnDuplicates {
   readonly #process: OwnProcess
   readonly #self: Respondent = { ask: async (chain) => this.#attest(chain), close: () => undefined }
   #intermediaries: readonly string[] = []
-  #standing: DuplicateStatus = { role: 'undecided', others: [] }
+  #status: DuplicateStatus = { role: 'undecided', others: [] }
   /** Last known addresses of other processes. */
   #elsewhere: readonly string[] = []
   /** Addresses in records that this process did not sign, until they are dialled. */
@@ -72,8 +72,8 @@ export class OwnDuplicates {
   constructor(init: OwnDuplicatesInit) {
     this.#init = init
     const draw = (): string => randomBytes(8).toString('hex')
-    const { network, form, gaveWay = false } = init
-    this.#process = new OwnProcess({ peer: network.peer, form, draw, hasYielded: gaveWay })
+    const { network, form, hasYielded = false } = init
+    this.#process = new OwnProcess({ peer: network.peer, form, draw, hasYielded })
   }
 
   /** Called before the network accepts connections: a process that does not answer is taken for one of an older release. */
@@ -81,8 +81,8 @@ export class OwnDuplicates {
     await serveAttest(this.#init.network, (request, from) => this.#answer(request, from))
   }
 
-  get standing(): DuplicateStatus {
-    return this.#standing
+  get status(): DuplicateStatus {
+    return this.#status
   }
 
   /** Called whenever this peer gets its first neighbour, or loses its last one. */
@@ -128,13 +128,13 @@ export class OwnDuplicates {
 
   /** Reports a changed role, and runs the timer as long as another process may exist. */
   #update(): void {
-    const standing = this.#process.status(performance.now())
-    const before = this.#standing
-    this.#standing = standing
-    const found = standing.others.flatMap(({ addresses }) => addresses)
+    const status = this.#process.status(performance.now())
+    const before = this.#status
+    this.#status = status
+    const found = status.others.flatMap(({ addresses }) => addresses)
     if (found.length > 0) this.#elsewhere = found
-    if (roleAndOthers(standing) !== roleAndOthers(before)) this.#init.changed(standing)
-    const isAlone = standing.others.length === 0 && standing.role !== 'stopped' && this.#suspected.length === 0
+    if (roleAndOthers(status) !== roleAndOthers(before)) this.#init.changed(status)
+    const isAlone = status.others.length === 0 && status.role !== 'stopped' && this.#suspected.length === 0
     if (isAlone || this.#closing.signal.aborted) {
       clearInterval(this.#timer)
       this.#timer = undefined
@@ -145,7 +145,7 @@ export class OwnDuplicates {
     this.#update()
     if (this.#searching !== undefined || this.#closing.signal.aborted) return
     const now = performance.now()
-    const { role, others } = this.#standing
+    const { role, others } = this.#status
     // One process searches for both: the stopped one, which is idle, or this one where the other's release cannot.
     const isSearcher = role === 'stopped' || others.some(({ process }) => process === null)
     if (this.#suspected.length > 0 && this.#suspectAt <= now) {
@@ -179,7 +179,7 @@ export class OwnDuplicates {
   }
 }
 
-/** What operators are told of a standing: without the time at which the others were last seen. */
+/** The part of a status that operators see: without the time at which the others were last seen. */
 const roleAndOthers = ({ role, others }: DuplicateStatus): string =>
   JSON.stringify([role, others.map(({ process, addresses }) => [process, addresses])])
 
@@ -195,7 +195,7 @@ interface Search {
 
 /** Another process of this peer, and the address at which it answered, its own or that of an intermediary. */
 interface FoundProcess {
-  readonly processes: Pair
+  readonly processes: ProcessPair
   readonly address: string
 }
 
@@ -256,7 +256,7 @@ export interface PeerDuplicatesInit {
   readonly fleet: string
   readonly form: AttestationForm
   /** A peer has two live processes. */
-  found(peer: string, processes: Pair): void
+  found(peer: string, processes: ProcessPair): void
   failed(error: unknown): void
   /** @default 5000 */
   readonly pauseMs?: number

@@ -127,7 +127,7 @@ const replySchema = z.discriminatedUnion('answer', [
   z.strictObject({ answer: z.literal('bytes'), bytes: bytes(MAX_PIECE_BYTES) }),
   z.strictObject({ answer: z.literal('refused'), name: z.string().max(40), text: z.string().max(MAX_TEXT) })
 ])
-export type Request = z.infer<typeof requestSchema>
+export type ControlRequest = z.infer<typeof requestSchema>
 type Reply = z.infer<typeof replySchema>
 
 export async function serveControl(wires: Wires, handlers: ControlHandlers, limits: ControlLimits = {}): Promise<void> {
@@ -227,7 +227,7 @@ async function answered(payload: Uint8Array, handlers: ControlHandlers, client: 
 }
 
 /** @throws Refusal Malformed */
-export function requestOf(payload: Uint8Array): Request {
+export function requestOf(payload: Uint8Array): ControlRequest {
   const parsed = requestSchema.safeParse(decode(payload))
   if (parsed.success) return parsed.data
   const issue = parsed.error.issues[0]
@@ -236,7 +236,7 @@ export function requestOf(payload: Uint8Array): Request {
   })
 }
 
-async function answerTo(request: Request, handlers: ControlHandlers, client: ControlClient): Promise<Reply> {
+async function answerTo(request: ControlRequest, handlers: ControlHandlers, client: ControlClient): Promise<Reply> {
   switch (request.op) {
     case 'ticket':
       client.ticket = request.ticket
@@ -391,7 +391,7 @@ class ControlWire implements Control {
     await this.#wire.close()
   }
 
-  async #request(request: Request): Promise<Reply> {
+  async #request(request: ControlRequest): Promise<Reply> {
     const frame = frameOf(request, MAX_REQUEST_BYTES)
     if (!this.open) throw this.#unreachable(this.#ended ?? 'closed')
     const reply = await new Promise<Reply>((resolve, reject) => {

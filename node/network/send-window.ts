@@ -20,13 +20,13 @@ const MEASURED_MS = 10_000
  * The best that parts have shown within some seconds. A receiver that is busy delays many of them, and only the quickest show what
  * the line can do.
  */
-interface Shown {
+interface Measurement {
   readonly since: number
   bytesPerMs: number
   leastMs: number
 }
 
-const nothingShown = (since: number): Shown => ({ since, bytesPerMs: 0, leastMs: Number.POSITIVE_INFINITY })
+const emptyMeasurement = (since: number): Measurement => ({ since, bytesPerMs: 0, leastMs: Number.POSITIVE_INFINITY })
 
 interface Part {
   readonly bytes: number
@@ -42,8 +42,8 @@ export class SendWindow {
   #inFlight = 0
   #confirmed = 0
   #confirmedAt = 0
-  #shown = nothingShown(0)
-  #before = nothingShown(0)
+  #current = emptyMeasurement(0)
+  #previous = emptyMeasurement(0)
 
   constructor(now: () => number = () => performance.now()) {
     this.#now = now
@@ -51,15 +51,15 @@ export class SendWindow {
 
   /** Twice what the line carries in a round trip, so that a faster line shows. */
   get #limit(): number {
-    const bytesPerMs = Math.max(this.#shown.bytesPerMs, this.#before.bytesPerMs)
+    const bytesPerMs = Math.max(this.#current.bytesPerMs, this.#previous.bytesPerMs)
     if (bytesPerMs === 0) return LEAST_BYTES
-    const leastMs = Math.min(this.#shown.leastMs, this.#before.leastMs)
+    const leastMs = Math.min(this.#current.leastMs, this.#previous.leastMs)
     return Math.max(LEAST_BYTES, Math.min(MOST_BYTES, bytesPerMs * (2 * leastMs + DELAY_MS)))
   }
 
   /** Length of the next part; 0: wait until one is confirmed. */
   get room(): number {
-    if (this.#inFlight > 0 && this.#now() > this.#shown.since + MEASURED_MS) return 0
+    if (this.#inFlight > 0 && this.#now() > this.#current.since + MEASURED_MS) return 0
     const limit = this.#limit
     const part = Math.floor(limit / PARTS)
     return this.#inFlight + part <= limit ? part : 0
@@ -69,9 +69,9 @@ export class SendWindow {
     const now = this.#now()
     if (this.#inFlight === 0) {
       this.#confirmedAt = now
-      if (now > this.#shown.since + MEASURED_MS) {
-        this.#before = this.#shown
-        this.#shown = nothingShown(now)
+      if (now > this.#current.since + MEASURED_MS) {
+        this.#previous = this.#current
+        this.#current = emptyMeasurement(now)
       }
     }
     this.#parts.push({ bytes, sentAt: now, confirmed: this.#confirmed, confirmedAt: this.#confirmedAt })
@@ -86,9 +86,9 @@ export class SendWindow {
     this.#inFlight -= part.bytes
     this.#confirmed += part.bytes
     this.#confirmedAt = now
-    const shown = this.#shown
-    shown.leastMs = Math.min(shown.leastMs, Math.max(LEAST_MS, now - part.sentAt))
+    const measured = this.#current
+    measured.leastMs = Math.min(measured.leastMs, Math.max(LEAST_MS, now - part.sentAt))
     const bytesPerMs = (this.#confirmed - part.confirmed) / Math.max(LEAST_MS, now - part.confirmedAt)
-    shown.bytesPerMs = Math.max(shown.bytesPerMs, bytesPerMs)
+    measured.bytesPerMs = Math.max(measured.bytesPerMs, bytesPerMs)
   }
 }

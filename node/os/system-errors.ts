@@ -54,8 +54,8 @@ export function lacksSpace(error: unknown): boolean {
 /** For `catch`: refuses a file that cannot be read. */
 export function unreadable(path: string, remedy: string): (cause: unknown) => never {
   return (cause) => {
-    const mend = obstacle(cause) === WORDS['EACCES'] ? 'let the user that runs this program read it' : remedy
-    const fix = path.startsWith('~/') ? `only shells replace "~"; write ${homedir()}${path.slice(1)}` : mend
+    const usual = obstacle(cause) === WORDS['EACCES'] ? 'let the user that runs this program read it' : remedy
+    const fix = path.startsWith('~/') ? `only shells replace "~"; write ${homedir()}${path.slice(1)}` : usual
     throw new Refusal('Usage', `${path}: cannot be read: ${obstacle(cause)}`, { fix, cause })
   }
 }

@@ -26,7 +26,7 @@ export class DiskReserve {
   constructor(directory: string) {
     this.#directory = directory
     this.#file = join(directory, 'ballast')
-    this.#exists = takesRoom(this.#file)
+    this.#exists = occupiesSpace(this.#file)
   }
 
   /** Creates the reserve if it is missing and the disk has room. */
@@ -63,7 +63,7 @@ export class DiskReserve {
 }
 
 /** False for a file that is incomplete after a crash, was copied with holes, or was filled with one byte by an earlier release. */
-function takesRoom(file: string): boolean {
+function occupiesSpace(file: string): boolean {
   const found = statSync(file, { throwIfNoEntry: false })
   if (found === undefined || found.size < RESERVE_BYTES || found.blocks * BLOCK_BYTES < RESERVE_BYTES) return false
   const start = new Uint8Array(BLOCK_BYTES)

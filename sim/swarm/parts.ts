@@ -121,10 +121,10 @@ export function withoutGroup(from: Scenario, group: number): Scenario | undefine
   const { actions } = withActions(from, kept, group)
   const moved = actions.map((action): Action => {
     const own = 'node' in action ? { node: place(action.node) } : {}
-    const told = 'peer' in action && action.peer !== null ? { peer: place(action.peer) } : {}
+    const addressed = 'peer' in action && action.peer !== null ? { peer: place(action.peer) } : {}
     const beyond = 'group' in action && action.group > group ? { group: action.group - 1 } : {}
     const members = 'members' in action && action.members !== undefined ? { members: action.members.map(place) } : {}
-    return { ...action, ...own, ...told, ...beyond, ...members } as Action
+    return { ...action, ...own, ...addressed, ...beyond, ...members } as Action
   })
   return { ...from, peers: left, faults, actions: moved }
 }

@@ -6,7 +6,7 @@ import { Refusal } from '../../src/errors.ts'
 import { scheduleCodes } from '../random/scenario.ts'
 import { type Scenario, scenario } from '../scenario.ts'
 
-export interface Replay {
+export interface ReplayFile {
   /** The rule that the scenario broke at this commit. */
   rule: string
   commit: string
@@ -26,7 +26,7 @@ const fileSchema = z.object({
   })
 })
 
-export function formatReplay({ rule, commit, scenario }: Replay): string {
+export function formatReplay({ rule, commit, scenario }: ReplayFile): string {
   const plain = (_: string, value: unknown): unknown => {
     if (value === Number.POSITIVE_INFINITY) return 'Infinity'
     return Object.entries(scheduleCodes).find(([, code]) => code === value)?.[0] ?? value
@@ -35,7 +35,7 @@ export function formatReplay({ rule, commit, scenario }: Replay): string {
 }
 
 /** @throws Refusal Malformed */
-export function parseReplay(file: string, text: string): Replay {
+export function parseReplay(file: string, text: string): ReplayFile {
   const revive = (key: string, value: unknown): unknown => {
     if (value === 'Infinity') return Number.POSITIVE_INFINITY
     if (key !== 'code') return value
@@ -64,10 +64,10 @@ export function parseReplay(file: string, text: string): Replay {
   return { rule, commit, scenario: scenario(parsed.data.scenario as unknown as Scenario) }
 }
 
-export const readReplay = async (file: string): Promise<Replay> => parseReplay(file, await readFile(file, 'utf8'))
+export const readReplay = async (file: string): Promise<ReplayFile> => parseReplay(file, await readFile(file, 'utf8'))
 
 /** Returns the path of the file, which is named after the seed. */
-export async function writeReplay(directory: string, replay: Replay): Promise<string> {
+export async function writeReplay(directory: string, replay: ReplayFile): Promise<string> {
   await mkdir(directory, { recursive: true })
   const file = join(directory, `seed-${replay.scenario.seed}.json`)
   await writeFile(file, formatReplay(replay))

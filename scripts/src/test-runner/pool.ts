@@ -29,7 +29,7 @@ export interface PoolInit {
 /** Niceness of batches that compute: a third of the processor beside one of normal priority. */
 const LOW_PRIORITY = 5
 /** A batch that was begun has loaded its tests by then, and shows what it takes. */
-const LOOK_MS = 4_000
+const POLL_MS = 4_000
 /** Half of one of two processors: what a batch that waits takes on average. */
 const ENOUGH_SPARE = 0.25
 /** Each has some hundred MiB in memory. */
@@ -72,13 +72,13 @@ export class Pool {
     }
     const more = new Set<Promise<void>>()
     const spare = this.#init.spare ?? new Spare()
-    const look = setInterval(() => {
+    const polls = setInterval(() => {
       if (spare.share() < ENOUGH_SPARE || more.size === MOST_MORE) return
       const batch = waiting.shift()
       if (batch === undefined) return
       const one = lane([batch], []).finally(() => more.delete(one))
       more.add(one)
-    }, LOOK_MS)
+    }, POLL_MS)
     try {
       await Promise.all(
         Array.from({ length: this.#init.lanes }, (_, index) =>
@@ -87,7 +87,7 @@ export class Pool {
       )
       await Promise.all(more)
     } finally {
-      clearInterval(look)
+      clearInterval(polls)
     }
     return outcomes
   }
@@ -195,24 +195,24 @@ interface Times {
 
 /** Spare processor time, by which a run decides whether one more batch of tests fits beside the others. */
 export class Spare {
-  readonly #look: () => Times
+  readonly #readTimes: () => Times
   #last: Times
 
-  /** @param look what processors did since some moment in the past */
-  constructor(look: () => Times = lookAtProcessors) {
-    this.#look = look
-    this.#last = look()
+  /** @param readTimes what processors did since some moment in the past */
+  constructor(readTimes: () => Times = processorTimes) {
+    this.#readTimes = readTimes
+    this.#last = readTimes()
   }
 
   /** @returns the share since the last call, from 0 to 1 */
   share(): number {
-    const [now, last] = [this.#look(), this.#last]
+    const [now, last] = [this.#readTimes(), this.#last]
     this.#last = now
     return now.all > last.all ? (now.spare - last.spare) / (now.all - last.all) : 0
   }
 }
 
-function lookAtProcessors(): Times {
+function processorTimes(): Times {
   const found = cpus()
   // This process may use but some of them, and what the others do says nothing.
   if (found.length !== availableParallelism()) return { all: 0, spare: 0 }

@@ -82,7 +82,7 @@ export default class OutcomeReporter extends Spec {
       stopwatch.lap(undefined)
       const { passes, failures, pending } = this.stats
       const totals: Totals = { passed: passes, failed: failures, skipped: pending }
-      const outcome: Outcome = { ...totals, failures: told(this.failures), times: stopwatch.times }
+      const outcome: Outcome = { ...totals, failures: failureText(this.failures), times: stopwatch.times }
       writeFileSync(file, JSON.stringify(outcome))
       setTimeout(() => {
         console.log(`the tests left open: ${process.getActiveResourcesInfo().join(', ')}`)
@@ -93,7 +93,7 @@ export default class OutcomeReporter extends Spec {
 }
 
 /** What `spec` prints of failed tests at its end. */
-function told(failures: Mocha.Test[]): string {
+function failureText(failures: Mocha.Test[]): string {
   if (failures.length === 0) return ''
   const { consoleLog } = Base
   let text = ''

@@ -3,7 +3,7 @@ import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { pino } from 'pino'
-import { given, written } from '../../../node/config/configuration-file.ts'
+import { givenAsFile, written } from '../../../node/config/configuration-file.ts'
 import { readConfiguration, usage } from '../../../node/config/configuration-loader.ts'
 import { plainVariables } from '../../../node/config/environment.ts'
 import { levelsOf, logsOf } from '../../../node/config/log-levels.ts'
@@ -256,13 +256,13 @@ describe('configuration of a daemon', () => {
     const request = await requested(args, { UPSTART_PEER_GROUP: 'shop' })
     assert.equal(request.action, 'write')
     const { configuration, sources, read: file } = request
-    const text = given(configuration, sources, file, false)
+    const text = givenAsFile(configuration, sources, file, false)
     assert.equal(
       text,
       '# The peer of this host.\ndata: d # a disk of its own\nroot: r\ngroup: shop # none yet\nlabels: {build: "25921e05"}\ndrainMs: 30000\n'
     )
     assert.deepEqual((await fromFile(text)).configuration, configuration)
-    const json = given(configuration, sources, file, true)
+    const json = givenAsFile(configuration, sources, file, true)
     assert.deepEqual(JSON.parse(json), {
       data: 'd',
       root: 'r',

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { pino } from 'pino'
 import { IdentityConflict } from '../../../node/daemon/identity-conflict.ts'
 import { createPeerKey, type PeerKey } from '../../../node/keys/peer-key.ts'
-import type { Pair } from '../../../node/network/attest-protocol.ts'
+import type { ProcessPair } from '../../../node/network/attest-protocol.ts'
 import { OwnDuplicates, PeerDuplicates } from '../../../node/network/duplicate-search.ts'
 import { createNetwork, type Network } from '../../../node/network/network.ts'
 import type { Wire } from '../../../node/network/wire.ts'
@@ -14,14 +14,14 @@ import { FLEET, record, until } from './contract.ts'
 interface Process {
   network: Network
   duplicates: OwnDuplicates
-  standings: DuplicateStatus[]
+  statuses: DuplicateStatus[]
 }
 
 describe('two processes with one identity, over libp2p (SPEC I6, I7)', () => {
   const closing: (() => Promise<void> | void)[] = []
   let key: PeerKey
   let neighbour: Network
-  let found: Pair[]
+  let found: ProcessPair[]
   let witness: PeerDuplicates
   /** Attestations made. */
   let sealed = 0
@@ -38,7 +38,7 @@ describe('two processes with one identity, over libp2p (SPEC I6, I7)', () => {
   /** @param attests as a release does that knows the protocol */
   const start = async (attests = true, own = key, listen?: string[]): Promise<Process> => {
     const network = await create(own, listen)
-    const standings: DuplicateStatus[] = []
+    const statuses: DuplicateStatus[] = []
     const form = attestationForm(FLEET, own.seed)
     const duplicates = new OwnDuplicates({
       network,
@@ -50,14 +50,14 @@ describe('two processes with one identity, over libp2p (SPEC I6, I7)', () => {
         }
       },
       addressesOf: (peer) => (peer === neighbour.peer ? neighbour.addresses() : []),
-      changed: (standing) => void standings.push(standing),
+      changed: (status) => void statuses.push(status),
       failed: fail,
       tickMs: 20
     })
     closing.push(() => duplicates.close())
     if (attests) await duplicates.serve()
     record(network)
-    return { network, duplicates, standings }
+    return { network, duplicates, statuses }
   }
 
   /** A session with the neighbour, as it sees it. */
@@ -74,7 +74,7 @@ describe('two processes with one identity, over libp2p (SPEC I6, I7)', () => {
     entered = []
     neighbour = (await start(true, await createPeerKey())).network
     const form = attestationForm(FLEET)
-    const note = (_: string, processes: Pair): void => void found.push(processes)
+    const note = (_: string, processes: ProcessPair): void => void found.push(processes)
     witness = new PeerDuplicates({ fleet: FLEET, form, found: note, failed: fail, pauseMs: 10 })
     closing.push(() => witness.close())
     await neighbour.serve('call', (wire) => {
@@ -93,12 +93,12 @@ describe('two processes with one identity, over libp2p (SPEC I6, I7)', () => {
     original.duplicates.onNeighbours(true)
     await enter(original)
     await enter(clone)
-    await until('both know', () => [original, clone].every(({ duplicates }) => duplicates.standing.others.length === 1))
+    await until('both know', () => [original, clone].every(({ duplicates }) => duplicates.status.others.length === 1))
     await until('the neighbour knows', () => found.length === 1)
-    assert.equal(original.duplicates.standing.role, 'staying')
-    assert.equal(clone.duplicates.standing.role, 'stopped')
-    assert.deepEqual(clone.duplicates.standing.others[0]!.addresses, original.network.addresses())
-    assert.deepEqual(original.duplicates.standing.others[0]!.addresses, clone.network.addresses())
+    assert.equal(original.duplicates.status.role, 'staying')
+    assert.equal(clone.duplicates.status.role, 'stopped')
+    assert.deepEqual(clone.duplicates.status.others[0]!.addresses, original.network.addresses())
+    assert.deepEqual(original.duplicates.status.others[0]!.addresses, clone.network.addresses())
   })
 
   it('a dead old connection is not a second process', async () => {
@@ -116,7 +116,7 @@ describe('two processes with one identity, over libp2p (SPEC I6, I7)', () => {
     // One that lives is found beside it all the same.
     await enter(await start())
     await until('the neighbour knows', () => found.length === 1)
-    assert.equal(after.duplicates.standing.others.length, 1)
+    assert.equal(after.duplicates.status.others.length, 1)
   })
 
   it('one process with two sessions is one', async () => {
@@ -125,7 +125,7 @@ describe('two processes with one identity, over libp2p (SPEC I6, I7)', () => {
     const answers = sealed
     await enter(only)
     await until('it was asked', () => sealed === answers + 3)
-    assert.deepEqual([found, only.standings], [[], []])
+    assert.deepEqual([found, only.statuses], [[], []])
   })
 
   it('a process of an older release is distinguished by the neighbour, and found by the other one where it can be dialled', async () => {
@@ -137,11 +137,11 @@ describe('two processes with one identity, over libp2p (SPEC I6, I7)', () => {
       found[0]!.map((process) => process === undefined),
       [true, false]
     )
-    assert.equal(newer.duplicates.standing.others.length, 0)
+    assert.equal(newer.duplicates.status.others.length, 0)
     newer.duplicates.suspect(older.network.addresses())
-    await until('the newer one knows', () => newer.duplicates.standing.others.length === 1)
-    assert.equal(newer.duplicates.standing.others[0]!.process, null)
-    assert.equal(newer.duplicates.standing.role, 'undecided')
+    await until('the newer one knows', () => newer.duplicates.status.others.length === 1)
+    assert.equal(newer.duplicates.status.others[0]!.process, null)
+    assert.equal(newer.duplicates.status.role, 'undecided')
   })
 
   it('the stopped process continues to prove that it lives, through the neighbour where the other cannot be dialled', async () => {
@@ -149,9 +149,9 @@ describe('two processes with one identity, over libp2p (SPEC I6, I7)', () => {
     original.duplicates.onNeighbours(true)
     await enter(original)
     await enter(clone)
-    await until('one stops', () => clone.duplicates.standing.role === 'stopped')
+    await until('one stops', () => clone.duplicates.status.role === 'stopped')
     await until('the neighbour knows', () => found.length === 1)
-    const seenAt = (): number => original.duplicates.standing.others[0]!.seenAt
+    const seenAt = (): number => original.duplicates.status.others[0]!.seenAt
     const before = seenAt()
     await clone.network.close()
     await until('it is seen again', () => seenAt() > before)
@@ -162,8 +162,8 @@ describe('two processes with one identity, over libp2p (SPEC I6, I7)', () => {
     original.duplicates.onNeighbours(true)
     original.duplicates.suspect(original.network.addresses())
     original.duplicates.suspect(clone.network.addresses())
-    await until('both know', () => [original, clone].every(({ duplicates }) => duplicates.standing.others.length === 1))
-    assert.equal(clone.duplicates.standing.role, 'stopped')
+    await until('both know', () => [original, clone].every(({ duplicates }) => duplicates.status.others.length === 1))
+    assert.equal(clone.duplicates.status.role, 'stopped')
   })
 
   it('I8: a process that gives way does so on a full disk, too', async () => {
