@@ -12,6 +12,7 @@ const ROOT = resolve(import.meta.dirname, '../..')
 const page = readFileSync(join(ROOT, 'docs/schedules.md'), 'utf8')
 /** What is no combinator: durations, and the schedule that an author who names none gets. */
 const OTHERS = ['durationMs', 'defaultSchedule']
+const FAULTS = 'How many peers a fault reaches'
 
 interface Row {
   section: string
@@ -50,7 +51,28 @@ async function exportsOf(file: string): Promise<Record<string, unknown>> {
   return made.exports
 }
 
+/** That among peers which try a version one by one at some moment more than one has failed, and more than the limit. */
+function chanceOfHalt(fails: number, limit: number): number {
+  /** By number of failures: its chance, without a halt so far. */
+  let going = [1]
+  for (let tried = 1; tried <= 2000; tried++) {
+    const next = [...going, 0].map((chance, failed) => chance * (1 - fails) + (going[failed - 1] ?? 0) * fails)
+    going = next.filter((_, failed) => failed <= Math.max(1, tried * limit + 1e-9))
+  }
+  return 1 - going.reduce((sum, chance) => sum + chance)
+}
+
 describe('docs/schedules.md', () => {
+  it('the chances that a guard halts a good version are those of its rule', () => {
+    const table = rows().filter(({ section }) => section === FAULTS)
+    assert.equal(table.length, 3)
+    for (const { cells } of table)
+      for (const [at, limit] of [0.05, 0.1, 0.2].entries()) {
+        const percent = Math.round(100 * chanceOfHalt(Number.parseFloat(cells[0]!) / 100, limit))
+        if (cells[at + 1] !== '') assert.equal(cells[at + 1], percent === 0 ? 'less than 1 %' : `${percent} %`)
+      }
+  })
+
   it('each schedule to copy is what a peer accepts', async () => {
     const schedules = Object.entries(await exportsOf('schedules.ts'))
     assert.equal(schedules.length, 5)
@@ -67,6 +89,7 @@ describe('docs/schedules.md', () => {
 
   it('each example is what a peer accepts', () => {
     const examples: Record<string, [column: number, schema: typeof conditionSchema | typeof constraintSchema][]> = {
+      [FAULTS]: [],
       Conditions: [[2, conditionSchema]],
       Combinators: [[2, conditionSchema]],
       Constraints: [[2, constraintSchema]],
