@@ -2,18 +2,17 @@
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { Command, CommanderError, InvalidArgumentError } from 'commander'
-import { didYouMean } from '../../src/did-you-mean.ts'
 import { Refusal } from '../../src/errors.ts'
-import { describeFileError, prepareReport, writeReport, writeSweepPlot } from '../report/report-files.ts'
+import { checkSwept, describeFileError, prepareReport, writeReport, writeSweepPlot } from '../report/report-files.ts'
 import { briefingOf } from '../runs/briefing.ts'
 import { memoryHere, warningOf } from '../runs/estimate.ts'
 import { commitOf } from '../runs/git-commit.ts'
 import { NO_CURVES, type Run } from '../runs/outcome.ts'
 import { performAll } from '../runs/parallel-runs.ts'
 import { correctedByPilot } from '../runs/pilot.ts'
-import { parseRequirement, type Requirement, unmetBy } from '../runs/requirements.ts'
+import { measureNamed, parseRequirement, type Requirement, unmetBy } from '../runs/requirements.ts'
 import { assignedShard, countMissing, mergeRuns, parseShard, runsOfShard } from '../runs/shards.ts'
-import { MEASURES, nameOf, summarize, tableOf } from '../runs/statistics.ts'
+import { nameOf, summarize, tableOf } from '../runs/statistics.ts'
 import { progressOn, summaryOf } from '../runs/terminal.ts'
 import { readyScenarios } from '../scenario-file/files.ts'
 import { ScenarioText } from '../scenario-file/yaml-parser.ts'
@@ -45,13 +44,7 @@ const positive = (text: string): number => {
   return whole(text)
 }
 
-function measureIn(text: string): string {
-  if (text in MEASURES) return text
-  const names = Object.keys(MEASURES)
-  throw new InvalidArgumentError(
-    `there is no such measure${didYouMean(text, names) || `; there are ${names.join(', ')}`}`
-  )
-}
+const measureIn = (text: string): string => measureNamed(text, (problem) => new InvalidArgumentError(problem))
 
 function assignment(text: string): [string, string] {
   const found = /^([A-Za-z][\w.]*)=(.+)$/s.exec(text)
@@ -241,6 +234,7 @@ async function runAll(
   const shard = options.shard === undefined ? assignedShard(streams.environment) : parseShard(options.shard)
   const ours = <T>(all: T[]): T[] => (shard === undefined ? all : runsOfShard(all, shard))
   const tasks = ours(plan.tasks)
+  for (const measure of options.plot) checkSwept(tasks, measure)
   const warning = warningOf(correctedByPilot(tasks, ours(plan.estimates)), {
     jobs: options.jobs,
     memoryBytes: memoryHere()

@@ -60,15 +60,22 @@ export async function writeReport(
   })
 }
 
+/** Also before the runs, which may take hours. @throws Refusal Usage: there is nothing to draw a measure over */
+export function checkSwept(runs: readonly Pick<Summary, 'variant'>[], measure: string): void {
+  if (new Set(runs.map(({ variant }) => nameOf(variant))).size < 2)
+    throw new Refusal('Usage', `--plot ${measure}: no two runs differ in a field`, { fix: 'add --sweep field=a,b,c' })
+}
+
 /** @returns its path @throws Refusal Usage: the runs differ in no field */
 export async function writeSweepPlot(
   directory: string,
   summaries: readonly Summary[],
   measure: string
 ): Promise<string> {
+  checkSwept(summaries, measure)
   const plot = sweepPlot(summaries, measure)
   if (plot === undefined)
-    throw new Refusal('Usage', `--plot ${measure}: no two runs differ in a field`, { fix: 'add --sweep field=a,b,c' })
+    throw new Refusal('Usage', `--plot ${measure}: no run has this measure`, { fix: 'name one that the table shows' })
   const path = join(directory, `${plot.name}.svg`)
   await refusing(directory, async () => {
     await mkdir(directory, { recursive: true })

@@ -27,7 +27,7 @@ export function briefingOf(outcome: Outcome): string[] {
   return [
     `${scenario}: ${version} for ${peers.toLocaleString('en')} peers${there} (simulated, seed ${seed})`,
     `What happens: it is injected at ${source}. ${order}`,
-    `When: from its injection${at(0)} on ${reached}.`,
+    `When: after its injection${at(0)}, ${reached}.`,
     `Result: ${resultIn(outcome)}`,
     `Service: ${percent(served.time)} of the time; ${outage}; at most ${count(mostDown.peers, 'peer')} down at once.`,
     `Network: ${networkIn(outcome)}`,
@@ -41,8 +41,10 @@ const count = (of: number, what: string): string => `${of.toLocaleString('en')} 
 /** Never 100% where something is missing. */
 const percent = (share: number): string => `${Math.floor(share * 1e5) / 1e3}%`
 
-function resultIn({ outcome, halted, peers, upgraded, gaveUp }: Outcome): string {
-  const reached = `${upgraded.peers.toLocaleString('en')} of ${count(peers, 'peer')} run it`
+function resultIn({ outcome, halted, peers, upgraded, gaveUp, versions }: Outcome): string {
+  const { failed = 0 } = versions.at(-1) ?? {}
+  const back = failed === 0 ? '' : `, it failed on ${failed.toLocaleString('en')}`
+  const reached = `${upgraded.peers.toLocaleString('en')} of ${count(peers, 'peer')} run it${back}`
   if (halted !== undefined) return `HALTED: ${reached}, ${halted.peers.toLocaleString('en')} wait: ${halted.why}`
   if (gaveUp !== undefined) return `NOT FINISHED: ${reached} when the simulated time was over`
   return `${outcome ?? 'finished'}; ${reached}.`

@@ -6,14 +6,19 @@ import { spanOf } from '../span.ts'
 import type { Outcome } from './outcome.ts'
 import { isTime, MEASURES } from './statistics.ts'
 
-/** Short names for what is asked most. */
-const ALIASES: Readonly<Record<string, (outcome: Outcome) => number>> = {
-  /** Share of the time in which each service was served. */
-  served: (outcome) => MEASURES['availability.served.time']!(outcome),
-  /** Share of the calls. */
-  answered: (outcome) => MEASURES['availability.served.calls']!(outcome),
-  /** Share of the peers. */
-  upgraded: ({ upgraded, peers }) => upgraded.peers / peers
+/** Short names for what is asked most: shares of the time in which each service was served, of the calls, and of the peers. */
+const ALIASES: ReadonlyMap<string, string> = new Map([
+  ['served', 'availability.served.time'],
+  ['answered', 'availability.served.calls'],
+  ['upgraded', 'upgraded.peers']
+])
+
+/** The measure that `--require` or `--plot` means by a name. @param refusal makes what is thrown for an unknown one */
+export function measureNamed(name: string, refusal: (problem: string) => Error): string {
+  const measure = ALIASES.get(name) ?? name
+  if (Object.hasOwn(MEASURES, measure)) return measure
+  const names = [...ALIASES.keys(), ...Object.keys(MEASURES)]
+  throw refusal(`there is no measure "${name}"${didYouMean(name, names) || `; there are ${names.join(', ')}`}`)
 }
 
 const COMPARISONS = {
@@ -36,11 +41,8 @@ export function parseRequirement(text: string): Requirement {
   const refusal = (problem: string) => new Refusal('Usage', `--require "${text}": ${problem}`)
   const [, measure, sign, written] = /^\s*([\w.]+)\s*(>=|<=|>|<|=)\s*(\S.*?)\s*$/.exec(text) ?? []
   if (measure === undefined) throw refusal('write a measure, a comparison and a limit, like "served >= 99.9%"')
-  const of = ALIASES[measure] ?? MEASURES[measure]
-  if (of === undefined) {
-    const names = [...Object.keys(ALIASES), ...Object.keys(MEASURES)]
-    throw refusal(`there is no measure "${measure}"${didYouMean(measure, names) || `; there are ${names.join(', ')}`}`)
-  }
+  const measured = MEASURES[measureNamed(measure, refusal)]!
+  const of = measure === 'upgraded' ? (outcome: Outcome) => measured(outcome) / outcome.peers : measured
   const limit = limitOf(written!, isTime(measure))
   if (limit === undefined)
     throw refusal(
@@ -65,7 +67,7 @@ export function unmetBy(outcome: Outcome, requirements: readonly Requirement[]):
   return requirements.flatMap(({ text, measure, of, holds }) => {
     const value = of(outcome)
     if (holds(value)) return []
-    const isShare = measure in ALIASES || measure.includes('served')
+    const isShare = ALIASES.has(measure) || measure.includes('served')
     const found = Number.isNaN(value)
       ? 'it was not measured'
       : `it is ${isShare ? `${Number((value * 100).toPrecision(6))}%` : isTime(measure) ? spanOf(value) : value}`

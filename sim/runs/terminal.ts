@@ -95,6 +95,8 @@ export function summaryOf(outcome: Outcome): string {
   const variant = Object.entries(outcome.variant)
     .map(([key, value]) => `${key}=${value} `)
     .join('')
+  // Peers in a soak break no rule by outlasting a duration that the user chose. A drawn scenario has time enough.
+  const isTimeOver = outcome.gaveUp?.because === 'duration' && outcome.summary === ''
   const { components, oneSided, neighbours, known } = overlay
   return [
     `${variant}seed ${seed}: ${resultOf(outcome)}`,
@@ -102,12 +104,14 @@ export function summaryOf(outcome: Outcome): string {
     `  overlay: ${components} part${components === 1 ? '' : 's'}, ${oneSided} one-sided; neighbours ${neighbours.least} to ${neighbours.most} (mean ${neighbours.mean}); known to ${known.least} to ${known.most} passive sets (mean ${known.mean}, deviation ${known.deviation})`,
     ...historyOf(outcome),
     ...leftBehind(outcome),
-    ...violations.flatMap((one) => [
-      `  VIOLATION ${one.rule} seed ${seed} commit ${commit} at ${one.atMs.toFixed(1)} ms, ${one.peer}: ${one.text}`,
-      // The last events of one peer do not tell why the time was too short.
-      ...(outcome.gaveUp === undefined ? one.history.map((line) => `    ${line}`) : [])
-    ]),
-    ...stuck.first.map(({ peer, why }) => `  STUCK ${peer}: ${why}`),
+    ...violations
+      .filter(({ rule }) => !isTimeOver || rule !== 'M18')
+      .flatMap((one) => [
+        `  VIOLATION ${one.rule} seed ${seed} commit ${commit} at ${one.atMs.toFixed(1)} ms, ${one.peer}: ${one.text}`,
+        // The last events of one peer do not tell why the time was too short.
+        ...(outcome.gaveUp === undefined ? one.history.map((line) => `    ${line}`) : [])
+      ]),
+    ...stuck.first.map(({ peer, why }) => `  ${isTimeOver ? 'on its way' : 'STUCK'} ${peer}: ${why}`),
     `  run: ${outcome.messages.sent} messages; ${events} events in ${spanOf(wallMs)}; trace ${outcome.trace}`,
     ''
   ].join('\n')
@@ -146,10 +150,11 @@ function historyOf({ versions, changed }: Outcome): string[] {
 }
 
 /** How far a bad version came, and whether the peers that went first kept it from the others. */
-function badVersionsOf({ versions, peers }: Outcome): string[] {
+function badVersionsOf({ versions, peers, gaveUp }: Outcome): string[] {
   return versions.slice(1).flatMap(({ version, isBad, tried, canaries, failed }) => {
     if (!isBad || tried === 0) return []
-    const first = canaries === 0 ? '' : tried === canaries ? ': caught by canaries' : `, ${canaries} of them canaries`
+    const isCaught = tried === canaries && gaveUp === undefined
+    const first = canaries === 0 ? '' : isCaught ? ': caught by canaries' : `, ${canaries} of them canaries`
     return [`  bad version ${version}: ${tried} of ${peers} peers tried it${first}; it failed on ${failed}`]
   })
 }
@@ -181,7 +186,8 @@ function sitesOf({ sites }: Outcome): string[] {
     peakSent.bytesPerSecond > peakReceived.bytesPerSecond
       ? ([peakSent.bytesPerSecond, 'sent', peakSent] as const)
       : ([peakReceived.bytesPerSecond, 'received', peakReceived] as const)
-  return [`  sites: ${from}the busiest of ${sites.sites}, ${site}, ${what} up to ${rateOf(rate)} (${after(atMs)})`]
+  const when = atMs === 0 ? 'in the first minute' : after(atMs)
+  return [`  sites: ${from}the busiest of ${sites.sites}, ${site}, ${what} up to ${rateOf(rate)} (${when})`]
 }
 
 /** What clients had of the fleet: calls, outages, load. */

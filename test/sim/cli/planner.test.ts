@@ -68,6 +68,7 @@ describe('answers for planners', function () {
     assert.match(error, /^upstart: not fulfilled: all runs seed 1: fetched\.max < 1ms: it is \d+ms\n$/)
     for (const [wrong, expected] of [
       ['upgraded.maxx <= 1h', /there is no measure "upgraded\.maxx"; did you mean upgraded/],
+      ['constructor > 1', /there is no measure "constructor"/],
       ['served 99%', /write a measure, a comparison and a limit/],
       ['upgraded.max <= 99%', /"99%" is not a duration like 4h/]
     ] as const) {
@@ -83,8 +84,11 @@ describe('answers for planners', function () {
     const file = join(folder, 'swept-upgraded.max.svg')
     assert.ok(out.includes(`${file}\n`), out)
     assert.match(await readFile(file, 'utf8'), /<svg [\s\S]*upgraded\.max over upgrades\.last\.transform/)
-    const { code, error } = await say('--peers', '3', ...CALM, '--plot', 'upgraded.max')
-    assert.deepEqual([code, /no two runs differ in a field; add --sweep/.test(error)], [2, true])
+    const { code, error, out: ran } = await say('--peers', '3', ...CALM, '--plot', 'served')
+    assert.deepEqual([code, ran], [2, ''])
+    assert.match(error, /--plot availability\.served\.time: no two runs differ in a field; add --sweep/)
+    const unpriced = await say('--peers', '3', ...CALM, ...swept, '--plot', 'cost')
+    assert.match(unpriced.error, /--plot cost: no run has this measure/)
   })
 
   it('M75: ten lines tell what happens, when, and at what risk', async () => {
@@ -93,8 +97,13 @@ describe('answers for planners', function () {
     assert.ok(lines.length <= 10)
     // The default schedule begins with one peer.
     assert.match(out, /\nWhat happens: .* 1 peer goes first; the others follow/)
-    assert.match(out, /\nWhen: from its injection \(.*\) on half of the peers have it after /)
+    assert.match(out, /\nWhen: after its injection \(.*\), half of the peers have it after /)
     assert.match(out, /\nRisk, a fault on 1% of the peers: the first peer misses it with a chance of 99%\./)
+  })
+
+  it('M75: they tell on how many peers the version failed', async () => {
+    const { out } = await say('--peers', '3', ...CALM, '--set', 'upgrades.last.fails=100%', '--brief')
+    assert.match(out, /\nResult: finished; 0 of 3 peers run it, it failed on 3\.\n/)
   })
 
   it('M30: runs of several sizes are merged into a sweep', async () => {

@@ -46,6 +46,7 @@ describe('sim/fleet/patience', () => {
       more.join('\n'),
       /\n {2}given up with 2 of 3 peers on their way: its duration of 40m is over; the last progress of a peer was [89]m(?: \d+s)? before; --duration 80m gives it longer\n/
     )
+    assert.doesNotMatch(more.join('\n'), /VIOLATION|STUCK/)
   })
 
   it('M72, M71: a peer that waits for a low load is given up at last, and the load is told as the cause', async () => {
