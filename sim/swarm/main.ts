@@ -65,15 +65,11 @@ async function reduce(outcome: Outcome, peers: number | undefined, { shrink: run
   const breaksRule = (candidate: Scenario) => run(candidate, { rechecks: RECHECKS }).violations[0]?.rule === rule
   const small = shrink(scenario, breaksRule, runs)
   const result = run(small.scenario, { rechecks: RECHECKS })
-  // A violation ends the scenario; only a peer that is stuck, and what is looked for after the run, need the whole time.
-  const ended =
-    rule === 'M18' || rule === 'M76'
-      ? small.scenario
-      : { ...small.scenario, durationMs: result.violations[0]!.atMs + 1 }
-  const file = await writeReplay(out, { rule, commit, scenario: ended })
-  const { actions, faults } = ended
+  // With its whole duration: a run that ends at the violation has not converged, and would fail after the fix, too.
+  const file = await writeReplay(out, { rule, commit, scenario: small.scenario })
+  const { actions, faults } = small.scenario
   console.log(
-    `reduced in ${small.runs} runs to ${ended.peers} peers, ${actions.length} of ${scenario.actions.length} actions, ${faults.length} of ${scenario.faults.length} faults:`
+    `reduced in ${small.runs} runs to ${small.scenario.peers} peers, ${actions.length} of ${scenario.actions.length} actions, ${faults.length} of ${scenario.faults.length} faults:`
   )
   for (const one of [...actions, ...faults].sort((a, b) => a.atMs - b.atMs)) console.log(`  ${JSON.stringify(one)}`)
   report(`reduced seed ${seed}`, commit, result)
