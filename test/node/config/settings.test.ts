@@ -250,7 +250,7 @@ describe('configuration of a daemon', () => {
     assert.equal(plainVariables({ UPSTART_PASSPHRASE: '"secret" ' })['UPSTART_PASSPHRASE'], '"secret" ')
   })
 
-  it('J1: --write-config has what was given, with the comments of the file, and no default', async () => {
+  it('J1: --write-config writes only what was given', async () => {
     await writeFile(path, '# The peer of this host.\ndata: d # a disk of its own\nroot: r\ngroup: null # none yet\n')
     const args = ['--config', path, '--label', 'build=25921e05', '--drain', '30s', '--write-config', 'x']
     const request = await requested(args, { UPSTART_PEER_GROUP: 'shop' })

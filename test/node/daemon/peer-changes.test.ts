@@ -3,7 +3,7 @@ import { PeerChanges } from '../../../node/daemon/peer-changes.ts'
 import { until } from '../../harness/fleet.ts'
 
 describe('changes of the core', () => {
-  it('who watches is told at once, then of many changes together, and not after the end', async () => {
+  it('watchers are called at once, then rate-limited', async () => {
     const changes = new PeerChanges()
     let told = 0
     const end = changes.watch(() => {

@@ -128,7 +128,7 @@ describe('two processes with one identity, over libp2p (SPEC I6, I7)', () => {
     assert.deepEqual([found, only.statuses], [[], []])
   })
 
-  it('a process of an older release is distinguished by the neighbour, and found by the other one where it can be dialled', async () => {
+  it('a process of an older release is found, too', async () => {
     const [older, newer] = [await start(false), await start()]
     await enter(older)
     await enter(newer)
@@ -144,7 +144,7 @@ describe('two processes with one identity, over libp2p (SPEC I6, I7)', () => {
     assert.equal(newer.duplicates.status.role, 'undecided')
   })
 
-  it('the stopped process continues to prove that it lives, through the neighbour where the other cannot be dialled', async () => {
+  it('the stopped process proves through a neighbour that it lives', async () => {
     const [original, clone] = [await start(true, key, []), await start()]
     original.duplicates.onNeighbours(true)
     await enter(original)
@@ -157,7 +157,7 @@ describe('two processes with one identity, over libp2p (SPEC I6, I7)', () => {
     await until('it is seen again', () => seenAt() > before)
   })
 
-  it('without a common neighbour, a process finds the other one by records that it did not sign', async () => {
+  it('records that a process did not sign reveal the other one', async () => {
     const [original, clone] = [await start(), await start()]
     original.duplicates.onNeighbours(true)
     original.duplicates.suspect(original.network.addresses())
@@ -166,7 +166,7 @@ describe('two processes with one identity, over libp2p (SPEC I6, I7)', () => {
     assert.equal(clone.duplicates.status.role, 'stopped')
   })
 
-  it('I8: a process that gives way does so on a full disk, too', async () => {
+  it('I8: a process withdraws on a full disk, too', async () => {
     const original = await start()
     original.duplicates.onNeighbours(true)
     await enter(original)

@@ -212,7 +212,7 @@ describe('network: relays (SPEC N24, N26)', () => {
     assert.deepEqual([report().reservations.length, d.relays], [2, []])
   })
 
-  it('a direct connection replaces a relayed one for session, calls and gossip; no call is cut', async () => {
+  it('a direct connection replaces a relayed one, and cuts no call', async () => {
     const server = await relay()
     const known = new Map<string, string[]>()
     const [a, b] = [await make({}, { addressesOf: (peer) => known.get(peer) ?? [] }), await make({ listen: LOOPBACK })]
