@@ -7,6 +7,7 @@ import { type Listener, listen } from '../http/listener.ts'
 import type { ObservedPeer } from '../http/readiness.ts'
 import { localToken } from '../keys/peer-key.ts'
 import { type ControlHandlers, type LockChange, serveControl } from '../network/operator-protocol.ts'
+import { historyOf, signedIn } from '../operator/history.ts'
 import { PendingSubmissions } from '../operator/pending-submissions.ts'
 import { RolloutProgress } from '../operator/rollout-progress.ts'
 import type { Status } from '../operator/status.ts'
@@ -96,13 +97,13 @@ export class OperatorEndpoints {
     return {
       admit: ({ peer, ticket }) => authorization.check(peer, ticket),
       status: () => this.status(),
-      history: async () => (await import('../operator/history.ts')).historyOf(core),
+      history: () => historyOf(core),
       fault: (error) => options.log.error({ error }, 'a request of an operator failed here'),
       injectEntry: (bytes, client) => submissions.entry(bytes, client),
       injectPiece: (bundle, index, bytes, client) => submissions.piece(bundle, index, bytes, client),
       injectStatement: (bytes) => submissions.statement(bytes),
       injectRoot: (bytes) => loop.inject('root', bytes),
-      signed: async (from) => (await import('../operator/history.ts')).signedIn(core).slice(from),
+      signed: (from) => signedIn(core).slice(from),
       entry: (hash) => heldEntry(core, hash),
       piece: (bundle, index) => bundles.read(bundle, index),
       roots: (after) => core.roots.trust.roots.slice(after).map((root) => root.bytes),
