@@ -1,7 +1,9 @@
 import { randomBytes } from 'node:crypto'
-import { appendFileSync, readFileSync, writeFileSync } from 'node:fs'
+import { appendFileSync, closeSync, openSync, readSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { ObjectContext } from '../../../../../src/index.ts'
+
+const MIB = 2 ** 20
 
 /** As much state as it is told to write, in the store or in files. */
 export default class Heap {
@@ -9,12 +11,13 @@ export default class Heap {
     change: 'mutator',
     changes: 'observer',
     store: 'mutator',
-    write: 'mutator',
+    counts: 'observer',
     append: 'mutator',
-    stamp: 'mutator',
-    stamps: 'observer'
+    writeAtStop: 'mutator',
+    heads: 'observer'
   } as const
   readonly context: ObjectContext
+  #atStop: { names: string[]; contents: Buffer } | undefined
   constructor(context: ObjectContext) {
     this.context = context
   }
@@ -35,18 +38,32 @@ export default class Heap {
     const text = randomBytes(490).toString('hex')
     for (let at = from; at < to; at++) this.context.state.put(`entry/${at}`, { text, changes: 0 })
   }
-  write(name: string, bytes: number): void {
-    writeFileSync(join(this.context.directory, name), randomBytes(bytes), { flush: true })
+  /** How often each of these entries was changed; -1 for one that is missing. */
+  counts(places: number[]): number[] {
+    return places.map((at) => (this.context.state.get(`entry/${at}`) as { changes: number } | undefined)?.changes ?? -1)
   }
-  append(name: string, bytes: number): void {
-    appendFileSync(join(this.context.directory, name), randomBytes(bytes))
+  append(name: string, mib: number): void {
+    const contents = randomBytes(MIB)
+    for (let done = 0; done < mib; done++) appendFileSync(join(this.context.directory, name), contents)
   }
-  /** Writes files anew, each with the same text at its end. */
-  stamp(names: string[], bytes: number, text: string): void {
-    for (const name of names)
-      writeFileSync(join(this.context.directory, name), Buffer.concat([randomBytes(bytes), Buffer.from(` ${text}`)]))
+  /** The first MiB of these files is overwritten when the object stops, which is after the last round of any copy. */
+  writeAtStop(names: string[], head: string): void {
+    const contents = randomBytes(MIB)
+    contents.write(head)
+    this.#atStop = { names, contents }
   }
-  stamps(names: string[]): string[] {
-    return names.map((name) => readFileSync(join(this.context.directory, name), 'latin1').split(' ').at(-1)!)
+  stop(): void {
+    if (this.#atStop === undefined) return
+    const { names, contents } = this.#atStop
+    for (const name of names) writeFileSync(join(this.context.directory, name), contents, { flag: 'r+' })
+  }
+  /** The text with which each file begins. */
+  heads(names: string[], length: number): string[] {
+    return names.map((name) => {
+      const [file, head] = [openSync(join(this.context.directory, name), 'r'), Buffer.alloc(length)]
+      readSync(file, head)
+      closeSync(file)
+      return head.toString()
+    })
   }
 }

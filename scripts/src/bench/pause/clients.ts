@@ -1,0 +1,81 @@
+/** Clients that change entries at a fixed rate, whatever the answers take, and that know afterwards what the entries must hold. */
+import { setTimeout as delay } from 'node:timers/promises'
+import type { Value } from '../../../../src/index.ts'
+
+export type CallHeap = (method: string, ...args: Value[]) => Promise<Value>
+
+export interface TimedCall {
+  /** Unix ms. */
+  at: number
+  tookMs: number
+}
+
+/** A prime, so that changes are spread over all entries. */
+const STRIDE = 7919
+/** Entries that nobody changed and that are read, too. */
+const SAMPLES = 1000
+const READ_AT_ONCE = 4000
+
+export const unixMs = (): number => performance.timeOrigin + performance.now()
+
+export class Clients {
+  readonly calls: TimedCall[] = []
+  readonly #call: CallHeap
+  readonly #entries: number
+  /** Entry → acknowledged changes. */
+  readonly #changes = new Map<number, number>()
+
+  constructor(call: CallHeap, entries: number) {
+    this.#call = call
+    this.#entries = entries
+  }
+
+  /** Changes entries while `work` runs. @throws the error of the first call that failed */
+  async during<Result>(perSecond: number, work: () => Promise<Result>): Promise<Result> {
+    const over = new AbortController()
+    const [result] = await Promise.all([work().finally(() => over.abort()), this.#change(perSecond, over.signal)])
+    return result
+  }
+
+  async #change(perSecond: number, over: AbortSignal): Promise<void> {
+    const begun = performance.now()
+    const answers: Promise<void>[] = []
+    const failures: unknown[] = []
+    for (let sent = 0; !over.aborted && failures.length === 0; sent++) {
+      await delay(Math.max(0, begun + (sent * 1000) / perSecond - performance.now()))
+      answers.push(
+        this.#changeOne((sent * STRIDE) % Math.max(1, this.#entries)).catch((error) => void failures.push(error))
+      )
+    }
+    await Promise.all(answers)
+    if (failures.length > 0) throw failures[0]
+  }
+
+  async #changeOne(entry: number): Promise<void> {
+    const at = unixMs()
+    await this.#call('change', entry)
+    this.calls.push({ at, tookMs: unixMs() - at })
+    this.#changes.set(entry, (this.#changes.get(entry) ?? 0) + 1)
+  }
+
+  /** Times of the calls that began and ended between two moments, ms. */
+  between(from: number, to: number): number[] {
+    return this.calls.filter(({ at, tookMs }) => at >= from && at + tookMs <= to).map(({ tookMs }) => tookMs)
+  }
+
+  /** @throws Error if an acknowledged change is lost, or a sample of the other entries */
+  async check(): Promise<void> {
+    const samples = Array.from({ length: Math.min(SAMPLES, this.#entries) }, (_, at) =>
+      Math.floor((at * (this.#entries - 1)) / (SAMPLES - 1))
+    )
+    const entries = [...new Set([...this.#changes.keys(), ...samples])]
+    for (let from = 0; from < entries.length; from += READ_AT_ONCE) {
+      const part = entries.slice(from, from + READ_AT_ONCE)
+      const counts = (await this.#call('counts', part)) as number[]
+      for (const [at, entry] of part.entries()) {
+        const expected = this.#changes.get(entry) ?? 0
+        if (counts[at] !== expected) throw new Error(`entry ${entry} has ${counts[at]} of its ${expected} changes`)
+      }
+    }
+  }
+}

@@ -1,0 +1,237 @@
+/** One peer on a disk. Each state is filled once; a run begins with a copy of the data directory that it left. */
+import { execFile, execFileSync } from 'node:child_process'
+import { readFileSync, renameSync, rmSync } from 'node:fs'
+import { rm } from 'node:fs/promises'
+import { join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
+import { promisify } from 'node:util'
+import { packWithWayBack, writeWayBack } from '../../../../node/authoring/pack/way-back.ts'
+import { openUpgradeFile, type UpgradeFile } from '../../../../node/bundles/upgrade-file.ts'
+import type { Client } from '../../../../node/index.ts'
+import { familyOf, unlessGone } from '../../../../node/os/processes.ts'
+import { allAt, type Daemon, LiveFleet, until } from '../../../../test/harness/fleet.ts'
+import { FAR } from '../../../../test/src/upgrade/fleet.ts'
+import { nodeStartMs } from '../../demo/measure.ts'
+import { type CallHeap, Clients, unixMs } from './clients.ts'
+
+const run = promisify(execFile)
+
+const UPSTART = join(import.meta.dirname, '../../../../node/bin/upstart.js')
+/** Stored by one call. */
+const [ENTRIES_AT_ONCE, MIB_AT_ONCE] = [4000, 64]
+const LONGEST_MS = 3_600_000
+/** Calls that have the code compiled, and calls in quiet that the others are compared with. */
+const [WARM_MS, QUIET_MS] = [1_000, 2_000]
+/** The peer is asked for its status rarely, and in quiet as often. */
+const POLL_MS = 250
+const HEAD = 'written when the object stopped'
+
+export interface State {
+  /** Of 1 KB each. */
+  entries: number
+  files: number
+  fileMib: number
+}
+
+/** `same`: a version without a TF. `form`, `hand`: each entry gets a field, by a form or by a TF written by hand. `undo` follows `form`. */
+export type Step = 'same' | 'form' | 'hand' | 'undo' | 'backup'
+
+export interface Measured {
+  awayMs: number
+  /** From the order to the end of the step. */
+  tookMs: number
+  /** The start of a bare node process just before. */
+  startMs: number
+  /** Times of calls in quiet, and between the order and the pause. */
+  quietMs: number[]
+  meanwhileMs: number[]
+  /** The most resident memory of the process that converts. */
+  peakMib: number
+}
+
+export class Stage {
+  readonly #fleet: LiveFleet
+  readonly #data: string
+  readonly #upgrades = new Map<Step | 'v1', UpgradeFile>()
+  readonly #filled = new Map<State, string>()
+
+  private constructor(fleet: LiveFleet) {
+    this.#fleet = fleet
+    this.#data = join(fleet.directory, 'p0')
+  }
+
+  static async in(directory: string): Promise<Stage> {
+    const stage = new Stage(await LiveFleet.create(0, false, directory))
+    for (const name of ['v1', 'same', 'form', 'hand'] as const) await stage.#pack(name)
+    const [form, out] = [stage.#upgrades.get('form')!, stage.#pathOf('undo')]
+    const signers = async () => stage.#fleet.keys.release.slice(0, 2)
+    await writeWayBack({ upgrade: form.envelope, bundle: form.bundle(), out, expiresMs: FAR, signers })
+    stage.#upgrades.set('undo', await openUpgradeFile(out))
+    return stage
+  }
+
+  #pathOf(name: string): string {
+    return join(this.#fleet.directory, `${name}.upgrade`)
+  }
+
+  async #pack(name: Step | 'v1'): Promise<void> {
+    const { trust, release } = this.#fleet.keys
+    const first = this.#upgrades.get('v1')
+    const out = this.#pathOf(name)
+    await packWithWayBack({
+      ...{ source: join(import.meta.dirname, name), fleet: trust.fleet, expiresMs: FAR, out },
+      ...(first === undefined ? { parents: [] } : { parents: [first.envelope], files: [this.#pathOf('v1')] }),
+      signers: release.slice(0, 2)
+    })
+    this.#upgrades.set(name, await openUpgradeFile(out))
+  }
+
+  async close(): Promise<void> {
+    for (const file of this.#upgrades.values()) await file.close()
+    await this.#fleet.close()
+  }
+
+  /**
+   * Takes the steps one after another, while clients change entries.
+   *
+   * @param changedFiles so many are overwritten after the last round of the copy
+   * @param isLast whether no later run needs the state, which then is not copied
+   * @throws Error if a call fails or a write is lost
+   */
+  async run(state: State, steps: readonly Step[], init: { writes: number; changedFiles: number; isLast: boolean }) {
+    await this.#restore(state, init.isLast)
+    const measured = await this.#withPeer(async (peer) => {
+      await peer.reach(1)
+      const clients = new Clients(peer.call, state.entries)
+      const changed = Array.from({ length: init.changedFiles }, (_, at) => `${at}`)
+      await peer.call('writeAtStop', changed, HEAD)
+      const all: Measured[] = []
+      for (const step of steps) {
+        const startMs = await nodeStartMs()
+        all.push({ startMs, ...(await clients.during(init.writes, () => this.#measure(peer, clients, step))) })
+        await clients.check()
+      }
+      const heads = (await peer.call('heads', changed, HEAD.length)) as string[]
+      if (heads.some((one) => one !== HEAD)) throw new Error('the last change of a file is lost')
+      return all
+    })
+    rmSync(this.#data, { recursive: true })
+    return measured
+  }
+
+  async #measure(peer: MeasuredPeer, clients: Clients, step: Step): Promise<Omit<Measured, 'startMs'>> {
+    const quietAt = unixMs() + WARM_MS
+    await peer.watch(() => unixMs() > quietAt + QUIET_MS)
+    const orderedAt = unixMs()
+    const { awayAt, awayMs, peakMib } =
+      step === 'backup' ? await peer.backUp(this.#data) : await peer.upgrade(this.#upgrades.get(step)!)
+    const [quietMs, meanwhileMs] = [clients.between(quietAt, orderedAt), clients.between(orderedAt, awayAt)]
+    return { awayMs, tookMs: awayAt + awayMs - orderedAt, quietMs, meanwhileMs, peakMib }
+  }
+
+  async #restore(state: State, isLast: boolean): Promise<void> {
+    const filled = this.#filled.get(state) ?? (await this.#fill(state))
+    if (isLast) {
+      renameSync(filled, this.#data)
+      this.#filled.delete(state)
+    } else execFileSync('cp', ['-a', filled, this.#data])
+    // The disk is at rest when the run begins.
+    execFileSync('sync', ['-f', this.#data])
+  }
+
+  async #fill(state: State): Promise<string> {
+    const { entries, files, fileMib } = state
+    await this.#withPeer(async ({ client, call }) => {
+      await client.injectUpgrade(this.#upgrades.get('v1')!)
+      await until('version 1 serves', async () => allAt(await client.status(), 'Heap', 1, 1), LONGEST_MS)
+      for (let at = 0; at < entries; at += ENTRIES_AT_ONCE)
+        await call('store', at, Math.min(entries, at + ENTRIES_AT_ONCE))
+      for (let file = 0; file < files; file++)
+        for (let at = 0; at < fileMib; at += MIB_AT_ONCE)
+          await call('append', `${file}`, Math.min(MIB_AT_ONCE, fileMib - at))
+    })
+    const filled = `${this.#data}-${entries}-${files}-${fileMib}`
+    renameSync(this.#data, filled)
+    this.#filled.set(state, filled)
+    return filled
+  }
+
+  async #withPeer<Result>(use: (peer: MeasuredPeer) => Promise<Result>): Promise<Result> {
+    const daemon = await this.#fleet.spawn('p0', 'g0', [])
+    const client = await this.#fleet.client(daemon.addresses)
+    try {
+      return await use(new MeasuredPeer(daemon, client))
+    } finally {
+      await client.close()
+      await this.#fleet.processes.stop(daemon, 'SIGTERM')
+    }
+  }
+}
+
+interface Pause {
+  /** Unix ms. */
+  awayAt: number
+  awayMs: number
+  peakMib: number
+}
+
+class MeasuredPeer {
+  readonly client: Client
+  readonly #daemon: Daemon
+
+  constructor(daemon: Daemon, client: Client) {
+    this.#daemon = daemon
+    this.client = client
+  }
+
+  readonly call: CallHeap = async (method, ...args) => {
+    for (;;) {
+      try {
+        return await this.client.call({ class: 'Heap', version: 1, method, args, timeoutMs: LONGEST_MS })
+      } catch (error) {
+        // Not executed: so many calls waited for a long pause that this one had no place.
+        if ((error as Error).name !== 'Unavailable') throw error
+        await delay(POLL_MS)
+      }
+    }
+  }
+
+  /** Polls the peer. @returns the most memory that the process of a TF had meanwhile, MiB */
+  async watch(isOver: (servesAt: number) => boolean): Promise<number> {
+    let peakMib = 0
+    for (;;) {
+      peakMib = Math.max(peakMib, this.#transformMib())
+      const { version = 0, phase, serving, failed = [] } = (await this.client.status()).objects['Heap'] ?? {}
+      if (failed.length > 0) throw new Error(failed[0]!.reason)
+      if (isOver(phase === 'idle' && serving === true ? version : 0)) return peakMib
+      await delay(POLL_MS)
+    }
+  }
+  reach(version: number): Promise<number> {
+    return this.watch((servesAt) => servesAt === version)
+  }
+
+  #transformMib(): number {
+    const read = (pid: number, file: string): string =>
+      unlessGone(() => readFileSync(`/proc/${pid}/${file}`, 'latin1')) ?? ''
+    const pid = familyOf(this.#daemon.process.pid!).find((one) => read(one, 'cmdline').includes('\0transform\0'))
+    const [, kib = 0] = (pid === undefined ? null : /VmHWM:\s+(\d+)/.exec(read(pid, 'status'))) ?? []
+    return Number(kib) / 1024
+  }
+
+  async upgrade(file: UpgradeFile): Promise<Pause> {
+    await this.client.injectUpgrade(file)
+    const peakMib = await this.reach(file.envelope.content.version)
+    const { unavailableAt, unavailableMs } = (await this.client.status()).objects['Heap']!
+    return { awayAt: unavailableAt.at(-1)!, awayMs: unavailableMs.at(-1)!, peakMib }
+  }
+
+  /** By the command, in a process of its own, so that the clients do not wait for its work. */
+  async backUp(data: string): Promise<Pause> {
+    const to = `${data}-backup`
+    const { stdout } = await run(process.execPath, [UPSTART, 'backup', to, '--data', data, '--json'])
+    const { at, pauseMs } = JSON.parse(stdout) as { at: string; pauseMs: number }
+    await rm(to, { recursive: true })
+    return { awayAt: Date.parse(at), awayMs: pauseMs, peakMib: 0 }
+  }
+}
