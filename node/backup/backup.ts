@@ -10,13 +10,14 @@ import { Refusal } from '../../src/errors.ts'
 import type { ObjectState } from '../../src/overlay/protocol/lifecycle.ts'
 import { CopiedFiles } from '../host/copied-files.ts'
 import { syncNow, syncTree } from '../host/file-sync.ts'
-import { mirror } from '../host/mirror.ts'
-import { removeTree } from '../host/state-files.ts'
+import { type Mirrored, Pass } from '../host/mirror.ts'
+import { INPUT, removeTree } from '../host/state-files.ts'
 import { bytePath } from '../os/byte-paths.ts'
 import { withUnfinishedFile } from '../os/temporary-directories.ts'
 import { storeFile } from '../store/data-directory.ts'
 import { readCopy } from '../store/store.ts'
 import { type About, describe } from './contents.ts'
+import { giveNotice } from './notices.ts'
 import { hasObjects, pauseObjects } from './paused-objects.ts'
 
 /** What a backup has beside the store. The rest is made again: caches, the disk reserve, records of processes. */
@@ -25,6 +26,7 @@ const COPIED = ['objects', 'bundles', 'adoptions', 'logs', 'peer.key']
 const MAX_PASSES = 5
 /** An upgrade may begin or end between two looks at the store. */
 const MAX_TRIES = 20
+const RETRY_MS = 100
 /** A commit of the store takes some milliseconds. */
 const STORE_TRIES = 50
 const STORE_POLL_MS = 20
@@ -88,39 +90,58 @@ export function checkPlace(data: string, to: string): void {
 }
 
 async function copyData(init: BackupInit, draft: string): Promise<Backup> {
-  const { data, release, atMostMs, say } = init
-  const pairs = (names: readonly string[]) =>
-    names.map((name) => ({ from: join(data, name), to: join(draft, name), isOptional: true }))
-  // What has not changed since is not read again, least of all while the objects stand still.
-  const copied = await CopiedFiles.in(data)
-  const isFollowed = (path: string): boolean => isPlace(path.slice(bytePath(resolve(draft)).length + 1))
-  const copy = (names: readonly string[]) => mirror(pairs(names), { owner: 'original', copied, isFollowed })
+  const { data, release, say } = init
+  const copier = new DataCopier(data, draft, await CopiedFiles.in(data))
   say('copying while the objects serve')
-  let last = await copy(COPIED)
-  for (let pass = 1; pass < MAX_PASSES && last.changedBytes > 0; pass++) {
-    const { changedBytes } = last
-    last = await copy(COPIED)
-    if (last.changedBytes >= changedBytes) break
+  await copier.copyStore()
+  await copier.copy(COPIED)
+  // Not before the first pass, which takes longest: SQLite's logs grow from now on.
+  const endNotice = giveNotice(data)
+  const { at, pauseMs, store, objects } = await copyInstant(init, copier).finally(endNotice)
+  const { bytes, leftOut, unkept } = await copier.copy(COPIED.filter((name) => name !== 'objects'))
+  const about = { at, release, data: resolve(data), ...identityOf(store), objects: versionsOf(store, draft) }
+  say('computing checksums')
+  await describe(draft, about)
+  return {
+    ...{ format: 1, ...about, pauseMs, bytes: bytes + objects.bytes },
+    leftOut: [...leftOut, ...objects.leftOut],
+    unkept: [...new Set([...unkept, ...objects.unkept])]
   }
-  for (let tries = 1; ; tries++) {
-    const before = stepsOf(await copyStore(data, draft))
+}
+
+interface Instant {
+  at: string
+  pauseMs: number
+  store: ReadonlyMap<string, unknown>
+  /** The pass over the objects before the pause. */
+  objects: Mirrored
+}
+
+/** Copies changes while they get fewer, and the rest while the objects stand still. */
+async function copyInstant({ data, atMostMs, say }: BackupInit, copier: DataCopier): Promise<Instant> {
+  for (let pass = 1, before = Number.POSITIVE_INFINITY; pass < MAX_PASSES && before > 0; pass++) {
+    const { changedBytes } = await copier.copy(COPIED)
+    if (changedBytes >= before) break
+    before = changedBytes
+  }
+  for (let tries = 1; tries <= MAX_TRIES; tries++) {
+    const before = stepsOf(await copier.copyStore())
     // What it takes while nothing stands still is what the pause will take.
-    const ahead = await copy(['objects'])
-    if (ahead.ms > atMostMs && (await hasObjects(data)))
+    const objects = await copier.copy(['objects'])
+    if (objects.ms > atMostMs && (await hasObjects(data)))
       throw new Refusal(
         'Usage',
-        `the objects would be stopped for about ${Math.ceil(ahead.ms / 1000)} s to compare all data`,
+        `the objects would be stopped for about ${Math.ceil(objects.ms / 1000)} s to compare all data`,
         { fix: 'accept that with --at-most, or stop the peer first' }
       )
     say('copying what has changed')
     const pause = await pauseObjects(data)
-    const begun = performance.now()
-    const at = new Date()
+    const [begun, at] = [performance.now(), new Date().toISOString()]
     let [isWhole, isOver] = [false, false]
     let store: ReadonlyMap<string, unknown>
     try {
-      await copy(['objects'])
-      store = await copyStore(data, draft)
+      await copier.copy(['objects'], 'paused')
+      store = await copier.copyStore()
       isWhole = stepsOf(store) === before && (await pause.isWhole())
       isOver = pause.isOver()
     } finally {
@@ -130,28 +151,55 @@ async function copyData(init: BackupInit, draft: string): Promise<Backup> {
       throw new Refusal('Usage', `${data}: the disk is too slow to copy the objects while they are stopped`, {
         fix: 'stop the peer first'
       })
-    const pauseMs = pause.isEmpty ? 0 : performance.now() - begun
-    if (!isWhole && tries < MAX_TRIES) {
-      await delay(100)
-      continue
-    }
-    if (!isWhole)
-      throw new Refusal('Usage', `${data}: an upgrade is under way`, { fix: 'make the backup when it has ended' })
-    const { bytes, leftOut, unkept } = await copy(COPIED.filter((name) => name !== 'objects'))
-    const about = {
-      at: at.toISOString(),
-      release,
-      data: resolve(data),
-      ...identityOf(store),
-      objects: versionsOf(store, draft)
-    }
-    say('computing checksums')
-    await describe(draft, about)
-    return {
-      ...{ format: 1, ...about, pauseMs, bytes: bytes + ahead.bytes },
-      leftOut: [...leftOut, ...ahead.leftOut],
-      unkept: [...new Set([...unkept, ...ahead.unkept])]
-    }
+    if (isWhole) return { at, pauseMs: pause.isEmpty ? 0 : performance.now() - begun, store, objects }
+    await delay(RETRY_MS)
+  }
+  throw new Refusal('Usage', `${data}: an upgrade is under way`, { fix: 'make the backup when it has ended' })
+}
+
+/** Brings a draft up to date with a data directory. The whole draft is synced at the end, when no object waits for that. */
+class DataCopier {
+  readonly #data: string
+  readonly #draft: string
+  /** What has not changed since is not read again, least of all while the objects stand still. */
+  readonly #copied: CopiedFiles | undefined
+  /** Object → the attempt with its state, by the last copy of the store. */
+  #attempts = new Map<string, string>()
+
+  constructor(data: string, draft: string, copied: CopiedFiles | undefined) {
+    this.#data = data
+    this.#draft = draft
+    this.#copied = copied
+  }
+
+  async copyStore(): Promise<ReadonlyMap<string, unknown>> {
+    const store = await copyStore(this.#data, this.#draft)
+    this.#attempts = new Map(
+      objectsOf(store).flatMap(({ object, current }) => (current === null ? [] : [[object, `${current.attempt}`]]))
+    )
+    return store
+  }
+
+  async copy(names: readonly string[], objects: 'serving' | 'paused' = 'serving'): Promise<Mirrored> {
+    const begun = performance.now()
+    const below = bytePath(resolve(this.#draft)).length + 1
+    const pass = new Pass({
+      owner: 'original',
+      copied: this.#copied,
+      isFollowed: (path) => isPlace(path.slice(below)),
+      isLeftOut: (path) => this.#isOfUpgrade(path.slice(below)),
+      ...(objects === 'paused' ? { isLast: true } : { isBesideObject: true })
+    })
+    for (const name of names) await pass.copy(join(this.#data, name), join(this.#draft, name))
+    return { ...pass.result, ms: performance.now() - begun }
+  }
+
+  /** Copies of a state for its next version are as large as it is and change all the time, and a peer that starts removes them. */
+  #isOfUpgrade(path: string): boolean {
+    const [top, object = '', attempt, name] = path.split('/', 4)
+    const current = top === 'objects' ? this.#attempts.get(object) : undefined
+    if (current === undefined || attempt === undefined) return false
+    return attempt === current ? name === INPUT : /^\d+$/.test(attempt)
   }
 }
 

@@ -5,36 +5,54 @@ const MOST_KEYS = 250_000
 /** The sum of their lengths, since the memory of the process is for the object. */
 const MOST_CHARACTERS = 32_000_000
 
+/** Space → keys. */
+type Keys = Map<string, Set<string>>
+
 export class ChangedKeys {
-  readonly #spaces = new Map<string, Set<string>>()
+  /** Entries whose values are committed. */
+  readonly #settled: Keys = new Map()
+  /** Entries that the open transaction has written, and may still roll back. No key is in both. */
+  readonly #open: Keys = new Map()
   #size = 0
+  #openSize = 0
   #characters = 0
   #isOverflown = false
 
+  /** How many keys `take` would hand out. */
   get size(): number {
-    return this.#size
+    return this.#size - this.#openSize
   }
 
+  /** An entry is written in the open transaction. */
   note(space: string, key: string): void {
     if (this.#isOverflown) return
-    let keys = this.#spaces.get(space)
-    if (keys === undefined) {
-      keys = new Set()
-      this.#spaces.set(space, keys)
-    }
-    if (keys.has(key)) return
-    keys.add(key)
+    const open = keysIn(this.#open, space)
+    if (open.has(key)) return
+    open.add(key)
+    this.#openSize += 1
+    if (this.#settled.get(space)?.delete(key) === true) return
     this.#size += 1
     this.#characters += key.length
     if (this.#size <= MOST_KEYS && this.#characters <= MOST_CHARACTERS) return
     this.#isOverflown = true
-    this.#spaces.clear()
+    this.#settled.clear()
+    this.#open.clear()
   }
 
-  /** Hands out the keys one by one, each once. @throws Error if there were too many */
+  /** The transaction has ended, by a commit or not. */
+  settle(): void {
+    for (const [space, keys] of this.#open) {
+      const settled = keysIn(this.#settled, space)
+      for (const key of keys) settled.add(key)
+    }
+    this.#open.clear()
+    this.#openSize = 0
+  }
+
+  /** Hands out the keys of committed changes one by one, each once. @throws Error if there were too many */
   *take(): Iterable<[space: string, key: string]> {
     if (this.#isOverflown) throw new Error('too many entries have changed since the copy was made')
-    for (const [space, keys] of this.#spaces)
+    for (const [space, keys] of this.#settled)
       for (const key of keys) {
         keys.delete(key)
         this.#size -= 1
@@ -42,4 +60,10 @@ export class ChangedKeys {
         yield [space, key]
       }
   }
+}
+
+function keysIn(all: Keys, space: string): Set<string> {
+  const keys = all.get(space) ?? new Set()
+  all.set(space, keys)
+  return keys
 }

@@ -14,6 +14,8 @@ const CHUNK_BYTES = 16 * BLOCK_BYTES
 const ZEROS = Buffer.alloc(BLOCK_BYTES)
 /** Data is synced after so many bytes: a process that waits for its disk does not end before the disk has answered. */
 const UNSYNCED_BYTES = 256 * 1024 * 1024
+/** The same beside an object, whose commits wait behind all that its disk was given. */
+const UNSYNCED_BESIDE_BYTES = CHUNK_BYTES
 
 const [ours, theirs] = [Buffer.allocUnsafe(CHUNK_BYTES), Buffer.allocUnsafe(CHUNK_BYTES)]
 const syncData = promisify(fdatasync)
@@ -56,12 +58,21 @@ export function readPart(file: number, { at, end }: Part, into = ours): Buffer {
 /** Blocks of zeros, which a file with holes need not have. */
 export const isZero = (block: Buffer): boolean => block.equals(ZEROS.subarray(0, block.length))
 
+export interface ContentsInit {
+  /** Whether an object serves meanwhile, whose calls count more than the speed of the copy. @default false */
+  isBesideObject?: boolean
+  /** Called with the bytes of each part that a new file has got. */
+  onCopied?(bytes: number): void
+}
+
 /** Fills an empty file. Blocks are shared if the file system supports it. */
-export async function copyContents(source: number, target: number): Promise<void> {
+export async function copyContents(source: number, target: number, init: ContentsInit = {}): Promise<void> {
   const status = fstatSync(source)
   const { size } = status
-  if (size > BLOCK_BYTES && isCloned(source, target)) return
+  if (size > BLOCK_BYTES && isCloned(source, target)) return init.onCopied?.(allocatedBytes(status))
   const hasHoles = allocatedBytes(status) < size
+  const mostUnsynced =
+    init.isBesideObject && fstatSync(target).dev === status.dev ? UNSYNCED_BESIDE_BYTES : UNSYNCED_BYTES
   let unsynced = 0
   for (const part of dataIn([source], size)) {
     const bytes = readPart(source, part)
@@ -71,7 +82,8 @@ export async function copyContents(source: number, target: number): Promise<void
       if (!hasHoles) break
     }
     unsynced += bytes.length
-    if (unsynced >= UNSYNCED_BYTES) {
+    init.onCopied?.(bytes.length)
+    if (unsynced >= mostUnsynced) {
       await syncData(target)
       unsynced = 0
     }

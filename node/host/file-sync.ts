@@ -44,13 +44,14 @@ export async function syncAll(paths: ReadonlyMap<string, number>): Promise<void>
 const isThere = (path: string): boolean =>
   withPlace(path, (place) => lstatSync(place, { throwIfNoEntry: false })) !== undefined
 
-/** Makes every file and directory below `directory` durable. */
-export async function syncTree(directory: string): Promise<void> {
+/** Makes every file and directory below `directory` durable. @param except a name in it that need not be */
+export async function syncTree(directory: string, except?: string): Promise<void> {
   const found = new Map<string, number>()
-  const add = (held: HeldDirectory): void => {
+  const add = (held: HeldDirectory, left?: string): void => {
     try {
       found.set(held.path, held.status.dev)
       for (const name of held.names()) {
+        if (name === left) continue
         const status = held.statusOf(name)!
         if (status.isDirectory()) add(held.openChild(name))
         else if (status.isFile()) found.set(held.pathOf(name), status.dev)
@@ -59,7 +60,7 @@ export async function syncTree(directory: string): Promise<void> {
       held.close()
     }
   }
-  add(HeldDirectory.open(bytePath(directory), false))
+  add(HeldDirectory.open(bytePath(directory), false), except)
   await syncAll(found)
 }
 

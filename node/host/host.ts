@@ -168,15 +168,12 @@ export interface ObjectProcess {
    */
   lend?(handle: SendHandle, version: number, host: string | undefined): LentClient
   /**
-   * Whether the file of the object's store stays as it is, with all changes beside it, so that a copy of it stays of use (SPEC H8).
-   * Resolves when that is so; the end of it is not awaited. Absent in hosts without processes.
-   */
-  keepFile?(isKept: boolean): Promise<void>
-  /**
-   * The file of the store becomes complete and is kept as above, and what changes from now on is listed, for a copy that follows (SPEC
-   * H15). False ends the list, which is not awaited. Absent in hosts without processes.
+   * The file of the store becomes complete and stays as it is, with all changes beside it, and what changes from now on is listed, for
+   * a copy that follows (SPEC H15). False ends both, which is not awaited. Absent in hosts without processes.
    */
   listChanges?(isFollowed: boolean): Promise<void>
+  /** The file is copied, and may change again. The list goes on. */
+  releaseFile?(): void
   /** What has changed since, or a part of it, each change once. Rejects if too much has. */
   changes?(): Promise<Encoded>
   /**
@@ -197,7 +194,7 @@ export interface ObjectProcess {
 
 export interface TransformProcess {
   /** Copies the old state while its object still serves; again: what has changed since. `run` then copies the rest. */
-  copyAhead(): Promise<void>
+  copyAhead(progress?: (fraction: number) => void): Promise<void>
   /** Absent in hosts without processes. */
   readonly following?: FollowingCopy
   /**
@@ -209,12 +206,12 @@ export interface TransformProcess {
   kill(): Promise<void>
 }
 
-/** A copy of an object's state that follows it while it serves (SPEC H15). */
+/** A copy of an object's state that follows it while it serves (SPEC H15). `progress` is that of its first three steps together. */
 export interface FollowingCopy {
   /** Copies the files beside the store; again: what has changed since. All that was converted is durable then. */
-  copyFiles(): Promise<void>
+  copyFiles(progress?: (fraction: number) => void): Promise<void>
   /** The object must keep the file meanwhile. */
-  copyStore(): Promise<void>
+  copyStore(progress: (fraction: number) => void): Promise<void>
   /** Converts the copy, if the TF can do that in parts. Rejects with errors of the TF. */
   convert(progress: (fraction: number) => void): Promise<void>
   /** Applies changes of the object, converts them where the copy was converted, and tells how many there were, and how many are left. */

@@ -13,6 +13,7 @@ import { Encoded } from '../encoding/encoded-value.ts'
 import type { LentConnection, Returned } from '../http1/lent-connection.ts'
 import { lacksSpace } from '../os/system-errors.ts'
 import { ArrivingClients, type ClientHandle } from './arriving-clients.ts'
+import { watchBackups } from './backup-notice.ts'
 import type { CallerSideObjects } from './caller-side-objects.ts'
 import { countdown } from './deadlines.ts'
 import {
@@ -132,17 +133,24 @@ const conversation = new IpcChannel(new Socket({ fd: PIPE, readable: true, writa
         log: outward.log,
         progress: (fraction) => conversation.notify('progress', fraction)
       })
-      await ahead(runTransformOnce)
+      await ahead(() => runTransformOnce(plan.module !== null))
       flushCompileCache()
     },
-    'keep-file': ([isKept]: [boolean]) => runtime().keepFile(isKept),
+    'release-file': () => runtime().state.releaseFile(),
     'copy-ahead': ([reserveBytes]: [number]) => warmed().copyAhead(reserveBytes).catch(withoutBlame),
-    'list-changes': ([isFollowed]: [boolean]) => runtime().state.listChanges(isFollowed),
-    changes: async () => Encoded.of(await runtime().state.changes()),
+    'list-changes': ([isFollowed]: [boolean]) => runtime().state.listChanges(isFollowed).catch(withoutBlame),
+    changes: () => Encoded.of(runtime().state.changes()),
     'copy-apart': ([reserveBytes, hasStore]: [number, boolean]) =>
       warmed().copyApart(reserveBytes, hasStore).catch(withoutBlame),
-    'convert-ahead': ([reserveBytes]: [number]) => warmed().convertAhead(reserveBytes).catch(withoutBlame),
-    follow: ([changes]: [Encoded]) => warmed().follow(changes.value as unknown as StateChanges),
+    'convert-ahead': ([reserveBytes]: [number]) => {
+      // V8 would enlarge its young generation for as long as the conversion runs, though no entry outlives its turn.
+      if (warmed().convertsAhead) process.getBuiltinModule('node:v8').setFlagsFromString('--semi-space-growth-factor=1')
+      return warmed().convertAhead(reserveBytes).catch(withoutBlame)
+    },
+    follow: ([changes]: [Encoded]) =>
+      warmed()
+        .follow(changes.value as unknown as StateChanges)
+        .catch(withoutBlame),
     'end-ahead': () => warmed().endAhead(),
     transform: ([reserveBytes, hasStore]: [number, boolean]) => warmed().run(reserveBytes, hasStore),
     ask: ([module, facts]: [string, ScheduleFacts]) => runSchedule(module, facts),
@@ -185,6 +193,7 @@ const outward: RuntimeOutward = {
   counted: (...counted) => conversation.notify('counted', ...counted),
   faulty: (version, reason) => conversation.notify('faulty', version, reason),
   threw: (what, error) => void threw(what, error),
+  isBackedUp: watchBackups(process.cwd()),
   fatal: (error) => {
     conversation.notify('fatal', error.message, lacksSpace(error))
     conversation.finish()

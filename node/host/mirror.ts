@@ -33,7 +33,7 @@ import type { Owner } from '../os/owner-rights.ts'
 import { lacksSpace, obstacle } from '../os/system-errors.ts'
 import type { CopiedFiles } from './copied-files.ts'
 import { copyAttributes, secondsOf } from './file-attributes.ts'
-import { copyContents, copyDifferences, hasSameContents } from './file-contents.ts'
+import { type ContentsInit, copyContents, copyDifferences, hasSameContents } from './file-contents.ts'
 import { syncAll } from './file-sync.ts'
 
 /** A file or directory, and the path of its copy in the state directory. An empty one stands for that whole directory. */
@@ -80,7 +80,7 @@ export interface Move {
   to: string
 }
 
-export interface CopyInit {
+export interface CopyInit extends ContentsInit {
   /** A service that runs in its state directory has links there in place of its packages: these do not replace directories. @default false */
   keepsPackages?: boolean
   /**
@@ -97,6 +97,8 @@ export interface CopyInit {
   bases?: readonly string[]
   /** Whether the copy has what a link leads to in its place. @param path of the copy, as a byte path. @default links are copied */
   isFollowed?(path: string): boolean
+  /** Whether the copy does without something. @param path of the copy, as a byte path. @default it has all */
+  isLeftOut?(path: string): boolean
   /** What earlier calls copied, which is not read again if it has not changed. @default every file is compared by content */
   copied?: CopiedFiles | undefined
 }
@@ -124,6 +126,8 @@ interface PassInit extends CopyInit {
   isGuarded?: boolean
   /** A path of the source that is left out. @default none */
   except?: string
+  /** No later pass needs to know what this one has copied, which takes a sync of each original. @default false */
+  isLast?: boolean
 }
 
 /** A name in a directory that is held open. */
@@ -218,6 +222,7 @@ export class Pass {
   async #copyEntry(from: Place, to: Place, present: Stats | undefined, tries = 1): Promise<void> {
     const source = from.directory.statusOf(from.name)
     if (source === undefined) return await this.#copyMissing(from, to, present, tries)
+    if (this.#init.isLeftOut?.(pathOf(to)) === true) return this.#remove(to, present)
     if (source.isSymbolicLink() && this.#init.isFollowed?.(pathOf(to)) === true)
       return await this.#copyFollowed(from, to, source, present)
     if (this.#except !== undefined && pathOf(from) === this.#except) return this.#remove(to, present)
@@ -365,7 +370,7 @@ export class Pass {
     if (target === undefined || copied?.isUnchanged(path, source, target) !== true) {
       const file = openReadable(from.directory.at(from.name))
       try {
-        copied?.note(path, source, file)
+        if (this.#init.isLast !== true) copied?.note(path, source, file)
         await this.#copyOpened(file, from, to, source, target)
       } finally {
         closeSync(file)
@@ -390,7 +395,7 @@ export class Pass {
     }
     const copy = target === undefined ? openEntry(to, NEW_FILE) : openWritable(to)
     try {
-      if (target === undefined) await copyContents(file, copy)
+      if (target === undefined) await copyContents(file, copy, this.#init)
       const changed = target === undefined ? source.size : await copyDifferences(file, copy, source.size, target.size)
       if (target === undefined || changed > 0) this.#changed(changed)
       const owner = this.#ownerOf(to, source, present)

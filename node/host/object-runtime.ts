@@ -50,6 +50,8 @@ export interface RuntimeOutward {
   counted?(className: string, version: number, counts: Count[]): void
   /** An error of the object's code that no caller receives. @default it is not logged */
   threw?(what: string, error: unknown): void
+  /** Whether a backup copies the state at present. @default none does */
+  isBackedUp?: () => boolean
   /** The state cannot be written any more, so the process must end. */
   fatal(error: Error): void
 }
@@ -97,7 +99,7 @@ export class ObjectRuntime {
 
   async start(): Promise<Started> {
     const { attemptDirectory, links, peer, group } = this.#plan
-    const state = new ObjectState(attemptDirectory)
+    const state = new ObjectState(attemptDirectory, { isBackedUp: this.#outward.isBackedUp })
     this.#state = state
     this.#quarantineMissing(state)
     const inits: LinkInit[] = []
@@ -210,11 +212,6 @@ export class ObjectRuntime {
     await this.#started.remove(versions, (version) => {
       removeTreeSync(filesOf(this.#plan.attemptDirectory, simulationSpace(version)))
     })
-  }
-
-  /** For a copy of the state: see `ObjectState`. After that the process can only be killed. */
-  keepFile(isKept: boolean): void {
-    this.#state?.keepFile(isKept)
   }
 
   /** For a copy that follows it. */

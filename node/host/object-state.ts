@@ -3,6 +3,7 @@
  * `files/<link>/`. Every commit is synced before it returns. Only one process at a time can open the state.
  */
 
+import { statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import type { DatabaseSync, StatementSync } from 'node:sqlite'
 import { CallError, Refusal } from '../../src/errors.ts'
@@ -31,6 +32,8 @@ const SQLITE_BUSY = 5
 const PAGE_BYTES = 8192
 /** So much of SQLite's log is moved into the main file at a time. */
 const CHECKPOINT_BYTES = 4 * 1024 * 1024
+/** A log of this size is moved in spite of a backup: it slows reads down, and the backup compares it while the object is stopped. */
+const MOST_LOG_BYTES = 128 * 1024 * 1024
 
 /** Changes that are read at a time, so that calls wait for a moment only. */
 const CHANGES_AT_ONCE = 500
@@ -55,6 +58,22 @@ type PageRow = Row & { whole: Uint8Array | null }
 const PAGE = `SELECT key, value, CASE WHEN instr(CAST(key AS BLOB), x'00') THEN CAST(key AS BLOB) END AS whole
   FROM entry WHERE space = ? AND key > ? ORDER BY key LIMIT ?`
 
+interface ObjectStateInit {
+  /** For a transform: single writes are not synced, since its output is used only after all of it was synced. @default false */
+  bulk?: boolean
+  /** Asked before each commit. While a backup copies the file, changes stay in SQLite's log beside it. @default none does */
+  isBackedUp?: (() => boolean) | undefined
+}
+
+/** A copy that follows the store (SPEC H15). */
+type Follower =
+  | { name: 'none' }
+  /** It waits for the end of a commit. */
+  | { name: 'announced' }
+  /** The file stays as it is, with all changes in SQLite's log. Reading gets slower the longer that log is. */
+  | { name: 'copying'; changed: ChangedKeys }
+  | { name: 'following'; changed: ChangedKeys }
+
 export class ObjectState implements ChainStore {
   readonly #db: DatabaseSync
   readonly #get: StatementSync
@@ -67,30 +86,29 @@ export class ObjectState implements ChainStore {
   /** For a file of any release. */
   readonly #checkpointPages: number
   #depth = 0
-  /** Whether `close` leaves the changes since a copy of the file in SQLite's log. */
+  #follower: Follower = { name: 'none' }
+  readonly #isBackedUp: (() => boolean) | undefined
+  /** Whether commits leave the file as it is. */
   #isFileKept = false
-  /** Undefined unless a copy follows this store. */
-  #changed: ChangedKeys | undefined
-  #isFollowed = false
   /** What waits for the end of the open transaction. */
   #afterCommit: (() => void)[] = []
   /** The last failure of a write. */
   #failure: Error | undefined
   #writes = 0
 
-  /**
-   * Opens or creates the store. With `bulk`, for a transform, single writes are not synced, since its output is used only after
-   * all of it was synced.
-   */
-  constructor(directory: string, options: { bulk?: boolean } = {}) {
+  /** Opens or creates the store. */
+  constructor(directory: string, options: ObjectStateInit = {}) {
     makeDirectories(directory)
     const file = join(directory, STATE_FILE)
     this.#bulk = options.bulk ?? false
+    this.#isBackedUp = options.isBackedUp
     this.#directory = directory
     this.#db = open(file, this.#bulk)
     const { page_size: pageBytes } = this.#db.prepare('PRAGMA page_size').get() as { page_size: number }
     this.#checkpointPages = Math.ceil(CHECKPOINT_BYTES / pageBytes)
-    this.keepFile(false)
+    // The limit gives back the room that the log took while the file was kept.
+    const limit = this.#bulk ? -1 : 2 * CHECKPOINT_BYTES
+    this.#db.exec(`PRAGMA wal_autocheckpoint = ${this.#checkpointPages}; PRAGMA journal_size_limit = ${limit}`)
     this.#get = this.#db.prepare('SELECT value FROM entry WHERE space = ? AND key = ?')
     this.#put = this.#db.prepare('INSERT INTO entry VALUES (?, ?, ?) ON CONFLICT DO UPDATE SET value = excluded.value')
     this.#delete = this.#db.prepare('DELETE FROM entry WHERE space = ? AND key = ?')
@@ -141,49 +159,71 @@ export class ObjectState implements ChainStore {
   }
 
   /**
-   * While the file is kept, all changes are in SQLite's log beside it, so that a copy of the file stays of use. Reading gets slower the
-   * longer that log is.
-   */
-  keepFile(isKept: boolean): void {
-    this.#isFileKept = isKept
-    this.#db.exec(`PRAGMA wal_autocheckpoint = ${isKept ? 0 : this.#checkpointPages}`)
-  }
-
-  /**
-   * The file becomes complete and is kept, so that it can be copied; `keepFile(false)` ends that. What changes from now on is listed.
+   * The file becomes complete and is kept, so that it can be copied; `releaseFile` ends that. What changes from now on is listed.
    *
    * @param isFollowed false: no copy needs the list any more
    */
   async listChanges(isFollowed: boolean): Promise<void> {
-    this.#changed = undefined
-    this.#isFollowed = isFollowed
+    const announced: Follower = { name: isFollowed ? 'announced' : 'none' }
+    this.#follower = announced
     if (!isFollowed) return
     // Most processes never need it.
     const { ChangedKeys } = await import('./changed-keys.ts')
-    await this.#betweenCommits(() => {
-      // A call may have run for so long that the copy was given up.
-      if (!this.#isFollowed) throw new Error('no copy needs the changes any more')
-      this.#db.exec('PRAGMA wal_checkpoint(TRUNCATE)')
-      this.keepFile(true)
-      this.#changed = new ChangedKeys()
-    })
+    const begun = Promise.withResolvers<void>()
+    const begin = (): void => {
+      try {
+        // A call may have run for so long that the copy was given up.
+        if (this.#follower !== announced) throw new Error('no copy needs the changes any more')
+        this.#db.exec('PRAGMA wal_checkpoint(TRUNCATE)')
+        this.#follower = { name: 'copying', changed: new ChangedKeys() }
+        begun.resolve()
+      } catch (error) {
+        begun.reject(error)
+      }
+    }
+    if (this.#db.isTransaction) this.#afterCommit.push(begin)
+    else begin()
+    await begun.promise
   }
 
-  /** What has changed and was not handed out yet: no call has seen more. Also after `close`. */
-  async changes(): Promise<StateChanges> {
+  releaseFile(): void {
+    if (this.#follower.name === 'copying') this.#follower = { ...this.#follower, name: 'following' }
+  }
+
+  get #changed(): ChangedKeys | undefined {
+    return 'changed' in this.#follower ? this.#follower.changed : undefined
+  }
+
+  /** Only a commit moves SQLite's log into the file, so this is decided before each. */
+  #keepFileIfCopied(): void {
+    const isKept = this.#follower.name === 'copying' || (this.#isBackedUp?.() === true && this.#isLogShort())
+    if (isKept === this.#isFileKept) return
+    this.#isFileKept = isKept
+    this.#db.exec(`PRAGMA wal_autocheckpoint = ${isKept ? 0 : this.#checkpointPages}`)
+  }
+  #isLogShort(): boolean {
+    const { size = 0 } = statSync(join(this.#directory, `${STATE_FILE}-wal`), { throwIfNoEntry: false }) ?? {}
+    return size < MOST_LOG_BYTES
+  }
+
+  /**
+   * What was committed and not handed out yet, also after `close`. It does not wait for a running call: what that has written comes
+   * when it has ended.
+   */
+  changes(): StateChanges {
     const changed = this.#changed
     if (changed === undefined) throw new Error('no changes are listed')
-    return await this.#betweenCommits(() => {
-      const entries: StateChanges['entries'] = []
-      let bytes = 0
-      for (const [space, key] of changed.take()) {
-        const { value } = (this.#get.get(space, key) as Row | undefined) ?? { value: null }
-        entries.push([space, key, value])
-        bytes += value?.length ?? 0
-        if (entries.length >= CHANGES_AT_ONCE || bytes >= CHANGED_BYTES_AT_ONCE) break
-      }
-      return { entries, left: changed.size }
-    })
+    // It may have been rolled back.
+    if (!this.#db.isTransaction) changed.settle()
+    const entries: StateChanges['entries'] = []
+    let bytes = 0
+    for (const [space, key] of changed.take()) {
+      const { value } = (this.#get.get(space, key) as Row | undefined) ?? { value: null }
+      entries.push([space, key, value])
+      bytes += value?.length ?? 0
+      if (entries.length >= CHANGES_AT_ONCE || bytes >= CHANGED_BYTES_AT_ONCE) break
+    }
+    return { entries, left: changed.size }
   }
 
   /** Applies changes of the store that this is a copy of. */
@@ -193,20 +233,6 @@ export class ObjectState implements ChainStore {
       else this.#write(this.#put, space, key, value)
       this.#wrote()
     }
-  }
-
-  #betweenCommits<T>(run: () => T): Promise<T> {
-    return new Promise((resolve, reject) => {
-      const settle = (): void => {
-        try {
-          resolve(run())
-        } catch (error) {
-          reject(error)
-        }
-      }
-      if (this.#db.isTransaction) this.#afterCommit.push(settle)
-      else settle()
-    })
   }
 
   begin(): void {
@@ -231,11 +257,13 @@ export class ObjectState implements ChainStore {
   }
   commit(): void {
     this.#checkOpen()
+    this.#keepFileIfCopied()
     try {
       this.#db.exec('COMMIT')
     } catch (error) {
       throw this.#refused(error)
     }
+    this.#changed?.settle()
     for (const run of this.#afterCommit.splice(0)) run()
   }
 
@@ -247,12 +275,16 @@ export class ObjectState implements ChainStore {
   }
 
   /**
-   * Moves SQLite's log into the main file, so that one file is the complete store, and closes it. A kept file stays open, since SQLite
-   * would do the same at the end: the process is killed instead, and all commits are on the disk. So does a store that a copy follows: its
-   * last changes are still to be read, and the copy takes its place.
+   * Moves SQLite's log into the main file, so that one file is the complete store, and closes it. A store that a copy follows stays
+   * open until its process is killed: all commits are on the disk, its last changes are still to be read, and the copy takes its place.
    */
   close(): void {
-    if (this.#isFileKept || this.#changed !== undefined || !this.#db.isOpen) return
+    if (!this.#db.isOpen) return
+    if (this.#changed !== undefined) {
+      // Of a chain that has failed. The last changes must include earlier ones of the same entries.
+      if (this.#db.isTransaction) this.#db.exec('ROLLBACK')
+      return
+    }
     if (this.#bulk) this.commit()
     this.#db.exec('PRAGMA wal_checkpoint(TRUNCATE)')
     this.#db.close()

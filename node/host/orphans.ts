@@ -199,7 +199,9 @@ export async function endProcesses(
     }
   }
   for (const pid of killed) signal(pid, 'SIGKILL')
-  for (const pid of killed) while (!isEnding(pid)) await delay(POLL_MS)
+  // An upgrade waits for this, and most processes end at once.
+  for (const pid of killed)
+    for (let waitMs = 1; !isEnding(pid); waitMs = Math.min(POLL_MS, 2 * waitMs)) await delay(waitMs)
   for (const pid of refused) denied(pid)
   return killed.length
 }

@@ -156,39 +156,39 @@ export class ProcessHost implements Host {
   async warmTransform(plan: TransformPlan, log: Log = () => undefined): Promise<TransformProcess> {
     const { newDirectory, oldDirectory, module, needs } = plan
     await makeDurableDirectory(newDirectory)
-    let report: (fraction: number) => void = () => undefined
+    let report: ((fraction: number) => void) | undefined
     const said = this.#logOf(plan.object, `transform ${plan.object}@${plan.to}`, log)
     // The parent directory is synced at the end, so it must be readable.
     const readable = [dirname(newDirectory), oldDirectory, ...(module === null ? [] : [dirname(module)])]
     const role = ['transform', plan.object, String(plan.to)]
     const hosted = await this.#start(role, { writable: [newDirectory], readable, needs }, said, {
-      progress: ([fraction]) => report(Number(fraction)),
+      progress: ([fraction]) => report?.(Number(fraction)),
       log: ([message, fields]) => said(String(message), fields)
     })
     await this.#ready(hosted, 'warm-transform', plan)
     const { conversation } = hosted
     const { reserveBytes } = this.#settings
+    const step = (progress: typeof report, kind: string, ...args: unknown[]) => {
+      report = progress
+      return conversation.request(kind, reserveBytes, ...args)
+    }
     /** A TF that runs as a whole may have started some, which still write to the new state. Functions of a form do not. */
     let hasOwnProcesses = module !== null
     const following: FollowingCopy = {
-      copyFiles: () => conversation.request('copy-apart', reserveBytes, false),
-      copyStore: () => conversation.request('copy-apart', reserveBytes, true),
+      copyFiles: (progress) => step(progress, 'copy-apart', false),
+      copyStore: (progress) => step(progress, 'copy-apart', true),
       convert: async (progress) => {
-        report = progress
-        if ((await conversation.request('convert-ahead', reserveBytes)) === true) hasOwnProcesses = false
+        if ((await step(progress, 'convert-ahead')) === true) hasOwnProcesses = false
       },
       follow: async (changes) => followedSchema.parse(await conversation.request('follow', changes)),
       end: () => conversation.notify('end-ahead')
     }
     return {
       following,
-      copyAhead: async () => {
-        await conversation.request('copy-ahead', reserveBytes)
-      },
+      copyAhead: (progress) => step(progress, 'copy-ahead'),
       run: async (progress, hasStore = false) => {
-        report = progress
         try {
-          const unkept: string[] = await conversation.request('transform', reserveBytes, hasStore)
+          const unkept: string[] = await step(progress, 'transform', hasStore)
           if (unkept.length > 0) await this.#completeCopy(plan, unkept, said)
         } finally {
           const ended = hosted.halt('the transform is over')
@@ -498,9 +498,8 @@ class ChildObject implements ObjectProcess {
     await this.#ask(this.#settings.startTimeoutMs, 'remove', versions)
   }
 
-  async keepFile(isKept: boolean): Promise<void> {
-    if (isKept) await this.#ask(this.#settings.startTimeoutMs, 'keep-file', isKept)
-    else this.#hosted.conversation.notify('keep-file', isKept)
+  releaseFile(): void {
+    this.#hosted.conversation.notify('release-file')
   }
 
   async listChanges(isFollowed: boolean): Promise<void> {

@@ -11,12 +11,12 @@ import { syncOne } from './file-sync.ts'
 import type { TransformPlan } from './host.ts'
 import { ObjectState, STATE_FILE, type StateChanges } from './object-state.ts'
 import { checkRoom } from './state-files.ts'
-import { OBJECT, type TransformOutward, type TransformStores } from './transform-stores.ts'
+import { OBJECT, type TransformStores } from './transform-stores.ts'
 
 /** After so much work there is a pause of the same length, so that the object keeps its processor, ms. */
 const TURN_MS = 8
 /** Turns after which the output is synced. A commit of the object may have to wait for all that its file system has yet to write. */
-const TURNS_UNSYNCED = 16
+const TURNS_UNSYNCED = 4
 
 export interface Followed {
   /** Entries that were converted again. */
@@ -59,7 +59,7 @@ export class ConvertedAhead {
   readonly stores: TransformStores
   readonly #conversion: GradualConversion
   readonly #plan: TransformPlan
-  readonly #outward: TransformOutward
+  readonly #progress: (fraction: number) => void
   readonly #reserveBytes: number
   /** Which simulation objects there were when the conversion began. It reads their marks only once. */
   readonly #marks: string
@@ -69,13 +69,13 @@ export class ConvertedAhead {
     make: MakeConversion,
     stores: TransformStores,
     plan: TransformPlan,
-    outward: TransformOutward,
+    progress: (fraction: number) => void,
     reserveBytes: number
   ) {
     this.stores = stores
     this.#conversion = make(stores.context())
     this.#plan = plan
-    this.#outward = outward
+    this.#progress = progress
     this.#reserveBytes = reserveBytes
     this.#marks = this.#readMarks()
   }
@@ -92,16 +92,24 @@ export class ConvertedAhead {
     let turns = 0
     await this.#run(this.#conversion.convert(), async (workMs) => {
       turns += 1
-      if (turns % TURNS_UNSYNCED === 0) this.#outward.progress(Math.min(0.99, (await this.#sync()) / oldBytes))
+      if (turns % TURNS_UNSYNCED === 0) this.#progress((await this.settle()) / oldBytes)
       await delay(workMs)
     })
     await this.settle()
   }
 
-  /** Makes what was converted so far durable, which would take its time when the object has stopped. */
-  async settle(): Promise<void> {
+  /**
+   * Makes what was converted so far durable, which would take its time when the object has stopped.
+   *
+   * @returns bytes of the new store
+   * @throws Refusal NoSpace
+   */
+  async settle(): Promise<number> {
     this.stores.fresh.settle()
-    await this.#sync()
+    const file = join(this.#plan.newDirectory, STATE_FILE)
+    await syncOne(file)
+    checkRoom(this.#plan.newDirectory, 0, this.#reserveBytes)
+    return statSync(file).size
   }
 
   async follow({ entries, left }: StateChanges): Promise<Followed> {
@@ -127,13 +135,5 @@ export class ConvertedAhead {
       if (this.#isEnded) throw new Error('the conversion was ended')
       begun = performance.now()
     }
-  }
-
-  /** @returns bytes of the new store @throws Refusal NoSpace */
-  async #sync(): Promise<number> {
-    const file = join(this.#plan.newDirectory, STATE_FILE)
-    await syncOne(file)
-    checkRoom(this.#plan.newDirectory, 0, this.#reserveBytes)
-    return statSync(file).size
   }
 }

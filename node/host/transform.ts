@@ -3,14 +3,16 @@
  * state is never written to, so that an interrupted transform leaves incomplete files in the new directory only. Most is copied while
  * the old object still serves.
  */
-import { readdirSync, realpathSync, renameSync, rmSync, statSync } from 'node:fs'
+import { readdirSync, realpathSync, renameSync, rmdirSync, rmSync, statSync } from 'node:fs'
 import { basename, dirname, join, relative } from 'node:path'
 import { Refusal } from '../../src/errors.ts'
 import type { TransformFunction, Value } from '../../src/versions/author-api.ts'
 import { CONVERT_GRADUALLY, type MakeConversion } from '../../src/versions/gradual-transform.ts'
 import { CHAIN_SPACE, QuarantineMarks, simulationSpace } from '../../src/versions/state-store.ts'
 import { makeDirectories } from '../os/directories.ts'
+import { lacksSpace } from '../os/system-errors.ts'
 import { CopiedFiles } from './copied-files.ts'
+import { CopyProgress } from './copy-progress.ts'
 import { syncNow, syncTree } from './file-sync.ts'
 import type { TransformPlan } from './host.ts'
 import { type Move, Pass, redirectLinks } from './mirror.ts'
@@ -20,17 +22,21 @@ import { checkRoom, checkSpace, INPUT, packagesIn, removeTree } from './state-fi
 import { ConvertedAhead, CopiedAhead, type Followed } from './store-ahead.ts'
 import { OBJECT, type TransformOutward, TransformStores } from './transform-stores.ts'
 
+/** Whether the old object still serves, or this is the last pass. */
+type Moment = 'beside' | 'last'
+
 export class Transform {
   readonly #plan: TransformPlan
   readonly #outward: TransformOutward
   readonly #code: TransformFunction | null
   readonly #input: string
   /** Undefined until the copy of the old state has begun. */
-  #copied: { files: CopiedFiles | undefined; bytes: number } | undefined
+  #copied: { files: CopiedFiles | undefined; bytes: number; progress: CopyProgress } | undefined
   /** The copy of the store that follows the object while it serves. */
   #ahead: CopiedAhead | ConvertedAhead | undefined
 
-  private constructor(plan: TransformPlan, outward: TransformOutward, code: TransformFunction | null) {
+  /** @param code null: there is no TF */
+  constructor(plan: TransformPlan, outward: TransformOutward, code: TransformFunction | null) {
     this.#plan = plan
     this.#outward = outward
     this.#code = code
@@ -49,9 +55,13 @@ export class Transform {
    */
   async copyAhead(reserveBytes: number): Promise<void> {
     if (this.#copied === undefined) await this.#begin(reserveBytes)
-    await (await this.#copyChanges()).sync()
+    await (await this.#copyChanges('beside')).sync()
   }
 
+  /** Whether the TF can convert the store while the object serves. */
+  get convertsAhead(): boolean {
+    return this.#makeConversion !== undefined
+  }
   /** Undefined where the store can only be converted as a whole. */
   get #makeConversion(): MakeConversion | undefined {
     return (this.#code as { [CONVERT_GRADUALLY]?: MakeConversion } | null)?.[CONVERT_GRADUALLY]
@@ -59,13 +69,15 @@ export class Transform {
 
   /** Copies the files of the state, or the store if its file is complete and kept. @throws Refusal NoSpace */
   async copyApart(reserveBytes: number, hasStore: boolean): Promise<void> {
-    if (this.#copied === undefined) await this.#begin(reserveBytes)
+    if (this.#copied === undefined) await this.#begin(reserveBytes, this.convertsAhead)
     const { oldDirectory } = this.#plan
     if (!hasStore) {
-      await (await this.#copyFiles()).sync()
-      return await this.#ahead?.settle()
+      await (await this.#copyFiles('beside')).sync()
+      await this.#ahead?.settle()
+      return
     }
-    await new Pass({ owner: 'original' }).copy(join(oldDirectory, STATE_FILE), join(this.#input, STATE_FILE))
+    const pass = new Pass({ owner: 'original', isBesideObject: true, onCopied: this.#copied!.progress.onCopied })
+    await pass.copy(join(oldDirectory, STATE_FILE), join(this.#input, STATE_FILE))
   }
 
   /**
@@ -84,7 +96,7 @@ export class Transform {
     await this.#reported(stores, async () => {
       let ahead: ConvertedAhead
       try {
-        ahead = new ConvertedAhead(make, stores, this.#plan, this.#outward, reserveBytes)
+        ahead = new ConvertedAhead(make, stores, this.#plan, this.#copied!.progress.onConverted, reserveBytes)
       } catch (error) {
         stores.close()
         throw error
@@ -108,26 +120,35 @@ export class Transform {
    */
   async run(reserveBytes: number, hasStore = false): Promise<string[]> {
     const ahead = this.#ahead
-    if (ahead instanceof ConvertedAhead) {
-      const unkept = hasStore ? await this.#completed(ahead) : undefined
-      if (unkept !== undefined) return unkept
-      await this.#startOver(ahead)
-    } else if (hasStore) ahead?.close()
-    else ahead?.drop()
+    const unkept = ahead instanceof ConvertedAhead && hasStore ? await this.#completed(ahead) : undefined
+    if (unkept !== undefined) return unkept
     const { newDirectory } = this.#plan
-    if (this.#copied === undefined) await this.#begin(reserveBytes)
-    const pass = hasStore && ahead instanceof CopiedAhead ? await this.#copyFiles() : await this.#copyChanges()
-    if (this.#code === null) await this.#continue(pass)
+    const pass = await this.#copyRest(reserveBytes, hasStore).catch(withoutBlame)
+    if (this.#code === null) await this.#continue(pass).catch(withoutBlame)
     else {
       checkRoom(newDirectory, this.#copied!.bytes, reserveBytes)
       await this.#transform(this.#code)
-      await removeTree(this.#input)
+      // A copy that has followed its object is removed with the old state, when the new one serves.
+      if (!hasStore || pass.hasMovedLinks) await removeTree(this.#input)
       // The transform may have moved links that lead into its input.
       if (pass.hasMovedLinks) redirectLinks(newDirectory, [{ from: this.#input, to: newDirectory }])
-      await syncTree(newDirectory)
+      await syncTree(newDirectory, INPUT)
     }
     syncNow(dirname(newDirectory))
     return this.#unkeptIn(pass)
+  }
+
+  /** Makes the copy equal to the old state. */
+  async #copyRest(reserveBytes: number, hasStore: boolean): Promise<Pass> {
+    const ahead = this.#ahead
+    if (ahead instanceof CopiedAhead && hasStore) {
+      ahead.close()
+      return await this.#copyFiles('last')
+    }
+    if (ahead instanceof ConvertedAhead) await this.#startOver(ahead)
+    else ahead?.drop()
+    if (this.#copied === undefined) await this.#begin(reserveBytes)
+    return await this.#copyChanges('last')
   }
 
   #unkeptIn({ result: { leftOut, unkept } }: Pass): string[] {
@@ -153,7 +174,7 @@ export class Transform {
   /** The new store is whole. Files stay as they are. What is left of the copy is removed with the old state, which takes its time. */
   async #complete({ stores }: ConvertedAhead): Promise<string[]> {
     const { newDirectory } = this.#plan
-    const pass = await this.#copyFiles()
+    const pass = await this.#copyFiles('last')
     await stores.carryOver()
     stores.finish()
     stores.fresh.close()
@@ -176,39 +197,46 @@ export class Transform {
     for (const name of readdirSync(newDirectory)) await removeTree(join(newDirectory, name))
   }
 
-  async #begin(reserveBytes: number): Promise<void> {
+  /** @param isConverted whether the store is converted while the object serves */
+  async #begin(reserveBytes: number, isConverted = false): Promise<void> {
     const { oldDirectory, newDirectory } = this.#plan
     makeDirectories(newDirectory)
     if (readdirSync(newDirectory).length > 0)
       throw new Refusal('Usage', `${newDirectory} is not empty; every attempt needs a fresh directory`)
     const bytes = await checkSpace(oldDirectory, newDirectory, reserveBytes)
-    this.#copied = { files: await CopiedFiles.in(oldDirectory), bytes }
+    const sizeOf = (name: string): number => statSync(join(oldDirectory, name), { throwIfNoEntry: false })?.size ?? 0
+    const convertedBytes = isConverted ? sizeOf(STATE_FILE) + sizeOf(`${STATE_FILE}-wal`) : 0
+    const progress = new CopyProgress((fraction) => this.#outward.progress(fraction), bytes, convertedBytes)
+    this.#copied = { files: await CopiedFiles.in(oldDirectory), bytes, progress }
   }
 
-  async #copyChanges(): Promise<Pass> {
-    const pass = this.#newPass(this.#code === null ? this.#plan.newDirectory : this.#input)
+  async #copyChanges(moment: Moment): Promise<Pass> {
+    const pass = this.#newPass(moment, this.#code === null ? this.#plan.newDirectory : this.#input)
     await pass.copy(this.#plan.oldDirectory, this.#input)
     return pass
   }
-  async #copyFiles(): Promise<Pass> {
+  async #copyFiles(moment: Moment): Promise<Pass> {
     const { oldDirectory, newDirectory } = this.#plan
     // Only a TF that runs as a whole reads them where they are copied to.
-    const pass = this.#newPass(this.#code === null || this.#makeConversion !== undefined ? newDirectory : this.#input)
+    const isMoved = this.#code === null || this.convertsAhead
+    const pass = this.#newPass(moment, isMoved ? newDirectory : this.#input)
     await pass.copy(filesOf(oldDirectory, ''), filesOf(this.#input, ''))
     return pass
   }
   /** @param to where the copies will be */
-  #newPass(to: string): Pass {
+  #newPass(moment: Moment, to: string): Pass {
     const { oldDirectory } = this.#plan
     const moves = movesOf(oldDirectory, to)
-    return new Pass({ owner: 'original', except: packagesIn(oldDirectory), copied: this.#copied?.files, moves })
+    const { files, progress } = this.#copied!
+    const pace = moment === 'last' ? { isLast: true } : { isBesideObject: true, onCopied: progress.onCopied }
+    return new Pass({ owner: 'original', except: packagesIn(oldDirectory), copied: files, moves, ...pace })
   }
 
   /** Without a TF the new object goes on with the copy, and `initial` creates the state of the past SO. */
   async #continue(pass: Pass): Promise<void> {
     const { newDirectory, carried } = this.#plan
     for (const name of readdirSync(this.#input)) renameSync(join(this.#input, name), join(newDirectory, name))
-    await removeTree(this.#input)
+    rmdirSync(this.#input)
     const state = new ObjectState(newDirectory, { bulk: true })
     try {
       const marks = new QuarantineMarks(state.space(CHAIN_SPACE))
@@ -249,6 +277,11 @@ export class Transform {
       throw error
     }
   }
+}
+
+/** A full disk fails the version only where its TF was writing. */
+function withoutBlame(cause: Error): never {
+  throw lacksSpace(cause) && !(cause instanceof Refusal) ? new Refusal('NoSpace', cause.message, { cause }) : cause
 }
 
 /**

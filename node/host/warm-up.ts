@@ -6,7 +6,7 @@
 import { mkdirSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { duplexPair } from 'node:stream'
-import type { HostedObject } from '../../src/versions/author-api.ts'
+import type { HostedObject, TransformFunction } from '../../src/versions/author-api.ts'
 import { Encoded } from '../encoding/encoded-value.ts'
 import type { LinkPlan } from './host.ts'
 import { IpcChannel } from './ipc.ts'
@@ -58,15 +58,24 @@ export async function runObjectOnce(): Promise<void> {
   await runtime.stop(1_000)
 }
 
-export async function runTransformOnce(): Promise<void> {
+/** Takes the steps of a copy that follows its object. @param hasCode whether a TF runs at the end */
+export async function runTransformOnce(hasCode: boolean): Promise<void> {
   const place = (name: string): string => resolve('first-run', name)
   const plan = { module: null, from: 1, to: 2, skipped: [], carried: [], futures: [] }
-  new ObjectState(place('1')).close()
+  new ObjectState(place('1'), { bulk: true }).close()
   mkdirSync(join(place('1'), 'files', 'object'), { recursive: true })
   const { Transform } = await import('./transform.ts')
-  const transform = await Transform.warm(
+  const code: TransformFunction = ({ old, new: next }) => {
+    for (const [key, value] of old.state.entries()) next.state.put(key, value)
+  }
+  const transform = new Transform(
     { ...NOTHING, ...plan, oldDirectory: place('1'), newDirectory: place('2') },
-    { log: () => undefined, progress: () => undefined }
+    { log: () => undefined, progress: () => undefined },
+    hasCode ? code : null
   )
-  await transform.run(0)
+  await transform.copyApart(0, false)
+  await transform.copyApart(0, true)
+  await transform.convertAhead(0)
+  await transform.follow({ entries: [['object', 'key', Encoded.of({ list: [1, 'text'] }).bytes]], left: 0 })
+  await transform.run(0, true)
 }

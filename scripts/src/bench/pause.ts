@@ -138,7 +138,7 @@ const rows = [
   ...compared('files', 'empty', 'awayMs', 2),
   ...compared('file', 'empty', 'awayMs'),
   ...compared('changed-file', 'empty', 'awayMs'),
-  ...compared('backup', 'empty-backup', 'awayMs', 1.5),
+  ...compared('backup', 'empty-backup', 'awayMs', 2),
   ...compared('undo', 'form', 'awayMs'),
   ...compared('undo', 'form', 'tookMs'),
   ...(trivial?.rows ?? [])

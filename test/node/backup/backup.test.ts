@@ -20,6 +20,7 @@ import {
   statSync,
   symlinkSync,
   truncateSync,
+  utimesSync,
   writeFileSync
 } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -27,6 +28,7 @@ import { join } from 'node:path'
 import { type BackupInit, backUp } from '../../../node/backup/backup.ts'
 import { pauseObjects } from '../../../node/backup/paused-objects.ts'
 import { type RestoreInit, restore } from '../../../node/backup/restore.ts'
+import { BACKUP_NOTICE, watchBackups } from '../../../node/host/backup-notice.ts'
 import { ObjectState } from '../../../node/host/object-state.ts'
 import { ProcessRecords } from '../../../node/host/orphans.ts'
 import { startTimeOf } from '../../../node/os/processes.ts'
@@ -114,6 +116,30 @@ describe('backup and restore', () => {
     const store = openStore(data)
     assert.equal(store.read().get('identity'), 'p1')
     store.close()
+  })
+
+  it('D34: copies of a state for its next version are left out', async () => {
+    const data = makePeer('p1')
+    for (const copy of ['3/.input', '4/.input', '3/files/object/.input'])
+      mkdirSync(join(data, 'objects/Cart', copy), { recursive: true })
+    await save(data, 'backup')
+    const namesIn = (path: string) => readdirSync(at('backup/objects/Cart', path)).sort()
+    assert.deepEqual(['', '3', '3/files/object'].map(namesIn), [['3'], ['files', 'state.sqlite'], ['.input']])
+  })
+
+  it('D34: processes of objects know of it until the pause, and not of one that was killed long ago', async () => {
+    const data = makePeer('p1')
+    const work = join(data, 'host/work-1')
+    mkdirSync(work, { recursive: true })
+    const known: Record<string, boolean> = {}
+    const say = (step: string): void => {
+      known[step] = watchBackups(work)()
+    }
+    await save(data, 'backup', { say })
+    assert.deepEqual([known['copying what has changed'], known['computing checksums']], [true, false])
+    writeFileSync(join(work, BACKUP_NOTICE), '')
+    utimesSync(join(work, BACKUP_NOTICE), 1, 1)
+    assert.equal(watchBackups(work)(), false)
   })
 
   it('D34: refuses what would replace something, and names what is wrong', async () => {

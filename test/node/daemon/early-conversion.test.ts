@@ -21,6 +21,7 @@ const link = {
   intercepts: []
 }
 const ROWS = 8_000
+const HELD_MS = 60_000
 
 describe('conversion while the object serves (SPEC H15, L6)', function () {
   this.timeout(60_000)
@@ -71,7 +72,7 @@ describe('conversion while the object serves (SPEC H15, L6)', function () {
     await call(1, 'fill', ROWS)
     expected = new Map(Array.from({ length: ROWS }, (_, at) => [`row/${at}`, at]))
     transform = await host.warmTransform(place.transform('host/rows-transform', 1, 2))
-    copy = new EarlyCopy(object as FollowedObject, transform.following!)
+    copy = new EarlyCopy(object as FollowedObject, transform.following!, HELD_MS)
   })
   afterEach(async () => {
     await host.close()
@@ -121,7 +122,7 @@ describe('conversion while the object serves (SPEC H15, L6)', function () {
       await serve()
       await put('row/2', 200)
       await object.stop(1000)
-      assert.equal(copy.isOf(object), false)
+      assert.equal(copy.isComplete, false)
       await complete()
     })
 
@@ -131,14 +132,14 @@ describe('conversion while the object serves (SPEC H15, L6)', function () {
     const watched = {
       ...following,
       copyStore: async () => {
-        await following.copyStore()
+        await following.copyStore(() => undefined)
         await object.kill()
       },
       convert: async () => {
         isConverted = true
       }
     }
-    await assert.rejects(new EarlyCopy(object as FollowedObject, watched).catchUp(() => undefined))
+    await assert.rejects(new EarlyCopy(object as FollowedObject, watched, HELD_MS).catchUp(() => undefined))
     assert.equal(isConverted, false)
   })
 
@@ -147,7 +148,7 @@ describe('conversion while the object serves (SPEC H15, L6)', function () {
     let isStopped = false
     const follow: typeof following.follow = (changes) =>
       isStopped ? new Promise(() => undefined) : following.follow(changes)
-    copy = new EarlyCopy(object as FollowedObject, { ...following, follow })
+    copy = new EarlyCopy(object as FollowedObject, { ...following, follow }, HELD_MS)
     await copy.catchUp(() => undefined)
     await put('row/1', 100)
     isStopped = true
@@ -163,6 +164,16 @@ describe('conversion while the object serves (SPEC H15, L6)', function () {
     await put('row/1', 100)
     await object.stop(1000, () => copy.finish().then((reason) => assert.equal(reason, undefined)))
     await complete()
+  })
+
+  it('progress is reported from the copy to the end of the conversion', async () => {
+    const fractions: number[] = []
+    await copy.catchUp((fraction) => fractions.push(fraction))
+    assert.ok(fractions[0]! > 0 && fractions[0]! < 0.5 && fractions.at(-1)! < 1, `${fractions}`)
+    assert.deepEqual(
+      fractions,
+      fractions.toSorted((a, b) => a - b)
+    )
   })
 
   it('an entry that the form refuses is found while the old version serves', async () => {

@@ -6,6 +6,7 @@ import { ObjectSupervisor } from '../../../node/daemon/object-supervisor.ts'
 import { Encoded } from '../../../node/encoding/encoded-value.ts'
 import { type Host, NotStarted, type ObjectProcess } from '../../../node/host/host.ts'
 import { STATE_FILE } from '../../../node/host/object-state.ts'
+import { repeat } from '../../../node/os/repeating.ts'
 import { SigningWorld } from '../../../sim/machine/simulated-signatures.ts'
 import { CallError } from '../../../src/errors.ts'
 import type { Event, HostCommand } from '../../../src/overlay/protocol/events.ts'
@@ -44,9 +45,15 @@ class Process implements ObjectProcess {
     throw new CallError('Unavailable', 'it stopped before their turn came')
   }
   async simulate() {}
-  async keepFile() {}
-  async listChanges() {}
+  /** Whether it lists changes, and how often it was asked for them. */
+  lists = false
+  asked = 0
+  releaseFile() {}
+  async listChanges(lists: boolean) {
+    this.lists = lists
+  }
   async changes() {
+    this.asked += 1
     return NULL
   }
   async stop() {
@@ -73,6 +80,12 @@ class Stage {
   followed: { begun: number; rounds: number } | undefined
   /** Such a copy loses its object. */
   loses = false
+  /** What a copy of files waits for. */
+  filesCopied: Promise<void> = Promise.resolve()
+  /** Changes that are left after each round. */
+  backlog = 0
+  isCopying = false
+  killedTransforms = 0
   /** Another release has taken the place of this program's files. */
   replaced: string | undefined
   readonly ends: string[] = []
@@ -94,7 +107,7 @@ class Stage {
         await this.transformStarts
         await mkdir(newDirectory, { recursive: true })
         const following = {
-          copyFiles: async () => undefined,
+          copyFiles: () => this.#copyFiles(),
           copyStore: async () => undefined,
           convert: async () => {
             this.followed!.begun += 1
@@ -102,7 +115,7 @@ class Stage {
           follow: async () => {
             if (this.loses) throw new Error('too many entries have changed')
             this.followed!.rounds += 1
-            return { count: 0, left: 0 }
+            return { count: this.backlog, left: this.backlog }
           },
           end: () => undefined
         }
@@ -110,9 +123,12 @@ class Stage {
           ...(this.followed === undefined ? {} : { following }),
           copyAhead: async () => {
             this.copies += 1
+            await this.#copyFiles()
           },
           run: async () => undefined,
-          kill: async () => undefined
+          kill: async () => {
+            this.killedTransforms += 1
+          }
         }
       },
       warmGuest: () => Promise.reject(new Error('no guests here')),
@@ -136,6 +152,11 @@ class Stage {
       mustEnd: (reason) => this.ends.push(reason),
       post: (event) => this.told.push(event)
     })
+  }
+
+  #copyFiles(): Promise<void> {
+    this.isCopying = true
+    return this.filesCopied
   }
 
   async run(...commands: HostCommand[]): Promise<Told[]> {
@@ -216,14 +237,71 @@ describe('hosting of objects (SPEC D22, D23)', () => {
       await new Promise(setImmediate)
   })
 
-  it('H15: a copy that loses its object begins again, once, and then the state is copied when that has stopped', async () => {
+  it('H15: a copy that loses its object begins again, once, and then the state is copied without following it', async () => {
     stage.followed = { begun: 0, rounds: 0 }
     stage.loses = true
     const [, told] = await stage.run(start, copy)
     assert.partialDeepStrictEqual(told, { command: 'copy', ok: true })
-    assert.deepEqual([stage.followed.begun, stage.copies], [2, 0])
-    await stage.run({ command: 'abandon', object: OBJECT, attempt: 2 }, { ...warm, attempt: 3 })
     assert.deepEqual([stage.followed.begun, stage.copies], [2, 1])
+    await stage.run({ command: 'abandon', object: OBJECT, attempt: 2 }, { ...warm, attempt: 3 })
+    assert.deepEqual([stage.followed.begun, stage.copies], [2, 2])
+  })
+
+  it('H15: the copy of an abandoned attempt leaves the list of changes to the next one', async () => {
+    stage.followed = { begun: 0, rounds: 0 }
+    await stage.run(start, copy)
+    const [object] = stage.processes
+    await stage.run({ command: 'abandon', object: OBJECT, attempt: 2 })
+    assert.equal(object!.lists, false)
+    const { asked } = object!
+    // Its rounds would come at the same moments as this.
+    const ticked = Promise.withResolvers<void>()
+    const end = repeat(1_000, ticked.resolve)
+    const alive = setTimeout(() => undefined, 10_000)
+    await ticked.promise
+    end()
+    clearTimeout(alive)
+    await new Promise(setImmediate)
+    assert.equal(object!.asked, asked)
+  })
+
+  it('L11: each of several attempts that are abandoned at once ends', async () => {
+    await stage.run(start)
+    const abandon = (attempt: number): HostCommand => ({ command: 'abandon', object: OBJECT, attempt })
+    await stage.run(copy, abandon(2), { ...copy, attempt: 3 }, abandon(3))
+    assert.deepEqual([stage.copies, await readdir(join(directory, OBJECT))], [0, ['1']])
+  })
+
+  it('H15: an object that dies does not wait for the copy of its files, and one that keeps dying is upgraded without', async () => {
+    stage.followed = { begun: 0, rounds: 0 }
+    stage.filesCopied = new Promise(() => undefined)
+    const copyFor = (attempt: number) => stage.run({ ...copy, attempt })
+    for (const attempt of [2, 3, 4]) {
+      await stage.run(start)
+      const copied = copyFor(attempt)
+      while (!stage.isCopying) await new Promise(setImmediate)
+      stage.isCopying = false
+      await stage.processes.at(-1)!.kill()
+      await copied
+      await stage.run({ command: 'abandon', object: OBJECT, attempt })
+    }
+    assert.deepEqual([stage.killedTransforms, stage.copies], [3, 1])
+    await stage.run(start)
+    assert.partialDeepStrictEqual(await copyFor(5), [{ command: 'copy', ok: true }])
+  })
+
+  it('H15: where rounds do not get shorter, the core is told how long the pause will be', async () => {
+    stage.followed = { begun: 0, rounds: 0 }
+    stage.backlog = 1000
+    const [, short] = await stage.run(start, warm)
+    assert.partialDeepStrictEqual(short, { command: 'warm', ok: true })
+    const { now } = performance
+    // Each round seems to take 5 s.
+    performance.now = () => now.call(performance) + 5_000 * stage.followed!.rounds
+    const [long] = await stage.run(warm).finally(() => {
+      performance.now = now
+    })
+    assert.match(long!.type === 'done' ? long!.reason : '', /so the object stops for about \d+ ?s$/)
   })
 
   it('an object that dies just before it is drained counts as drained', async () => {

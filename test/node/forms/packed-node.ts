@@ -135,7 +135,7 @@ export class PackedNode {
     await transform.copyApart(0, false)
     await this.#runtime.state.listChanges(true)
     await transform.copyApart(0, true)
-    this.#runtime.keepFile(false)
+    this.#runtime.state.releaseFile()
     await transform.convertAhead(0)
     this.#ahead = { to, directory, transform }
   }
@@ -146,7 +146,7 @@ export class PackedNode {
   async follow(): Promise<boolean> {
     try {
       const { state } = this.#runtime
-      while ((await this.#ahead!.transform.follow(await state.changes())).left > 0);
+      while ((await this.#ahead!.transform.follow(state.changes())).left > 0);
       return true
     } catch (error) {
       // It was killed meanwhile.

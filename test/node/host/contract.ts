@@ -406,7 +406,6 @@ function transforms(
       writeFileSync(passing, 'text')
       const process = await host.warmTransform(place.transform(module, 1, 2))
       await process.copyAhead()
-      await old.keepFile?.(true)
       await call(1, 'set', 2)
       await process.copyAhead()
       await call(1, 'set', 3)

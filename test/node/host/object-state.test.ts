@@ -4,6 +4,7 @@ import { existsSync, mkdirSync, mkdtempSync, rmSync, statSync, symlinkSync } fro
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { DatabaseSync, StatementSync } from 'node:sqlite'
+import { decode } from '../../../node/encoding/cbor.ts'
 import { ChangedKeys } from '../../../node/host/changed-keys.ts'
 import { ObjectState, STATE_FILE } from '../../../node/host/object-state.ts'
 import { lacksSpace } from '../../../node/os/system-errors.ts'
@@ -106,7 +107,49 @@ describe('host: state', () => {
     await state.listChanges(false)
     state.commit()
     await assert.rejects(listed, /no copy needs/)
-    await assert.rejects(state.changes(), /no changes are listed/)
+    assert.throws(() => state.changes(), /no changes are listed/)
+    state.close()
+  })
+
+  it('H15 changes come without waiting for a running call, and what that has written when it has ended', async () => {
+    const state = new ObjectState(directory)
+    const store = state.space('object')
+    const changes = () => state.changes().entries.map(([, key, value]) => [key, value && decode(value)])
+    await state.listChanges(true)
+    state.begin()
+    for (const key of ['a', 'b']) store.put(key, 1)
+    state.commit()
+    state.begin()
+    store.put('b', 2)
+    assert.deepEqual(changes(), [['a', 1]])
+    state.commit()
+    state.begin()
+    for (const key of ['b', 'c']) store.put(key, 3)
+    assert.deepEqual(changes(), [])
+    // The object stops without a commit.
+    state.close()
+    assert.deepEqual(changes(), [
+      ['b', 2],
+      ['c', null]
+    ])
+    state.drop()
+  })
+
+  it('D34 the file stays as it is during a backup, and the log gives its room back afterwards', () => {
+    let isBackedUp = true
+    const state = new ObjectState(directory, { isBackedUp: () => isBackedUp })
+    const sizeOf = (end: string): number => statSync(join(directory, STATE_FILE + end)).size
+    const put = (key: string, bytes: number): void => {
+      state.begin()
+      state.space('object').put(key, new Uint8Array(bytes))
+      state.commit()
+    }
+    const before = sizeOf('')
+    for (const key of ['a', 'b']) put(key, 5_000_000)
+    assert.equal(sizeOf(''), before)
+    isBackedUp = false
+    for (const key of ['c', 'd']) put(key, 1)
+    assert.ok(sizeOf('') > 10_000_000 && sizeOf('-wal') < 9_000_000, `${sizeOf('')} and ${sizeOf('-wal')} bytes`)
     state.close()
   })
 

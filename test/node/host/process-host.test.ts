@@ -1,11 +1,13 @@
 /** What only processes can do wrong (SPEC H4 to H6, H10), beside the contract. */
 import assert from 'node:assert/strict'
 import { spawn, spawnSync } from 'node:child_process'
+import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { existsSync, mkdtempSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
+import { giveNotice } from '../../../node/backup/notices.ts'
 import type { ObjectProcess } from '../../../node/host/host.ts'
 import { takeTurn } from '../../../node/host/pause-turn.ts'
 import { ProcessHost } from '../../../node/host/process-host.ts'
@@ -159,19 +161,34 @@ describe('host, child process alone', () => {
     const call = caller(object)
     /** SQLite would move so much into the file at once. */
     const large = 'x'.repeat(6_000_000)
-    await object.keepFile!(true)
+    await object.listChanges!(true)
     const before = readFileSync(file)
     await call(1, 'set', large)
     assert.ok(before.equals(readFileSync(file)))
-    await object.keepFile!(false)
+    object.releaseFile!()
     await call(1, 'set', 4)
     assert.ok(!before.equals(readFileSync(file)))
-    await object.keepFile!(true)
+    await object.listChanges!(true)
     const later = readFileSync(file)
     await call(1, 'set', 5)
     await object.stop(1000)
     assert.ok(later.equals(readFileSync(file)))
     assert.equal(await caller(await serve())(1, 'get'), 5)
+  })
+
+  it('D34 the file of the store does not change while a backup has given notice', async () => {
+    const object = await serve()
+    const file = join(place.attempt(1), 'state.sqlite')
+    const endNotice = giveNotice(place.directory)
+    const set = (value: string) => caller(object)(1, 'set', value)
+    const isKept = async (): Promise<boolean> => {
+      const before = readFileSync(file)
+      await set(randomBytes(3_000_000).toString('hex'))
+      return before.equals(readFileSync(file))
+    }
+    await until('the file is kept', isKept)
+    endNotice()
+    await until('it changes again', async () => !(await isKept()))
   })
 
   it('H10 calls that the process was never sent are Unavailable', async () => {
