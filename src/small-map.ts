@@ -26,6 +26,9 @@ function without(list: readonly unknown[], first: number, count: number): unknow
   return shorter
 }
 
+/** Like `Array.from`, but without spare room, for a list that every peer keeps. */
+export const listOf = <T>(members: Iterable<T>): T[] => [...members].slice()
+
 export class SmallMap<K, V> implements ReadonlyMap<K, V> {
   /** Keys and values, alternating; of many members the `Map` alone. The odd length costs less to see than another type. */
   #held: unknown[] = NONE

@@ -7,7 +7,7 @@ import type { Authority, Effect, Event, Topic } from '../../src/overlay/protocol
 import type { ObjectState } from '../../src/overlay/protocol/lifecycle.ts'
 import type { PeerInit } from '../../src/overlay/protocol/peer-defaults.ts'
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
-import { ALL_TASKS, Task } from '../../src/overlay/protocol/tasks.ts'
+import { COMPONENT_NAMES, type ComponentName } from '../../src/overlay/reconcile.ts'
 import type { Generator } from '../../src/prng.ts'
 
 /** One process of a peer: what it started with, and all calls that may change it. */
@@ -30,16 +30,14 @@ export interface Forgotten {
   text: string
 }
 
-type Component = keyof typeof Task
-
 /** Consecutive calls after which components are looked at. */
 const STRETCH = 100
 
-/** They do not compare, but pass on what changed: run without a change they send it again. */
-const MESSENGERS = Task.judged | Task.leavers | Task.observers | Task.censusReaders
+/** All but the two that pass on what changed, without comparing: run without a change they would send it again. */
+const CHECKED = COMPONENT_NAMES.filter((name) => name !== 'judged' && name !== 'leavers')
 
 /** How long a change may wait for the next planned run of a component, ms. */
-const DELAYS: Partial<Record<Component, number>> = {
+const DELAYS: Partial<Record<ComponentName, number>> = {
   // Whom a peer dials or asks next is drawn, and most of it can wait for another wake.
   membership: 10_000,
   // Unneeded bundles are removed when the peer wakes for something else.
@@ -108,7 +106,7 @@ function missedIn(calls: readonly Call[], first: number, replay: (last: number) 
   for (let last = first; last < Math.min(first + STRETCH, calls.length); last++) {
     const { what, make, effects } = calls[last]!
     if (peer === undefined || countOf(make(peer)) !== effects) peer = replay(last)
-    if (whatFollows(peer, ALL_TASKS & ~MESSENGERS).length === 0) continue
+    if (whatFollows(peer).length === 0) continue
     peer = undefined
     const missed = missedBy(() => replay(last))
     if (missed.length > 0) return missed.map((text) => `after ${what} ${text}`)
@@ -128,22 +126,21 @@ const countOf = (result: unknown): number => (Array.isArray(result) ? result.len
 
 /** What each component would do by itself, though no change was reported to it. */
 function missedBy(replay: () => Peer): string[] {
-  return (Object.keys(Task) as Component[]).flatMap((component) => {
-    if ((Task[component] & MESSENGERS) !== 0) return []
+  return CHECKED.flatMap((component) => {
     const peer = replay()
     const waitsMs = peer.plannedRuns[component]! - peer.now
-    const missed = whatFollows(peer, Task[component], component)
+    const missed = whatFollows(peer, component)
     if (missed.length === 0 || waitsMs <= (DELAYS[component] ?? 0)) return []
     const next = waitsMs === Number.POSITIVE_INFINITY ? 'no run is planned' : `its next run is in ${waitsMs} ms`
     return `${component} would ${missed.join(', ')}; ${next}`
   })
 }
 
-/** @param component the only one whose planned time is compared; undefined: all */
-function whatFollows(peer: Peer, tasks: number, component?: Component): string[] {
+/** @param component the only one that runs; undefined: all */
+function whatFollows(peer: Peer, component?: ComponentName): string[] {
   const [planned, records] = [peer.plannedRuns, peer.objectRecords]
   const states = new Map([...peer.objects].map(([name, { state }]) => [`object/${name}`, withoutProgress(state)]))
-  const effects = peer.recheck(tasks)
+  const effects = peer.recheck(component === undefined ? CHECKED : [component])
   // Meanwhile an object may keep its request for a permit.
   if ([...peer.objects.values()].some((object) => / future SO .* is starting/.test(object.reason))) return []
   const missed = effects.filter((effect) => !isRepeatable(effect, states)).map(describe)

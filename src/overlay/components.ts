@@ -7,29 +7,34 @@ import { TicketAdmission } from './membership/ticket-admission.ts'
 import type { Authority } from './protocol/events.ts'
 import { PeerContext } from './protocol/peer-context.ts'
 import type { PeerInit } from './protocol/peer-defaults.ts'
+import { HostedObjects } from './rollout/hosted-objects.ts'
 import type { HostedObject } from './rollout/object-upgrade.ts'
 import { ObjectHost } from './rollout/rollout-components.ts'
 
-const NONE: readonly HostedObject[] = []
-
 export class Components {
-  readonly objects = new SmallMap<string, HostedObject>()
-  /** The same objects as a list, since nearly every step goes through them. */
-  hosted: readonly HostedObject[] = NONE
   readonly context: PeerContext
   readonly gossip: Gossip
   readonly membership: Membership
   readonly retention: BundleRetention
   readonly host: ObjectHost
+  readonly objects: HostedObjects
 
   /** @param snapshot what earlier steps persisted: key → plain value. */
   constructor(init: PeerInit, authority: Authority, snapshot: ReadonlyMap<string, unknown>) {
-    const context = new PeerContext(init, authority, this.objects)
+    const objects = new SmallMap<string, HostedObject>()
+    const context = new PeerContext(init, authority, objects)
     this.context = context
     this.gossip = new Gossip(context, snapshot)
     this.membership = new Membership(context, this.gossip, snapshot.get('contacts'))
     if (authority.trust.isPrivate) context.admission = new TicketAdmission(context, this.gossip, this.membership)
     this.retention = new BundleRetention(context, this.gossip.view, this.membership)
     this.host = new ObjectHost(context, this.gossip, this.membership, this.retention.pieces, snapshot)
+    this.objects = new HostedObjects(context, this.host, objects)
+  }
+
+  /** Why a peer that is ordered to leave the fleet must stay for now (SPEC O12); undefined if it may go. */
+  obstacleToLeaving(): string | undefined {
+    const busy = this.objects.all.find((object) => object.busy)
+    return this.host.departure.obstacle(this.host.permit.state, busy?.state.object) ?? this.retention.soleCopy
   }
 }

@@ -30,10 +30,9 @@ import type { PeerContext } from './protocol/peer-context.ts'
 import type { PeerInit, PeerLimits } from './protocol/peer-defaults.ts'
 import { hasLeft, isWrittenOff, type ObjectRecord, type PeerRecord } from './protocol/record.ts'
 import { entriesUnder, hostedStates, keptBytes, keptObjects } from './protocol/snapshot.ts'
-import { ALL_TASKS, Task } from './protocol/tasks.ts'
-import { Reconciler } from './reconcile.ts'
+import { type ComponentName, Reconciler } from './reconcile.ts'
 import type { Adoption } from './rollout/adoptions.ts'
-import { HostedObject } from './rollout/object-upgrade.ts'
+import type { HostedObject } from './rollout/object-upgrade.ts'
 import type { PermitState } from './rollout/permits.ts'
 import { type Resolved, resolveClass } from './rollout/resolve.ts'
 import type { ObjectHost } from './rollout/rollout-components.ts'
@@ -64,8 +63,6 @@ export class Peer {
   readonly #states: SmallMap<string, ObjectState>
   /** The wake that was asked for last; undefined once it came. */
   #wakeAt: number | undefined
-  /** An event that marks no component has no consequences until that wake. */
-  #isCalm = false
   #knownLog = -1
   #hasBooted = false
   #acquaintance: Acquaintance | undefined
@@ -113,7 +110,7 @@ export class Peer {
     return this.#gossip.history
   }
   get objects(): ReadonlyMap<string, HostedObject> {
-    return this.#components.objects
+    return this.#components.objects.byName
   }
   get limits(): PeerLimits {
     return this.#context.limits
@@ -126,7 +123,7 @@ export class Peer {
   get leaving(): string | undefined {
     const { departure } = this.#host
     if (departure.isAway) return 'it has left; "upstart return" on its host lets it join again'
-    return departure.isOrdered ? (this.#reconciler.obstacleToLeaving() ?? 'sends its last record') : undefined
+    return departure.isOrdered ? (this.#components.obstacleToLeaving() ?? 'sends its last record') : undefined
   }
   get neighbours(): Neighbours {
     return this.#components.membership.neighbours
@@ -233,14 +230,11 @@ export class Peer {
     return this.#context.outbox.drain()
   }
 
-  /**
-   * Runs all components, as if everything had changed. After a step nothing follows from that, but where a change was not reported to a
-   * component that reads it (SPEC M76).
-   */
-  recheck(tasks = ALL_TASKS & ~Task.judged): Effect[] {
+  /** Runs components though nothing has changed. Something follows from that only where a change was not reported (SPEC M76). */
+  recheck(components: readonly ComponentName[]): Effect[] {
     this.#components.retention.recheck()
     this.#host.permit.recheck()
-    this.#context.mark(tasks)
+    for (const name of components) this.#reconciler.wake(name)
     this.#settle()
     return this.#context.outbox.drain()
   }
@@ -279,8 +273,6 @@ export class Peer {
     this.#gossip.clock.meet()
     this.membership.rest(neighbours, contacts, restsAt)
     this.#gossip.antiEntropy.rest(this.now, restsAt)
-    // No judged peer is known yet, so there is nothing to pass on, for which rounds would begin again.
-    this.#context.marked &= ~Task.judged
     for (const bundle of bundles) this.pieces.meetSeeders(neighbours, bundle)
   }
 
@@ -292,7 +284,6 @@ export class Peer {
         return this.#boot(event.bundles)
       case 'wake':
         this.#wakeAt = undefined
-        this.#isCalm = false
         return
       case 'message':
         return this.#onMessage(event.from, event.message)
@@ -314,7 +305,7 @@ export class Peer {
       case 'head-seen':
         return this.#onHeadSeen(event)
       case 'wanted':
-        return this.#markedObject(event.object)?.onWanted(event.version)
+        return this.#objectOfEvent(event.object)?.onWanted(event.version)
       case 'called':
         return this.census.onCall(event.object, event.version)
       case 'piece-sent':
@@ -330,20 +321,20 @@ export class Peer {
       case 'done':
         // Nothing waits for the removal of old directories.
         if (event.command === 'clean' && event.ok) return
-        return this.#markedObject(event.object)?.onDone(event, this.now)
+        return this.#objectOfEvent(event.object)?.onDone(event, this.now)
       case 'measured':
-        return this.#markedObject(event.object)?.onMeasured(event)
+        return this.#objectOfEvent(event.object)?.onMeasured(event)
       case 'died':
-        return this.#markedObject(event.object)?.onDied(event, this.now)
+        return this.#objectOfEvent(event.object)?.onDied(event, this.now)
       case 'schedule-answer':
-        this.#context.mark(Task.objects)
+        this.#context.report('objectEvent')
         return this.#host.customSchedules.onAnswer(event, this.now)
       case 'quarantined':
-        return this.#markedObject(event.object)?.onQuarantined(event.version, event.reason)
+        return this.#objectOfEvent(event.object)?.onQuarantined(event.version, event.reason)
       case 'clock':
         return this.#onClock(event)
       case 'adopt':
-        this.#context.mark(Task.objects)
+        this.#context.report('objectEvent')
         return this.#host.adopted.on(event, this.objects.get(event.name))
       case 'allow':
       case 'lock':
@@ -354,16 +345,16 @@ export class Peer {
         return this.admission.renew(event.ticket)
       case 'addresses':
         this.#context.addresses = event.addresses
-        this.#context.mark(Task.announcer)
+        this.#context.report('identity')
         return
       case 'annex':
         return this.#onAnnex(event.fields)
     }
   }
 
-  /** The object of an event; it runs before the step ends. */
-  #markedObject(name: string): HostedObject | undefined {
-    this.#context.mark(Task.objects)
+  /** It runs before the step ends. */
+  #objectOfEvent(name: string): HostedObject | undefined {
+    this.#context.report('objectEvent')
     return this.objects.get(name)
   }
 
@@ -385,7 +376,7 @@ export class Peer {
     this.#context.annex = changedFields(this.#context.annex, fields)
     if ('duplicates' in fields) this.#gossip.ownRecord.resetBackoff()
     if (before !== undefined && this.duplicates === undefined) this.#host.permit.onDuplicatesEnded()
-    this.#context.mark(Task.objects)
+    this.#context.report('conditions')
   }
 
   #onDisconnected(peer: string): void {
@@ -595,23 +586,12 @@ export class Peer {
     this.#gossip.antiEntropy.pullRateLimited(peer, this.now)
   }
 
-  #addObject(state: ObjectState): void {
-    const { objects } = this.#components
-    objects.set(state.object, new HostedObject(state, this.#host))
-    // A copy has no spare capacity.
-    this.#components.hosted = [...objects.values()].slice()
-    this.#states.delete(state.object)
-  }
-
   /** Runs the components that the event concerns. */
   #settle(): void {
     // Only `boot` says what the disk holds. The host's clock may be set before that.
     if (!this.#hasBooted) return
-    const { marked, time } = this.#context
-    if (marked === 0 && this.#isCalm && time < this.#wakeAt!) return
-    if (marked !== 0 && this.#knownLog !== this.log.size) this.#onLogChange()
-    this.#wake(this.#reconciler.run(time))
-    this.#isCalm = this.#wakeAt !== undefined && !this.#reconciler.isLeaving
+    if (this.#context.changes.size > 0 && this.#knownLog !== this.log.size) this.#onLogChange()
+    this.#wake(this.#reconciler.run(this.now))
   }
 
   #wake(at: number): void {
@@ -624,9 +604,10 @@ export class Peer {
   /** New entries may bring classes that are hosted here. Objects run next, and report how much there is of their bundles. */
   #onLogChange(): void {
     this.#knownLog = this.log.size
-    for (const state of hostedStates(this.#states, this.log, this.#context.init.classes))
-      if (!this.objects.has(state.object)) this.#addObject(state)
-    this.#context.mark(Task.objects)
+    for (const state of hostedStates(this.#states, this.log, this.#context.init.classes)) {
+      if (!this.objects.has(state.object)) this.#components.objects.add(state)
+      this.#states.delete(state.object)
+    }
     this.#components.retention.register()
     this.#gossip.antiEntropy.wakeAfterBroadcast(this.now)
   }

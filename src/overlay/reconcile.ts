@@ -1,216 +1,212 @@
 /**
- * What follows from an event (SPEC O13): the components that were marked since, and those whose time has come, run in their
- * order until none is left. An event that changed nothing costs two comparisons.
+ * What follows from an event (SPEC O13): the components that a change has woken, and those whose time has come, run in the order of
+ * `COMPONENTS` until none is left.
  */
 
+import { SmallSet } from '../small-map.ts'
+import { announce } from './announce.ts'
 import { PATIENCE_MS } from './bundles/retention.ts'
 import type { Components } from './components.ts'
-import { countsOf } from './gossip/census-line.ts'
-import type { RecordContent } from './gossip/self-record.ts'
-import type { ObjectRecord } from './protocol/record.ts'
-import { Change, TASKS, Task } from './protocol/tasks.ts'
+import type { Change } from './protocol/changes.ts'
 
 /** Turns in one step; what is unsettled then goes on in the next step. */
 const MAX_TURNS = 4
-/** Times that objects and permits answer each other in one turn. */
-const MAX_ADVANCES = 4
 const NEVER = Number.POSITIVE_INFINITY
-const CONDITIONS = Math.log2(Task.conditions)
-const MEMBERSHIP = Math.log2(Task.membership)
-const RETENTION = Math.log2(Task.retention)
+
+interface Component {
+  readonly name: ComponentName
+  readonly wokenBy: readonly Change[]
+  /** Frequent changes that mostly do not concern it, each with the condition under which it does. */
+  readonly wokenIf?: Partial<Record<Change, (peer: Components) => boolean>>
+  /** From this time on it runs when the peer wakes for another component, which saves a wake of its own, ms. */
+  readonly earliestAt?: (peer: Components, dueAt: number) => number
+  /** Returns when it has something to do without a change, ms. Undefined: never. */
+  readonly tick: (peer: Components, now: number) => number | undefined
+}
+
+export type ComponentName =
+  | 'refutation'
+  | 'admission'
+  | 'leavers'
+  | 'objects'
+  | 'conditions'
+  | 'retention'
+  | 'pieces'
+  | 'announcer'
+  | 'membership'
+  | 'grantReports'
+  | 'census'
+  | 'judged'
+  | 'rounds'
+  | 'roots'
+
+const readsOthers = ({ context, host }: Components): boolean => context.group !== null || host.observesPeers
+const choosesKeepers = ({ retention }: Components): boolean => retention.watchesView
+
+/** Who wakes whom. What one component does concerns mostly those after it, so most events take one turn. */
+const COMPONENTS: readonly Component[] = [
+  {
+    name: 'refutation',
+    wokenBy: ['foreignRecord'],
+    tick: ({ gossip }, now) => gossip.ownRecord.tick(now)
+  },
+  {
+    name: 'admission',
+    wokenBy: ['signed', 'root'],
+    tick: ({ context }, now) => context.admission.tick(now)
+  },
+  {
+    name: 'leavers',
+    wokenBy: ['signed'],
+    tick: ({ retention }) => void retention.pieces.announceToLeavers()
+  },
+  {
+    name: 'objects',
+    wokenBy: ['signed', 'objectEvent', 'conditions', 'grants', 'bundles', 'stalledTransfer'],
+    wokenIf: {
+      view: readsOthers,
+      contacts: readsOthers,
+      counts: ({ context, objects }) => objects.readCensus && context.fleet.estimatesByCensus
+    },
+    // A lock expires, or a load is no longer watched: schedules that still need it run first, and ask for it again.
+    earliestAt: ({ host }) => host.conditions.dueAt,
+    tick: ({ objects }, now) => objects.tick(now)
+  },
+  {
+    name: 'conditions',
+    wokenBy: ['objectStates'],
+    tick: ({ host }, now) => host.conditions.tick(now)
+  },
+  {
+    name: 'retention',
+    wokenBy: ['objectStates'],
+    wokenIf: { view: choosesKeepers, contacts: choosesKeepers },
+    earliestAt: (_, dueAt) => dueAt - PATIENCE_MS,
+    tick: ({ retention }, now) => retention.tick(now)
+  },
+  {
+    name: 'pieces',
+    wokenBy: ['transfer', 'bundles', 'urgency', 'conditions', 'isolation'],
+    tick: ({ retention }, now) => retention.pieces.tick(now)
+  },
+  {
+    name: 'announcer',
+    wokenBy: ['objectStates', 'identity'],
+    tick: (peer, now) => void announce(peer, now)
+  },
+  {
+    name: 'membership',
+    wokenBy: ['signed', 'contacts', 'shuffles'],
+    wokenIf: { view: ({ membership }) => membership.watchesView },
+    earliestAt: ({ membership }) => membership.earliestAt,
+    tick: ({ membership }, now) => membership.tick(now)
+  },
+  {
+    name: 'grantReports',
+    wokenBy: ['objectStates', 'contacts'],
+    tick: ({ host }, now) => host.permit.tick(now)
+  },
+  {
+    name: 'census',
+    wokenBy: ['epoch'],
+    tick: ({ gossip }, now) => gossip.census.tick(now)
+  },
+  {
+    name: 'judged',
+    wokenBy: ['judgedPeers'],
+    tick: ({ gossip }, now) => void gossip.antiEntropy.wake(now, gossip.view.judged.takeChanged())
+  },
+  {
+    name: 'rounds',
+    wokenBy: ['nextRound', 'isolation'],
+    tick: ({ gossip }, now) => gossip.antiEntropy.tick(now)
+  },
+  {
+    name: 'roots',
+    wokenBy: ['root', 'conditions'],
+    tick: ({ gossip }, now) => gossip.roots.tick(now)
+  }
+]
+
+export const COMPONENT_NAMES: readonly ComponentName[] = COMPONENTS.map(({ name }) => name)
+
+/** The same table by change. */
+const READERS = Map.groupBy(
+  COMPONENTS.flatMap(({ name, wokenBy, wokenIf = {} }) => [
+    ...wokenBy.map((change) => ({ change, name, isConcerned: undefined })),
+    ...Object.entries(wokenIf).map(([change, isConcerned]) => ({ change, name, isConcerned }))
+  ]),
+  ({ change }) => change
+)
 
 export class Reconciler {
-  readonly #components: Components
-  /** When each component has something to do without a change, by the place of its bit, ms. */
-  readonly #times: number[] = Array(TASKS).fill(NEVER)
-  /** The first of these times. Beginning with undefined the field has room for an integer in place, where events find it at once. */
-  #nextAt: number | undefined
-  /** This peer is ordered to leave the fleet. */
-  isLeaving = false
-  /** It has left, or that was not looked up since the start. */
-  #mayBeGone = true
-  /** Some object waits for what the census shows. */
-  #hasCensusReaders = false
+  readonly #peer: Components
+  /** At the start all run but `judged`, which only passes on what has changed. */
+  readonly #woken = new SmallSet<ComponentName>(COMPONENT_NAMES.filter((name) => name !== 'judged'))
+  /** When each of `COMPONENTS` has something to do without a change, ms. */
+  readonly #dueAt = COMPONENTS.map(() => NEVER)
+  /** The first of these times. */
+  #nextAt = NEVER
 
-  constructor(components: Components) {
-    this.#components = components
+  constructor(peer: Components) {
+    this.#peer = peer
   }
 
   get plannedRuns(): Readonly<Record<string, number>> {
-    return Object.fromEntries(Object.keys(Task).map((name, place) => [name, this.#times[place]!]))
+    return Object.fromEntries(COMPONENT_NAMES.map((name, place) => [name, this.#dueAt[place]!]))
+  }
+
+  /** The component runs before the step ends, whatever has changed. */
+  wake(name: ComponentName): void {
+    this.#woken.add(name)
   }
 
   /** Runs what is due. Returns when to run again without an event, ms. */
   run(now: number): number {
-    const { context } = this.#components
-    if (this.#mayBeGone) {
-      const { departure } = this.#components.host
-      if (departure.isGone) return departure.tick(now)
-      this.#mayBeGone = false
-    }
-    // Counts change all the time while an upgrade rolls out, and mostly concern no object.
-    if (!this.#hasCensusReaders) context.marked &= ~Task.censusReaders
+    const { departure } = this.#peer.host
+    if (departure.isGone) return departure.tick(now)
+    const isLeaving = departure.isOrdered
     // What keeps it here may be any of many things.
-    if (this.isLeaving) context.mark(Task.objects)
-    for (let turn = 0; context.marked !== 0 || (this.#nextAt ?? NEVER) <= now; turn++) {
+    if (isLeaving) this.wake('objects')
+    this.#wakeReaders()
+    for (let turn = 0; this.#woken.size > 0 || this.#nextAt <= now; turn++) {
       if (turn === MAX_TURNS) return now
       this.#turn(now)
-      if (this.isLeaving && this.obstacleToLeaving() === undefined) return this.#sayFarewell(now)
+      if (isLeaving && this.#peer.obstacleToLeaving() === undefined) return this.#leave(now)
     }
-    return this.#nextAt ?? NEVER
+    return this.#nextAt
   }
 
   #turn(now: number): void {
-    const { context } = this.#components
-    // A lock expires, or a load is no longer watched: schedules that still need it run first, and ask for it again.
-    if (this.#times[CONDITIONS]! <= now) context.mark(Task.objects)
-    const isTimed = (this.#nextAt ?? NEVER) <= now
+    const isTimed = this.#nextAt <= now
     let next = NEVER
-    for (let place = 0; place < TASKS; place++) {
-      const task = 1 << place
-      // Shuffles and probes that are due soon come with another wake.
-      if (isTimed && place === MEMBERSHIP && this.#components.membership.earliestAt <= now) context.mark(task)
-      if (isTimed && place === RETENTION && this.#times[place]! <= now + PATIENCE_MS) context.mark(task)
-      if ((context.marked & task) !== 0 || this.#times[place]! <= now) {
-        context.marked &= ~task
-        this.#times[place] = this.#tick(task, now)
+    for (let place = 0; place < COMPONENTS.length; place++) {
+      const { name, earliestAt, tick } = COMPONENTS[place]!
+      const dueAt = this.#dueAt[place]!
+      const isDue = isTimed && Math.min(dueAt, earliestAt?.(this.#peer, dueAt) ?? NEVER) <= now
+      if (this.#woken.delete(name) || isDue) {
+        this.#dueAt[place] = tick(this.#peer, now) ?? NEVER
+        this.#wakeReaders()
       }
-      next = Math.min(next, this.#times[place]!)
+      next = Math.min(next, this.#dueAt[place]!)
     }
     this.#nextAt = next
   }
 
-  /** Returns when the component has something to do without a change, ms. */
-  #tick(task: number, now: number): number {
-    const { context, gossip, membership, retention, host } = this.#components
-    switch (task) {
-      case Task.refutation:
-        return gossip.ownRecord.tick(now)
-      case Task.admission:
-        return context.admission.tick(now)
-      case Task.leavers:
-        return this.#onOrders()
-      case Task.observers:
-        if (context.group !== null || host.observesPeers) context.mark(Task.objects)
-        if (retention.watchesView) context.mark(Task.retention)
-        if (membership.watchesView) context.mark(Task.membership)
-        return NEVER
-      case Task.objects:
-        context.mark(Change.objects)
-        return this.#advance(now)
-      case Task.conditions:
-        return host.conditions.tick(now)
-      case Task.retention:
-        return retention.tick(now)
-      case Task.pieces:
-        return Math.min(retention.pieces.ask(now), retention.pieces.announce(now))
-      case Task.announcer:
-        this.#announce(now)
-        return NEVER
-      case Task.membership:
-        return membership.tick(now)
-      case Task.grantReports:
-        return host.permit.tick(now)
-      case Task.census:
-        return gossip.census.tick(now)
-      case Task.censusReaders:
-        // Only a peer that does not know the whole fleet reads the census.
-        if (this.#hasCensusReaders && context.fleet.estimatesByCensus) context.mark(Task.objects)
-        return NEVER
-      case Task.judged:
-        gossip.antiEntropy.wake(now, gossip.view.judged.takeChanged())
-        return NEVER
-      case Task.rounds:
-        return gossip.antiEntropy.tick(now)
-      case Task.roots:
-        return gossip.roots.tick(now)
-      default:
-        throw new Error(`no component has the bit ${task}`)
-    }
-  }
-
-  /** O12: a neighbour that is ordered to leave waits until it knows that another peer holds what it does. */
-  #onOrders(): number {
-    const { context, host, retention } = this.#components
-    this.isLeaving = host.departure.isOrdered
-    for (const peer of context.neighbours)
-      if (context.statements.leaveOrders(peer).length > 0) retention.pieces.announceTo(peer)
-    return NEVER
-  }
-
-  obstacleToLeaving(): string | undefined {
-    const { objects, host, retention } = this.#components
-    const busy = [...objects.values()].find((object) => object.busy)
-    const obstacle = host.departure.obstacle(host.permit.state, busy?.state.object)
-    return obstacle ?? retention.soleCopy
-  }
-
-  /** An object's wish changes the permit, a permit lets an object begin, and one that ends lets the next begin. */
-  #advance(now: number): number {
-    const { hosted, host } = this.#components
-    let next = now
-    for (let time = 0; time < MAX_ADVANCES; time++) {
-      next = NEVER
-      host.observesPeers = false
-      const busy = this.#countBusy()
-      for (let at = 0; at < hosted.length; at++) next = Math.min(next, hosted[at]!.advance(now))
-      if (!host.permit.decide(hosted) && this.#countBusy() === busy) break
-      // After the last time there is more to settle, in a step of its own.
-      next = now
-    }
-    this.#hasCensusReaders = false
-    for (let at = 0; at < hosted.length; at++) if (hosted[at]!.readsCensus) this.#hasCensusReaders = true
-    return next
-  }
-
-  #countBusy(): number {
-    const { hosted } = this.#components
-    let count = 0
-    for (let at = 0; at < hosted.length; at++) if (hosted[at]!.busy) count += 1
-    return count
+  #wakeReaders(): void {
+    const { changes } = this.#peer.context
+    if (changes.size === 0) return
+    for (const change of changes)
+      for (const { name, isConcerned } of READERS.get(change)!) if (isConcerned?.(this.#peer) ?? true) this.wake(name)
+    changes.clear()
   }
 
   /** O12: the last record, then the neighbours are given up. */
-  #sayFarewell(now: number): number {
-    const { departure } = this.#components.host
-    departure.farewell(now)
-    this.#mayBeGone = true
-    this.#announce(now)
-    this.#components.membership.neighbours.close()
-    return departure.tick(now)
-  }
-
-  /**
-   * Sends changes of the own record (O5, O21). Members of the group receive at once what they act on; other changes go with the next
-   * round, which they may bring forward.
-   */
-  #announce(now: number): void {
-    const { context, gossip, membership } = this.#components
-    const { ownRecord, census, antiEntropy, view } = gossip
-    const { neighbours, fleet } = context
-    const present = this.#content()
-    const hadChanged = ownRecord.hasChanged
-    const change = ownRecord.update(present, now)
-    // The census also counts what no record has said, so it has to learn that this is over.
-    if (change !== undefined || hadChanged)
-      antiEntropy.scheduleWithin(census.setOwn(countsOf(present, context.log), now), now)
-    if (change === undefined) return
-    // In a large fleet only neighbours know this peer's record well, so they receive at once what they count.
-    const isCounted = !fleet.awaitsEveryChange && view.judged.isReadinessNews(present)
-    if (present.left || isCounted) antiEntropy.push(neighbours, ownRecord.seal())
-    else if (change.forGroup && context.group !== null) antiEntropy.push(membership.groupNeighbours(), ownRecord.seal())
-    else if (neighbours.length === 0) ownRecord.seal()
-    // In a large fleet other peers wait only for failures, new addresses, and records of judged peers.
-    const isAwaited = change.forAll || view.judged.isAwaited(context.self)
-    if (isAwaited || fleet.awaitsEveryChange) antiEntropy.wake(now, isAwaited ? [context.self] : [])
-  }
-
-  #content(): RecordContent {
-    const { log, addresses, annex } = this.#components.context
-    const { permit, departure } = this.#components.host
-    const objects: Record<string, ObjectRecord> = {}
-    for (const object of this.#components.hosted) objects[object.state.object] = object.record()
-    const { isGone: left, obeyed } = departure
-    return { head: log.head, addresses, annex, objects, permit: permit.record, left, obeyed }
+  #leave(now: number): number {
+    const { host, membership } = this.#peer
+    host.departure.farewell(now)
+    announce(this.#peer, now)
+    membership.neighbours.close()
+    return host.departure.tick(now)
   }
 }

@@ -11,7 +11,6 @@ import type { Membership } from '../membership/membership.ts'
 import type { Event } from '../protocol/events.ts'
 import type { MessageOf } from '../protocol/messages.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
-import { Change, Task } from '../protocol/tasks.ts'
 import { showsBundle } from '../protocol/version-status.ts'
 import {
   type Bundle,
@@ -152,7 +151,7 @@ export class PieceTransfer {
   /** Something changed that may lead to another request. */
   #searchAgain(): void {
     this.#searchAt = 0
-    this.#context.mark(Task.pieces)
+    this.#context.report('transfer')
   }
 
   /** When a peer last requested a piece of it, ms. */
@@ -214,6 +213,17 @@ export class PieceTransfer {
 
   isDiskFull(sha256: string): boolean {
     return this.#find(sha256)?.isDiskFull === true
+  }
+
+  /** Returns when to run again without a change, ms. */
+  tick(now: number): number {
+    return Math.min(this.ask(now), this.announce(now))
+  }
+
+  /** A neighbour that is ordered to leave waits until it knows that another peer holds what it does (SPEC O12). */
+  announceToLeavers(): void {
+    const { neighbours, statements } = this.#context
+    for (const peer of neighbours) if (statements.leaveOrders(peer).length > 0) this.announceTo(peer)
   }
 
   /** Tells a new neighbour of what is held here, but of bundles that both records show: a disk may lose what its peer runs. */
@@ -347,7 +357,7 @@ export class PieceTransfer {
     const isSent = known?.held.has(index) === true && this.#hours?.allows(from, known.version) !== false
     const isQueued = isSent && this.#uploads.add({ to: from, bundle, index }, lengthOf(known, index), now)
     // Most pieces are sent long before their receivers are told how long they have to wait.
-    if (isQueued && this.#askAt > now + ANSWER_MS) this.#context.mark(Task.pieces)
+    if (isQueued && this.#askAt > now + ANSWER_MS) this.#context.report('transfer')
     if (!isQueued) this.#context.outbox.send({ type: 'send', to: from, message: { kind: 'lack', bundle, index } })
   }
 
@@ -358,7 +368,7 @@ export class PieceTransfer {
   onSent(event: Extract<Event, { type: 'piece-sent' }>, now: number): void {
     this.#uploads?.onSent(event, now)
     // It need not wake any more to see whether the piece is stuck.
-    if (this.#uploads?.isIdle) this.#context.mark(Task.pieces)
+    if (this.#uploads?.isIdle) this.#context.report('transfer')
   }
 
   #pieceFor({ to, bundle, index }: Upload): number | undefined {
@@ -452,7 +462,7 @@ export class PieceTransfer {
     const bundle = this.#find(event.bundle)
     // While neighbours are awaited another piece on the disk changes nothing for them, unless it was the last one under way.
     const isAwaiting = this.#awaited === 'nothing' || (this.#awaited === 'holder' && (bundle?.requests.size ?? 0) > 1)
-    if (isAwaiting && event.outcome === 'stored') this.#context.mark(Task.pieces)
+    if (isAwaiting && event.outcome === 'stored') this.#context.report('transfer')
     else this.#searchAgain()
     if (bundle === undefined) return undefined
     this.#setDiskFull(bundle, event.outcome === 'failed' && event.full === true)
@@ -482,7 +492,7 @@ export class PieceTransfer {
 
   #move(): void {
     this.#searchAt = 0
-    this.#context.mark(Change.bundles)
+    this.#context.report('bundles')
   }
 
   #onPiecesAdded(bundle: Bundle): void {
@@ -490,7 +500,7 @@ export class PieceTransfer {
     if (bundle.held.isWhole || (bundle.hasProgress && this.#context.time >= bundle.shownAt + PROGRESS_MS)) {
       bundle.hasProgress = false
       bundle.shownAt = this.#context.time
-      this.#context.mark(Change.bundles)
+      this.#context.report('bundles')
     }
     bundle.searchAt = Number.POSITIVE_INFINITY
     bundle.searchMs = this.#context.limits.pieceTimeoutMs
@@ -694,7 +704,7 @@ export class PieceTransfer {
     const index = this.#context.generator.pick([...bundle.table.pieces.keys()].filter((one) => !bundle.held.has(one)))
     bundle.searches += 1
     // It may stay as it is for long, so objects say how much of it is here.
-    this.#context.mark(Task.objects)
+    this.#context.report('stalledTransfer')
     const keeper = this.#nextKeeper(bundle, now)
     // Who did not send the piece in time may hold it still, and be the only one.
     const late = keeper === undefined && (bundle.searches + 1) % 4 > 1 ? bundle.late.get(index)?.from : undefined
@@ -714,7 +724,7 @@ export class PieceTransfer {
   /** The neighbour has not answered in time, or broke its promise: the piece is requested elsewhere. */
   #giveUp(bundle: Bundle, index: number, request: PieceRequest, now: number): void {
     this.#responses.onBroken(request.from, now)
-    this.#context.mark(Task.objects)
+    this.#context.report('stalledTransfer')
     bundle.requests.delete(index)
     bundle.late.set(index, request)
     this.#withdraw(bundle, index, request.from)

@@ -5,7 +5,6 @@
 import { type DailyWindow, windowAt } from '../../schedule/window.ts'
 import type { View } from '../gossip/view.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
-import { Task } from '../protocol/tasks.ts'
 
 export class UploadHours {
   readonly #hours: DailyWindow
@@ -29,7 +28,7 @@ export class UploadHours {
     const running = Object.values(this.#view.get(peer)?.objects ?? {}).map((object) => object.version)
     if (!running.some((one) => one > 0) || running.some((one) => one >= version)) return true
     // The bundles are announced again when the hours begin.
-    if (this.#refused.size === 0) this.#context.mark(Task.pieces)
+    if (this.#refused.size === 0) this.#context.report('transfer')
     this.#refused.add(version)
     return false
   }

@@ -9,7 +9,6 @@ import type { Head } from '../../upgrade/log.ts'
 import { MAX_DELTA_BYTES, MAX_ROOTS_TOLD, type Message, type MessageOf } from '../protocol/messages.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { isNewer, type SignedRecord, type Stamp } from '../protocol/record.ts'
-import { Task } from '../protocol/tasks.ts'
 import type { Census } from './census.ts'
 import type { ClockSkew } from './clock-skew.ts'
 import { PendingUpdates } from './pending-updates.ts'
@@ -107,7 +106,7 @@ export class AntiEntropy {
   }
 
   #restartRounds(intervalMs: number, now: number): void {
-    this.#context.mark(Task.rounds)
+    this.#context.report('nextRound')
     this.#intervalMs = Math.min(this.#intervalMs, intervalMs)
     this.#nextRound = Math.min(this.#nextRound, now + this.#jitter())
     this.#patienceMs = 0
@@ -133,7 +132,7 @@ export class AntiEntropy {
     if (ms === undefined || this.#nextRound === 0) return
     this.#nextRound = Math.min(this.#nextRound, now + ms)
     this.#patienceMs = 0
-    this.#context.mark(Task.rounds)
+    this.#context.report('nextRound')
   }
 
   forget(peer: string): void {

@@ -21,7 +21,6 @@ import {
 } from '../protocol/hyperloglog.ts'
 import { MAX_COUNTED_VERSIONS, type MessageOf } from '../protocol/messages.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
-import { Task } from '../protocol/tasks.ts'
 import { COUNTED, type Count, type Counted, checksumOf, HOUR_MS, keyOf, type Line, mergeLines } from './census-line.ts'
 import { leastNews } from './watched-upgrades.ts'
 
@@ -106,7 +105,7 @@ export class Census {
 
   #onChange(): void {
     this.#changes += 1
-    this.#context.mark(Task.censusReaders)
+    this.#context.report('counts')
   }
   get changes(): number {
     return this.#changes
@@ -219,7 +218,7 @@ export class Census {
       if (message.before.length > 0) {
         this.#merge(this.#previous, message.before, now)
         // `tick` drops them once this epoch has settled.
-        this.#context.mark(Task.census)
+        this.#context.report('epoch')
       }
       if (message.whole) this.#markComplete()
       // Counts of the last epoch are not new, but spread until all peers have equal lines.
@@ -256,7 +255,7 @@ export class Census {
     // Peers that send at different times pass news on several times within an interval, not once.
     const hopMs = Math.ceil(intervalMs * this.#context.generator.fraction())
     this.#dueAt = Math.min(this.dueAt, Math.max(now + hopMs, this.#sentAt + intervalMs))
-    this.#context.mark(Task.rounds)
+    this.#context.report('nextRound')
     return undefined
   }
 
@@ -351,7 +350,7 @@ export class Census {
     this.#onChange()
     this.#epoch = epoch
     this.#enteredAt = now
-    this.#context.mark(Task.census)
+    this.#context.report('epoch')
     this.#endsAt = undefined
     this.#isOutdated = false
     this.#size = 0
@@ -364,7 +363,7 @@ export class Census {
     // The first peer to start an epoch takes all others along. The random part makes it few that start at once.
     const waitMs = this.#epochMs * (1 + this.#context.generator.fraction() / 2)
     this.#endsAt = Math.ceil(Math.max(now, (this.#enteredAt ?? now) + waitMs))
-    this.#context.mark(Task.census)
+    this.#context.report('epoch')
   }
 
   /** Adds this peer to the sketches. Returns a line in which it is new, if any, and what that counted as running it before. */

@@ -6,7 +6,6 @@
 import { formatDuration } from '../../schedule/duration.ts'
 import { SmallMap } from '../../small-map.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
-import { Change } from '../protocol/tasks.ts'
 
 /** Tolerated difference between two clocks. */
 const MAX_SKEW_MS = 300_000
@@ -111,19 +110,19 @@ export class ClockSkew {
   #settle(): void {
     if (this.#isSettled) return
     this.#isSettled = true
-    this.#context.mark(Change.conditions)
+    this.#context.report('conditions')
   }
 
   #compare(now: number): void {
     const isSame = this.#hostMs === this.#context.clockAheadMs
     if (!isSame && this.#isTrusted(now)) {
       this.#context.clockAheadMs = this.#hostMs
-      this.#context.mark(Change.conditions)
+      this.#context.report('conditions')
     }
     this.#refusedAt = this.#hostMs === this.#context.clockAheadMs ? undefined : (this.#refusedAt ?? now)
     const hasProblem = this.problem(now) !== undefined
     const lagMs = this.#lag(now)
-    if (hasProblem !== this.#hadProblem || lagMs !== this.#lagMs) this.#context.mark(Change.conditions)
+    if (hasProblem !== this.#hadProblem || lagMs !== this.#lagMs) this.#context.report('conditions')
     this.#hadProblem = hasProblem
     this.#lagMs = lagMs
     this.areApart = this.#clocks(now).some((ms) => Math.abs(ms - this.#context.clockAheadMs) > MAX_SKEW_MS)

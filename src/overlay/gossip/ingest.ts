@@ -11,7 +11,6 @@ import type { Topic, Trusted } from '../protocol/events.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import type { SignedRecord } from '../protocol/record.ts'
 import { entryKey, statementKey } from '../protocol/snapshot.ts'
-import { Change } from '../protocol/tasks.ts'
 import type { PeerHistory } from './peer-history.ts'
 import type { Roots } from './roots.ts'
 import type { View } from './view.ts'
@@ -194,8 +193,8 @@ export class Ingest {
     const addition = attempt(() => this.#context.log.add(entry))
     if (addition instanceof Refusal) return { what: 'unfit', refusal: addition }
     if (addition === 'known' || addition === 'orphan') return { what: addition }
-    this.#context.mark(Change.signed)
-    if (entry.manifest.replaces !== undefined) this.#context.mark(Change.urgent)
+    this.#context.report('signed')
+    if (entry.manifest.replaces !== undefined) this.#context.report('urgency')
     this.#context.outbox.persist(entryKey(entry), entry.bytes)
     this.#history.addReceived(entry.hash)
     if (addition === 'fork') {
@@ -212,8 +211,8 @@ export class Ingest {
     const { body } = statement
     const { group, statements } = this.#context
     const isForeign = body.what === 'roster' && body.group !== group && statements.newestRoster(body.group) === 1
-    if (!isForeign) this.#context.mark(Change.signed)
-    if (body.what === 'hasten') this.#context.mark(Change.urgent)
+    if (!isForeign) this.#context.report('signed')
+    if (body.what === 'hasten') this.#context.report('urgency')
     this.#context.outbox.persist(statementKey(statement.hash), statement.bytes)
     this.#history.addReceived(statement.hash)
     if (statement.body.what === 'leave' || statement.body.what === 'exclude') this.#view.onWrittenOff()

@@ -25,7 +25,6 @@ import type { Entry } from '../../upgrade/manifest.ts'
 import type { Schema } from '../../upgrade/version-schema.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { hasLeft, isLeaving, isWrittenOff, type PeerRecord } from '../protocol/record.ts'
-import { Task } from '../protocol/tasks.ts'
 import { holdsReady, statusIn } from '../protocol/version-status.ts'
 import type { NamedSets } from './named-sets.ts'
 import { placeOf } from './peer-places.ts'
@@ -202,7 +201,7 @@ export class JudgedPeers {
     if (filter === undefined || this.#changed.includes(peer)) return
     if (this.#changed === NO_PEERS) this.#changed = []
     this.#changed.push(peer)
-    this.#context.mark(Task.judged)
+    this.#context.report('judgedPeers')
   }
 
   // ---- what schedules read of them

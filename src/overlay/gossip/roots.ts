@@ -9,7 +9,6 @@ import type { Entry } from '../../upgrade/manifest.ts'
 import type { Trusted, TrustedRoot } from '../protocol/events.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { rootKey } from '../protocol/snapshot.ts'
-import { Change } from '../protocol/tasks.ts'
 import type { PeerHistory } from './peer-history.ts'
 
 /** Messages with unknown keys that a neighbour may broadcast before it is blamed: its newer root may be on its way (SPEC O27). */
@@ -93,7 +92,7 @@ export class Roots {
     }
     if (this.#trust === before) return { what: 'known' }
     this.#persist(this.#trust.root)
-    this.#context.mark(Change.root)
+    this.#context.report('root')
     this.#history.addReceived(this.#trust.root.hash)
     this.#unknownKeys = undefined
     this.#warnOfLapsed()

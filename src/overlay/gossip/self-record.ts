@@ -7,7 +7,6 @@ import { type AnnexFields, NO_FIELDS } from '../protocol/annex.ts'
 import { BEGUN } from '../protocol/lifecycle.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { boundedObjects, type ObjectRecord, type PeerRecord, type PermitRecord } from '../protocol/record.ts'
-import { Task } from '../protocol/tasks.ts'
 import { gotWorse } from '../protocol/version-status.ts'
 import type { View } from './view.ts'
 
@@ -83,7 +82,7 @@ export class SelfRecord {
     this.#incarnation = Math.max(this.#incarnation, incarnation) + 1
     this.#signed = undefined
     this.#signedAnnex = NO_FIELDS
-    this.#context.mark(Task.objects)
+    this.#context.report('identity')
     const { before: notedAfter } = this.#view.named
     this.#context.outbox.persist('peer', { format: SNAPSHOT_FORMAT, incarnation: this.#incarnation, notedAfter })
   }
@@ -94,7 +93,7 @@ export class SelfRecord {
    */
   onForeignRecord(incarnation: number, now: number): void {
     this.#foreignIncarnation = Math.max(this.#foreignIncarnation, incarnation)
-    this.#context.mark(Task.refutation)
+    this.#context.report('foreignRecord')
     if (now - this.#refutesAt > 2 * this.#backoffMs) this.#backoffMs = 0
   }
 
@@ -113,14 +112,14 @@ export class SelfRecord {
   resetBackoff(): void {
     this.#refutesAt = 0
     this.#backoffMs = 0
-    this.#context.mark(Task.refutation)
+    this.#context.report('foreignRecord')
   }
 
   /** The ticket goes out with the next record. */
   setTicket(ticket: string): void {
     this.#ticket = ticket
     this.#signed = undefined
-    this.#context.mark(Task.announcer)
+    this.#context.report('identity')
   }
 
   /** Whether the content has changed since the last record. */

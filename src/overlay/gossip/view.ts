@@ -12,7 +12,6 @@ import type { SignedAnnex } from '../protocol/annex.ts'
 import { BEYOND_VIEW, WITHIN_VIEW } from '../protocol/fleet-size.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { hasLeft, isNewer, type PeerRecord, type SignedRecord, type Stamp } from '../protocol/record.ts'
-import { Task } from '../protocol/tasks.ts'
 import { Annexes, type AnnexStamp, NO_ANNEXES } from './annexes.ts'
 import type { Census } from './census.ts'
 import { JudgedPeers } from './judged-peers.ts'
@@ -365,7 +364,7 @@ export class View {
 
   #note(): void {
     this.changes += 1
-    this.#context.mark(Task.observers)
+    this.#context.report('view')
   }
 
   // ---- what neighbours exchange

@@ -7,7 +7,6 @@ import type { View } from '../gossip/view.ts'
 import type { MessageOf } from '../protocol/messages.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { hasLeft, type Stamp } from '../protocol/record.ts'
-import { Change, Task } from '../protocol/tasks.ts'
 import { AddressBook } from './address-book.ts'
 import { GroupSearch } from './group-search.ts'
 import { Neighbours } from './neighbours.ts'
@@ -88,11 +87,11 @@ export class Membership {
     const wasIdle = this.#isIdle
     this.#view.markSeen(peer, now)
     this.neighbours.onConnected(peer, now)
-    if (!wasIdle || !this.#isIdle) this.#context.mark(Change.contacts)
+    if (!wasIdle || !this.#isIdle) this.#context.report('contacts')
   }
 
   onDisconnected(peer: string, now: number): void {
-    this.#context.mark(Change.contacts)
+    this.#context.report('contacts')
     this.#view.markSeen(peer, now)
     if (this.neighbours.has(peer)) this.#wakeShuffles(now)
     this.#shuffles.forget(peer)
@@ -100,7 +99,7 @@ export class Membership {
   }
 
   onConnectFailed(peer: string, now: number): void {
-    this.#context.mark(Change.contacts)
+    this.#context.report('contacts')
     this.passive.drop(peer)
     if (!this.#book.hasEnoughContacts) this.#wakeShuffles(now)
     this.neighbours.onConnectFailed(peer, now)
@@ -120,7 +119,7 @@ export class Membership {
 
   /** A peer was discovered, such as by multicast DNS. */
   onFound(contact: Contact, now: number): void {
-    this.#context.mark(Change.contacts)
+    this.#context.report('contacts')
     if (contact.peer !== this.#context.self && !this.neighbours.has(contact.peer))
       this.passive.add({ ...contact, lastSeenAt: now })
   }
@@ -132,7 +131,7 @@ export class Membership {
 
   /** Returns the sender if it has just become a neighbour. */
   onNeighbour(from: string, message: MessageOf<'neighbour'>, now: number): string | undefined {
-    this.#context.mark(this.#isIdle ? Task.observers : Change.contacts)
+    this.#context.report(this.#isIdle ? 'view' : 'contacts')
     const was = this.neighbours.has(from)
     const added = this.neighbours.onMessage(from, message, now)
     if (added !== undefined) {
@@ -141,19 +140,19 @@ export class Membership {
       // Not after each exploration, or a quiet fleet would never back off.
       if (!this.#book.hasEnoughContacts) this.#wakeShuffles(now)
     } else if (was && !this.neighbours.has(from)) {
-      this.#context.mark(Change.contacts)
+      this.#context.report('contacts')
       this.#addToPassiveView(from, now)
     }
     return added
   }
 
   #wakeShuffles(now: number): void {
-    this.#context.mark(Task.membership)
+    this.#context.report('shuffles')
     this.#shuffles.wake(now)
   }
 
   onShuffle(from: string, message: MessageOf<'shuffle'>, now: number): void {
-    if (this.neighbours.missingCount > 0) this.#context.mark(Task.membership)
+    if (this.neighbours.missingCount > 0) this.#context.report('shuffles')
     if (this.neighbours.has(from)) this.#shuffles.onMessage(from, message, now)
     else this.neighbours.sendLeave(from)
   }
@@ -169,7 +168,7 @@ export class Membership {
 
   /** A peer left the fleet. */
   onLeft(peer: string): void {
-    this.#context.mark(Change.contacts)
+    this.#context.report('contacts')
     this.passive.drop(peer)
     this.neighbours.release(peer)
   }

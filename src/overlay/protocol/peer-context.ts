@@ -3,17 +3,18 @@
  * that a component of a higher layer decides and lower ones read. Components take this and the components that they use.
  */
 import { Generator } from '../../prng.ts'
+import { listOf, SmallSet } from '../../small-map.ts'
 import { StatementSet } from '../../statements/statement-set.ts'
 import { UpgradeLog } from '../../upgrade/log.ts'
 import { type Admission, OPEN_FLEET } from './admission.ts'
 import { type AnnexFields, NO_FIELDS } from './annex.ts'
+import type { Change } from './changes.ts'
 import type { Authority } from './events.ts'
 import { WITHIN_VIEW } from './fleet-size.ts'
 import type { ObjectState } from './lifecycle.ts'
 import { Outbox } from './outbox.ts'
 import { DEFAULT_LIMITS, type PeerInit, type PeerLimits } from './peer-defaults.ts'
 import type { ObjectRecord } from './record.ts'
-import { ALL_TASKS, Change } from './tasks.ts'
 
 const NO_PEERS: readonly string[] = []
 const NO_OBJECTS: readonly ObjectView[] = []
@@ -54,8 +55,8 @@ export class PeerContext {
   #neighbours = NO_PEERS
   /** Kept by `gossip/view.ts`. */
   fleet = WITHIN_VIEW
-  /** Bits of the components that have something to do. */
-  marked = ALL_TASKS
+  /** What was reported, and has not woken its readers yet. */
+  readonly changes = new SmallSet<Change>()
   /** Time of the step that is under way, ms. */
   time = 0
   /** How far the time of day, as `gossip/clock-skew.ts` decides it, is ahead of `time`, ms. */
@@ -76,15 +77,14 @@ export class PeerContext {
 
   /** The objects as a list, since nearly every step goes through them. They are only ever added. */
   get hosted(): readonly ObjectView[] {
-    // A copy has no spare capacity.
-    if (this.#hosted.length !== this.objects.size) this.#hosted = [...this.objects.values()].slice()
+    if (this.#hosted.length !== this.objects.size) this.#hosted = listOf(this.objects.values())
     return this.#hosted
   }
   get neighbours(): readonly string[] {
     return this.#neighbours
   }
   set neighbours(peers: readonly string[]) {
-    if ((peers.length === 0) !== (this.#neighbours.length === 0)) this.mark(Change.isolation)
+    if ((peers.length === 0) !== (this.#neighbours.length === 0)) this.report('isolation')
     this.#neighbours = peers
   }
   get self(): string {
@@ -97,9 +97,9 @@ export class PeerContext {
   get duplicates(): readonly string[] | undefined {
     return this.annex.duplicates
   }
-  /** Something has changed that these components read: they run before the step ends. */
-  mark(tasks: number): void {
-    this.marked |= tasks
+  /** The components that read what has changed run before the step ends. */
+  report(change: Change): void {
+    this.changes.add(change)
   }
   hash53(text: string): number {
     return this.authority.hash53(text)

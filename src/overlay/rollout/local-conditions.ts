@@ -3,7 +3,6 @@ import { Refusal } from '../../errors.ts'
 import type { ClockSkew } from '../gossip/clock-skew.ts'
 import type { Event } from '../protocol/events.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
-import { Change } from '../protocol/tasks.ts'
 import { LoadThresholds } from './load-thresholds.ts'
 import { type Lock, UpgradeLocks } from './upgrade-locks.ts'
 
@@ -16,6 +15,8 @@ export class LocalConditions {
   readonly #context: PeerContext
   /** How far the time of day was ahead of `now` when the locks were last read, ms. */
   #aheadMs = 0
+  /** What `tick` returned last. */
+  dueAt = Number.POSITIVE_INFINITY
 
   /** @param kept what an earlier life persisted as `locks` */
   constructor(context: PeerContext, clock: ClockSkew, kept: unknown) {
@@ -35,7 +36,7 @@ export class LocalConditions {
   }
 
   on(event: LocalEvent, now: number): void {
-    this.#context.mark(Change.conditions)
+    this.#context.report('conditions')
     if (event.type === 'allow') {
       // Code that is not confined needs no permission.
       if (this.#context.allowed !== undefined) this.#context.allowed = event.allowed
@@ -66,6 +67,7 @@ export class LocalConditions {
   tick(now: number): number {
     const load = this.#load?.tick(now) ?? Number.POSITIVE_INFINITY
     const clock = this.#clock.tick(now)
-    return Math.min(load, clock, this.#context.nowAt(this.#locks.nextLapse(this.#timeAt(now))))
+    this.dueAt = Math.min(load, clock, this.#context.nowAt(this.#locks.nextLapse(this.#timeAt(now))))
+    return this.dueAt
   }
 }

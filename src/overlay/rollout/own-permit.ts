@@ -5,7 +5,6 @@ import { describeDuplicates } from '../membership/duplicate-election.ts'
 import type { Membership } from '../membership/membership.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { hasLeft, type PeerRecord, type PermitRecord } from '../protocol/record.ts'
-import { Task } from '../protocol/tasks.ts'
 import { GrantReports } from './grant-reports.ts'
 import {
   decidePermits,
@@ -84,13 +83,13 @@ export class OwnPermit {
     const isFirst = !this.#reports.has(peer)
     if (!this.#reports.receive(peer, said)) return
     if (said !== undefined) this.#keep(noteReport(this.state, peer, said, isFirst))
-    this.#context.mark(Task.objects)
+    this.#context.report('grants')
   }
 
   /** No other process has this peer's identity any more (SPEC I9): members have to report again, as after a start. */
   onDuplicatesEnded(): void {
     this.#reports.reset()
-    this.#context.mark(Task.objects)
+    this.#context.report('grants')
   }
 
   /** The next `decide` evaluates everything again (SPEC M76). */
@@ -125,7 +124,7 @@ export class OwnPermit {
   recall(said: PermitRecord | null): void {
     if (this.#permitView === undefined || said?.group !== this.#permitView.group) return
     this.#keep(recallPermits(this.state, said, this.#permitView.self))
-    this.#context.mark(Task.objects)
+    this.#context.report('grants')
   }
 
   #keep(state: PermitState): void {

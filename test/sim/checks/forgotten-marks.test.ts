@@ -2,7 +2,6 @@ import assert from 'node:assert/strict'
 import { run } from '../../../sim/fleet/simulator.ts'
 import { drawScenario } from '../../../sim/random/scenario.ts'
 import { PeerContext } from '../../../src/overlay/protocol/peer-context.ts'
-import { Change } from '../../../src/overlay/protocol/tasks.ts'
 
 const found = (seed: number) =>
   run(drawScenario(seed).scenario, { rechecks: 5 }).violations.map(({ rule, text }) => `${rule} ${text}`)
@@ -11,14 +10,14 @@ describe('sim/checks/forgotten-marks (SPEC M76)', () => {
   it('components have nothing to do that no change was reported for', () => assert.deepEqual(found(4), []))
 
   it('finds a change that is not reported', () => {
-    const { mark } = PeerContext.prototype
-    PeerContext.prototype.mark = function (tasks) {
-      if (tasks !== Change.conditions) mark.call(this, tasks)
+    const { report } = PeerContext.prototype
+    PeerContext.prototype.report = function (change) {
+      if (change !== 'conditions') report.call(this, change)
     }
     try {
       assert.match(found(4).join(), /M76 after .* objects would /)
     } finally {
-      PeerContext.prototype.mark = mark
+      PeerContext.prototype.report = report
     }
   })
 })

@@ -2,9 +2,9 @@ import assert from 'node:assert/strict'
 import { PieceTransfer } from '../../../../src/overlay/bundles/transfer.ts'
 import { Membership } from '../../../../src/overlay/membership/membership.ts'
 import type { Effect } from '../../../../src/overlay/protocol/events.ts'
+import type { PeerContext } from '../../../../src/overlay/protocol/peer-context.ts'
 import { DEFAULT_LIMITS } from '../../../../src/overlay/protocol/peer-defaults.ts'
 import type { ObjectRecord } from '../../../../src/overlay/protocol/record.ts'
-import { Task } from '../../../../src/overlay/protocol/tasks.ts'
 import { gossipOf } from '../context.ts'
 import { LonePeer, OBJECT } from '../lone-peer.ts'
 
@@ -15,6 +15,8 @@ const TABLE = {
   pieces: ['1', '2', '3'].map((digit) => digit.repeat(64))
 }
 const NEIGHBOURS = ['peer0001']
+
+const wakesObjects = ({ changes }: PeerContext) => changes.has('bundles') || changes.has('stalledTransfer')
 
 function fetching() {
   const { context, gossip } = gossipOf('self', {}, { neighbours: NEIGHBOURS })
@@ -49,9 +51,9 @@ describe('transfer of pieces (SPEC O7)', () => {
     const { context, pieces, ask, piece } = fetching()
     const told: number[] = []
     const step = (now: number, act: () => void) => {
-      context.marked = 0
+      context.changes.clear()
       act()
-      if ((context.marked & Task.objects) !== 0) told.push(now)
+      if (wakesObjects(context)) told.push(now)
     }
     const store = (index: number, now: number) => {
       context.time = now
@@ -76,10 +78,10 @@ describe('transfer of pieces (SPEC O7)', () => {
     pieces.register(table, 2)
     const isTold = (index: number, now: number) => {
       context.time = now
-      context.marked = 0
+      context.changes.clear()
       const event = { type: 'piece-stored', bundle: table.sha256, index, from: 'peer0001' } as const
       pieces.onStored({ ...event, outcome: 'stored' }, now)
-      return (context.marked & Task.objects) !== 0
+      return wakesObjects(context)
     }
     const told = names.slice(0, 10).filter((_, index) => isTold(index, index < 8 ? 1000 + index : 20_000 * index))
     assert.deepEqual(told, ['3', '8'])
@@ -92,10 +94,10 @@ describe('transfer of pieces (SPEC O7)', () => {
     ask(0)
     pieces.onStored({ ...event, outcome: 'failed' }, 0)
     assert.equal(lacks(), false, 'another failure')
-    context.marked = 0
+    context.changes.clear()
     pieces.onStored({ ...event, outcome: 'failed', full: true }, 0)
     assert.equal(lacks(), true)
-    assert.notEqual(context.marked & Task.objects, 0, 'objects that wait for it say so')
+    assert.ok(wakesObjects(context), 'objects that wait for it say so')
     pieces.onStored({ ...event, outcome: 'stored' }, 0)
     assert.equal(lacks(), false)
   })

@@ -10,7 +10,6 @@ import { type MessageOf, messageSchema } from '../../../../src/overlay/protocol/
 import type { PeerContext } from '../../../../src/overlay/protocol/peer-context.ts'
 import { DEFAULT_LIMITS } from '../../../../src/overlay/protocol/peer-defaults.ts'
 import { hash53 } from '../../../../src/overlay/protocol/record-signing.ts'
-import { Task } from '../../../../src/overlay/protocol/tasks.ts'
 import { Generator } from '../../../../src/prng.ts'
 import { gradual, guard, immediately } from '../../../../src/schedule/dsl.ts'
 import type { Condition, Constraint } from '../../../../src/schedule/schedule.ts'
@@ -333,10 +332,10 @@ describe('census (SPEC O21 to O24)', () => {
     const run = EMPTY.map(() => 1)
     const message = { kind: 'census' as const, epoch: 5, digest: '', lines: [], before: [], whole: true, answer: false }
     let nextAt = Number.POSITIVE_INFINITY
-    /** Runs the census as `reconcile.ts` does: where it is marked, or its time has come. */
+    /** Runs the census as `reconcile.ts` does: where it is woken, or its time has come. */
     const settle = () => {
-      if ((context.marked & Task.census) !== 0 || nextAt <= fleet.now) nextAt = census.tick(fleet.now)
-      context.marked = 0
+      if (context.changes.has('epoch') || nextAt <= fleet.now) nextAt = census.tick(fleet.now)
+      context.changes.clear()
     }
     census.onMessage('peer', message, fleet.now)
     settle()

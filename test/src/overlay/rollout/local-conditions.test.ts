@@ -47,9 +47,9 @@ describe('the clock of a peer (SPEC S27)', () => {
   it('S27: a doubt that comes or goes is a change, that which stays is none', () => {
     const { context, clock } = clockAmong([9 * MINUTE, 9 * MINUTE])
     const changed = () => {
-      const { marked } = context
-      context.marked = 0
-      return marked !== 0
+      const isReported = context.changes.has('conditions')
+      context.changes.clear()
+      return isReported
     }
     changed()
     clock.onPeerTime('peer-2', NOW + 9 * MINUTE, NOW)
@@ -74,10 +74,10 @@ describe('the clock of a peer (SPEC S27)', () => {
     const { context, clock } = clockAmong([])
     assert.equal(clock.fleetTime(NOW), Number.NEGATIVE_INFINITY)
     assert.equal(clock.tick(NOW + 1), NOW + 15_000)
-    context.marked = 0
+    context.changes.clear()
     clock.tick(NOW + 15_000)
     assert.equal(clock.fleetTime(NOW + 15_000), NOW + 15_000)
-    assert.ok(context.marked !== 0, 'what waits for it goes on')
+    assert.ok(context.changes.has('conditions'), 'what waits for it goes on')
   })
 
   it('S27: only neighbours count, for as long as they are connected', () => {

@@ -1,0 +1,35 @@
+/** Who receives a change of the own record, and how soon (SPEC O5, O21). */
+import type { Components } from './components.ts'
+import { countsOf } from './gossip/census-line.ts'
+import type { RecordContent } from './gossip/self-record.ts'
+import type { ObjectRecord } from './protocol/record.ts'
+
+/** Members of the group receive at once what they act on. Other changes go with the next round, which they may bring forward. */
+export function announce(peer: Components, now: number): void {
+  const { context, gossip, membership } = peer
+  const { ownRecord, census, antiEntropy, view } = gossip
+  const { neighbours, fleet } = context
+  const present = contentOf(peer)
+  const hadChanged = ownRecord.hasChanged
+  const change = ownRecord.update(present, now)
+  // The census also counts what no record has said, so it has to learn that this is over.
+  if (change !== undefined || hadChanged)
+    antiEntropy.scheduleWithin(census.setOwn(countsOf(present, context.log), now), now)
+  if (change === undefined) return
+  // In a large fleet only neighbours know this peer's record well, so they receive at once what they count.
+  const isCounted = !fleet.awaitsEveryChange && view.judged.isReadinessNews(present)
+  if (present.left || isCounted) antiEntropy.push(neighbours, ownRecord.seal())
+  else if (change.forGroup && context.group !== null) antiEntropy.push(membership.groupNeighbours(), ownRecord.seal())
+  else if (neighbours.length === 0) ownRecord.seal()
+  // In a large fleet other peers wait only for failures, new addresses, and records of judged peers.
+  const isAwaited = change.forAll || view.judged.isAwaited(context.self)
+  if (isAwaited || fleet.awaitsEveryChange) antiEntropy.wake(now, isAwaited ? [context.self] : [])
+}
+
+function contentOf({ context, host }: Components): RecordContent {
+  const { log, addresses, annex, hosted } = context
+  const objects: Record<string, ObjectRecord> = {}
+  for (const object of hosted) objects[object.state.object] = object.record()
+  const { isGone: left, obeyed } = host.departure
+  return { head: log.head, addresses, annex, objects, permit: host.permit.record, left, obeyed }
+}

@@ -1,0 +1,54 @@
+/** The objects of one peer. They upgrade one at a time, and share its permit (SPEC L, P). */
+import { listOf, type SmallMap } from '../../small-map.ts'
+import type { ObjectState } from '../protocol/lifecycle.ts'
+import type { PeerContext } from '../protocol/peer-context.ts'
+import { HostedObject } from './object-upgrade.ts'
+import type { ObjectHost } from './rollout-components.ts'
+
+/** Times that objects and the permit answer each other in one tick. */
+const MAX_ADVANCES = 4
+
+export class HostedObjects {
+  readonly #context: PeerContext
+  readonly #host: ObjectHost
+  readonly byName: SmallMap<string, HostedObject>
+  all: readonly HostedObject[] = []
+  /** Some object waited for what the census shows when they ran last. */
+  readCensus = false
+
+  /** @param byName is empty; lower layers read it as `context.objects` */
+  constructor(context: PeerContext, host: ObjectHost, byName: SmallMap<string, HostedObject>) {
+    this.#context = context
+    this.#host = host
+    this.byName = byName
+  }
+
+  add(state: ObjectState): void {
+    this.byName.set(state.object, new HostedObject(state, this.#host))
+    this.all = listOf(this.byName.values())
+  }
+
+  /**
+   * An object's wish changes the permit, a permit lets an object begin, and one that ends lets the next begin. Returns when to run again
+   * without a change, ms.
+   */
+  tick(now: number): number {
+    this.#context.report('objectStates')
+    let next = now
+    for (let time = 0; time < MAX_ADVANCES; time++) {
+      next = Number.POSITIVE_INFINITY
+      this.#host.observesPeers = false
+      const busy = this.#countBusy()
+      for (const object of this.all) next = Math.min(next, object.advance(now))
+      if (!this.#host.permit.decide(this.all) && this.#countBusy() === busy) break
+      // After the last time there is more to settle, in a step of its own.
+      next = now
+    }
+    this.readCensus = this.all.some((object) => object.readsCensus)
+    return next
+  }
+
+  #countBusy(): number {
+    return this.all.reduce((count, { busy }) => count + Number(busy), 0)
+  }
+}
