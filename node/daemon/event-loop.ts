@@ -3,6 +3,7 @@
  * share one durable write, which is complete before any other effect of them is performed.
  */
 import { Refusal, receivedRefusal } from '../../src/errors.ts'
+import { type Action, batchOf } from '../../src/overlay/batch.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
 import type { AlarmName } from '../../src/overlay/protocol/alarms.ts'
 import type { AdoptionOrder, Effect, Event, HostCommand, Topic } from '../../src/overlay/protocol/events.ts'
@@ -149,42 +150,25 @@ export class EventLoop {
     this.#scheduled = false
     if (this.#closed) return
     try {
-      this.#stepAll()
+      this.#runBatch()
     } catch (error) {
       this.close()
       this.#init.failed(error)
     }
   }
 
-  #stepAll(): void {
+  #runBatch(): void {
     const { peer, store } = this.#init
-    const effects: Effect[] = []
-    const put = new Map<string, unknown>()
-    const gone = new Set<string>()
     const events = [...this.#clockEvent(), ...this.#queue.splice(0)]
     const watch = turns.hasSubscribers ? new TurnWatch() : undefined
-    for (const event of events) {
-      for (const effect of peer.step(event, this.now())) {
-        if (effect.type !== 'persist') {
-          effects.push(effect)
-          continue
-        }
-        for (const key of effect.delete) {
-          put.delete(key)
-          gone.add(key)
-        }
-        for (const [key, value] of effect.put) {
-          gone.delete(key)
-          put.set(key, value)
-        }
-      }
-    }
+    const { persist, actions } = batchOf(events.flatMap((event) => peer.step(event, this.now())))
     watch?.stepped()
-    if (put.size > 0 || gone.size > 0) store.commit({ put: [...put], delete: [...gone] })
+    if (persist !== undefined) store.commit(persist)
     watch?.durable()
-    for (const effect of effects) this.#perform(effect)
+    for (const action of actions) this.#perform(action)
     this.#init.settled()
-    if (watch !== undefined) turns.publish(watch.ended(peer.id, events, [...put.keys()], effects))
+    if (watch !== undefined)
+      turns.publish(watch.ended(peer.id, events, persist?.put.map(([key]) => key) ?? [], actions))
   }
 
   /** The host's clock was set, or the host slept. The core decides whether it adopts the new time. */
@@ -197,11 +181,9 @@ export class EventLoop {
     return [{ type: 'clock', aheadMs }]
   }
 
-  #perform(effect: Effect): void {
+  #perform(effect: Action): void {
     const { network, logs } = this.#init
     switch (effect.type) {
-      case 'persist':
-        throw new Error('a persist is committed before other effects')
       case 'send':
         this.sent[effect.message.kind] = (this.sent[effect.message.kind] ?? 0) + 1
         return network.send(effect.to, effect.message)

@@ -182,9 +182,6 @@ class RecordedPeer extends Peer {
     const what = event.type === 'message' ? event.message.kind : event.type
     return this.#record(what, super.step(event, now), (peer) => peer.step(event, now))
   }
-  override stepAll(events: readonly Event[], now: number): Effect[] {
-    return this.#record('several events', super.stepAll(events, now), (peer) => peer.stepAll(events, now))
-  }
   override judge(topic: Topic, bytes: Uint8Array): 'accept' | 'ignore' | 'reject' {
     return this.#record('judge', super.judge(topic, bytes), (peer) => peer.judge(topic, bytes))
   }

@@ -448,7 +448,7 @@ export class Simulator implements Fleet {
     if (node === undefined) return
     const machine = this.machines[node]!
     machine.signed = signed
-    this.checkers.onSealed(machine, record, (object) => machine.host.links(object))
+    if (!machine.hasUnreadDeath) this.checkers.onSealed(machine, record, (object) => machine.host.links(object))
     for (const name in record.objects)
       for (const { version, reason } of record.objects[name]!.failed)
         if (!machine.failures.has(version))

@@ -1,19 +1,19 @@
 /**
  * A formed start (SPEC M32): when the run begins, the peers know each other and run version 1. Each peer is started from a disk that has
  * version 1, receives the messages by which it would have learnt of its neighbours, their records and the census, and becomes idle. All
- * that happens before the run and costs no events; the fleet is then like one that became idle by itself. In a large fleet `Peer.meet` takes
+ * that happens before the run and costs no events; the fleet is then like one that became idle by itself. In a large fleet `assumeRest` takes
  * the place of the messages and of the time until the peer is idle.
  */
 
 import { shortHash } from '../../src/names.ts'
 import type { Contact } from '../../src/overlay/membership/passive-view.ts'
-import type { Acquaintance } from '../../src/overlay/peer.ts'
 import type { Event } from '../../src/overlay/protocol/events.ts'
 import { EMPTY, elementOf, withElement } from '../../src/overlay/protocol/hyperloglog.ts'
 import { emptyObject, type ObjectState } from '../../src/overlay/protocol/lifecycle.ts'
 import { MAX_SHUFFLED, type Message, type MessageOf } from '../../src/overlay/protocol/messages.ts'
 import { DEFAULT_LIMITS, type PeerLimits } from '../../src/overlay/protocol/peer-defaults.ts'
 import type { SignedRecord } from '../../src/overlay/protocol/record.ts'
+import type { Acquaintance } from '../../src/overlay/warm-start.ts'
 import type { Generator } from '../../src/prng.ts'
 import { UpgradeLog } from '../../src/upgrade/log.ts'
 import type { Entry } from '../../src/upgrade/manifest.ts'
@@ -41,7 +41,7 @@ const MAX_EXCHANGES = 16
 const MAX_STORED = 16
 
 export class WarmStart {
-  /** Peers take every step by which they would become idle, also where `Peer.meet` stands for them. Tests compare the two. */
+  /** Peers take every step by which they would become idle, also where `assumeRest` stands for them. Tests compare the two. */
   takesEveryStep = false
   readonly #fleet: Fleet
   readonly #operator: Operator
@@ -136,7 +136,7 @@ export class WarmStart {
   }
 
   /**
-   * Whether `Peer.meet` takes the place of the steps by which the peer becomes idle. In a fleet that fits into a view, and in a group, what
+   * Whether `assumeRest` takes the place of the steps by which the peer becomes idle. In a fleet that fits into a view, and in a group, what
    * peers learn of each other changes what they do; in a private fleet they have to be admitted.
    */
   #mayRest({ index, group }: Machine): boolean {

@@ -1,15 +1,17 @@
 /**
  * One simulated machine: a disk, a host, and a process that runs a peer (SPEC M7, M9). `step` gives the peer an event, as the event
- * loop of the daemon does, and performs the effects that it returns, by the rules of `src/overlay/protocol/events.ts` (E1 to E4).
+ * loop of the daemon does, and performs the effects in the same batches, by the rules of `src/overlay/protocol/events.ts` (E1 to E4).
  * What takes time (a sync, a command to the host, a message) comes back as a later event of the virtual clock.
  */
 
+import { type Action, batchOf, isAction } from '../../src/overlay/batch.ts'
 import type {
   Authority,
   Effect,
   Event,
   HostCommand,
   HostCommandName,
+  Persist,
   Topic
 } from '../../src/overlay/protocol/events.ts'
 import { MOST_INTERRUPTIONS, type ObjectState, targetOf } from '../../src/overlay/protocol/lifecycle.ts'
@@ -17,9 +19,11 @@ import { DEFAULT_LIMITS, type PeerInit } from '../../src/overlay/protocol/peer-d
 import type { ObjectRecord, PeerRecord, PhaseName, SignedRecord } from '../../src/overlay/protocol/record.ts'
 import { isAwayIn } from '../../src/overlay/rollout/departure.ts'
 import { staysQuiet } from '../../src/overlay/rollout/load-thresholds.ts'
+import type { Acquaintance } from '../../src/overlay/warm-start.ts'
 import type { Generator } from '../../src/prng.ts'
 import { SmallMap } from '../../src/small-map.ts'
 import type { DiskOptions, HostOptions, Range } from '../environment.ts'
+import { LayeredMap } from '../kernel/compact-tables.ts'
 import { type Clock, EventKind } from '../kernel/event-queue.ts'
 import type { Timers } from '../kernel/timers.ts'
 import type { Network } from '../network/network.ts'
@@ -78,6 +82,7 @@ type ObjectRecords = Readonly<Record<string, ObjectRecord>>
 
 const NO_FAILURES: ReadonlySet<number> = new Set()
 const NO_OBJECTS: ObjectRecords = {}
+const NO_EFFECTS: readonly Effect[] = []
 const NO_EVENTS: readonly Event[] = []
 
 /** After a restart in these phases the transform begins again (L20). */
@@ -112,11 +117,12 @@ export class Machine implements ObservedMachine, HostContext {
   /** Whether the pieces that the peer sends are corrupted. */
   corrupts = false
   #context: MachineContext
-  /** Effects of steps that wait for a persist, in order; the first `#position` ones of the first step are done. */
-  #queue: Effect[][] | undefined
-  #position = 0
-  /** The persist that the disk works on. */
-  #syncing: EffectOf<'persist'> | undefined
+  /** The effects of the batch whose persists the disk works on. */
+  #syncing: readonly Effect[] | undefined
+  /** Events that came since that batch began; undefined: none is under way. */
+  #waiting: Event[] | undefined
+  /** While checkers judge a write: the disk as the steps before it have left it. */
+  #draft: ReadonlyMap<string, unknown> | undefined
   /** The power is cut after the current step: the peer is not told of it. */
   #isCut = false
   #interruptions: SmallMap<number, number> | undefined
@@ -132,103 +138,111 @@ export class Machine implements ObservedMachine, HostContext {
     this.host = new SimulatedHost(this)
   }
 
-  // ---- one event
+  // ---- the loop
 
-  /** The peer takes an event, and the machine performs what the peer wants done. */
+  /** The peer takes an event, and the machine performs what the peer wants done. During a sync the event waits, as at the daemon (D20). */
   step(event: Event): void {
-    if (this.peer === undefined) return
-    let effects: Effect[]
+    if (this.#waiting !== undefined) this.#waiting.push(event)
+    else this.#begin(this.#decide(event))
+  }
+
+  /** Before the run: events whose consequences a production peer decides once (SPEC M32). */
+  stepAll(events: readonly Event[], acquaintance?: Acquaintance): void {
+    const { peer } = this
+    if (peer?.stepAll === undefined) for (const event of events) this.step(event)
+    else this.#begin(this.#observe(undefined, () => peer.stepAll!(events, this.nowMs, acquaintance)))
+  }
+
+  #decide(event: Event): readonly Effect[] {
+    const { peer } = this
+    return peer === undefined ? NO_EFFECTS : this.#observe(event, () => peer.step(event, this.nowMs))
+  }
+
+  /** Checkers see the effects of each step by themselves. If the peer throws, its process ends. */
+  #observe(event: Event | undefined, step: () => readonly Effect[]): readonly Effect[] {
+    let effects: readonly Effect[]
     try {
-      effects = this.peer.step(event, this.nowMs)
+      effects = step()
     } catch (error) {
-      return this.#onError(event, error)
+      this.#context.checkers.onStep(this, event, NO_EFFECTS)
+      this.#reportError(error)
+      this.crash()
+      return NO_EFFECTS
     }
-    this.#perform(event, effects)
-  }
-
-  /** The same for events that come together, which a production peer takes in one step. */
-  stepAll(events: readonly Event[]): void {
-    if (this.peer?.stepAll === undefined) {
-      for (const event of events) this.step(event)
-      return
-    }
-    let effects: Effect[]
-    try {
-      effects = this.peer.stepAll(events, this.nowMs)
-    } catch (error) {
-      return this.#onError(undefined, error)
-    }
-    this.#perform(undefined, effects)
-  }
-
-  /** The peer threw in a step: its process ends. */
-  #onError(event: Event | undefined, error: unknown): void {
-    this.#context.checkers.onStep(this, event, [])
-    this.#reportError(error)
-    this.crash()
-  }
-
-  /** Performs the effects of a step, after those of earlier steps (E3). */
-  #perform(event: Event | undefined, effects: Effect[]): void {
     this.#context.checkers.onStep(this, event, effects)
-    if (effects.length === 0) return
+    if (effects.length === 0) return effects
     const objects = this.peer?.objectRecords ?? this.record?.objects ?? NO_OBJECTS
     if (objects !== this.#shown) {
       this.#shown = objects
       this.#context.onShown(this.index, objects)
     }
-    const wanted = this.#context.strict ? effects.map(detached) : effects
-    if (this.#queue !== undefined) this.#queue.push(wanted)
-    // Most steps persist nothing, and need no queue.
-    else if (!this.#performUntilPersist(wanted, 0)) this.#queue = [wanted]
+    return this.#context.strict ? effects.map(detached) : effects
   }
 
-  /** Performs effects up to the next persist, which has to be durable before those behind it (E1). Returns whether all are done. */
-  #performUntilPersist(effects: readonly Effect[], from: number): boolean {
-    for (let position = from; position < effects.length; position++) {
-      const effect = effects[position]!
-      if (effect.type === 'persist') {
-        this.#position = position + 1
-        this.#syncing = effect
-        this.#context.kernel.after(this.#drawMs(this.#context.disk.syncMs), EventKind.synced, this.index, this.process)
-        return false
-      }
-      this.#context.kernel.note(effect.type.length)
-      this.#performOne(effect)
+  /** Performs the effects of one step or several. Most persist nothing, and need no sync. */
+  #begin(effects: readonly Effect[]): void {
+    if (!this.up) return
+    if (effects.every(isAction)) {
+      for (const action of effects) this.#perform(action)
+      return
+    }
+    this.#syncing = effects
+    this.#waiting = []
+    this.#context.kernel.after(this.#drawMs(this.#context.disk.syncMs), EventKind.synced, this.index, this.process)
+  }
+
+  /** The disk has synced: the batch is durable, its actions follow, and the events that waited are the next batch. */
+  onSynced(process: number): void {
+    const [effects, waiting] = [this.#syncing, this.#waiting]
+    if (process !== this.process || effects === undefined || waiting === undefined) return
+    this.#syncing = undefined
+    const { persist, actions } = batchOf(effects)
+    if (this.#context.power === undefined) {
+      this.#write(persist!, effects)
+      for (const action of actions) this.#perform(action)
+    } else if (!this.#commitUnderCuts(persist!, actions, effects)) return
+    const next: Effect[] = []
+    while (waiting.length > 0) next.push(...this.#decide(waiting.shift()!))
+    this.#waiting = undefined
+    this.#begin(next)
+  }
+
+  /** The power may fail at the write, and at one of the actions (SPEC M62). Returns whether the machine is still on. */
+  #commitUnderCuts(persist: Persist, actions: readonly Action[], effects: readonly Effect[]): boolean {
+    if (!this.#riskCut(stepOf(persist), () => this.#write(persist, effects))) return false
+    const risky = this.#context.power!.placeAmong(actions.length)
+    const step = effects.length - actions.length > 1 ? 'action after several persists' : 'action after a persist'
+    for (const [place, action] of actions.entries()) {
+      if (place !== risky) this.#perform(action)
+      else if (!this.#riskCut(step, () => this.#perform(action))) return false
     }
     return true
   }
 
-  /** The disk has synced: the persist is durable, and the effects that waited for it follow. */
-  onSynced(process: number): void {
-    const persist = this.#syncing
-    if (process !== this.process || persist === undefined) return
-    this.#syncing = undefined
-    // The step gets a name only where the power may be cut: names cost time.
-    if (this.#context.power === undefined) this.#write(persist)
-    else if (!this.#makeDurable(stepOf(persist), () => this.#write(persist))) return
-    for (let effects = this.#queue?.[0]; effects !== undefined; effects = this.#queue?.[0]) {
-      if (!this.#performUntilPersist(effects, this.#position)) return
-      this.#queue?.shift()
-      this.#position = 0
+  /** The disk gets what the batch persists. Checkers judge each step's writes by what the steps before it have written. */
+  #write(persist: Persist, effects: readonly Effect[]): void {
+    const { checkers } = this.#context
+    const isOfOneStep = effects.some((effect) => effect === persist)
+    const draft = isOfOneStep ? this.disk : new LayeredMap(this.disk)
+    this.#draft = draft
+    for (const effect of effects) {
+      if (isAction(effect)) continue
+      for (const [key, value] of effect.put) {
+        checkers.onPut(this, key, value, draft.get(key))
+        this.#context.onStored(this.index, key, value)
+        draft.set(key, value)
+      }
+      for (const key of effect.delete) draft.delete(key)
     }
-    this.#queue = undefined
-  }
-
-  #write(persist: EffectOf<'persist'>): void {
-    for (let at = 0; at < persist.put.length; at++) {
-      const pair = persist.put[at]!
-      const key = pair[0]
-      const value = pair[1]
-      this.#context.checkers.onPut(this, key, value, this.durable.get(key))
-      this.#context.onStored(this.index, key, value)
-      this.disk.set(key, value)
-    }
+    this.#draft = undefined
+    if (isOfOneStep) return
+    for (const [key, value] of persist.put) this.disk.set(key, value)
     for (const key of persist.delete) this.disk.delete(key)
   }
 
-  #performOne(effect: Exclude<Effect, { type: 'persist' }>): void {
-    const { network, world } = this.#context
+  #perform(effect: Action): void {
+    const { network, world, kernel } = this.#context
+    kernel.note(effect.type.length)
     switch (effect.type) {
       case 'send': {
         const to = this.#context.indexOf(effect.to)
@@ -314,11 +328,11 @@ export class Machine implements ObservedMachine, HostContext {
     if (process !== this.process) return
     if (event.type === 'piece-stored' && event.outcome === 'stored') {
       if (this.#context.power === undefined) this.storePiece(event.bundle, event.index)
-      else if (!this.#makeDurable('store a piece', () => this.storePiece(event.bundle, event.index))) return
+      else if (!this.#riskCut('store a piece', () => this.storePiece(event.bundle, event.index))) return
     }
-    if (event.type === 'pieces-reused' && !this.#makeDurable('reuse pieces', () => this.disk.storePieces(event))) return
+    if (event.type === 'pieces-reused' && !this.#riskCut('reuse pieces', () => this.disk.storePieces(event))) return
     if (event.type === 'unpacked' && event.ok) {
-      if (!this.#makeDurable('unpack a bundle', () => this.disk.unpack(event.bundle))) return
+      if (!this.#riskCut('unpack a bundle', () => this.disk.unpack(event.bundle))) return
       this.#context.onUnpacked(this.index, event.bundle)
     }
     this.step(event)
@@ -327,7 +341,7 @@ export class Machine implements ObservedMachine, HostContext {
   onHostDone(process: number, inFlight: InFlight): void {
     if (process !== this.process) return
     if (this.#context.power === undefined) return this.host.finish(inFlight)
-    this.#makeDurable(`host: ${inFlight.command.command}`, (isCut) => {
+    this.#riskCut(`host: ${inFlight.command.command}`, (isCut) => {
       this.#isCut = isCut
       this.host.finish(inFlight)
       this.#isCut = false
@@ -356,8 +370,8 @@ export class Machine implements ObservedMachine, HostContext {
     this.disk.storePiece(bundle, index, this.#context.world.bundles.get(bundle)?.pieces.length ?? 0)
   }
 
-  /** Performs a durable step, unless the power is cut before it. Returns whether the machine is still on. */
-  #makeDurable(step: string, act: (isCut: boolean) => void): boolean {
+  /** Performs a step at which the power may be cut, unless that is before it. Returns whether the machine is still on. */
+  #riskCut(step: string, act: (isCut: boolean) => void): boolean {
     const { power, kernel } = this.#context
     const cut = power?.at(step)
     if (cut !== 'before') act(cut === 'after')
@@ -375,8 +389,8 @@ export class Machine implements ObservedMachine, HostContext {
 
   // ---- the process
 
-  /** @param others events that the peer takes in the same step */
-  boot(others: readonly Event[] = NO_EVENTS): void {
+  /** @param others before the run: events that the peer takes in the same step, as for `stepAll` */
+  boot(others: readonly Event[] = NO_EVENTS, acquaintance?: Acquaintance): void {
     // A peer that has left its fleet stays out when the power is back.
     this.departed ||= isAwayIn(this.durable)
     if (this.up || this.departed || this.isSwitchedOff) return
@@ -396,8 +410,8 @@ export class Machine implements ObservedMachine, HostContext {
       return
     }
     const boot: Event = { type: 'boot', bundles: this.disk.bundles() }
-    if (others.length === 0) this.step(boot)
-    else this.stepAll([boot, ...others])
+    if (others.length === 0 && acquaintance === undefined) this.step(boot)
+    else this.stepAll([boot, ...others], acquaintance)
   }
 
   crash(): void {
@@ -408,10 +422,10 @@ export class Machine implements ObservedMachine, HostContext {
     this.#context.onShown(this.index, NO_OBJECTS)
     this.#context.timers.clear(this.index)
     // The disk may have finished the current sync; the effects behind it were not performed (E2).
-    if (this.#syncing !== undefined && this.#context.random.chance(0.5)) this.#write(this.#syncing)
+    if (this.#syncing !== undefined && this.#context.random.chance(0.5))
+      this.#write(batchOf(this.#syncing).persist!, this.#syncing)
     this.#syncing = undefined
-    this.#queue = undefined
-    this.#position = 0
+    this.#waiting = undefined
     this.#load?.clear()
     this.host.crash()
     this.#context.network.crash(this.index)
@@ -477,6 +491,10 @@ export class Machine implements ObservedMachine, HostContext {
   get up(): boolean {
     return this.peer !== undefined
   }
+  /** An object has ended, and the event that says so waits: the peer cannot know. */
+  get hasUnreadDeath(): boolean {
+    return this.#waiting?.some(({ type }) => type === 'died') === true
+  }
   get record(): PeerRecord | undefined {
     return this.signed?.record
   }
@@ -489,7 +507,7 @@ export class Machine implements ObservedMachine, HostContext {
     return (this.peer?.log ?? this.record)?.head.version ?? 0
   }
   get durable(): ReadonlyMap<string, unknown> {
-    return this.disk
+    return this.#draft ?? this.disk
   }
   get viewSize(): number {
     return this.peer?.view.size ?? 0

@@ -1,8 +1,9 @@
 /**
  * Power cuts at durable steps (SPEC M62). Whenever something becomes durable (a persist, a piece, an unpacked bundle, the result of a host
- * command) the power may be cut just before it, or just after it and before the peer is told.
+ * command) the power may be cut just before it, or just after it and before the peer is told. It may also be cut between the actions
+ * that follow a persist.
  */
-import type { Effect } from '../../src/overlay/protocol/events.ts'
+import type { Persist } from '../../src/overlay/protocol/events.ts'
 import type { ObjectState } from '../../src/overlay/protocol/lifecycle.ts'
 import type { Generator } from '../../src/prng.ts'
 
@@ -54,6 +55,11 @@ export class PowerCuts {
     return side
   }
 
+  /** The one of so many actions at which the power may be cut. */
+  placeAmong(actions: number): number {
+    return this.#random.below(Math.max(1, actions))
+  }
+
   downMs(): number {
     return this.#random.pick(DOWN_MS)
   }
@@ -65,7 +71,7 @@ export class PowerCuts {
 }
 
 /** The kind of a persist; those of objects are distinguished by the phase that becomes durable. */
-export function stepOf({ put, delete: removed }: Extract<Effect, { type: 'persist' }>): string {
+export function stepOf({ put, delete: removed }: Persist): string {
   for (const kind of KINDS) {
     const written = put.find(([key]) => key === kind || key.startsWith(`${kind}/`))
     if (written === undefined) continue

@@ -2,13 +2,13 @@
  * Runs machines through the time before a run (SPEC M32), one at a time and without events: disk and host complete at once what they
  * are given, and messages are dropped, since the warm start itself delivers what a peer would have received.
  */
-import type { Acquaintance } from '../../src/overlay/peer.ts'
+
 import type { Event, HostCommandName } from '../../src/overlay/protocol/events.ts'
 import type { Message } from '../../src/overlay/protocol/messages.ts'
+import type { Acquaintance } from '../../src/overlay/warm-start.ts'
 import { EventKind } from '../kernel/event-queue.ts'
 import { peerName } from '../names.ts'
 import type { Machine, MachineContext } from './machine.ts'
-import type { MakePeer } from './peer-interface.ts'
 import type { InFlight } from './simulated-object.ts'
 
 /** An event that disk or host have scheduled. */
@@ -29,8 +29,6 @@ export class WarmStartMachine {
   readonly #wakes: Float64Array
   /** The peer that the current machine asked for contacts last; −1: none. */
   #asked = -1
-  /** What the peer that is being started has from its start on. */
-  #acquaintance: Acquaintance | undefined
   readonly #completions: Completion[] = []
   /** Dials of peers that lack neighbours, by machine. */
   readonly #dials = new Map<number, [to: number, reachable: boolean][]>()
@@ -41,15 +39,9 @@ export class WarmStartMachine {
     this.#wakes = new Float64Array(peers).fill(Number.POSITIVE_INFINITY)
     this.#present = present
     // Failures and power cuts belong to the run.
-    const makePeer: MakePeer = (...parts) => {
-      const peer = present.makePeer(...parts)
-      if (this.#acquaintance !== undefined) peer.meet?.(this.#acquaintance)
-      return peer
-    }
     this.#past = {
       ...present,
       ...this.#pastClock(),
-      makePeer,
       host: { ...present.host, failures: {} },
       power: undefined
     }
@@ -77,9 +69,7 @@ export class WarmStartMachine {
 
   /** The same for a peer that has met its neighbours: it needs no messages of them. */
   bootBeside(machine: Machine, acquaintance: Acquaintance, events: readonly Event[]): void {
-    this.#acquaintance = acquaintance
-    machine.boot(events)
-    this.#acquaintance = undefined
+    machine.boot(events, acquaintance)
     this.#complete(machine)
     machine.peer?.sign?.()
   }

@@ -19,13 +19,11 @@ import type { View } from './gossip/view.ts'
 import { isAlarming } from './gossip/watched-upgrades.ts'
 import type { Membership } from './membership/membership.ts'
 import type { Neighbours } from './membership/neighbours.ts'
-import type { Contact } from './membership/passive-view.ts'
 import type { Admission } from './protocol/admission.ts'
 import { type AnnexFields, changedFields, NO_FIELDS } from './protocol/annex.ts'
 import type { Authority, Effect, Event, Topic } from './protocol/events.ts'
-import { BEYOND_VIEW } from './protocol/fleet-size.ts'
 import type { ObjectState } from './protocol/lifecycle.ts'
-import type { Message, MessageOf } from './protocol/messages.ts'
+import type { Message } from './protocol/messages.ts'
 import type { PeerContext } from './protocol/peer-context.ts'
 import type { PeerInit, PeerLimits } from './protocol/peer-defaults.ts'
 import { hasLeft, isWrittenOff, type ObjectRecord, type PeerRecord } from './protocol/record.ts'
@@ -38,18 +36,7 @@ import { type Resolved, resolveClass } from './rollout/resolve.ts'
 import type { ObjectHost } from './rollout/rollout-components.ts'
 import type { Lock } from './rollout/upgrade-locks.ts'
 import { Submissions } from './submissions.ts'
-
-/** What a peer has that met its neighbours a while ago, in a fleet larger than its view (SPEC M32). */
-export interface Acquaintance {
-  readonly neighbours: readonly string[]
-  /** Complete at each neighbour and here. */
-  readonly bundles: readonly string[]
-  /** Other peers, to replace neighbours by. */
-  readonly contacts: readonly Contact[]
-  readonly census: readonly MessageOf<'census'>[]
-  /** How long after its start its rounds and shuffles have become rare, ms. */
-  readonly restsAfterMs: number
-}
+import { type Acquaintance, assumeRest } from './warm-start.ts'
 
 export class Peer {
   readonly #components: Components
@@ -65,7 +52,6 @@ export class Peer {
   #wakeAt: number | undefined
   #knownLog = -1
   #hasBooted = false
-  #acquaintance: Acquaintance | undefined
 
   /** @param snapshot what earlier steps persisted: key → plain value. */
   constructor(init: PeerInit, authority: Authority, snapshot: ReadonlyMap<string, unknown>) {
@@ -222,10 +208,11 @@ export class Peer {
     return this.#context.outbox.drain()
   }
 
-  /** Events that arrived together: their consequences are decided once. */
-  stepAll(events: readonly Event[], now: number): Effect[] {
+  /** For warm starts (`warm-start.ts`): the consequences of these events are decided once. */
+  stepAll(events: readonly Event[], now: number, acquaintance?: Acquaintance): Effect[] {
     this.#context.time = Math.max(this.now, now)
     for (const event of events) this.#handle(event)
+    if (acquaintance !== undefined) assumeRest(this.#components, acquaintance)
     this.#settle()
     return this.#context.outbox.drain()
   }
@@ -254,26 +241,9 @@ export class Peer {
     }
   }
 
-  /** A simulated peer has this from its start on (SPEC M32). Before its first step; its view is filled after it. */
-  meet(acquaintance: Acquaintance): void {
-    this.#acquaintance = acquaintance
-  }
-
   /** Signs what has changed in the own record, as when another peer needs it. */
   sign(): void {
     this.#gossip.ownRecord.seal()
-  }
-
-  #rest({ neighbours, bundles, contacts, census, restsAfterMs }: Acquaintance): void {
-    const restsAt = this.now + restsAfterMs
-    this.#acquaintance = undefined
-    for (const message of census) this.census.onMessage(neighbours[0]!, message, this.now)
-    // From here on counts that changed would be sent soon.
-    this.#context.fleet = BEYOND_VIEW
-    this.#gossip.clock.meet()
-    this.membership.rest(neighbours, contacts, restsAt)
-    this.#gossip.antiEntropy.rest(this.now, restsAt)
-    for (const bundle of bundles) this.pieces.meetSeeders(neighbours, bundle)
   }
 
   // ---- events
@@ -413,7 +383,6 @@ export class Peer {
       this.now
     )
     for (const object of objects) object.boot()
-    if (this.#acquaintance !== undefined) this.#rest(this.#acquaintance)
   }
 
   #onPublished({ from, topic, bytes }: Extract<Event, { type: 'published' }>): void {

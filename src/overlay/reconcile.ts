@@ -41,7 +41,6 @@ export type ComponentName =
   | 'roots'
 
 const readsOthers = ({ context, host }: Components): boolean => context.group !== null || host.observesPeers
-const choosesKeepers = ({ retention }: Components): boolean => retention.watchesView
 
 /** Who wakes whom. What one component does concerns mostly those after it, so most events take one turn. */
 const COMPONENTS: readonly Component[] = [
@@ -80,13 +79,13 @@ const COMPONENTS: readonly Component[] = [
   {
     name: 'retention',
     wokenBy: ['objectStates'],
-    wokenIf: { view: choosesKeepers, contacts: choosesKeepers },
+    wokenIf: { view: ({ retention }) => retention.watchesView },
     earliestAt: (_, dueAt) => dueAt - PATIENCE_MS,
     tick: ({ retention }, now) => retention.tick(now)
   },
   {
     name: 'pieces',
-    wokenBy: ['transfer', 'bundles', 'urgency', 'conditions', 'isolation'],
+    wokenBy: ['transfer', 'bundles', 'signed', 'conditions', 'isolation'],
     tick: ({ retention }, now) => retention.pieces.tick(now)
   },
   {

@@ -33,7 +33,12 @@ const DEFECTS: readonly (readonly [what: string, from: string, to: string])[] = 
     "this.run({ command: 'drain', object: this.state.object, boundMs: this.host.drainMs })\n      return",
     'this.#transform()\n      return'
   ],
-  ['an attempt is used twice', 'const attempt = this.state.attempts + 1', 'const attempt = this.state.attempts'],
+  [
+    'a batch writes only what its last step persists',
+    'persists.length > 1 ? merged(persists) : persists[0]',
+    'persists.at(-1)'
+  ],
+  ['an attempt is used twice', '?? this.state.attempts + 1', '?? this.state.attempts'],
   ['a step that failed is taken for done', 'if (event.ok) go()', 'if (event.ok !== undefined) go()'],
   [
     'an upgrade goes on after its abort',

@@ -33,8 +33,6 @@ export class ClockSkew {
   #isSettled = false
   /** A neighbour's clock differs from the time in use by more than `MAX_SKEW_MS`: what follows from it may end when neighbours change. */
   areApart = false
-  #hadProblem = false
-  #lagMs = 0
 
   constructor(context: PeerContext) {
     this.#context = context
@@ -56,14 +54,18 @@ export class ClockSkew {
   /** A summary contained the time of the sender's host. Its latency is ignored. */
   onPeerTime(peer: string, theirs: number | undefined, now: number): void {
     if (theirs === undefined) return
+    const isDoubtful = this.areApart || Math.abs(theirs - this.#context.timeAt(now)) > MAX_SKEW_MS
+    const before = isDoubtful ? this.#conclusions(now) : undefined
     this.#peerClocks.set(peer, Math.round((theirs - this.#context.startTimeAt(now)) / 1000) * 1000)
-    this.#settle()
-    if (this.areApart || Math.abs(theirs - this.#context.timeAt(now)) > MAX_SKEW_MS) this.#compare(now)
+    this.settle()
+    if (!isDoubtful) return
+    this.#compare(now)
+    if (this.#conclusions(now) !== before) this.#context.report('conditions')
   }
 
-  /** A simulated peer begins beside neighbours that have sent their times, which are its own (SPEC M32). */
-  meet(): void {
-    this.#settle()
+  /** All that schedules conclude from the neighbours' clocks, to be compared. It also changes when neighbours come and go. */
+  #conclusions(now: number): string {
+    return [this.areApart, this.problem(now) !== undefined, this.#lag(now)].join()
   }
 
   forget(peer: string): void {
@@ -98,7 +100,7 @@ export class ClockSkew {
   /** Returns when the next check is due, ms. */
   tick(now: number): number {
     this.#startedAt ??= now
-    if (!this.#isSettled && now >= this.#startedAt + SETTLE_MS) this.#settle()
+    if (!this.#isSettled && now >= this.#startedAt + SETTLE_MS) this.settle()
     const settlesAt = this.#isSettled ? Number.POSITIVE_INFINITY : this.#startedAt + SETTLE_MS
     if (this.#refusedAt === undefined) return settlesAt
     this.#compare(now)
@@ -107,7 +109,8 @@ export class ClockSkew {
     return Math.min(settlesAt, now + RETRY_MS)
   }
 
-  #settle(): void {
+  /** From now on pauses expire: a neighbour has sent its time, or none did for long. */
+  settle(): void {
     if (this.#isSettled) return
     this.#isSettled = true
     this.#context.report('conditions')
@@ -120,11 +123,6 @@ export class ClockSkew {
       this.#context.report('conditions')
     }
     this.#refusedAt = this.#hostMs === this.#context.clockAheadMs ? undefined : (this.#refusedAt ?? now)
-    const hasProblem = this.problem(now) !== undefined
-    const lagMs = this.#lag(now)
-    if (hasProblem !== this.#hadProblem || lagMs !== this.#lagMs) this.#context.report('conditions')
-    this.#hadProblem = hasProblem
-    this.#lagMs = lagMs
     this.areApart = this.#clocks(now).some((ms) => Math.abs(ms - this.#context.clockAheadMs) > MAX_SKEW_MS)
   }
 

@@ -194,7 +194,6 @@ export class Ingest {
     if (addition instanceof Refusal) return { what: 'unfit', refusal: addition }
     if (addition === 'known' || addition === 'orphan') return { what: addition }
     this.#context.report('signed')
-    if (entry.manifest.replaces !== undefined) this.#context.report('urgency')
     this.#context.outbox.persist(entryKey(entry), entry.bytes)
     this.#history.addReceived(entry.hash)
     if (addition === 'fork') {
@@ -212,7 +211,6 @@ export class Ingest {
     const { group, statements } = this.#context
     const isForeign = body.what === 'roster' && body.group !== group && statements.newestRoster(body.group) === 1
     if (!isForeign) this.#context.report('signed')
-    if (body.what === 'hasten') this.#context.report('urgency')
     this.#context.outbox.persist(statementKey(statement.hash), statement.bytes)
     this.#history.addReceived(statement.hash)
     if (statement.body.what === 'leave' || statement.body.what === 'exclude') this.#view.onWrittenOff()

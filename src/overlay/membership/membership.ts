@@ -157,10 +157,8 @@ export class Membership {
     else this.neighbours.sendLeave(from)
   }
 
-  /** A simulated peer has these neighbours from the start on, and no change since then (SPEC M32). The lists must not be changed. */
-  rest(neighbours: readonly string[], contacts: readonly Contact[], now: number): void {
-    this.neighbours.meet(neighbours)
-    for (const one of contacts) this.passive.add({ ...one, lastSeenAt: now })
+  /** Shuffles and probes are as rare as they become while nothing changes. */
+  rest(now: number): void {
     this.#shuffles.rest(now)
     this.#probeAt = now + MAX_PROBE_MS
     this.#earliestProbe = this.#probeAt - MAX_PROBE_MS * EARLY

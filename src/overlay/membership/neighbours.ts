@@ -115,12 +115,6 @@ export class Neighbours {
     return !this.isClosed && !hasLeft(this.#view.get(peer))
   }
 
-  /** A simulated peer begins beside neighbours that it has already (SPEC M32). The list must not be changed. */
-  meet(peers: readonly string[]): void {
-    this.#context.connected = peers
-    this.#context.neighbours = peers
-  }
-
   /** `tick` has nothing to do, whichever peers are connected. */
   get isIdle(): boolean {
     return (

@@ -6,8 +6,6 @@ export type Change =
   // ---- what is signed
   /** An entry or a statement was stored. */
   | 'signed'
-  /** A version was hastened, or replaces others: its bundle is sent outside of the upload hours, too. */
-  | 'urgency'
   | 'root'
   // ---- this peer
   /** What its record says beside the objects: incarnation, addresses, ticket. */

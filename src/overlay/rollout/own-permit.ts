@@ -89,7 +89,6 @@ export class OwnPermit {
   /** No other process has this peer's identity any more (SPEC I9): members have to report again, as after a start. */
   onDuplicatesEnded(): void {
     this.#reports.reset()
-    this.#context.report('grants')
   }
 
   /** The next `decide` evaluates everything again (SPEC M76). */

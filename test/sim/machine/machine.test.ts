@@ -60,24 +60,46 @@ describe('sim/machine/machine', () => {
       return sends(event, node) ? [send(1), put('a', 1), send(1)] : []
     }, slow)
     assert.equal(at.length, 2)
-    assert.ok(at[0]! < 100 && at[1]! >= 5000, `${at}`)
+    assert.ok(at[0]! >= 5000, `${at}`)
   })
 
-  it('M7, E3: later steps never overtake: their effects wait behind an earlier persist', () => {
-    const slow = { disk: { syncMs: [5000, 5000] as const, storeMs: [1, 1] as const } }
-    const at: number[] = []
-    const woken: number[] = []
-    play((event, now, node) => {
-      if (event.type === 'message') at.push(now - ORIGIN_MS)
-      if (node === 0 && event.type === 'connected') return [{ type: 'wake', at: now + 100 }, put('a', 1)]
-      if (node === 0 && event.type === 'wake') {
-        woken.push(now - ORIGIN_MS)
-        return [send(1)]
-      }
-      return []
-    }, slow)
-    assert.ok(woken.length === 1 && woken[0]! < 1000)
-    assert.ok(at.length === 1 && at[0]! >= 5000, `${at}`)
+  /** Peer 0 persists and sends at each of three locks, which come during the first one's sync. */
+  function playLocks(changes: Partial<Scenario> = {}) {
+    const [steps, arrivals, disks]: [number[], number[], string[]] = [[], [], []]
+    const faults = [1000, 1100, 1200].map((atMs) => ({ atMs, what: 'lock' as const, node: 0, forMs: 1 }))
+    play(
+      (event, now, node, snapshot) => {
+        if (event.type === 'message') arrivals.push(now - ORIGIN_MS)
+        if (event.type === 'boot' && node === 0) disks.push([...snapshot.keys()].join())
+        if (event.type !== 'lock') return []
+        steps.push(now - ORIGIN_MS)
+        return [put(`lock ${steps.length}`, 1), send(1)]
+      },
+      { disk: { syncMs: [5000, 5000], storeMs: [1, 1] }, faults, ...changes }
+    )
+    return { steps, arrivals, disks }
+  }
+
+  it('M7, D20: events wait during a sync, and then share the next one', () => {
+    const { steps, arrivals } = playLocks()
+    assert.deepEqual(steps, [1000, 6000, 6000])
+    assert.deepEqual(
+      arrivals.map((ms) => Math.floor(ms / 1000)),
+      [6, 11, 11]
+    )
+  })
+
+  it('M62: a power cut leaves the second write durable and the first message unsent', () => {
+    const runs = Array.from({ length: 60 }, (_, seed) => playLocks({ seed, powerCuts: 0.3 }))
+    const sentWithAllDurable = runs
+      .filter(({ disks }) => disks[1] === 'lock 1,lock 2,lock 3')
+      .map(({ arrivals }) => arrivals.length)
+    assert.ok(sentWithAllDurable.includes(1), 'before the first action of the batch')
+    assert.ok(sentWithAllDurable.includes(2), 'between its actions')
+    assert.ok(
+      runs.every(({ disks }) => disks[1] !== 'lock 1,lock 2'),
+      'a batch is durable as a whole'
+    )
   })
 
   it('M7, E2: a crash before the sync loses the persist and what waited for it', () => {

@@ -60,6 +60,15 @@ describe('the clock of a peer (SPEC S27)', () => {
     assert.ok(changed())
   })
 
+  it('S27: a doubt that came when a neighbour went is reported when it ends', () => {
+    const { context, clock } = clockAmong([0, 0, 0, 9 * MINUTE, 9 * MINUTE])
+    for (const peer of ['peer-0', 'peer-1']) clock.forget(peer)
+    assert.notEqual(clock.problem(NOW), undefined)
+    context.changes.clear()
+    clock.onPeerTime('peer-3', NOW, NOW)
+    assert.ok(context.changes.has('conditions'))
+  })
+
   it('S27: neighbours can prolong what is limited, and not end it; of one or two the later clock', () => {
     const over = (...aheadMs: number[]) => heard(...aheadMs).fleetTime(NOW) - NOW
     assert.equal(over(-9 * MINUTE, -9 * MINUTE, -9 * MINUTE), -9 * MINUTE)
