@@ -98,6 +98,22 @@ export class SmallMap<K, V> implements ReadonlyMap<K, V> {
     else for (let at = 0; at < held.length; at += 2) action(held[at + 1] as V, held[at] as K, this)
   }
 
+  /** How many values pass a test. */
+  count(test: (value: V) => boolean): number {
+    const held = this.#held
+    if (held.length === 1) return [...(held[0] as Map<K, V>).values()].filter((value) => test(value)).length
+    let count = 0
+    for (let at = 1; at < held.length; at += 2) if (test(held[at] as V)) count += 1
+    return count
+  }
+
+  some(test: (value: V) => boolean): boolean {
+    const held = this.#held
+    if (held.length === 1) return [...(held[0] as Map<K, V>).values()].some((value) => test(value))
+    for (let at = 1; at < held.length; at += 2) if (test(held[at] as V)) return true
+    return false
+  }
+
   /** Its members as a new list. */
   pairs(): [K, V][] {
     const held = this.#held

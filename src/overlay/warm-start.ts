@@ -33,5 +33,5 @@ export function assumeRest(peer: Components, acquaintance: Acquaintance): void {
   for (const contact of contacts) membership.passive.add({ ...contact, lastSeenAt: restsAt })
   membership.rest(restsAt)
   gossip.antiEntropy.rest(context.time, restsAt)
-  for (const bundle of bundles) retention.pieces.meetSeeders(neighbours, bundle)
+  for (const bundle of bundles) for (const peer of neighbours) retention.pieces.noteSeeder(peer, bundle)
 }

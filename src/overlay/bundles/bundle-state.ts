@@ -1,12 +1,8 @@
 /** The state of the transfer of one bundle that the log names (SPEC O7). */
 import { SmallMap } from '../../small-map.ts'
 import type { BundleTable } from '../../upgrade/manifest.ts'
-import { Holders } from './holders.ts'
-import { type PieceRequest, PieceRequests } from './piece-requests.ts'
-import { PieceSet, type PieceWords } from './piece-set.ts'
-
-const NOTHING = new Uint8Array()
-export const NONE: never[] = []
+import { type Holders, holds } from './holders.ts'
+import { PieceSet } from './piece-set.ts'
 
 /** What the disk held of a bundle at the start. */
 export interface Stored {
@@ -14,122 +10,131 @@ export interface Stored {
   unpacked: boolean
 }
 
+/** A piece that was requested from a neighbour. */
+export interface PieceRequest {
+  readonly from: string
+  readonly requestedAt: number
+  /** When it counts as lost, ms. */
+  deadline: number
+  /** When the piece is expected, by the neighbour's first answer, ms; undefined: it has not answered. */
+  expectedAt: number | undefined
+  /** Its deadline passed while this peer did not run. */
+  isExtended: boolean
+  /**
+   * Undefined unless it was withdrawn. Then it is made `to` another neighbour once `from` has confirmed that it will not send the piece;
+   * `too late`: it is sending it.
+   */
+  move: { readonly to: string } | 'too late' | undefined
+}
+
+/** Requests for pieces that no neighbour has announced. */
+export interface HolderSearch {
+  /** When the next one is made, ms; undefined: none is planned. */
+  at: number | undefined
+  backoffMs: number
+  count: number
+  /** The keeper that is dialled for the next one. */
+  dialledKeeper: string | undefined
+}
+
 export interface Bundle {
-  readonly sha256: string
-  table: BundleTable
-  version: number
+  readonly table: BundleTable
+  readonly version: number
   /** The lowest is fetched first; Infinity: it is not fetched. */
   priority: number
   /** This peer runs its code, so it is unpacked when complete; otherwise it is only held for others. */
   isNeeded: boolean
   held: PieceSet
-  /** What neighbours announced. */
+
+  // ---- fetching
   readonly holders: Holders
-  readonly requests: PieceRequests
+  /** By piece, the oldest first. */
+  readonly requests: SmallMap<number, PieceRequest>
   /** Pieces that were given up at a neighbour, which may still send them: the last request of each. */
   readonly late: SmallMap<number, PieceRequest>
-  /** Pieces of an uploaded bundle that were not sent to any neighbour yet. */
-  unsent: PieceSet
+  /** Pieces that have arrived, and that the disk verifies and stores, with their senders. */
+  readonly storing: SmallMap<number, string>
+  /** Undefined until no neighbour is known to hold what is missing. */
+  search: HolderSearch | undefined
+
+  // ---- the disk
   /** Copying of pieces that other bundles on this disk have in common with it; it precedes the first request. */
   reuse: 'due' | 'under way' | 'done'
-  unpacked: boolean
-  unpacking: boolean
+  unpacking: 'due' | 'under way' | 'done'
+  /** After a failure of the disk: when unpacking is retried, ms (undefined: that has begun), and the back-off after that. */
+  retry: { at: number | undefined; backoffMs: number } | undefined
+  /** How often its pieces did not unpack to what its hash says. */
+  failures: number
   /** The disk had no space for it at the last attempt. */
   isDiskFull: boolean
-  /** It was removed, and neighbours were not told yet. */
-  isRemovalUnannounced: boolean
-  /** When a peer last requested a piece of it, ms. */
-  lastRequestedAt: number
-  /** Number of pieces held at the last announcement, its time, ms, and the pieces added since. */
-  announced: number
-  announcedAt: number
-  unannounced: number[]
   /** A sixteenth more of it is here than objects were told, and when they were told last, ms. */
   hasProgress: boolean
   shownAt: number
-  /** How often its pieces did not unpack to what its hash says. */
-  failures: number
-  /** When a piece that no neighbour announced is requested anyway, ms (Infinity: never), and the back-off after that. */
-  searchAt: number
-  searchMs: number
-  searches: number
-  /** The keeper that is dialled for the next search. */
-  dialledKeeper: string | undefined
-  /** When unpacking is retried after a failure of the disk, ms (Infinity: never), and the back-off after that. */
-  unpackAt: number
-  unpackMs: number
+
+  // ---- sending
+  /** What neighbours were told last, and when, ms. */
+  announced: PieceSet
+  announcedAt: number
+  /** It was removed, and neighbours were not told yet. */
+  isRemovalUnannounced: boolean
+  /** Pieces of an uploaded bundle that were not sent to any neighbour yet. */
+  unsent: PieceSet
+  /** When a peer last requested a piece of it, ms. */
+  lastRequestedAt: number
 }
 
-/** @param searchMs first back-off of searches and of retries of unpacking */
-export function bundleOf(table: BundleTable, version: number, stored: Stored | undefined, searchMs: number): Bundle {
-  const unpacked = stored?.unpacked ?? false
+/** By their hashes. */
+export type Bundles = SmallMap<string, Bundle>
+
+export function bundleOf(table: BundleTable, version: number, stored: Stored | undefined): Bundle {
   const count = table.pieces.length
-  const held = unpacked ? PieceSet.all(count) : PieceSet.of(stored?.pieces ?? NOTHING, count)
+  const none = PieceSet.none(count)
+  const held = stored === undefined ? none : stored.unpacked ? PieceSet.all(count) : PieceSet.of(stored.pieces, count)
   return {
-    sha256: table.sha256,
     table,
     version,
     priority: Number.POSITIVE_INFINITY,
     isNeeded: false,
     held,
-    holders: new Holders(count),
-    requests: new PieceRequests(),
+    holders: new SmallMap(),
+    requests: new SmallMap(),
     late: new SmallMap(),
-    unsent: PieceSet.none(count),
+    storing: new SmallMap(),
+    search: undefined,
     reuse: 'due',
-    unpacked,
-    unpacking: false,
+    unpacking: stored?.unpacked ? 'done' : 'due',
+    retry: undefined,
+    failures: 0,
     isDiskFull: false,
-    isRemovalUnannounced: false,
-    lastRequestedAt: 0,
-    announced: held.size,
-    announcedAt: 0,
-    unannounced: NONE,
     hasProgress: false,
     shownAt: 0,
-    failures: 0,
-    searchAt: Number.POSITIVE_INFINITY,
-    searchMs,
-    searches: 0,
-    dialledKeeper: undefined,
-    unpackAt: Number.POSITIVE_INFINITY,
-    unpackMs: searchMs
+    announced: held,
+    announcedAt: 0,
+    isRemovalUnannounced: false,
+    unsent: none,
+    lastRequestedAt: 0
   }
 }
+
+export const requestOf = (from: string, requestedAt: number, deadline: number): PieceRequest => ({
+  from,
+  requestedAt,
+  deadline,
+  expectedAt: undefined,
+  isExtended: false,
+  move: undefined
+})
 
 export const lengthOf = ({ table }: Bundle, index: number): number => table.lengths?.[index] ?? table.pieceLength
 
-/** Pieces that are neither here nor requested. */
-export function unrequested({ held, requests }: Bundle): PieceWords {
-  const missing = held.missing()
-  for (let place = 0; place < requests.size; place++) {
-    const index = requests.indexAt(place)
-    missing[index >>> 5]! &= ~(1 << (index & 31))
-  }
-  return missing
-}
+export const isWanted = ({ held, priority }: Bundle): boolean => !held.isWhole && priority < Number.POSITIVE_INFINITY
 
-export function noteUnannounced(bundle: Bundle, index: number): void {
-  if (bundle.unannounced.length === 0) bundle.unannounced = [index]
-  else bundle.unannounced.push(index)
-}
+/** Pieces that are requested, or that the disk stores. */
+export const countInFlight = ({ requests, storing }: Bundle): number => requests.size + storing.size
 
-/** A piece is common if so many neighbours hold it: of eight others nearly every one has a neighbour, too, that has announced it. */
-const COMMON = 3
-
-export function hasOnlyCommonNews({ holders, unannounced }: Bundle): boolean {
-  for (let at = 0; at < unannounced.length; at++) if (holders.countHoldersOf(unannounced[at]!) < COMMON) return false
-  return unannounced.length > 0
-}
-
-/** Whether there is something to request, to wait for or to unpack again. */
-export const isActive = (bundle: Bundle): boolean =>
-  isWanting(bundle) || bundle.requests.size > 0 || bundle.unpackAt < Number.POSITIVE_INFINITY
-
-export const isWanting = ({ held, priority }: Bundle): boolean => !held.isWhole && priority < Number.POSITIVE_INFINITY
-
-export const hasUnrequested = ({ held, requests, table }: Bundle): boolean =>
-  held.size + requests.size < table.pieces.length
+/** Pieces that are neither here nor in flight. */
+export const unrequested = ({ held, requests, storing }: Bundle): PieceSet =>
+  held.complement([...requests.keys(), ...storing.keys()])
 
 /**
  * Like BitTorrent's super-seeding: the only source of a bundle answers with a piece that it has not sent yet, whichever was
@@ -138,13 +143,13 @@ export const hasUnrequested = ({ held, requests, table }: Bundle): boolean =>
  */
 export function superSeed(
   bundle: Bundle,
-  receiver: number,
+  receiver: string,
   requested: number,
   isQueued: (index: number) => boolean
 ): number {
   const { unsent, held, holders } = bundle
   if (unsent.size === 0) return requested
-  const isUseful = (index: number): boolean => held.has(index) && !holders.has(receiver, index) && !isQueued(index)
+  const isUseful = (index: number): boolean => held.has(index) && !holds(holders, receiver, index) && !isQueued(index)
   const index = unsent.has(requested) ? requested : ([...unsent].find(isUseful) ?? requested)
   bundle.unsent = unsent.without(index)
   return index

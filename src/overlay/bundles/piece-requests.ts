@@ -1,123 +1,317 @@
-/** The pieces of one bundle that were requested from neighbours, or that the disk stores, in the order of the first requests. */
-import { GONE, NO_PEER } from './peer-numbers.ts'
+/**
+ * The pieces that a peer requests (SPEC O7): a few at a time, by the bundles' priority and rarest first. A request that is not answered in
+ * time is given up, and one that waits at a slow neighbour moves to a faster one.
+ */
+import { sharePieces } from '../../upgrade/piece-lookup.ts'
+import type { MessageOf } from '../protocol/messages.ts'
+import type { PeerContext } from '../protocol/peer-context.ts'
+import {
+  type Bundle,
+  type Bundles,
+  countInFlight,
+  isWanted,
+  type PieceRequest,
+  requestOf,
+  unrequested
+} from './bundle-state.ts'
+import { type Searcher, searchHolder } from './holder-search.ts'
+import { holds, noteMissing, noteSent } from './holders.ts'
+import { type Choice, choosePiece, type Source } from './rarest-piece.ts'
+import { ResponseTimes } from './response-times.ts'
 
-/** A piece that was requested from a neighbour. Peers have the numbers of `PeerNumbers`. */
-export interface PieceRequest {
-  from: number
-  readonly requestedAt: number
-  /** When it counts as lost, ms; undefined while the disk stores the piece. */
-  deadline: number | undefined
-  /** When the piece is expected, by the neighbour's first answer, ms; undefined: it has not answered. */
-  expectedAt: number | undefined
-  /** Its deadline passed while this peer did not run. */
-  isExtended: boolean
-  /** It was withdrawn, to be made to `movesTo` once `from` has confirmed that it will not send the piece. */
-  isWithdrawn: boolean
-  movesTo: number
-}
+/**
+ * Most requests that wait at one neighbour. Fewer where many neighbours hold the bundle, and for small bundles: a request that
+ * waits in the source's queue is served by the source, though another neighbour could have served it by then.
+ */
+const MAX_REQUESTS_PER_NEIGHBOUR = 4
+/** A neighbour may promise a piece within this time at most. */
+const MAX_WAIT_MS = 60 * 60_000
+const NEVER = Number.POSITIVE_INFINITY
 
-export const requestOf = (from: number, requestedAt: number, deadline: number | undefined): PieceRequest => ({
-  from,
-  requestedAt,
-  deadline,
-  expectedAt: undefined,
-  isExtended: false,
-  isWithdrawn: false,
-  movesTo: NO_PEER
-})
+/**
+ * What may lead to another request, after a search for pieces to request. With `nothing` all missing pieces are requested; with `room`
+ * as many as may be at once; with `holder` no neighbour has the others, or time for them; with `anything` requests wait at slow
+ * neighbours, and may move at any time.
+ */
+type Awaited = 'nothing' | 'room' | 'holder' | 'anything'
 
-/** It has taken twice as long as the neighbour said at first. */
-export const isBroken = ({ expectedAt, requestedAt }: PieceRequest, now: number): boolean =>
-  expectedAt !== undefined && now - requestedAt > 2 * (expectedAt - requestedAt)
-
-/** How long a piece will take that its neighbour promised, ms. What is overdue may take as long again. */
-export const remainingMs = ({ expectedAt = 0, requestedAt }: PieceRequest, now: number): number =>
-  expectedAt > now ? expectedAt - now : now - requestedAt
-
-const NONE: never[] = []
-
-/** Two lists of equal length: the indexes of the pieces are searched at each event. Without a request there is no list. */
 export class PieceRequests {
-  #indexes: number[] = NONE
-  #requests: PieceRequest[] = NONE
+  readonly #context: PeerContext
+  readonly #searcher: Searcher
+  readonly #bundles: Bundles
+  readonly #responses = new ResponseTimes()
+  /** When the next search for pieces to request is due, ms; it is due at once after a change that may lead to a request. */
+  #searchAt = 0
+  #awaited: Awaited = 'nothing'
 
-  get size(): number {
-    return this.#indexes.length
-  }
-  indexAt(place: number): number {
-    return this.#indexes[place]!
-  }
-  at(place: number): PieceRequest {
-    return this.#requests[place]!
-  }
-
-  get(index: number): PieceRequest | undefined {
-    const place = this.#placeOf(index)
-    return place < 0 ? undefined : this.#requests[place]
+  constructor(searcher: Searcher, bundles: Bundles) {
+    this.#context = searcher.context
+    this.#searcher = searcher
+    this.#bundles = bundles
   }
 
-  set(index: number, request: PieceRequest): void {
-    const place = this.#placeOf(index)
-    if (place >= 0) this.#requests[place] = request
-    else if (this.size === 0) {
-      this.#indexes = [index]
-      this.#requests = [request]
-    } else {
-      this.#indexes.push(index)
-      this.#requests.push(request)
+  /** Something changed that may lead to another request. */
+  searchAgain(): void {
+    this.#searchAt = 0
+    this.#context.report('transfer')
+  }
+
+  // ---- what neighbours send
+
+  /** A neighbour is known to hold other pieces. */
+  onAnnounced(peer: string, bundle: Bundle): void {
+    if (this.#mayRequestFrom(peer, bundle)) this.searchAgain()
+  }
+
+  /** The neighbour does not hold the piece, or confirms that it does not send one that was withdrawn. */
+  onLack(from: string, bundle: Bundle, index: number, now: number): void {
+    this.searchAgain()
+    const request = bundle.requests.get(index)
+    if (request?.from !== from || request.move === undefined) noteMissing(bundle.holders, from, index)
+    if (request?.from !== from) return
+    bundle.requests.delete(index)
+    const { move } = request
+    if (typeof move === 'object' && holds(bundle.holders, move.to, index))
+      this.#request(bundle, { index, from: move.to }, now)
+  }
+
+  /** The neighbour will send the piece, but not at once. */
+  onQueued(from: string, bundle: Bundle, { index, waitMs }: MessageOf<'queued'>, now: number): void {
+    const request = bundle.requests.get(index)
+    if (request?.from !== from) return
+    this.searchAgain()
+    if (request.move !== undefined) request.move = 'too late'
+    request.expectedAt ??= now + waitMs
+    this.#responses.onPromise(from, now + waitMs - request.requestedAt)
+    const graceMs = Math.max(this.#context.limits.pieceTimeoutMs, waitMs / 2)
+    request.deadline = Math.min(now + waitMs + graceMs, request.requestedAt + MAX_WAIT_MS)
+  }
+
+  /** Returns whether the piece is new, and is to be stored. It may come after its deadline, since on a slow link all are late. */
+  onPiece(from: string, bundle: Bundle, index: number, now: number): boolean {
+    if (bundle.storing.get(index) === from) return false
+    const request = bundle.requests.get(index)
+    const answered = request?.from === from ? request : this.#answeredInstead(from, bundle, index)
+    if (answered !== undefined) this.#responses.onArrival(from, now - answered.requestedAt)
+    if (bundle.storing.has(index) || bundle.held.has(index)) return false
+    if (request !== undefined && request.from !== from) this.#withdraw(bundle, index, request.from)
+    noteSent(bundle.holders, from, index, bundle.held.count)
+    bundle.requests.delete(index)
+    bundle.storing.set(index, from)
+    // It has time again, for any bundle.
+    if (this.#bundles.some((one) => this.#mayRequestFrom(from, one))) this.searchAgain()
+    return true
+  }
+
+  /** The request that a piece answers which is not awaited from its sender: one that was given up, else the oldest, by super-seeding. */
+  #answeredInstead(from: string, { late, requests }: Bundle, index: number): PieceRequest | undefined {
+    const givenUp = late.get(index)
+    if (givenUp?.from === from) {
+      late.delete(index)
+      return givenUp
     }
-  }
-
-  delete(index: number): void {
-    const place = this.#placeOf(index)
-    if (place >= 0) this.deleteAt(place)
-  }
-
-  deleteAt(place: number): void {
-    const last = this.size - 1
-    if (last === 0) return this.clear()
-    for (let at = place; at < last; at++) {
-      this.#indexes[at] = this.#indexes[at + 1]!
-      this.#requests[at] = this.#requests[at + 1]!
+    for (const [other, request] of requests) {
+      if (request.from !== from) continue
+      requests.delete(other)
+      this.searchAgain()
+      return request
     }
-    this.#indexes.pop()
-    this.#requests.pop()
+    return undefined
   }
 
-  clear(): void {
-    this.#indexes = NONE
-    this.#requests = NONE
-  }
-
-  /** Whether a neighbour has said when it will send a piece. */
-  get hasPromises(): boolean {
-    for (let place = 0; place < this.size; place++) if (this.#requests[place]!.expectedAt !== undefined) return true
-    return false
-  }
-
-  /** Gives overdue requests some more time, each once. */
-  extendOverdue(now: number, byMs: number): void {
-    for (const request of this.#requests) {
-      if (request.deadline === undefined || request.deadline > now || request.isExtended) continue
-      request.isExtended = true
-      request.deadline = now + byMs
-    }
+  /** A piece has left the disk's queue. @param isStored false: it is missing again */
+  onStoringEnded(bundle: Bundle, isStored: boolean): void {
+    // While neighbours are awaited another piece on the disk changes nothing for them, unless it was the last one in flight.
+    const isAwaiting = this.#awaited === 'nothing' || (this.#awaited === 'holder' && countInFlight(bundle) > 0)
+    if (isAwaiting && isStored) this.#context.report('transfer')
+    else this.searchAgain()
   }
 
   /** A neighbour will not answer. What it sent already is still stored. */
-  forget(peer: number): void {
-    for (let place = this.size - 1; place >= 0; place--) {
-      const request = this.#requests[place]!
-      if (request.movesTo === peer) request.movesTo = GONE
-      if (request.from !== peer) continue
-      if (request.deadline === undefined) request.from = GONE
-      else this.deleteAt(place)
+  forget(peer: string): void {
+    this.searchAgain()
+    this.#responses.forget(peer)
+    for (const { holders, requests, late } of this.#bundles.values()) {
+      holders.delete(peer)
+      for (const made of [requests, late]) for (const [index, { from }] of made) if (from === peer) made.delete(index)
     }
   }
 
-  #placeOf(index: number): number {
-    const indexes = this.#indexes
-    for (let place = 0; place < indexes.length; place++) if (indexes[place] === index) return place
-    return -1
+  /** Whether a search may find a piece of this bundle to request from a neighbour that has announced or sent one. */
+  #mayRequestFrom(peer: string, bundle: Bundle): boolean {
+    if (this.#awaited !== 'holder' || !isWanted(bundle)) return this.#awaited === 'anything'
+    const theirs = bundle.holders.get(peer)
+    if (theirs === undefined || this.#countRequests(peer) >= this.#mostRequests(bundle)) return false
+    return !unrequested(bundle).isDisjointFrom(theirs)
+  }
+
+  /** Pieces that a neighbour is to send. */
+  #countRequests(peer: string): number {
+    let count = 0
+    this.#bundles.forEach(({ requests }) => {
+      count += requests.count((request) => senderOf(request) === peer)
+    })
+    return count
+  }
+
+  /** Most requests for a bundle that wait at one neighbour: its share of all. */
+  #mostRequests({ held, holders }: Bundle): number {
+    const share = this.#context.limits.piecesInFlight / holders.count((pieces) => pieces.size > 0)
+    return Math.min(MAX_REQUESTS_PER_NEIGHBOUR, Math.ceil(held.count / 16), Math.ceil(share))
+  }
+
+  // ---- the search for pieces to request
+
+  /** Gives overdue requests some more time, each once. */
+  extendOverdue(now: number, byMs: number): void {
+    for (const { requests } of this.#bundles.values())
+      for (const request of requests.values()) {
+        if (request.deadline > now || request.isExtended) continue
+        request.isExtended = true
+        request.deadline = now + byMs
+      }
+  }
+
+  /** Returns when to run again without a change, ms. */
+  tick(now: number): number {
+    if (this.#searchAt <= now || this.#awaited === 'anything') this.#searchAt = this.#search(now)
+    return this.#searchAt
+  }
+
+  #search(now: number): number {
+    const { limits, neighbours } = this.#context
+    let next = NEVER
+    let room = limits.piecesInFlight
+    const wanted: Bundle[] = []
+    this.#bundles.forEach((bundle) => {
+      next = Math.min(next, this.#giveUpOverdue(bundle, now))
+      room -= countInFlight(bundle)
+      if (isWanted(bundle)) wanted.push(bundle)
+    })
+    this.#awaited = 'nothing'
+    if (wanted.length === 0) return next
+    const hasPromises = this.#bundles.some(({ requests }) => requests.some(isPromised))
+    for (const bundle of wanted.sort((a, b) => a.priority - b.priority)) {
+      if (this.#isReusing(bundle)) continue
+      for (; room > 0; room--) {
+        const choice = this.#choose(bundle, now)
+        if (choice === undefined) break
+        next = Math.min(next, this.#request(bundle, choice, now))
+      }
+      if (hasPromises) next = Math.min(next, this.#moveSlowRequests(bundle, now))
+      if (room <= 0 && bundle.holders.size > 0) break
+      if (countInFlight(bundle) > 0 || neighbours.length === 0) continue
+      const found = searchHolder(this.#searcher, bundle, now)
+      next = Math.min(next, typeof found === 'number' ? found : this.#request(bundle, found, now))
+    }
+    if (hasPromises || neighbours.length === 0) this.#awaited = 'anything'
+    else if (room <= 0) this.#awaited = 'room'
+    else if (wanted.some((bundle) => bundle.held.size + countInFlight(bundle) < bundle.held.count))
+      this.#awaited = 'holder'
+    return next
+  }
+
+  /** Pieces that another complete bundle has in common are copied first (SPEC U11). True while the driver does so. */
+  #isReusing(bundle: Bundle): boolean {
+    if (bundle.reuse !== 'due') return bundle.reuse === 'under way'
+    const hasSome = this.#bundles.some(({ held, table }) => held.isWhole && sharePieces(bundle.table, table))
+    bundle.reuse = hasSome ? 'under way' : 'done'
+    if (hasSome) this.#context.outbox.run({ type: 'reuse-pieces', bundle: bundle.table.sha256 })
+    return hasSome
+  }
+
+  #choose(bundle: Bundle, now: number): Choice | undefined {
+    const sources = this.#sourcesOf(bundle, now)
+    if (!sources.some(({ isFree }) => isFree)) return undefined
+    return choosePiece(unrequested(bundle), sources, this.#context.generator)
+  }
+
+  #sourcesOf(bundle: Bundle, now: number): Source[] {
+    const most = this.#mostRequests(bundle)
+    const sources: Source[] = []
+    bundle.holders.forEach((pieces, peer) => {
+      const isFree = this.#countRequests(peer) < most
+      sources.push({ peer, pieces, isFree, isDoubted: this.#responses.isDoubted(peer, now) })
+    })
+    return sources
+  }
+
+  /** Returns the deadline, ms. */
+  #request({ requests, table }: Bundle, { index, from }: Choice, now: number): number {
+    const deadline = now + this.#responses.patienceMs(from, this.#context.limits.pieceTimeoutMs)
+    requests.set(index, requestOf(from, now, deadline))
+    this.#context.outbox.send({ type: 'send', to: from, message: { kind: 'want', bundle: table.sha256, index } })
+    return deadline
+  }
+
+  #withdraw({ table }: Bundle, index: number, from: string): void {
+    this.#context.outbox.send({ type: 'send', to: from, message: { kind: 'withdraw', bundle: table.sha256, index } })
+  }
+
+  /** What was not answered in time is requested elsewhere. Returns the next deadline, ms. */
+  #giveUpOverdue(bundle: Bundle, now: number): number {
+    let next = NEVER
+    bundle.requests.forEach((request, index) => {
+      const { from, deadline } = request
+      if (deadline > now) {
+        if (isBroken(request, now) && !this.#responses.isDoubted(from, now)) this.#responses.onBroken(from, now)
+        next = Math.min(next, deadline)
+        return
+      }
+      this.#responses.onBroken(from, now)
+      this.#context.report('stalledTransfer')
+      bundle.requests.delete(index)
+      bundle.late.set(index, request)
+      this.#withdraw(bundle, index, from)
+      noteMissing(bundle.holders, from, index)
+    })
+    return next
+  }
+
+  /**
+   * A neighbour that could send more takes over what would take much longer elsewhere. It is asked only when the other one has
+   * confirmed that it does not send the piece, so none travels twice. Returns by when it has to, ms.
+   */
+  #moveSlowRequests(bundle: Bundle, now: number): number {
+    const slow = bundle.requests.pairs().filter(([, request]) => isPromised(request) && request.move === undefined)
+    let next = NEVER
+    for (const [index, request] of slow.sort(([, a], [, b]) => remainingMs(b, now) - remainingMs(a, now))) {
+      const to = this.#fasterHolder(bundle, index, request, now)
+      if (to === undefined) continue
+      request.move = { to }
+      request.deadline = now + this.#context.limits.pieceTimeoutMs
+      next = request.deadline
+      this.#withdraw(bundle, index, request.from)
+    }
+    return next
+  }
+
+  /** A free neighbour that would need at most half of the time that is left; of several the fastest. */
+  #fasterHolder(bundle: Bundle, index: number, request: PieceRequest, now: number): string | undefined {
+    let fastest: string | undefined
+    let leastMs = remainingMs(request, now) / 2
+    bundle.holders.forEach((pieces, peer) => {
+      if (peer === request.from || !pieces.has(index)) return
+      const expectedMs = this.#responses.expectedMs(peer) ?? this.#context.limits.pieceTimeoutMs
+      if (expectedMs > leastMs || (expectedMs === leastMs && fastest !== undefined)) return
+      if (this.#countRequests(peer) >= this.#mostRequests(bundle) || this.#responses.isDoubted(peer, now)) return
+      fastest = peer
+      leastMs = expectedMs
+    })
+    return fastest
   }
 }
+
+/** The neighbour whose time a request takes. */
+const senderOf = ({ from, move }: PieceRequest): string => (typeof move === 'object' ? move.to : from)
+
+/** The neighbour has said when it will send the piece. */
+const isPromised = ({ expectedAt }: PieceRequest): boolean => expectedAt !== undefined
+
+/** It has taken twice as long as the neighbour said at first. */
+const isBroken = ({ expectedAt, requestedAt }: PieceRequest, now: number): boolean =>
+  expectedAt !== undefined && now - requestedAt > 2 * (expectedAt - requestedAt)
+
+/** How long a promised piece will take, ms. What is overdue may take as long again. */
+const remainingMs = ({ expectedAt = 0, requestedAt }: PieceRequest, now: number): number =>
+  expectedAt > now ? expectedAt - now : now - requestedAt

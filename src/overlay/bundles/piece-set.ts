@@ -1,116 +1,142 @@
-/** Which pieces of a bundle a peer holds: a bit field, which is allocated only while some but not all are held. */
-
 /**
- * A bit for each piece, 32 in each integer, the first in the lowest bit. An array instead of an `Int32Array`, which takes several objects
- * and ten times as long to make.
+ * A set of pieces of one bundle, with the operations of `Set`. It is immutable. A bundle has thousands of pieces, and a peer compares its
+ * set with those of its neighbours for each one that arrives: so the set is a bit field, and its operations take 32 pieces at a time.
  */
-export type PieceWords = number[]
 
-export const wordsFor = (count: number): number => (count + 31) >>> 5
-
-/** Pieces 32·at to 32·at + 31 of a message's bits. */
-export function wordOf(bits: Uint8Array, at: number): number {
-  let word = 0
-  for (let byte = Math.min(4 * at + 4, bits.length) - 1; byte >= 4 * at; byte--) word = (word << 8) | bits[byte]!
-  return word
-}
-
-/** The bits that a word of `count` pieces uses. */
-export const usedBits = (count: number, at: number): number => {
-  const left = count - 32 * at
-  return left >= 32 ? -1 : left <= 0 ? 0 : (1 << left) - 1
-}
-
-/** Adds up neighbouring bits, then pairs, and so on. */
-export function bitsIn(word: number): number {
-  const pairs = word - ((word >>> 1) & 0x55555555)
-  const fours = (pairs & 0x33333333) + ((pairs >>> 2) & 0x33333333)
-  return Math.imul((fours + (fours >>> 4)) & 0x0f0f0f0f, 0x01010101) >>> 24
-}
+/** A bit for each piece, 32 in each integer, the first piece in the lowest bit. */
+type Words = readonly number[]
 
 export class PieceSet implements Iterable<number> {
+  /** Nearly all sets are empty or whole, and there is one of each for a number of pieces. */
+  static readonly #ends = new Map<number, { none: PieceSet; all: PieceSet }>()
   /** Pieces of the bundle. */
   readonly count: number
-  #size: number
-  /** Undefined: none or all, by `#size`. */
-  #words: PieceWords | undefined
+  readonly size: number
+  readonly #words: Words
 
-  private constructor(count: number, size: number, words?: PieceWords) {
+  private constructor(count: number, size: number, words: Words) {
     this.count = count
-    this.#size = size
-    this.#words = size === 0 || size === count ? undefined : words
+    this.size = size
+    this.#words = words
   }
 
   static none(count: number): PieceSet {
-    return new PieceSet(count, 0)
+    return PieceSet.#endsOf(count).none
   }
 
   static all(count: number): PieceSet {
-    return new PieceSet(count, count)
+    return PieceSet.#endsOf(count).all
   }
 
   /** @param bits like those of `bits`, of any length; bits beyond the last piece are ignored */
   static of(bits: Uint8Array, count: number): PieceSet {
-    const words: PieceWords = []
-    let size = 0
-    for (let at = 0; at < wordsFor(count); at++) {
-      const word = wordOf(bits, at) & usedBits(count, at)
-      words.push(word)
-      size += bitsIn(word)
-    }
-    return new PieceSet(count, size, words)
+    const all = PieceSet.all(count)
+    return all.#withWords(all.#words.map((used, at) => used & wordOf(bits, at)))
   }
 
-  get size(): number {
-    return this.#size
+  static #endsOf(count: number): { none: PieceSet; all: PieceSet } {
+    let ends = PieceSet.#ends.get(count)
+    if (ends === undefined) {
+      const used = Array.from({ length: Math.ceil(count / 32) }, (_, at) => lowestBits(count - 32 * at))
+      const empty = used.map(() => 0)
+      ends = { none: new PieceSet(count, 0, empty), all: new PieceSet(count, count, used) }
+      PieceSet.#ends.set(count, ends)
+    }
+    return ends
+  }
+
+  #withWords(words: Words): PieceSet {
+    let size = 0
+    for (const word of words) size += bitsIn(word)
+    if (size === 0) return PieceSet.none(this.count)
+    return size === this.count ? PieceSet.all(this.count) : new PieceSet(this.count, size, words)
   }
 
   get isWhole(): boolean {
-    return this.#size === this.count
+    return this.size === this.count
   }
 
   has(index: number): boolean {
-    const words = this.#words
-    return words === undefined ? index < this.#size : (words[index >>> 5]! & (1 << (index & 31))) !== 0
+    return index < this.count && (this.#words[index >>> 5]! & bitOf(index)) !== 0
   }
 
-  /** Pieces 32·at to 32·at + 31. */
-  wordAt(at: number): number {
-    return this.#words === undefined ? usedBits(this.#size, at) : this.#words[at]!
+  with(index: number): PieceSet {
+    if (index >= this.count || this.has(index)) return this
+    return this.#withWords(this.#words.with(index >>> 5, this.#words[index >>> 5]! | bitOf(index)))
   }
 
-  /** Those that are not here. */
-  missing(): PieceWords {
-    const words = new Array<number>(wordsFor(this.count))
-    for (let at = 0; at < words.length; at++) words[at] = ~this.wordAt(at) & usedBits(this.count, at)
-    return words
-  }
-
-  add(index: number): void {
-    if (index >= this.count || this.has(index)) return
-    this.#words ??= new Array<number>(wordsFor(this.count)).fill(0)
-    this.#words[index >>> 5]! |= 1 << (index & 31)
-    this.#size += 1
-    if (this.isWhole) this.#words = undefined
-  }
-
-  /** A copy without this piece. */
   without(index: number): PieceSet {
-    const words: PieceWords = []
-    for (let at = 0; at < wordsFor(this.count); at++) words.push(this.wordAt(at))
-    if (!this.has(index)) return new PieceSet(this.count, this.#size, words)
-    words[index >>> 5]! &= ~(1 << (index & 31))
-    return new PieceSet(this.count, this.#size - 1, words)
+    if (!this.has(index)) return this
+    return this.#withWords(this.#words.with(index >>> 5, this.#words[index >>> 5]! & ~bitOf(index)))
   }
 
-  fill(): void {
-    this.#size = this.count
-    this.#words = undefined
+  /** All pieces of the bundle but these and `others`. */
+  complement(others: Iterable<number> = []): PieceSet {
+    const words = PieceSet.all(this.count).#words.map((used, at) => used & ~this.#words[at]!)
+    for (const index of others) words[index >>> 5]! &= ~bitOf(index)
+    return this.#withWords(words)
   }
 
-  clear(): void {
-    this.#size = 0
-    this.#words = undefined
+  difference(other: PieceSet): PieceSet {
+    return this.#withWords(this.#words.map((word, at) => word & ~other.#words[at]!))
+  }
+
+  isDisjointFrom(other: PieceSet): boolean {
+    return this.#words.every((word, at) => (word & other.#words[at]!) === 0)
+  }
+
+  isSubsetOf(other: PieceSet): boolean {
+    return this.#words.every((word, at) => (word & ~other.#words[at]!) === 0)
+  }
+
+  every(test: (index: number) => boolean): boolean {
+    return this.#words.every((word, at) => {
+      for (let left = word; left !== 0; left = withoutLowest(left)) if (!test(32 * at + lowestOf(left))) return false
+      return true
+    })
+  }
+
+  /** Those of these pieces that at least one of `sets` has. */
+  inAnyOf(sets: readonly PieceSet[]): PieceSet {
+    if (sets.some((set) => set.isWhole)) return this
+    const union = this.#words.map(() => 0)
+    for (const set of sets) for (let at = 0; at < union.length; at++) union[at]! |= set.#words[at]! & this.#words[at]!
+    return this.#withWords(union)
+  }
+
+  /** Those of these pieces that the fewest of `sets` have. */
+  rarestIn(sets: readonly PieceSet[]): PieceSet {
+    if (this.size <= 1) return this
+    // How many sets have each piece, as binary numbers: `digits[0]` has the lowest digit of all pieces.
+    const digits: number[][] = []
+    for (const set of sets) {
+      // It makes no piece rarer than another.
+      if (set.isWhole) continue
+      for (let at = 0; at < this.#words.length; at++) {
+        for (let carry = set.#words[at]! & this.#words[at]!, place = 0; carry !== 0; place++) {
+          digits[place] ??= this.#words.map(() => 0)
+          const before = digits[place]![at]!
+          digits[place]![at] = before ^ carry
+          carry &= before
+        }
+      }
+    }
+    // From the highest digit down: pieces with a 0 there, if any, are rarer than the others.
+    let rarest = this.#words
+    for (const digit of digits.reverse()) {
+      const rarer = rarest.map((word, at) => word & ~digit[at]!)
+      if (rarer.some((word) => word !== 0)) rarest = rarer
+    }
+    return this.#withWords(rarest)
+  }
+
+  /** The piece with so many before it. @param nth below `size` */
+  at(nth: number): number {
+    let [at, left] = [0, nth]
+    for (; left >= bitsIn(this.#words[at]!); at++) left -= bitsIn(this.#words[at]!)
+    let word = this.#words[at]!
+    for (; left > 0; left--) word = withoutLowest(word)
+    return 32 * at + lowestOf(word)
   }
 
   *[Symbol.iterator](): Generator<number> {
@@ -120,7 +146,26 @@ export class PieceSet implements Iterable<number> {
   /** As in BitTorrent's `bitfield`, but the lowest bit of the first byte is piece 0. */
   get bits(): Uint8Array {
     const bits = new Uint8Array(Math.ceil(this.count / 8))
-    for (let at = 0; at < bits.length; at++) bits[at] = this.wordAt(at >> 2) >>> (8 * (at & 3))
+    for (let at = 0; at < bits.length; at++) bits[at] = this.#words[at >> 2]! >>> (8 * (at & 3))
     return bits
   }
+}
+
+const bitOf = (index: number): number => 1 << (index & 31)
+const lowestOf = (word: number): number => 31 - Math.clz32(word & -word)
+const withoutLowest = (word: number): number => word & (word - 1)
+const lowestBits = (count: number): number => (count >= 32 ? -1 : ~(-1 << count))
+
+/** Pieces 32·at to 32·at + 31 of a message's bits. */
+function wordOf(bits: Uint8Array, at: number): number {
+  let word = 0
+  for (let byte = Math.min(4 * at + 4, bits.length) - 1; byte >= 4 * at; byte--) word = (word << 8) | bits[byte]!
+  return word
+}
+
+/** Adds up neighbouring bits, then pairs, and so on. */
+function bitsIn(word: number): number {
+  const pairs = word - ((word >>> 1) & 0x55555555)
+  const fours = (pairs & 0x33333333) + ((pairs >>> 2) & 0x33333333)
+  return Math.imul((fours + (fours >>> 4)) & 0x0f0f0f0f, 0x01010101) >>> 24
 }

@@ -95,10 +95,6 @@ export class UploadQueue {
     return this.#waiting.length === 0 && this.#sending.length === 0
   }
 
-  get hasWaiting(): boolean {
-    return this.#waiting.length > 0
-  }
-
   /** Returns false if the peer has too many requests waiting. */
   add(piece: Piece, bytes: number, now: number): boolean {
     if (this.has(piece)) return true

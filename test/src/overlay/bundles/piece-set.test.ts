@@ -2,28 +2,68 @@ import assert from 'node:assert/strict'
 import fc from 'fast-check'
 import { PieceSet } from '../../../../src/overlay/bundles/piece-set.ts'
 
-describe('piece set', () => {
-  it('property: it equals a Set after any additions and removals, and so do its bits', () => {
-    const list = fc.array(fc.record({ add: fc.boolean(), index: fc.integer({ min: 0, max: 11 }) }), { maxLength: 60 })
-    fc.assert(
-      fc.property(list, fc.integer({ min: 1, max: 12 }), (actions, count) => {
-        let pieces = PieceSet.none(count)
-        const set = new Set<number>()
-        for (const { add, index } of actions) {
-          if (!add) pieces = pieces.without(index)
-          else pieces.add(index)
-          if (!add) set.delete(index)
-          else if (index < count) set.add(index)
-          assert.deepEqual([pieces.size, pieces.isWhole], [set.size, set.size === count])
-        }
-        const sorted = (all: Iterable<number>) => [...all].sort((a, b) => a - b)
-        assert.deepEqual(sorted(pieces), sorted(set))
-        assert.deepEqual(sorted(PieceSet.of(pieces.bits, count)), sorted(set))
-      })
-    )
-  })
+/** Several sets of one bundle, as lists; some are empty or whole. */
+const bundles = fc.integer({ min: 1, max: 70 }).chain((count) => {
+  const all = Array.from({ length: count }, (_, index) => index)
+  const list = fc.oneof(fc.subarray(all), fc.subarray(all), fc.constantFrom([], all))
+  return fc.record({ all: fc.constant(all), lists: fc.array(list, { minLength: 2, maxLength: 10 }) })
+})
 
-  it('bits beyond the last piece are ignored', () => {
+function forAll(check: (all: number[], lists: number[][], sets: PieceSet[]) => void) {
+  const property = fc.property(bundles, ({ all, lists }) => {
+    const sets = lists.map((list) => list.reduce((set, index) => set.with(index), PieceSet.none(all.length)))
+    check(all, lists, sets)
+  })
+  fc.assert(property, { seed: 1, numRuns: 300 })
+}
+
+describe('piece set', () => {
+  it('has what was added and not removed', () =>
+    forAll((all, [a, b], [set]) => {
+      const left = b!.reduce((rest, index) => rest.without(index), set!)
+      const expected = a!.filter((index) => !b!.includes(index))
+      assert.deepEqual(
+        [[...left], left.size, left.isWhole],
+        [expected, expected.length, expected.length === all.length]
+      )
+      assert.deepEqual([...set!], a)
+    }))
+
+  it('survives its bits, and counts its pieces in order', () =>
+    forAll((all, [a], [set]) => {
+      assert.deepEqual([...PieceSet.of(set!.bits, all.length)], a)
+      assert.deepEqual(
+        a!.map((_, nth) => set!.at(nth)),
+        a
+      )
+    }))
+
+  it('compares with another like a list', () =>
+    forAll((all, [a, b], [x, y]) => {
+      const isInB = (index: number) => b!.includes(index)
+      const rest = a!.filter((index) => !isInB(index))
+      assert.deepEqual([...x!.difference(y!)], rest)
+      assert.deepEqual(
+        [...x!.complement(b)],
+        all.filter((index) => !a!.includes(index) && !isInB(index))
+      )
+      const found = [x!.isSubsetOf(y!), x!.every(isInB), x!.isDisjointFrom(y!)]
+      assert.deepEqual(found, [rest.length === 0, rest.length === 0, !a!.some(isInB)])
+    }))
+
+  it('finds the pieces that others have, and the rarest', () =>
+    forAll((_, [a, ...lists], [set, ...others]) => {
+      const holders = (index: number) => lists.filter((list) => list.includes(index)).length
+      const fewest = Math.min(...a!.map(holders))
+      assert.deepEqual([...set!.inAnyOf(others)], a!.filter(holders))
+      assert.deepEqual(
+        [...set!.rarestIn(others)],
+        a!.filter((index) => holders(index) === fewest)
+      )
+    }))
+
+  it('ignores pieces beyond the last', () => {
     assert.equal(PieceSet.of(Uint8Array.of(255, 255), 3).size, 3)
+    assert.equal(PieceSet.none(3).with(3).size, 0)
   })
 })

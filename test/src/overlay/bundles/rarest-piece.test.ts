@@ -1,13 +1,12 @@
 import assert from 'node:assert/strict'
-import { Holders } from '../../../../src/overlay/bundles/holders.ts'
 import { PieceSet } from '../../../../src/overlay/bundles/piece-set.ts'
-import { pickRarest } from '../../../../src/overlay/bundles/rarest-piece.ts'
+import { choosePiece } from '../../../../src/overlay/bundles/rarest-piece.ts'
 import { Generator } from '../../../../src/prng.ts'
 
 /** Some pieces of `count`, each with this probability. */
 function some(count: number, share: number, random: Generator): PieceSet {
-  const pieces = PieceSet.none(count)
-  for (let index = 0; index < count; index++) if (random.chance(share)) pieces.add(index)
+  let pieces = PieceSet.none(count)
+  for (let index = 0; index < count; index++) if (random.chance(share)) pieces = pieces.with(index)
   return pieces
 }
 
@@ -19,12 +18,9 @@ describe('the next piece to request (SPEC O7)', () => {
       const held = some(count, random.fraction(), random)
       const all = Array.from({ length: random.below(12) }, (_, at) => {
         const share = random.pick([0, 1, 0.2, 0.7])
-        return [at, some(count, share, random)] as const
+        return [`peer ${at}`, some(count, share, random)] as const
       })
-      const announced = new Holders(count)
-      for (const [peer, pieces] of all) announced.announce(peer, pieces.bits)
-      const places = all.map(([peer]) => peer)
-      const busy = new Set<number>(all.flatMap(([peer]) => (random.chance(0.3) ? [peer] : [])))
+      const busy = new Set<string>(all.flatMap(([peer]) => (random.chance(0.3) ? [peer] : [])))
       const holders = (index: number) => all.filter(([, pieces]) => pieces.has(index))
       const able = Array.from({ length: count }, (_, index) => index).filter(
         (index) => !held.has(index) && holders(index).some(([peer]) => !busy.has(peer))
@@ -33,8 +29,8 @@ describe('the next piece to request (SPEC O7)', () => {
       const rarest = new Set(able.filter((index) => holders(index).length === fewest))
       const chosen = new Set<number>()
       for (let draw = 0; draw < 12 * rarest.size + 1; draw++) {
-        const free = places.filter((place) => !busy.has(place))
-        const choice = pickRarest(announced, held.missing(), places, free, random)
+        const sources = all.map(([peer, pieces]) => ({ peer, pieces, isFree: !busy.has(peer), isDoubted: false }))
+        const choice = choosePiece(held.complement(), sources, random)
         if (choice === undefined) break
         chosen.add(choice.index)
         assert.ok(!busy.has(choice.from) && holders(choice.index).some(([peer]) => peer === choice.from))

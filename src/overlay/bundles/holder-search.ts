@@ -1,0 +1,53 @@
+/**
+ * The search for a holder (SPEC O7, B4). When nothing is in flight and no neighbour is known to hold what is missing, an announcement was
+ * lost, every holder timed out once, or only keepers have the bundle. Then peers that did not announce a piece are asked for it, ever more
+ * rarely.
+ */
+import type { View } from '../gossip/view.ts'
+import type { Membership } from '../membership/membership.ts'
+import type { PeerContext } from '../protocol/peer-context.ts'
+import type { Bundle, HolderSearch } from './bundle-state.ts'
+import { likelyKeepers } from './keepers.ts'
+import type { Choice } from './rarest-piece.ts'
+
+export interface Searcher {
+  readonly context: PeerContext
+  readonly view: View
+  readonly membership: Membership
+}
+
+/** Returns the request to make now, or when the next one is due, ms. */
+export function searchHolder(searcher: Searcher, bundle: Bundle, now: number): Choice | number {
+  const { context } = searcher
+  const { roundMaxMs, keepMs, pieceTimeoutMs } = context.limits
+  bundle.search ??= { at: undefined, backoffMs: pieceTimeoutMs, count: 0, dialledKeeper: undefined }
+  const { search } = bundle
+  search.at ??= now + search.backoffMs
+  if (now < search.at) return search.at
+  // Stays below `keepMs`, so that a holder that does not need the bundle does not delete it between two requests.
+  search.backoffMs = Math.min(2 * search.backoffMs, Math.max(Math.min(roundMaxMs, keepMs / 2), pieceTimeoutMs))
+  search.at = now + search.backoffMs
+  search.count += 1
+  const index = context.generator.pick([...bundle.held.complement()])
+  // It may stay as it is for long, so objects say how much of it is here.
+  context.report('stalledTransfer')
+  const keeper = nextKeeper(searcher, search, bundle.table.sha256, now)
+  // A neighbour that did not send the piece in time may still hold it, and be the only one.
+  const late = (search.count + 1) % 4 > 1 ? bundle.late.get(index)?.from : undefined
+  return { index, from: keeper ?? late ?? context.generator.pick(context.neighbours) }
+}
+
+/** Every other request goes to one of the bundle's keepers. One that has to be dialled first gets the next one, after `pieceTimeoutMs`. */
+function nextKeeper(searcher: Searcher, search: HolderSearch, sha256: string, now: number): string | undefined {
+  const { context, view, membership } = searcher
+  const dialled = search.dialledKeeper
+  search.dialledKeeper = undefined
+  if (dialled !== undefined && membership.connect(dialled)) return dialled
+  if (search.count % 2 === 0) return undefined
+  const keepers = likelyKeepers(context, view, membership, sha256)
+  const keeper = keepers[((search.count - 1) / 2) % Math.max(1, keepers.length)]
+  if (keeper === undefined || membership.connect(keeper)) return keeper
+  search.dialledKeeper = keeper
+  search.at = now + context.limits.pieceTimeoutMs
+  return undefined
+}
