@@ -18,11 +18,7 @@ const DEFECTS: readonly (readonly [what: string, from: string, to: string])[] = 
     'if (state.asking === 0 || wish.begun)',
     'if (state.asking === 0)'
   ],
-  [
-    'effects are sent before they are durable',
-    'this.#runs = NOTHING\n    return effects',
-    'this.#runs = NOTHING\n    return [...sends, ...effects.filter((one) => !sends.includes(one))]'
-  ],
+  ['effects are sent before they are durable', "effects.unshift({ type: 'persist'", "effects.push({ type: 'persist'"],
   [
     'a restart does not count as a new incarnation',
     "this.#context.outbox.persist('peer', { format: SNAPSHOT_FORMAT, incarnation: this.#incarnation, notedAfter })",

@@ -3,7 +3,7 @@
  * keeper of by rendezvous hashing.
  */
 
-import { SmallMap, SmallSet } from '../../small-map.ts'
+import { listOf, SmallMap, SmallSet } from '../../small-map.ts'
 import type { View } from '../gossip/view.ts'
 import type { Membership } from '../membership/membership.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
@@ -169,23 +169,13 @@ export class BundleRetention {
     const { log, statements, hosted } = this.#context
     // Each of the three only grows.
     const words = log.size + statements.size + this.pieces.arrivals
+    // States are immutable, so an unchanged part is the same object.
+    const parts = hosted.flatMap(({ state }) => [state.current, wayOf(state), state.futures])
     const seen = this.#seenObjects
-    let isSame = words === this.#seenWords && 3 * hosted.length === seen.length
-    // States are immutable, so an unchanged one is the same object.
-    for (let at = 0; isSame && at < hosted.length; at++) {
-      const { current, futures } = hosted[at]!.state
-      isSame = seen[3 * at] === current && seen[3 * at + 1] === wayOf(hosted[at]!.state) && seen[3 * at + 2] === futures
-    }
-    if (isSame) return false
+    if (words === this.#seenWords && parts.length === seen.length && parts.every((part, at) => part === seen[at]))
+      return false
     this.#seenWords = words
-    const noted = new Array<unknown>(3 * hosted.length)
-    for (let at = 0; at < hosted.length; at++) {
-      const { current, futures } = hosted[at]!.state
-      noted[3 * at] = current
-      noted[3 * at + 1] = wayOf(hosted[at]!.state)
-      noted[3 * at + 2] = futures
-    }
-    this.#seenObjects = noted
+    this.#seenObjects = listOf(parts)
     return true
   }
 }

@@ -98,7 +98,7 @@ export class UploadQueue {
   /** Returns false if the peer has too many requests waiting. */
   add(piece: Piece, bytes: number, now: number): boolean {
     if (this.has(piece)) return true
-    if (this.#waiting.length >= MAX_WAITING && this.#countWaiting(piece.to) >= MAX_WAITING) return false
+    if (this.#waiting.filter(({ to }) => to === piece.to).length >= MAX_WAITING) return false
     const { to, bundle, index } = piece
     const answerAt = now + ANSWER_MS
     const request: Request = { to, bundle, index, bytes, answerAt, sent: index, stuckAt: 0, isLost: false }
@@ -106,12 +106,6 @@ export class UploadQueue {
     this.#waiting.push(request)
     this.#sendNext(now)
     return true
-  }
-
-  #countWaiting(peer: string): number {
-    let count = 0
-    for (const one of this.#waiting) if (one.to === peer) count += 1
-    return count
   }
 
   /**
@@ -131,9 +125,7 @@ export class UploadQueue {
 
   /** Whether the piece is waiting, or being sent. */
   has(piece: Piece): boolean {
-    const waiting = this.#waiting
-    for (let at = 0; at < waiting.length; at++) if (isSame(waiting[at]!, piece)) return true
-    return this.#sendingOf(piece) !== undefined
+    return this.#waiting.some((one) => isSame(one, piece)) || this.#sendingOf(piece) !== undefined
   }
 
   /** The receiver does not want the piece any more. What is being sent already is still sent, and the receiver learns that. */
@@ -148,10 +140,7 @@ export class UploadQueue {
   }
 
   #sendingOf(piece: Piece): Request | undefined {
-    const sending = this.#sending
-    for (let at = 0; at < sending.length; at++)
-      if (isSame(sending[at]!, piece) && !sending[at]!.isLost) return sending[at]
-    return undefined
+    return this.#sending.find((one) => isSame(one, piece) && !one.isLost)
   }
 
   /** The connection with a receiver has ended. */
@@ -168,8 +157,10 @@ export class UploadQueue {
 
   /** The driver has sent a piece, or could not. */
   onSent(piece: Piece, now: number): void {
-    const sent = this.#takeSent(piece)
+    const place = this.#sending.findIndex(({ to, bundle, sent }) => isSame({ to, bundle, index: sent }, piece))
+    const sent = this.#sending[place]
     if (sent === undefined) return
+    take(this.#sending, place)
     const { bytes } = sent
     if (this.#substitutes.length > 0) for (const one of this.#substitutes) if (isSame(one, sent)) one.sentAt = now
     this.#sentMs = MEMORY * this.#sentMs + now - this.#measuredAt
@@ -179,33 +170,21 @@ export class UploadQueue {
     this.#sendNext(now)
   }
 
-  #takeSent({ to, bundle, index }: Piece): Request | undefined {
-    const sending = this.#sending
-    for (let at = 0; at < sending.length; at++) {
-      const one = sending[at]!
-      if (one.sent !== index || one.to !== to || one.bundle !== bundle) continue
-      take(sending, at)
-      return one
-    }
-    return undefined
-  }
-
   /** Tells receivers that have waited for a while how much longer it will be. Returns when to run again, ms. */
   tick(now: number): number {
     if (this.isIdle) return Number.POSITIVE_INFINITY
     this.#sendNext(now)
     let next = Number.POSITIVE_INFINITY
     let ahead = 0
-    for (let at = 0; at < this.#sending.length; at++) {
-      const one = this.#sending[at]!
+    for (const one of this.#sending) {
       if (one.stuckAt > now) next = Math.min(next, one.stuckAt)
       if (one.isLost) continue
       ahead += one.bytes
       next = Math.min(next, this.#answerAfter(one, ahead, now))
     }
-    for (let at = 0; at < this.#waiting.length; at++) {
-      ahead += this.#waiting[at]!.bytes
-      next = Math.min(next, this.#answerAfter(this.#waiting[at]!, ahead, now))
+    for (const one of this.#waiting) {
+      ahead += one.bytes
+      next = Math.min(next, this.#answerAfter(one, ahead, now))
     }
     return next
   }
@@ -268,7 +247,7 @@ export class UploadQueue {
 
   #countStuck(now: number): number {
     let count = 0
-    for (let at = 0; at < this.#sending.length; at++) if (this.#sending[at]!.stuckAt <= now) count += 1
+    for (const one of this.#sending) if (one.stuckAt <= now) count += 1
     return count
   }
 

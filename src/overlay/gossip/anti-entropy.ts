@@ -4,7 +4,7 @@
  * round ends after one message. Rounds back off while nothing changes.
  */
 
-import { SmallMap } from '../../small-map.ts'
+import { listOf, SmallMap } from '../../small-map.ts'
 import type { Head } from '../../upgrade/log.ts'
 import { MAX_DELTA_BYTES, MAX_ROOTS_TOLD, type Message, type MessageOf } from '../protocol/messages.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
@@ -183,9 +183,8 @@ export class AntiEntropy {
   /** All neighbours in turn, in a new random order each time. */
   #nextNeighbour(): string {
     const { neighbours } = this.#context
-    // The copy has no spare capacity, unlike the result of `filter`.
     if (!this.#order.every((peer) => neighbours.includes(peer)))
-      this.#order = this.#order.filter((peer) => neighbours.includes(peer)).slice()
+      this.#order = listOf(this.#order.filter((peer) => neighbours.includes(peer)))
     if (this.#order.length === 0) this.#order = this.#context.generator.shuffle(neighbours.slice())
     return this.#order.pop()!
   }

@@ -3,9 +3,12 @@
  * Lines merge by union and are never changed in place, so simulated peers that count the same share them.
  */
 import { shortHash } from '../../names.ts'
+import { listOf } from '../../small-map.ts'
 import type { UpgradeLog } from '../../upgrade/log.ts'
+import type { Entry } from '../../upgrade/manifest.ts'
+import type { Schema } from '../../upgrade/version-schema.ts'
 import { checksum, EMPTY, type Sketch, union } from '../protocol/hyperloglog.ts'
-import type { MessageOf } from '../protocol/messages.ts'
+import { MAX_COUNTED_VERSIONS, type MessageOf } from '../protocol/messages.ts'
 import type { ObjectRecord } from '../protocol/record.ts'
 
 export const HOUR_MS = 3_600_000
@@ -43,6 +46,42 @@ export interface Line {
 /** The key of a line. */
 export const keyOf = (object: string, entry: string): string => `${object}/${entry}`
 
+/** A version that lines count. */
+export interface CountedVersion {
+  /** Of its line. */
+  readonly key: string
+  readonly object: string
+  /** First 16 digits of the entry's hash. */
+  readonly short: string
+  readonly entry: Entry
+}
+
+/** The counted versions of a schema, by key and by object. */
+export interface CountedVersions {
+  readonly byKey: ReadonlyMap<string, CountedVersion>
+  readonly byObject: ReadonlyMap<string, readonly CountedVersion[]>
+}
+
+const COUNTED_BY = new WeakMap<Schema, CountedVersions>()
+
+/** The newest versions of each object. */
+export function countedVersions(schema: Schema): CountedVersions {
+  const known = COUNTED_BY.get(schema)
+  if (known !== undefined) return known
+  const byObject = new Map<string, CountedVersion[]>()
+  for (const [object, versions] of schema.lineages) {
+    const counted = versions.slice(-MAX_COUNTED_VERSIONS).map(({ entry }): CountedVersion => {
+      const short = shortHash(entry.hash)
+      return { key: keyOf(object, short), object, short, entry }
+    })
+    byObject.set(object, counted)
+  }
+  const byKey = new Map([...byObject.values()].flat().map((one) => [one.key, one]))
+  const counted = { byKey, byObject }
+  COUNTED_BY.set(schema, counted)
+  return counted
+}
+
 /** What a peer counts itself as, derived from its record. */
 export function countsOf(
   record: { objects: Readonly<Record<string, ObjectRecord>>; left?: boolean | undefined },
@@ -61,8 +100,7 @@ export function countsOf(
       if (failed.some((failure) => failure.version === one.version)) counts.push({ ...of, what: 'failed' })
     }
   }
-  // A copy has no spare capacity: every simulated peer holds one.
-  return counts.slice()
+  return listOf(counts)
 }
 
 /** The union of two lines. Returns one of the two where it already is the union, so that peers can share it. */
@@ -79,6 +117,19 @@ export function mergeLines(line: Line, other: MessageOf<'census'>['lines'][numbe
   const { object, version, entry, retries } = line
   if (isUnion(other as Line) && haveSameRetries && other.version === version) return other as Line
   return { object, version, entry, run, simulate, failed, retries, called }
+}
+
+/** The most urgent sketch that a merge has added peers to. Those that the last epoch had counted are not new. */
+export function mostUrgentNew(line: Line, merged: Line, lastEpoch: Line | undefined): Counted | undefined {
+  const isNew = (what: Counted): boolean => {
+    const sketch = merged[what]
+    if (sketch === undefined || sketch === line[what]) return false
+    const last = lastEpoch?.[what]
+    if (last === undefined) return true
+    const known = union(line[what] ?? EMPTY, last)
+    return union(known, sketch) !== known
+  }
+  return isNew('failed') ? 'failed' : COUNTED.find(isNew)
 }
 
 function unionOf(a: Sketch | undefined, b: Sketch | undefined): Sketch | undefined {

@@ -8,34 +8,30 @@
 import { shortHash } from '../../names.ts'
 import { SmallMap } from '../../small-map.ts'
 import type { Entry } from '../../upgrade/manifest.ts'
-import type { Schema } from '../../upgrade/version-schema.ts'
-import {
-  type Element,
-  EMPTY,
-  elementOf,
-  estimate,
-  REGISTERS,
-  type Sketch,
-  union,
-  withElement
-} from '../protocol/hyperloglog.ts'
-import { MAX_COUNTED_VERSIONS, type MessageOf } from '../protocol/messages.ts'
+import { type Element, EMPTY, elementOf, estimate, type Sketch, union, withElement } from '../protocol/hyperloglog.ts'
+import type { MessageOf } from '../protocol/messages.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
-import { COUNTED, type Count, type Counted, checksumOf, HOUR_MS, keyOf, type Line, mergeLines } from './census-line.ts'
+import {
+  type Count,
+  type Counted,
+  type CountedVersion,
+  type CountedVersions,
+  checksumOf,
+  countedVersions,
+  HOUR_MS,
+  keyOf,
+  type Line,
+  mergeLines,
+  mostUrgentNew
+} from './census-line.ts'
+import { CensusPace } from './census-pace.ts'
+import { countHosts, countPeers, type PeerCounts, type Sketches } from './census-reading.ts'
 import { leastNews } from './watched-upgrades.ts'
 
 const NONE: readonly Count[] = []
-/** Peers from which on counts are exchanged most rarely; in smaller fleets there is less to send. */
-const LARGE = 2000
-/** Before all times, ms. */
-const LONG_AGO = -(1 << 30)
+const NOT_COUNTED: CountedVersions = { byKey: new Map(), byObject: new Map() }
 
-export interface CensusReading {
-  /** Peers at this version or a later one. */
-  reached: number
-  run: number
-  simulate: number
-  failed: number
+export interface CensusReading extends PeerCounts {
   /** The counts may include peers that changed up to this time ago, ms. */
   ageMs: number
   /** News of the last so many ms has not come from everywhere. */
@@ -44,62 +40,36 @@ export interface CensusReading {
 
 type Lines = SmallMap<string, Line>
 
-/** A version that lines count. */
-interface CountedVersion {
-  /** Of its line. One string for all peers that share a schema, so that tables find it at once. */
-  readonly key: string
-  readonly object: string
-  /** First 16 digits of the entry's hash. */
-  readonly short: string
-  readonly entry: Entry
-}
-
-/** The counted versions of a schema, by key and by object. */
-interface CountedVersions {
-  readonly byKey: ReadonlyMap<string, CountedVersion>
-  readonly byObject: ReadonlyMap<string, readonly CountedVersion[]>
-}
-
-const NOT_COUNTED: CountedVersions = { byKey: new Map(), byObject: new Map() }
-
 /** The counts in a message. */
 type Counts = Pick<MessageOf<'census'>, 'epoch' | 'lines' | 'before' | 'whole'>
 
 export class Census {
   readonly #context: PeerContext
   readonly #element: Element
+  readonly #pace: CensusPace
   #epoch = 1
   #enteredAt: number | undefined
   /** First `tick` of this process. */
   #startedAt: number | undefined
-  /** When a new epoch begins, ms; undefined while no count is outdated. */
+  /** When a new epoch begins, ms; undefined until this one counts a peer as something that it no longer is. */
   #endsAt: number | undefined
   #lines: Lines = new SmallMap()
   /** The lines of the last epoch, which complete the readings until this one has settled. */
   #previous: Lines = new SmallMap()
   #own: readonly Count[] = NONE
-  /** This epoch counts a peer as something that it no longer is. */
-  #isOutdated = false
   /** All that neighbours counted is merged here. There are no readings before that. */
   #isComplete = false
-  /** Last exchange with a neighbour, and the next one that is due, ms. */
-  #sentAt = LONG_AGO
-  #dueAt: number | undefined
-  /** Peers of the fleet, at most `LARGE`. */
-  #size = 0
-  /** Until then exchanges are frequent, since schedules may wait for a count that changed, ms. */
-  #urgentUntil = LONG_AGO
   #digest: string | undefined
-  /** Grows with every change of `#lines` by a merge. */
-  #linesChanged = 0
   /** Grows with whatever may change a reading. */
   #changes = 0
   /** What lines count, for the log and the statements of these sizes. */
   #counted = NOT_COUNTED
   #knownLog = -1
   #knownStatements = -1
+
   constructor(context: PeerContext) {
     this.#context = context
+    this.#pace = new CensusPace(context)
     this.#element = elementOf(context.hash53(`census/${context.self}`))
   }
 
@@ -136,29 +106,21 @@ export class Census {
     const added = this.#addOwn()
     if (added === undefined) return undefined
     this.#noteNews(added.key, added.before, now)
-    return this.#schedule(this.#context.limits.censusMs, now)
+    return this.#pace.schedule(this.#context.limits.censusMs, now)
   }
 
   /** When counts are to be sent in a large fleet, with a round of anti-entropy or without one, ms; Infinity if there are no new ones. */
   get dueAt(): number {
-    return this.#dueAt ?? Number.POSITIVE_INFINITY
+    return this.#pace.dueAt
   }
 
   /** The counts to send with a summary now; undefined if none are due. */
   takeDue(now: number): Counts | undefined {
     this.#checkAge(now)
-    // Slightly early with a summary that is sent anyway costs less than a summary for it soon after.
-    if (now < this.dueAt - this.#intervalMs(now) / 5) return undefined
-    this.#sentAt = now
-    this.#dueAt = undefined
-    // The size grows within an epoch only, so once at its maximum it need not be computed again.
-    if (this.#size < LARGE) this.#size = this.#measureSize()
+    if (!this.#pace.isDue(now)) return undefined
+    const { lineages } = this.#context.log.schema
+    this.#pace.onSpread(now, () => Math.max(...[...lineages.keys()].map((object) => this.countHosts(object))))
     return this.#countsToSend(false)
-  }
-
-  #measureSize(): number {
-    const sizes = [...this.#context.log.schema.lineages.keys()].map((object) => this.countHosts(object))
-    return Math.min(LARGE, Math.max(...sizes))
   }
 
   /** A peer left the fleet, or its record was dropped. */
@@ -195,8 +157,8 @@ export class Census {
   onSummary(from: string, { census, counts }: MessageOf<'summary'>, now: number): number | undefined {
     if (counts !== undefined) return this.#receive(from, { ...counts, digest: census, answer: !counts.whole }, now)
     // The digest costs more than all else here.
-    if (now < this.#sentAt + this.#intervalMs(now) || census === this.digest) return undefined
-    this.#sentAt = now
+    if (!this.#pace.mayExchange(now) || census === this.digest) return undefined
+    this.#pace.onExchanged(now)
     this.#send(from, true, false)
     return undefined
   }
@@ -204,7 +166,7 @@ export class Census {
   /** Returns within which time a round should spread new counts, ms; undefined if there are none, or `dueAt` covers them. */
   onMessage(from: string, message: MessageOf<'census'>, now: number): number | undefined {
     // The answer to it reaches one neighbour, so this counts as an exchange.
-    if (message.answer) this.#sentAt = now
+    if (message.answer) this.#pace.onExchanged(now)
     return this.#receive(from, message, now)
   }
 
@@ -213,7 +175,6 @@ export class Census {
     if (message.epoch > this.#epoch && this.#mayEnter(message.epoch, now)) this.#enter(message.epoch, now)
     let soonMs: number | undefined
     if (message.epoch === this.#epoch) {
-      const before = this.#linesChanged
       soonMs = this.#merge(this.#lines, message.lines, now)
       if (message.before.length > 0) {
         this.#merge(this.#previous, message.before, now)
@@ -221,17 +182,13 @@ export class Census {
         this.#context.report('epoch')
       }
       if (message.whole) this.#markComplete()
-      // Counts of the last epoch are not new, but spread until all peers have equal lines.
-      if (this.#linesChanged !== before) {
-        soonMs ??= this.#context.limits.censusMs * 5
-        this.#onChange()
-      }
+      if (soonMs !== undefined) this.#onChange()
     }
     // The digest costs more than all else here, and most messages want no answer.
     const mayLack = message.answer && message.epoch <= this.#epoch
     if (mayLack && ((this.#isComplete && !message.whole) || message.digest !== this.digest))
       this.#send(from, false, !message.whole)
-    return soonMs === undefined ? undefined : this.#schedule(soonMs, now)
+    return soonMs === undefined ? undefined : this.#pace.schedule(soonMs, now)
   }
 
   /** Schedules may wait for a changed count: then exchanges are frequent for some time. @param before what the line counted as running it */
@@ -239,76 +196,36 @@ export class Census {
     const share = leastNews(this.#context.log.schema, key)
     if (share === undefined) return
     const count = share === 0 ? 0 : estimate(this.#lines.get(key)?.run ?? EMPTY)
-    if (share === 0 || count - estimate(before ?? EMPTY) >= share * count)
-      this.#urgentUntil = now + this.#context.limits.censusLargeMs / 2
-  }
-
-  /**
-   * Schedules the next exchange. In a small fleet a round is brought forward. In a large one counts change all the time while an upgrade
-   * rolls out, so each peer limits its rate of exchanges, unless the counts are urgent.
-   */
-  #schedule(soonMs: number, now: number): number | undefined {
-    if (!this.#context.fleet.estimatesByCensus) return soonMs
-    const isUrgent = now < this.#urgentUntil
-    if (!isUrgent && this.#dueAt !== undefined) return undefined
-    const intervalMs = isUrgent ? soonMs : this.#intervalMs(now)
-    // Peers that send at different times pass news on several times within an interval, not once.
-    const hopMs = Math.ceil(intervalMs * this.#context.generator.fraction())
-    this.#dueAt = Math.min(this.dueAt, Math.max(now + hopMs, this.#sentAt + intervalMs))
-    this.#context.report('nextRound')
-    return undefined
-  }
-
-  /** Least time between two exchanges. */
-  #intervalMs(now: number): number {
-    if (!this.#context.fleet.estimatesByCensus) return 0
-    if (now < this.#urgentUntil) return this.#context.limits.censusMs / 12
-    return this.#slowMs
-  }
-
-  /** The same while counts are not urgent. */
-  get #slowMs(): number {
-    const { censusMs, censusLargeMs } = this.#context.limits
-    return Math.max(2 * censusMs, Math.round((censusLargeMs * this.#size) / LARGE))
+    if (share === 0 || count - estimate(before ?? EMPTY) >= share * count) this.#pace.onUrgentNews(now)
   }
 
   /** The estimated numbers of peers; undefined while the census is incomplete. */
   read(entry: Entry, object: string, now: number): CensusReading | undefined {
     const key = keyOf(object, shortHash(entry.hash))
     if (!this.#isComplete || this.#enteredAt === undefined || !this.#refresh().byKey.has(key)) return undefined
-    const [reached, later] = [this.#reached(object, entry.version), this.#reached(object, entry.version + 1)].map(
-      estimate
-    )
-    const run = countCurrent(estimate(this.#sketch(key, 'run')), reached!, later!)
-    const simulate = countCurrent(estimate(this.#sketch(key, 'simulate')), this.countHosts(object), reached!)
-    // A peer that failed, and later reached the version by a retry, does not count as failed.
-    const failedOnce = this.#sketch(key, 'failed')
-    const failedOrReached = estimate(union(failedOnce, this.#reached(object, entry.version)))
-    const failed = countCurrent(estimate(failedOnce), failedOrReached, reached!)
-    const settled = now >= this.#enteredAt + this.#settleMs
-    const ageMs = now - this.#enteredAt + (settled ? 0 : this.#epochMs)
+    const sketches = this.#sketchesOf(object)
+    const isSettled = now >= this.#enteredAt + this.#settleMs
     return {
-      reached: Math.round(reached!),
-      run: Math.round(run),
-      simulate: Math.round(simulate),
-      failed: Math.round(failed),
-      ageMs,
-      newsMs: this.#spreadMs(object, key)
+      ...countPeers(sketches, entry.version),
+      ageMs: now - this.#enteredAt + (isSettled ? 0 : this.#epochMs),
+      newsMs: this.#pace.spreadMs(countHosts(sketches), leastNews(this.#context.log.schema, key) === 0)
     }
-  }
-
-  /** How long news takes from any peer to all: in each interval everybody who has it passes it on, so it takes the logarithm of the fleet. */
-  #spreadMs(object: string, key: string): number {
-    const { fleet, limits, log } = this.#context
-    if (!fleet.estimatesByCensus) return 0
-    const isFast = leastNews(log.schema, key) === 0 || this.#context.time < this.#urgentUntil
-    const intervalMs = isFast ? limits.censusMs : this.#slowMs
-    return Math.round(intervalMs * Math.log(Math.max(2, this.countHosts(object))))
   }
 
   /** How many peers host an object with state. */
   countHosts(object: string): number {
-    return Math.round(estimate(this.#reached(object, 1)))
+    return countHosts(this.#sketchesOf(object))
+  }
+
+  /** Of this epoch and the last together. */
+  #sketchesOf(object: string): Sketches {
+    const sketches = new SmallMap<number, Record<Counted, Sketch>>()
+    for (const counted of this.#refresh().byObject.get(object) ?? []) {
+      const [line, last] = [this.#lineOf(this.#lines, counted), this.#lineOf(this.#previous, counted)]
+      const both = (what: Counted): Sketch => union(line[what] ?? EMPTY, last[what] ?? EMPTY)
+      sketches.set(counted.entry.version, { run: both('run'), simulate: both('simulate'), failed: both('failed') })
+    }
+    return sketches
   }
 
   /** This peer answered a call at this version of an object. */
@@ -352,14 +269,12 @@ export class Census {
     this.#enteredAt = now
     this.#context.report('epoch')
     this.#endsAt = undefined
-    this.#isOutdated = false
-    this.#size = 0
+    this.#pace.onNewEpoch()
     this.#addOwn()
   }
 
   #expire(now: number): void {
-    if (this.#isOutdated) return
-    this.#isOutdated = true
+    if (this.#endsAt !== undefined) return
     // The first peer to start an epoch takes all others along. The random part makes it few that start at once.
     const waitMs = this.#epochMs * (1 + this.#context.generator.fraction() / 2)
     this.#endsAt = Math.ceil(Math.max(now, (this.#enteredAt ?? now) + waitMs))
@@ -396,7 +311,7 @@ export class Census {
     return { ...rest, retries }
   }
 
-  /** Merges a neighbour's lines. Returns within which time new counts should spread, ms. */
+  /** Merges a neighbour's lines. Returns within which time the result should spread, ms; undefined if nothing changed. */
   #merge(lines: Lines, theirs: MessageOf<'census'>['lines'], now: number): number | undefined {
     let soonMs: number | undefined
     const { byObject } = this.#refresh()
@@ -408,31 +323,15 @@ export class Census {
       const merged = mergeLines(line, other, this.#context.unixTime())
       if (merged === line && lines.has(key)) continue
       lines.set(key, merged)
-      if (lines === this.#lines) {
-        this.#digest = undefined
-        this.#linesChanged += 1
-      }
-      const what = this.#mostUrgentNew(key, line, merged)
-      if (what === undefined) continue
-      this.#noteNews(key, what === 'failed' ? undefined : line.run, now)
+      this.#digest = undefined
+      const what = mostUrgentNew(line, merged, this.#previous.get(key))
+      if (what !== undefined) this.#noteNews(key, what === 'failed' ? undefined : line.run, now)
+      // Counts of the last epoch are not new, but spread until all peers have equal lines.
       const { censusMs } = this.#context.limits
-      soonMs = Math.min(soonMs ?? censusMs, what === 'failed' ? censusMs / 5 : censusMs)
+      const withinMs = what === undefined ? censusMs * 5 : what === 'failed' ? censusMs / 5 : censusMs
+      soonMs = Math.min(soonMs ?? withinMs, withinMs)
     }
     return soonMs
-  }
-
-  /** The most urgent sketch that gained peers. Those that the last epoch had counted are not new. */
-  #mostUrgentNew(key: string, line: Line, merged: Line): Counted | undefined {
-    const before = this.#previous.get(key)
-    const isNew = (what: Counted): boolean => {
-      const sketch = merged[what]
-      if (sketch === undefined || sketch === line[what]) return false
-      const last = before?.[what]
-      if (last === undefined) return true
-      const known = union(line[what] ?? EMPTY, last)
-      return union(known, sketch) !== known
-    }
-    return isNew('failed') ? 'failed' : COUNTED.find(isNew)
   }
 
   #send(to: string, answer: boolean, before: boolean): void {
@@ -447,20 +346,6 @@ export class Census {
       before: before ? [...this.#previous.values()] : [],
       whole: this.#isComplete
     }
-  }
-
-  #sketch(key: string, what: Counted): Sketch {
-    const line = this.#lineAt(this.#lines, key)
-    const last = this.#lineAt(this.#previous, key)
-    return union(line?.[what] ?? EMPTY, last?.[what] ?? EMPTY)
-  }
-
-  /** Peers that run this version or a later one. */
-  #reached(object: string, version: number): Sketch {
-    let all = EMPTY
-    for (const [key, one] of this.#refresh().byKey)
-      if (one.object === object && one.entry.version >= version) all = union(this.#sketch(key, 'run'), all)
-    return all
   }
 
   /** Recomputes the counted versions after a change of log or statements. */
@@ -485,35 +370,6 @@ export class Census {
     this.#addOwn()
     return counted
   }
-}
-
-/** Simulated peers that share a schema share this. */
-const COUNTED_BY = new WeakMap<Schema, CountedVersions>()
-
-function countedVersions(schema: Schema): CountedVersions {
-  const known = COUNTED_BY.get(schema)
-  if (known !== undefined) return known
-  const byObject = new Map<string, CountedVersion[]>()
-  for (const [object, versions] of schema.lineages) {
-    const counted = versions.slice(-MAX_COUNTED_VERSIONS).map(({ entry }): CountedVersion => {
-      const short = shortHash(entry.hash)
-      return { key: keyOf(object, short), object, short, entry }
-    })
-    byObject.set(object, counted)
-  }
-  const byKey = new Map([...byObject.values()].flat().map((one) => [one.key, one]))
-  const counted = { byKey, byObject }
-  COUNTED_BY.set(schema, counted)
-  return counted
-}
-
-/**
- * Peers that still are what they were counted as. `counted` includes those that moved on, and `all - beyond` does not, but its error grows
- * with `all`: so it is used only where the two differ by more than a standard deviation.
- */
-function countCurrent(counted: number, all: number, beyond: number): number {
-  const current = Math.max(0, all - beyond)
-  return counted - current > Math.sqrt((counted * all) / REGISTERS) ? current : counted
 }
 
 const same = (a: Count, b: Count): boolean => a.object === b.object && a.entry === b.entry && a.what === b.what

@@ -199,8 +199,7 @@ export class JudgedPeers {
 
   #announce({ filter }: Ranking, peer: string): void {
     if (filter === undefined || this.#changed.includes(peer)) return
-    if (this.#changed === NO_PEERS) this.#changed = []
-    this.#changed.push(peer)
+    this.#changed = [...this.#changed, peer]
     this.#context.report('judgedPeers')
   }
 

@@ -290,11 +290,9 @@ function withSince(
   time: number,
   movedS: number
 ): Readonly<Record<string, ObjectRecord>> {
-  // V8 optimizes a `for … in` here and throws that away, again and again.
   const names = Object.keys(objects)
   let isSame = names.length === Object.keys(before).length
-  for (let at = 0; at < names.length; at++) {
-    const name = names[at]!
+  for (const name of names) {
     const object = objects[name]!
     const last = before[name]
     const isStill = last?.since !== undefined && isSameStage(last, object)

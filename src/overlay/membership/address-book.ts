@@ -1,5 +1,6 @@
 /** Where peers can be dialled: from their records, the passive view, the configuration, and contacts of earlier runs (SPEC O2, O10). */
 
+import { listOf } from '../../small-map.ts'
 import type { View } from '../gossip/view.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { hasLeft } from '../protocol/record.ts'
@@ -113,8 +114,7 @@ export class AddressBook {
     }
     // A peer that has just started knows few others, and must not overwrite the contacts that it needs to join.
     if (contacts.length < count || (areCurrent && contacts.length === count)) return
-    // A copy has no spare capacity.
-    this.#persisted = contacts.slice()
+    this.#persisted = listOf(contacts)
     this.#context.outbox.persist('contacts', this.#persisted)
   }
 

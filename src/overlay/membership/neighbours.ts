@@ -51,10 +51,6 @@ interface Dial {
   unanswered?: number
 }
 
-/** Empty maps that all peers share, since most peers of a simulated fleet neither dial nor ask. */
-const NO_ASKS = new SmallMap<string, number>()
-const NO_DIALS = new SmallMap<string, Dial>()
-
 export class Neighbours {
   readonly #context: PeerContext
   readonly #view: View
@@ -65,8 +61,8 @@ export class Neighbours {
   /** This peer leaves the fleet, or has left it. */
   isClosed = false
   /** Peer → when it was asked to become a neighbour, ms. */
-  #asked = NO_ASKS
-  #dials = NO_DIALS
+  readonly #asked = new SmallMap<string, number>()
+  readonly #dials = new SmallMap<string, Dial>()
   /** Time of the last exploration, ms, and the wait for the next one, as a factor of the mean. */
   #exploredAt = 0
   #exploreFactor = 0
@@ -118,10 +114,7 @@ export class Neighbours {
   /** `tick` has nothing to do, whichever peers are connected. */
   get isIdle(): boolean {
     return (
-      this.#asked === NO_ASKS &&
-      this.#dials === NO_DIALS &&
-      this.#view.groupMembers.size === 0 &&
-      this.missingCount === 0
+      this.#asked.size === 0 && this.#dials.size === 0 && this.#view.groupMembers.size === 0 && this.missingCount === 0
     )
   }
 
@@ -140,7 +133,7 @@ export class Neighbours {
     const isDialled = this.#dials.get(peer)?.underWay === true
     // It takes the place of another neighbour, as an explored peer does.
     if (isDialled && this.#isLateSeed(peer)) this.#exploredPeer = peer
-    this.#forgetDial(peer)
+    this.#dials.delete(peer)
     if (isDialled && !this.has(peer) && this.#wants(peer)) this.#ask(peer, now)
   }
 
@@ -151,11 +144,11 @@ export class Neighbours {
 
   onDisconnected(peer: string, now: number): void {
     this.#context.connected = without(this.#context.connected, peer)
-    this.#forgetAsk(peer)
+    this.#asked.delete(peer)
     if (!this.#remove(peer)) return
     // It is probably restarting.
     if (this.#isGroup(peer) || this.missingCount > 0)
-      this.#setDial(peer, { failures: 0, notBefore: now + this.#jitter(FIRST_RETRY_MS), underWay: false })
+      this.#dials.set(peer, { failures: 0, notBefore: now + this.#jitter(FIRST_RETRY_MS), underWay: false })
   }
 
   /** Whether the last dials went unanswered. False for a peer that this one has no reason to dial. */
@@ -174,7 +167,7 @@ export class Neighbours {
     const isAbsent = unanswered >= DIALS_TO_ABSENT && this.size > 0 && !this.#isGroup(peer)
     const absentMs = this.missingCount > 0 ? MAX_ABSENT_MS : MAX_LATE_SEED_MS
     const waitMs = Math.min(isAbsent ? absentMs : MAX_RETRY_MS, FIRST_RETRY_MS * 2 ** Math.min(failures, 13))
-    this.#setDial(peer, { failures, notBefore: now + this.#jitter(waitMs), underWay: false, unanswered })
+    this.#dials.set(peer, { failures, notBefore: now + this.#jitter(waitMs), underWay: false, unanswered })
     this.#boundDials()
     if (unanswered >= DIALS_TO_REVERSAL && this.#wants(peer)) this.#requestReversal(peer, now)
   }
@@ -199,14 +192,14 @@ export class Neighbours {
       case 'accept':
         this.#addIntroduced(message, now)
         // The answer came after the time-out, and another peer has the slot. `leave` keeps the sets symmetric.
-        if (!this.#forgetAsk(from) && !this.has(from) && !this.#wants(from)) {
+        if (!this.#asked.delete(from) && !this.has(from) && !this.#wants(from)) {
           this.#send(from, 'leave')
           return undefined
         }
         if (from === this.#exploredPeer && this.#countStrangers() >= this.#context.limits.degree) this.#evictStranger()
         return this.#add(from)
       case 'refuse':
-        this.#forgetAsk(from)
+        this.#asked.delete(from)
         for (const contact of message.contacts ?? []) this.#book.addContact(contact, now)
         this.#onRefused(from, now)
         return undefined
@@ -245,7 +238,7 @@ export class Neighbours {
 
   /** Gives up a neighbour. */
   release(peer: string): void {
-    this.#forgetAsk(peer)
+    this.#asked.delete(peer)
     if (this.#remove(peer)) this.#send(peer, 'leave')
   }
 
@@ -259,14 +252,14 @@ export class Neighbours {
   #onRefused(peer: string, now: number): void {
     const failures = (this.#dials.get(peer)?.failures ?? 0) + 1
     const waitMs = Math.min(MAX_REFUSAL_MS, MAX_RETRY_MS * 2 ** Math.min(failures - 1, 10))
-    this.#setDial(peer, { failures, notBefore: now + this.#jitter(waitMs), underWay: false })
+    this.#dials.set(peer, { failures, notBefore: now + this.#jitter(waitMs), underWay: false })
     this.#boundDials()
   }
 
   /** Dials and asks for missing neighbours. Returns when the next attempt is due, ms. */
   tick(now: number): number {
     if (this.#asked.size > 0)
-      for (const [peer, at] of this.#asked) if (at + ASK_TIMEOUT_MS <= now) this.#forgetAsk(peer)
+      for (const [peer, at] of this.#asked) if (at + ASK_TIMEOUT_MS <= now) this.#asked.delete(peer)
     let next = Number.POSITIVE_INFINITY
     const group = this.#view.groupMembers
     if (group.size > 0) for (const peer of group) if (!this.has(peer)) next = Math.min(next, this.#pursue(peer, now))
@@ -378,13 +371,12 @@ export class Neighbours {
     for (const dial of this.#dials.values()) if (dial.underWay) underWay += 1
     if (underWay >= MAX_DIALS) return false
     const { failures = 0, unanswered = 0 } = this.#dials.get(peer) ?? {}
-    this.#setDial(peer, { failures, notBefore: now, underWay: true, unanswered })
+    this.#dials.set(peer, { failures, notBefore: now, underWay: true, unanswered })
     this.#context.outbox.send({ type: 'connect', peer, addresses: this.#book.dialAddresses(peer) })
     return true
   }
 
   #ask(peer: string, now: number): void {
-    if (this.#asked === NO_ASKS) this.#asked = new SmallMap()
     this.#asked.set(peer, now)
     const record = this.#ownRecord.bytes
     const own = record === undefined ? {} : { record }
@@ -412,7 +404,7 @@ export class Neighbours {
   }
 
   #add(peer: string): string | undefined {
-    this.#forgetAsk(peer)
+    this.#asked.delete(peer)
     if (this.has(peer)) return undefined
     this.#context.neighbours = this.#context.neighbours.concat([peer])
     this.#shareList()
@@ -454,26 +446,10 @@ export class Neighbours {
     return this.#view.groupMembers.has(peer)
   }
 
-  /** Returns whether the peer was asked. */
-  #forgetAsk(peer: string): boolean {
-    const was = this.#asked.delete(peer)
-    if (was && this.#asked.size === 0) this.#asked = NO_ASKS
-    return was
-  }
-
-  #forgetDial(peer: string): void {
-    if (this.#dials.delete(peer) && this.#dials.size === 0) this.#dials = NO_DIALS
-  }
-
-  #setDial(peer: string, dial: Dial): void {
-    if (this.#dials === NO_DIALS) this.#dials = new SmallMap()
-    this.#dials.set(peer, dial)
-  }
-
   #boundDials(): void {
     for (const [peer, dial] of this.#dials) {
       if (this.#dials.size <= MAX_DIALS_REMEMBERED) return
-      if (!dial.underWay) this.#forgetDial(peer)
+      if (!dial.underWay) this.#dials.delete(peer)
     }
   }
 

@@ -9,17 +9,14 @@ type Work = Extract<
   { type: 'run' | 'ask-schedule' | 'store-piece' | 'reuse-pieces' | 'unpack' | 'remove-bundle' }
 >
 
-const NOTHING: Effect[] = []
-const NONE: never[] = []
 const OPEN = { admission: OPEN_FLEET }
 
 export class Outbox {
-  /** Undefined in most steps. */
+  /** All four are undefined between steps, and in most steps. */
   #put: SmallMap<string, unknown> | undefined
   #delete: SmallSet<string> | undefined
-  /** Most steps have none: then all outboxes share one list, which is never written. */
-  #sends: Effect[] = NOTHING
-  #runs: Effect[] = NOTHING
+  #sends: Effect[] | undefined
+  #runs: Effect[] | undefined
   /** Decides for all components which messages a peer may receive (SPEC A4). */
   readonly #context: { readonly admission: Admission }
 
@@ -42,38 +39,23 @@ export class Outbox {
   /** Messages, connections, answers and alarms. Returns false if admission withholds the message. */
   send(effect: Exclude<Effect, Work | { type: 'persist' }>): boolean {
     if (effect.type === 'send' && !this.#context.admission.maySend(effect.to, effect.message.kind)) return false
-    if (this.#sends === NOTHING) this.#sends = [effect]
+    if (this.#sends === undefined) this.#sends = [effect]
     else this.#sends.push(effect)
     return true
   }
 
   /** Work for the host or the piece store, answered by a completion event. */
   run(effect: Work): void {
-    if (this.#runs === NOTHING) this.#runs = [effect]
+    if (this.#runs === undefined) this.#runs = [effect]
     else this.#runs.push(effect)
   }
 
   drain(): Effect[] {
-    const isDurable = this.#put !== undefined || this.#delete !== undefined
-    if (!isDurable && this.#runs === NOTHING) return this.#taken()
-    const sends = this.#taken()
-    const runs = this.#runs
-    const first = isDurable ? 1 : 0
-    const effects = new Array<Effect>(first + sends.length + runs.length)
-    if (isDurable) {
-      effects[0] = { type: 'persist', put: this.#put?.pairs() ?? NONE, delete: this.#delete?.list() ?? NONE }
-      this.#put = undefined
-      this.#delete = undefined
-    }
-    for (let at = 0; at < sends.length; at++) effects[first + at] = sends[at]!
-    for (let at = 0; at < runs.length; at++) effects[first + sends.length + at] = runs[at]!
-    this.#runs = NOTHING
+    const effects = this.#sends ?? []
+    if (this.#put !== undefined || this.#delete !== undefined)
+      effects.unshift({ type: 'persist', put: this.#put?.pairs() ?? [], delete: this.#delete?.list() ?? [] })
+    if (this.#runs !== undefined) effects.push(...this.#runs)
+    this.#put = this.#delete = this.#sends = this.#runs = undefined
     return effects
-  }
-
-  #taken(): Effect[] {
-    const sends = this.#sends
-    this.#sends = NOTHING
-    return sends
   }
 }

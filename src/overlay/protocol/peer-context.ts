@@ -105,10 +105,10 @@ export class PeerContext {
     return this.authority.hash53(text)
   }
   isConnected(peer: string): boolean {
-    return holds(this.connected, peer)
+    return this.connected.includes(peer)
   }
   isNeighbour(peer: string): boolean {
-    return holds(this.neighbours, peer)
+    return this.neighbours.includes(peer)
   }
   /** Some object waits for what others show: their records are needed soon, not only for the sample. */
   awaitsOthers(): boolean {
@@ -136,12 +136,6 @@ export class PeerContext {
     const { own } = this.admission
     return Math.max(this.statements.signedAt, own !== undefined && own.number < own.expires ? own.number : 0)
   }
-}
-
-/** `includes` of strings takes several times as long. */
-function holds(peers: readonly string[], peer: string): boolean {
-  for (let at = 0; at < peers.length; at++) if (peers[at] === peer) return true
-  return false
 }
 
 /** Peers of one configuration share it: a simulated fleet has one. */
