@@ -128,7 +128,6 @@ export class Neighbours {
   onConnected(peer: string, now: number): void {
     this.#reversal?.onConnected(peer)
     if (!this.isConnected(peer)) this.#context.connected = this.#context.connected.concat([peer])
-    this.#shareList()
     // The side that dialled sends the `ask`.
     const isDialled = this.#dials.get(peer)?.underWay === true
     // It takes the place of another neighbour, as an explored peer does.
@@ -407,23 +406,13 @@ export class Neighbours {
     this.#asked.delete(peer)
     if (this.has(peer)) return undefined
     this.#context.neighbours = this.#context.neighbours.concat([peer])
-    this.#shareList()
     return peer
   }
 
   #remove(peer: string): boolean {
     const before = this.#context.neighbours
     this.#context.neighbours = without(before, peer)
-    this.#shareList()
     return this.#context.neighbours.length < before.length
-  }
-
-  /** Lets both lists be one array while they are equal, which saves memory in simulated fleets. */
-  #shareList(): void {
-    const [one, other] = [this.#context.connected, this.#context.neighbours]
-    if (one === other || one.length !== other.length) return
-    for (const peer of one) if (!this.has(peer)) return
-    this.#context.neighbours = one
   }
 
   #evictStranger(): string | undefined {
