@@ -221,8 +221,7 @@ export class Peer {
   recheck(components: readonly ComponentName[]): Effect[] {
     this.#components.retention.recheck()
     this.#host.permit.recheck()
-    for (const name of components) this.#reconciler.wake(name)
-    this.#settle()
+    this.#settle(components)
     return this.#context.outbox.drain()
   }
 
@@ -556,11 +555,11 @@ export class Peer {
   }
 
   /** Runs the components that the event concerns. */
-  #settle(): void {
+  #settle(woken?: readonly ComponentName[]): void {
     // Only `boot` says what the disk holds. The host's clock may be set before that.
     if (!this.#hasBooted) return
     if (this.#context.changes.size > 0 && this.#knownLog !== this.log.size) this.#onLogChange()
-    this.#wake(this.#reconciler.run(this.now))
+    this.#wake(this.#reconciler.run(this.now, woken))
   }
 
   #wake(at: number): void {

@@ -3,7 +3,6 @@
  * `COMPONENTS` until none is left.
  */
 
-import { SmallSet } from '../small-map.ts'
 import { announce } from './announce.ts'
 import { PATIENCE_MS } from './bundles/retention.ts'
 import type { Components } from './components.ts'
@@ -12,6 +11,7 @@ import type { Change } from './protocol/changes.ts'
 /** Turns in one step; what is unsettled then goes on in the next step. */
 const MAX_TURNS = 4
 const NEVER = Number.POSITIVE_INFINITY
+const NONE: readonly ComponentName[] = []
 
 interface Component {
   readonly name: ComponentName
@@ -131,21 +131,19 @@ export const COMPONENT_NAMES: readonly ComponentName[] = COMPONENTS.map(({ name 
 
 /** The same table by change. */
 const READERS = Map.groupBy(
-  COMPONENTS.flatMap(({ name, wokenBy, wokenIf = {} }) => [
-    ...wokenBy.map((change) => ({ change, name, isConcerned: undefined })),
-    ...Object.entries(wokenIf).map(([change, isConcerned]) => ({ change, name, isConcerned }))
+  COMPONENTS.flatMap(({ wokenBy, wokenIf = {} }, place) => [
+    ...wokenBy.map((change) => ({ change, place, isConcerned: undefined })),
+    ...Object.entries(wokenIf).map(([change, isConcerned]) => ({ change, place, isConcerned }))
   ]),
   ({ change }) => change
 )
 
 export class Reconciler {
   readonly #peer: Components
-  /** At the start all run but `judged`, which only passes on what has changed. */
-  readonly #woken = new SmallSet<ComponentName>(COMPONENT_NAMES.filter((name) => name !== 'judged'))
-  /** When each of `COMPONENTS` has something to do without a change, ms. */
-  readonly #dueAt = COMPONENTS.map(() => NEVER)
+  /** When each of `COMPONENTS` runs next, ms. At the start all are due but `judged`, which only passes on what has changed. */
+  readonly #dueAt = COMPONENTS.map(({ name }) => (name === 'judged' ? NEVER : 0))
   /** The first of these times. */
-  #nextAt = NEVER
+  #nextAt = 0
 
   constructor(peer: Components) {
     this.#peer = peer
@@ -155,20 +153,17 @@ export class Reconciler {
     return Object.fromEntries(COMPONENT_NAMES.map((name, place) => [name, this.#dueAt[place]!]))
   }
 
-  /** The component runs before the step ends, whatever has changed. */
-  wake(name: ComponentName): void {
-    this.#woken.add(name)
-  }
-
-  /** Runs what is due. Returns when to run again without an event, ms. */
-  run(now: number): number {
+  /** Runs what is due. Returns when to run again without an event, ms. @param woken components that run whatever has changed */
+  run(now: number, woken: readonly ComponentName[] = NONE): number {
     const { departure } = this.#peer.host
     if (departure.isGone) return departure.tick(now)
     const isLeaving = departure.isOrdered
-    // What keeps it here may be any of many things.
-    if (isLeaving) this.wake('objects')
-    this.#wakeReaders()
-    for (let turn = 0; this.#woken.size > 0 || this.#nextAt <= now; turn++) {
+    if (this.#nextAt <= now) this.#wakeEarly(now)
+    this.#wakeReaders(now)
+    for (const name of woken) this.#wake(COMPONENT_NAMES.indexOf(name), now)
+    // What keeps a peer from leaving may be any of many things.
+    if (isLeaving) this.#wake(COMPONENT_NAMES.indexOf('objects'), now)
+    for (let turn = 0; this.#nextAt <= now; turn++) {
       if (turn === MAX_TURNS) return now
       this.#turn(now)
       if (isLeaving && this.#peer.obstacleToLeaving() === undefined) return this.#leave(now)
@@ -177,27 +172,31 @@ export class Reconciler {
   }
 
   #turn(now: number): void {
-    const isTimed = this.#nextAt <= now
-    let next = NEVER
     for (let place = 0; place < COMPONENTS.length; place++) {
-      const { name, earliestAt, tick } = COMPONENTS[place]!
-      const dueAt = this.#dueAt[place]!
-      const isDue = isTimed && Math.min(dueAt, earliestAt?.(this.#peer, dueAt) ?? NEVER) <= now
-      if (this.#woken.delete(name) || isDue) {
-        this.#dueAt[place] = tick(this.#peer, now) ?? NEVER
-        this.#wakeReaders()
-      }
-      next = Math.min(next, this.#dueAt[place]!)
+      if (this.#dueAt[place]! > now) continue
+      this.#dueAt[place] = COMPONENTS[place]!.tick(this.#peer, now) ?? NEVER
+      this.#wakeReaders(now)
     }
-    this.#nextAt = next
+    this.#nextAt = this.#dueAt.reduce((first, at) => Math.min(first, at))
   }
 
-  #wakeReaders(): void {
+  #wakeReaders(now: number): void {
     const { changes } = this.#peer.context
     if (changes.size === 0) return
     for (const change of changes)
-      for (const { name, isConcerned } of READERS.get(change)!) if (isConcerned?.(this.#peer) ?? true) this.wake(name)
+      for (const { place, isConcerned } of READERS.get(change)!)
+        if (isConcerned?.(this.#peer) ?? true) this.#wake(place, now)
     changes.clear()
+  }
+
+  #wakeEarly(now: number): void {
+    for (let place = 0; place < COMPONENTS.length; place++)
+      if ((COMPONENTS[place]!.earliestAt?.(this.#peer, this.#dueAt[place]!) ?? NEVER) <= now) this.#wake(place, now)
+  }
+
+  #wake(place: number, now: number): void {
+    this.#dueAt[place] = now
+    this.#nextAt = now
   }
 
   /** O12: the last record, then the neighbours are given up. */

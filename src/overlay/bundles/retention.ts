@@ -170,7 +170,8 @@ export class BundleRetention {
     // Each of the three only grows.
     const words = log.size + statements.size + this.pieces.arrivals
     // States are immutable, so an unchanged part is the same object.
-    const parts = hosted.flatMap(({ state }) => [state.current, wayOf(state), state.futures])
+    const parts: unknown[] = []
+    for (const { state } of hosted) parts.push(state.current, wayOf(state), state.futures)
     const seen = this.#seenObjects
     if (words === this.#seenWords && parts.length === seen.length && parts.every((part, at) => part === seen[at]))
       return false

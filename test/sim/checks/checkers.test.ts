@@ -97,7 +97,7 @@ describe('sim/checks/checkers: each one finds a defect planted in the real peer'
     const result = runDefective({
       alter: (effects) => {
         const serves = effects.filter((effect) => effect.type === 'run' && effect.command.command === 'serve')
-        return [...serves, ...effects.filter((effect) => !serves.includes(effect))]
+        return serves.length > 0 ? serves : effects
       }
     })
     found(result, 'M13', /the durable commit names attempt/)

@@ -9,7 +9,7 @@ const NOW = Date.UTC(2026, 5)
 function problems(...aheadMs: number[]): (string | undefined)[] {
   const neighbours = aheadMs.map((_, at) => `neighbour${at}`)
   const timeAt = (now: number) => now
-  const context = { neighbours, clockAheadMs: 0, signedAt: 0, timeAt, startTimeAt: timeAt, mark: () => undefined }
+  const context = { neighbours, clockAheadMs: 0, signedAt: 0, timeAt, startTimeAt: timeAt, report: () => undefined }
   const clock = new ClockSkew(context as unknown as PeerContext)
   for (const [at, ms] of aheadMs.entries()) clock.onPeerTime(neighbours[at]!, NOW + ms, NOW)
   return [clock.problem(NOW), clock.problem(NOW, 2)]
