@@ -9,23 +9,27 @@ import type { PeerContext } from '../protocol/peer-context.ts'
 import type { Bundle, HolderSearch } from './bundle-state.ts'
 import { likelyKeepers } from './keepers.ts'
 import type { Choice } from './rarest-piece.ts'
+import type { UploadHours } from './upload-hours.ts'
 
 export interface Searcher {
   readonly context: PeerContext
   readonly view: View
   readonly membership: Membership
+  /** Undefined: this peer sends pieces at any time. */
+  readonly hours: UploadHours | undefined
 }
 
 /** Returns the request to make now, or when the next one is due, ms. */
 export function searchHolder(searcher: Searcher, bundle: Bundle, now: number): Choice | number {
-  const { context } = searcher
+  const { context, hours } = searcher
   const { roundMaxMs, keepMs, pieceTimeoutMs } = context.limits
   bundle.search ??= { at: undefined, backoffMs: pieceTimeoutMs, count: 0, dialledKeeper: undefined }
   const { search } = bundle
   search.at ??= now + search.backoffMs
   if (now < search.at) return search.at
   // Stays below `keepMs`, so that a holder that does not need the bundle does not delete it between two requests.
-  search.backoffMs = Math.min(2 * search.backoffMs, Math.max(Math.min(roundMaxMs, keepMs / 2), pieceTimeoutMs))
+  const mostMs = Math.max(Math.min(roundMaxMs, keepMs / 2), pieceTimeoutMs, hours?.pauseMs(bundle.version) ?? 0)
+  search.backoffMs = Math.min(2 * search.backoffMs, mostMs)
   search.at = now + search.backoffMs
   search.count += 1
   const index = context.generator.pick([...bundle.held.complement()])

@@ -58,9 +58,9 @@ export class PieceTransfer {
   constructor(context: PeerContext, view: View, membership: Membership) {
     this.#context = context
     this.#view = view
-    this.#requests = new PieceRequests({ context, view, membership }, this.#bundles)
     const { uploadHours } = context.init
     if (uploadHours !== undefined) this.#hours = new UploadHours(uploadHours, context, view)
+    this.#requests = new PieceRequests({ context, view, membership, hours: this.#hours }, this.#bundles)
   }
 
   boot(bundles: EventOf<'boot'>['bundles']): void {

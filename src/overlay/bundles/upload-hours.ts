@@ -42,6 +42,15 @@ export class UploadHours {
     return isRepair || this.#isHastened(version) ? undefined : this.#opensAt()
   }
 
+  /**
+   * For how long a search for a bundle may pause, ms. Holders mostly have the same hours, and announce it when these begin. Only of the
+   * newest version: a holder may delete another one for which nobody asks.
+   */
+  pauseMs(version: number): number {
+    const opensAt = version === this.#context.log.head.version ? this.opensFor(version) : undefined
+    return opensAt === undefined ? 0 : Math.ceil(opensAt - this.#context.unixTime())
+  }
+
   /** Whether an operator hastened this version or a later one, which peers reach through this one. */
   #isHastened(version: number): boolean {
     const { log, statements } = this.#context

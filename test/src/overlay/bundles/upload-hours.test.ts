@@ -67,6 +67,25 @@ describe('upload hours (SPEC B9)', () => {
     assert.equal(entry.version, later.version - 1)
   })
 
+  it('a peer that lacks the newest bundle asks for it ever more rarely until they begin, and then as ever', () => {
+    const { peer, at } = sender(1)
+    at(7)
+    const { bytes } = peer.world.makeEntry({ lineages: ['A'], schedule, pieces: 1, future: true, past: true })
+    peer.step({ type: 'published', from: 'peer-b', topic: 'entry', bytes })
+    const wantsIn = (hours: number): number => {
+      let wants = 0
+      for (const end = peer.now + hours * HOUR_MS; peer.now < end; peer.now += 60_000)
+        for (const effect of peer.step({ type: 'wake' })) {
+          if (effect.type !== 'send' || effect.message.kind !== 'want') continue
+          wants += 1
+          peer.step({ type: 'message', from: effect.to, message: { ...effect.message, kind: 'lack' } })
+        }
+      return wants
+    }
+    const [day, night] = [wantsIn(15), wantsIn(1)]
+    assert.ok(day > 3 && day < 20 && night > 25, `${day} requests by day, ${night} in the first hour`)
+  })
+
   for (const [title, version, replaces] of [
     ['a peer that has no version yet gets it at any time', 0, false],
     ['so does one that runs it already', 2, false],
