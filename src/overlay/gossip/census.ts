@@ -175,9 +175,11 @@ export class Census {
     if (message.epoch > this.#epoch && this.#mayEnter(message.epoch, now)) this.#enter(message.epoch, now)
     let soonMs: number | undefined
     if (message.epoch === this.#epoch) {
-      soonMs = this.#merge(this.#lines, message.lines, now)
+      // What a peer that has just started learns from one that ran is no news to others.
+      const isNews = this.#isComplete || !message.whole
+      soonMs = this.#merge(this.#lines, message.lines, isNews, now)
       if (message.before.length > 0) {
-        this.#merge(this.#previous, message.before, now)
+        this.#merge(this.#previous, message.before, isNews, now)
         // `tick` drops them once this epoch has settled.
         this.#context.report('epoch')
       }
@@ -195,8 +197,14 @@ export class Census {
   #noteNews(key: string, before: Sketch | undefined, now: number): void {
     const share = leastNews(this.#context.log.schema, key)
     if (share === undefined) return
-    const count = share === 0 ? 0 : estimate(this.#lines.get(key)?.run ?? EMPTY)
-    if (share === 0 || count - estimate(before ?? EMPTY) >= share * count) this.#pace.onUrgentNews(now)
+    if (share === 0 || this.#hasGrown(key, before ?? EMPTY, share)) this.#pace.onUrgentNews(now)
+  }
+
+  /** Peers that the last epoch had counted are not new: each epoch would begin with a burst. */
+  #hasGrown(key: string, before: Sketch, share: number): boolean {
+    const last = this.#previous.get(key)?.run ?? EMPTY
+    const count = estimate(union(this.#lines.get(key)?.run ?? EMPTY, last))
+    return count - estimate(union(before, last)) >= share * count
   }
 
   /** The estimated numbers of peers; undefined while the census is incomplete. */
@@ -312,7 +320,7 @@ export class Census {
   }
 
   /** Merges a neighbour's lines. Returns within which time the result should spread, ms; undefined if nothing changed. */
-  #merge(lines: Lines, theirs: MessageOf<'census'>['lines'], now: number): number | undefined {
+  #merge(lines: Lines, theirs: MessageOf<'census'>['lines'], isNews: boolean, now: number): number | undefined {
     let soonMs: number | undefined
     const { byObject } = this.#refresh()
     for (const other of theirs) {
@@ -325,7 +333,7 @@ export class Census {
       lines.set(key, merged)
       this.#digest = undefined
       const what = mostUrgentNew(line, merged, this.#previous.get(key))
-      if (what !== undefined) this.#noteNews(key, what === 'failed' ? undefined : line.run, now)
+      if (isNews && what !== undefined) this.#noteNews(key, what === 'failed' ? undefined : line.run, now)
       // Counts of the last epoch are not new, but spread until all peers have equal lines.
       const { censusMs } = this.#context.limits
       const withinMs = what === undefined ? censusMs * 5 : what === 'failed' ? censusMs / 5 : censusMs

@@ -114,7 +114,7 @@ export class JudgedPeers {
   /** Whether schedules judge by this peer: others wait for its record, as they do not for that of a peer which is far behind. */
   isAwaited(peer: string): boolean {
     if (watchedBy(this.#context.log.schema).panels.length === 0) return false
-    return this.#current().some((one) => one.filter !== undefined && isJudgedAt(one, indexIn(one.ranked, peer)))
+    return this.#current().some((one) => one.filter !== undefined && isJudgedAt(one, this.#indexIn(one, peer)))
   }
 
   /** Whether a record that is not stored yet would be pinned. */
@@ -142,7 +142,7 @@ export class JudgedPeers {
   }
 
   #update(one: Ranking, record: PeerRecord): void {
-    const at = indexIn(one.ranked, record.peer)
+    const at = this.#indexIn(one, record.peer)
     const place = this.#rank(record, one)
     if (at >= 0 && one.ranked[at]!.place === place) {
       const before = one.ranked[at]!.state
@@ -166,7 +166,7 @@ export class JudgedPeers {
   /** The view dropped the record of a peer. */
   onRemoved(peer: string): void {
     for (const one of this.#rankings) {
-      const at = indexIn(one.ranked, peer)
+      const at = this.#indexIn(one, peer)
       if (at >= 0) this.#remove(one, at)
     }
   }
@@ -314,6 +314,16 @@ export class JudgedPeers {
     return isOutside ? undefined : place
   }
 
+  /** Where a peer is ranked; −1 if it is not. It has its own place there, less the versions that it was behind. */
+  #indexIn({ salt, ranked }: Ranking, peer: string): number {
+    if (ranked.length === 0) return -1
+    const own = this.#place(salt, peer)
+    for (let behind = 0; own - behind >= ranked[0]!.place; behind++)
+      for (let at = firstAbove(ranked, own - behind) - 1; ranked[at]?.place === own - behind; at--)
+        if (ranked[at]!.peer === peer) return at
+    return -1
+  }
+
   /** Whether the peer will come to run upgrades of the object. */
   #mayBe(record: PeerRecord, object: string): boolean {
     if (record.objects[object] === undefined || hasLeft(record)) return false
@@ -360,7 +370,7 @@ export class JudgedPeers {
     // Whose changes are not passed on needs no look at who is new.
     if (one.filter === undefined) return
     for (const [at, { peer, state }] of one.ranked.slice(0, one.most).entries()) {
-      const last = indexIn(before, peer)
+      const last = before.findIndex((other) => other.peer === peer)
       // One that was not judged may have shown long ago what others do not know yet.
       const shown = last < 0 || last >= judgedBefore ? 'waits' : before[last]!.state
       if (last < 0 || (isNews(shown, state, one.filter) && isJudgedAt(one, at))) this.#announce(one, peer)
@@ -415,8 +425,7 @@ export class JudgedPeers {
   /** Returns whether the peer is pinned now. */
   #insert(one: Ranking, record: PeerRecord, place: number): boolean {
     const { ranked, most } = one
-    const after = ranked.findIndex((other) => other.place > place)
-    const at = after < 0 ? ranked.length : after
+    const at = firstAbove(ranked, place)
     ranked.splice(at, 0, candidate(record, place, one.judged))
     this.#noteMember(one)
     if (at < most) this.#onMoved(one)
@@ -464,7 +473,16 @@ const isOf = ({ salt, object, filter }: Ranking, own: Judged, wanted: Filter): b
   filter !== undefined &&
   (filter === wanted || filterKey(filter) === filterKey(wanted))
 
-const indexIn = (ranked: readonly Candidate[], peer: string): number => ranked.findIndex((one) => one.peer === peer)
+/** The index of the first candidate with a higher place; the length if there is none. */
+function firstAbove(ranked: readonly Candidate[], place: number): number {
+  let low = 0
+  for (let high = ranked.length; low < high; ) {
+    const middle = (low + high) >> 1
+    if (ranked[middle]!.place > place) high = middle
+    else low = middle + 1
+  }
+  return low
+}
 
 const pinnedBy = ({ ranked, most }: Ranking): readonly string[] => ranked.slice(0, most).map(({ peer }) => peer)
 

@@ -34,6 +34,10 @@ export class PeerTable<Known> {
   get values(): readonly Known[] {
     return this.#known
   }
+  /** `hashOf` each of `peers`. */
+  get hashes(): readonly number[] {
+    return this.#hashes
+  }
 
   has(peer: string): boolean {
     return this.#find(peer) >= 0

@@ -30,8 +30,10 @@ const NO_MEMBERS: ReadonlySet<string> = new Set()
 type Role = 'self' | 'member' | 'neighbour' | 'pinned' | 'stranger'
 
 /** A pseudorandom rank of a peer, another one for each salt. */
-export function rankOf(peer: string, salt: number): number {
-  let mixed = Math.imul(hashOf(peer) ^ salt, 0x85ebca6b)
+export const rankOf = (peer: string, salt: number): number => rankOfHash(hashOf(peer), salt)
+
+function rankOfHash(hash: number, salt: number): number {
+  let mixed = Math.imul(hash ^ salt, 0x85ebca6b)
   mixed = Math.imul(mixed ^ (mixed >>> 13), 0xc2b2ae35)
   return (mixed ^ (mixed >>> 16)) >>> 1
 }
@@ -125,12 +127,22 @@ export class View {
 
   /** An unbiased sample, for shares of the fleet: without peers that are known only because a version failed on them. */
   sample(): PeerRecord[] {
-    return this.all().flatMap(({ record }) => (this.isKnownAsFailed(record.peer) ? [] : [record]))
+    const biased = this.knownAsFailed()
+    return this.all().flatMap(({ record }) => (biased.has(record.peer) ? [] : [record]))
   }
 
-  /** Whether a peer is known only because a version failed on it, so that it says nothing of a share of the fleet. */
-  isKnownAsFailed(peer: string): boolean {
-    return this.#knownAsFailed.has(peer)
+  /**
+   * Peers that are known only because a version failed on them, so that they say nothing of a share of the fleet: they were offered for
+   * that, or they stayed for it when other strangers of their rank were evicted.
+   */
+  knownAsFailed(): ReadonlySet<string> {
+    const found = new Set(this.#knownAsFailed)
+    const last = found.size === 0 ? undefined : this.#lastStranger(false)
+    if (last === undefined) return found
+    const most = preferenceOf(last, this.#salt)
+    for (const { record, hasFailed } of this.all())
+      if (hasFailed && rankOf(record.peer, this.#salt) > most && this.#isStranger(record)) found.add(record.peer)
+    return found
   }
 
   // ---- what is stored
@@ -319,12 +331,16 @@ export class View {
     if (victim !== undefined) this.#remove(victim)
   }
 
-  #lastStranger(): SignedRecord | undefined {
+  #lastStranger(mayHaveFailed = true): SignedRecord | undefined {
     let last: SignedRecord | undefined
     let most = -1
-    for (const one of this.all()) {
+    const { hashes, values } = this.#records
+    for (let at = 0; at < hashes.length; at++) {
+      // No preference is above the rank, so most records need not be read.
+      if (rankOfHash(hashes[at]!, this.#salt) <= most) continue
+      const one = values[at]!
       const preference = preferenceOf(one, this.#salt)
-      if (preference <= most || !this.#isStranger(one.record)) continue
+      if (preference <= most || (one.hasFailed && !mayHaveFailed) || !this.#isStranger(one.record)) continue
       last = one
       most = preference
     }
@@ -390,6 +406,7 @@ export class View {
     const fresher: SignedRecord[] = []
     const pinned: SignedRecord[] = []
     const others: SignedRecord[] = []
+    const judged = this.judged.pinned
     for (const signed of this.all()) {
       const { record, stamp, hasFailed } = signed
       const known = theirs.get(record.peer)
@@ -398,7 +415,7 @@ export class View {
       } else if (hasLeft(record)) {
         // Not left to the sample: they are few, and their peers will not send them again.
         if (!this.#isForgettable(record)) fresher.push(signed)
-      } else if (this.judged.has(record.peer) || (room === 0 && hasFailed)) pinned.push(signed)
+      } else if (judged.has(record.peer) || (room === 0 && hasFailed)) pinned.push(signed)
       else others.push(signed)
     }
     const left = Math.max(0, room - pinned.length)

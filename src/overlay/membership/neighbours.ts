@@ -163,12 +163,17 @@ export class Neighbours {
     const failures = (this.#dials.get(peer)?.failures ?? 0) + 1
     const unanswered = (this.#dials.get(peer)?.unanswered ?? 0) + 1
     // Without any neighbour this peer may be the one that is cut off.
-    const isAbsent = unanswered >= DIALS_TO_ABSENT && this.size > 0 && !this.#isGroup(peer)
+    const isAbsent = unanswered >= this.#dialsToAbsent && this.size > 0 && !this.#isGroup(peer)
     const absentMs = this.missingCount > 0 ? MAX_ABSENT_MS : MAX_LATE_SEED_MS
-    const waitMs = Math.min(isAbsent ? absentMs : MAX_RETRY_MS, FIRST_RETRY_MS * 2 ** Math.min(failures, 13))
+    const waitMs = isAbsent ? absentMs : Math.min(MAX_RETRY_MS, FIRST_RETRY_MS * 2 ** failures)
     this.#dials.set(peer, { failures, notBefore: now + this.#jitter(waitMs), underWay: false, unanswered })
     this.#boundDials()
     if (unanswered >= DIALS_TO_REVERSAL && this.#wants(peer)) this.#requestReversal(peer, now)
+  }
+
+  /** While a small fleet forms its bootstrap peer may be a few minutes late. A large one has formed long ago. */
+  get #dialsToAbsent(): number {
+    return this.#context.fleet.replacesStrangers && this.missingCount === 0 ? DIALS_TO_UNREACHABLE : DIALS_TO_ABSENT
   }
 
   /** Returns the sender if it has just become a neighbour. */

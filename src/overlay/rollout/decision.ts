@@ -76,10 +76,13 @@ export class Decision {
     const { host, state } = this.#owner
     const facts = host.facts(target.entry, state.object)
     const { when, constraints } = target.upgrade.schedule
+    const isHastened = host.statements.hastened(target.entry.hash)
     let verdict!: Verdict
     const judged = (passedMs: number): Verdict => {
       verdict = evaluate(when, state.progress, passedMs, facts)
-      return evaluateConstraints(constraints, verdict.progress, passedMs, facts, state.current !== null)
+      // A guard counts no time, so it is not asked before its answer matters: it reads every record of the view.
+      const asked = verdict.go || isHastened ? facts : { ...facts, evidence: () => [] }
+      return evaluateConstraints(constraints, verdict.progress, passedMs, asked, state.current !== null)
     }
     const isHeld = this.#timer.evaluate(state.progress, now, judged, (next, durable) =>
       this.#owner.progress(next, durable)
@@ -104,7 +107,7 @@ export class Decision {
       )
       return { ...paused, reason: { ...paused.reason, statement: pause.hash } }
     }
-    if (!verdict.go && !host.statements.hastened(target.entry.hash)) return verdict
+    if (!verdict.go && !isHastened) return verdict
     if (host.departure.isOrdered) return wait('turn', 'this peer is leaving the fleet')
     if (now < this.#notBefore) return wait('turn', this.#obstacle, this.#notBefore - now)
     const obstacle = this.#owner.obstacle(target.version)

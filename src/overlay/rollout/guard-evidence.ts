@@ -64,6 +64,7 @@ export class Guards {
     const { self, statements, fleet } = this.#context
     // In a fleet larger than the view a failure arrives within minutes, and within hours that a peer runs the version.
     const timely = fleet.keepsEveryRecord ? undefined : this.#view.judged.pinned
+    const beside = this.#view.knownAsFailed()
     for (const { record } of this.#view.all()) {
       // A peer that rolled back itself asks only after a retry, which its own record may not show yet.
       if (record.peer === self || record.objects[object] === undefined || isWrittenOff(record, statements)) continue
@@ -73,7 +74,7 @@ export class Guards {
         if (timely?.has(record.peer) === false) counts.mayRun += 1
         continue
       }
-      if (!runs && this.#view.isKnownAsFailed(record.peer)) {
+      if (!runs && beside.has(record.peer)) {
         counts.failedBeside += 1
         blame(record.peer, 'failed', reason)
         continue

@@ -5,7 +5,7 @@ import { Census } from '../../../../src/overlay/gossip/census.ts'
 import { type Count, type Counted, keyOf } from '../../../../src/overlay/gossip/census-line.ts'
 import { leastNews } from '../../../../src/overlay/gossip/watched-upgrades.ts'
 import { BEYOND_VIEW } from '../../../../src/overlay/protocol/fleet-size.ts'
-import { EMPTY } from '../../../../src/overlay/protocol/hyperloglog.ts'
+import { EMPTY, withElement } from '../../../../src/overlay/protocol/hyperloglog.ts'
 import { type MessageOf, messageSchema } from '../../../../src/overlay/protocol/messages.ts'
 import type { PeerContext } from '../../../../src/overlay/protocol/peer-context.ts'
 import { DEFAULT_LIMITS } from '../../../../src/overlay/protocol/peer-defaults.ts'
@@ -147,6 +147,22 @@ function settled(peers: number, versions = 2, constraints: Constraint[] = [], wh
   return fleet
 }
 
+/** What a member sends to a peer that has just started. */
+function answerOf(fleet: Fleet, name: string): MessageOf<'census'> {
+  const { census, context } = fleet.members.get(name)!
+  const asks = { kind: 'census' as const, digest: '', epoch: 1, lines: [], before: [], whole: false, answer: true }
+  census.onMessage('late', asks, fleet.now)
+  const [effect] = context.outbox.drain()
+  assert.ok(effect?.type === 'send' && effect.message.kind === 'census')
+  return effect.message
+}
+
+/** Urgent counts reach 300 peers within six minutes. */
+function isSlow(fleet: Fleet, name: string): boolean {
+  fleet.members.get(name)!.context.time = fleet.now
+  return fleet.read(name, 1)!.newsMs > 10 * MINUTE
+}
+
 describe('census (SPEC O21 to O24)', () => {
   it('O21: all members converge to equal counts in few rounds, and then exchange none', () => {
     const fleet = settled(100)
@@ -236,6 +252,28 @@ describe('census (SPEC O21 to O24)', () => {
       sent += fleet.tell(MINUTE / 2)
     }
     assert.ok(sent < 6, `${sent} messages of each peer in ten minutes`)
+  })
+
+  it('O21: nor does what a new epoch counts again', () => {
+    const fleet = settled(300, 1, [], immediately())
+    fleet.grow()
+    const { census } = fleet.members.get('peer-0')!
+    const { lines } = answerOf(fleet, 'peer-1')
+    const next = { kind: 'census' as const, digest: '', epoch: 2, before: [], whole: true, answer: false }
+    census.onMessage('peer-1', { ...next, lines: [] }, fleet.now)
+    const newcomer = { register: 0, rank: 15 }
+    const more = lines.map((line) => ({ ...line, run: withElement(line.run!, newcomer) }))
+    census.onMessage('peer-1', { ...next, lines: more }, fleet.now)
+    assert.ok(isSlow(fleet, 'peer-0'))
+  })
+
+  it('O21: nor what a peer that has just started learns from one that ran', () => {
+    const fleet = settled(300, 1, [], immediately())
+    const late = fleet.join('late')
+    fleet.grow()
+    late.onMessage('peer-0', answerOf(fleet, 'peer-0'), fleet.now)
+    assert.deepEqual(fleet.counts('late', 1), fleet.counts('peer-0', 1))
+    assert.ok(isSlow(fleet, 'late'))
   })
 
   it('O21: those of earlier ones do not, since peers that join may pass through them at any time', () => {

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { AddressBook } from '../../../../src/overlay/membership/address-book.ts'
 import { Neighbours } from '../../../../src/overlay/membership/neighbours.ts'
 import type { Effect } from '../../../../src/overlay/protocol/events.ts'
+import { BEYOND_VIEW, WITHIN_VIEW } from '../../../../src/overlay/protocol/fleet-size.ts'
 import { DEFAULT_LIMITS } from '../../../../src/overlay/protocol/peer-defaults.ts'
 import { type PeerRecord, signedRecord } from '../../../../src/overlay/protocol/record.ts'
 import { gossipOf } from '../context.ts'
@@ -18,7 +19,7 @@ function neighbourhood(
   const book = new AddressBook(context, gossip.view)
   for (const peer of contacts) book.addContact({ peer, addresses: [`/${peer}`] }, 0)
   const neighbours = new Neighbours(context, gossip.view, book, gossip.ownRecord)
-  return { outbox: context.outbox, view: gossip.view, book, neighbours }
+  return { context, outbox: context.outbox, view: gossip.view, book, neighbours }
 }
 
 describe('neighbours (SPEC O2)', () => {
@@ -106,8 +107,9 @@ describe('neighbours (SPEC O2)', () => {
   })
 
   it('O2: a bootstrap peer that comes late is dialled until then, and becomes a neighbour, though none is missing', () => {
-    const dialsOf = (comesAt: number, untilMs: number) => {
-      const { neighbours, outbox } = neighbourhood('self0001', [], 2, ['seed0001'])
+    const dialsOf = (comesAt: number, untilMs: number, fleet = WITHIN_VIEW) => {
+      const { context, neighbours, outbox } = neighbourhood('self0001', [], 2, ['seed0001'])
+      context.fleet = fleet
       const dials: number[] = []
       for (let now = 0; now < untilMs; now += 500) {
         neighbours.tick(now)
@@ -139,6 +141,8 @@ describe('neighbours (SPEC O2)', () => {
     assert.ok(first.length > 10 && first.length <= 60, `${first.length} dials`)
     const later = dials.length - first.length
     assert.ok(later > 5 && later < 30, `${later} dials in the hours after`)
+    const large = dialsOf(20 * 60_000, 2 * 3_600_000, BEYOND_VIEW)
+    assert.ok(large.isNeighbour && large.dials.length <= 5, `${large.dials.length} dials in a large fleet`)
   })
 
   it('O2: a wanted peer that does not answer dials is unreachable; one that refuses is not', () => {

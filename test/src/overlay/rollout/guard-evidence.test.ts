@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import type { View } from '../../../../src/overlay/gossip/view.ts'
 import { EMPTY, elementOf, withElement } from '../../../../src/overlay/protocol/hyperloglog.ts'
 import { type ObjectRecord, type PeerRecord, signedRecord } from '../../../../src/overlay/protocol/record.ts'
 import { hash53 } from '../../../../src/overlay/protocol/record-signing.ts'
@@ -288,22 +289,35 @@ describe('a fleet larger than the view (SPEC S22)', () => {
 })
 
 describe('the sample of a view (SPEC S22)', () => {
+  /** Version 2 has failed in each record after the first. */
+  const tell = (view: View, index: number, counter: number): void => {
+    const bad = counter > 1 ? [{ version: 2, reason: '' }] : []
+    const objects = { A: { version: 2, failed: bad } }
+    const record = { peer: `peer-${index}`, incarnation: 1, counter, group: null, objects }
+    view.put(signedRecord(record as unknown as PeerRecord, new Uint8Array(), hash53), 0)
+  }
+  const failedShare = (records: readonly PeerRecord[]): number =>
+    records.filter((one) => one.objects.A!.failed.length > 0).length / records.length
+
   it('S22: shares are told without the preference that a full view has for failures, and that others have who tell of them', () => {
     const { view } = gossipOf('self').gossip
-    const tell = (index: number, counter: number): void => {
-      const bad = counter > 1 ? [{ version: 2, reason: '' }] : []
-      const objects = { A: { version: 2, failed: bad } }
-      const record = { peer: `peer-${index}`, incarnation: 1, counter, group: null, objects }
-      view.put(signedRecord(record as unknown as PeerRecord, new Uint8Array(), hash53), 0)
-    }
     // A tenth of the fleet is ever offered; of those on which the version fails, one of twenty, all are.
-    for (let index = 0; index < 10_000; index += 10) tell(index, 1)
-    for (let index = 0; index < 10_000; index++) if (index % 20 === Math.floor(index / 20) % 20) tell(index, 2)
-    const share = (records: readonly PeerRecord[]) =>
-      records.filter((one) => one.objects.A!.failed.length > 0).length / records.length
-    const all = share(view.all().map(({ record }) => record))
-    const sampled = share(view.sample())
+    for (let index = 0; index < 10_000; index += 10) tell(view, index, 1)
+    for (let index = 0; index < 10_000; index++) if (index % 20 === Math.floor(index / 20) % 20) tell(view, index, 2)
+    const all = failedShare(view.all().map(({ record }) => record))
+    const sampled = failedShare(view.sample())
     assert.ok(all > 0.3, `${all} of the view failed`)
     assert.ok(sampled > 0.02 && sampled < 0.1, `${sampled} of the sample failed, of the fleet 0.05`)
+  })
+
+  it('S22: nor with those that stay because they failed, while the failures of others displace the rest', () => {
+    const shares = Array.from({ length: 10 }, (_, self) => {
+      const { view } = gossipOf(`self-${self}`).gossip
+      for (let index = 0; index < 300; index++) tell(view, index, 1)
+      for (let index = 0; index < 10_000; index += 20) tell(view, index, 2)
+      return failedShare(view.sample())
+    })
+    const mean = shares.reduce((sum, one) => sum + one) / shares.length
+    assert.ok(mean > 0.02 && mean < 0.09, `${mean} of the samples failed, of the fleet 0.05`)
   })
 })
