@@ -141,8 +141,6 @@ function whatFollows(peer: Peer, component?: ComponentName): string[] {
   const [planned, records] = [peer.plannedRuns, peer.objectRecords]
   const states = new Map([...peer.objects].map(([name, { state }]) => [`object/${name}`, withoutProgress(state)]))
   const effects = peer.recheck(component === undefined ? CHECKED : [component])
-  // Meanwhile an object may keep its request for a permit.
-  if ([...peer.objects.values()].some((object) => / future SO .* is starting/.test(object.reason))) return []
   const missed = effects.filter((effect) => !isRepeatable(effect, states)).map(describe)
   const isEarlier = (name: string): boolean => !DRAWN.has(name) && peer.plannedRuns[name]! < planned[name]!
   if (Object.keys(planned).some((name) => (component ?? name) === name && isEarlier(name))) missed.push('run earlier')

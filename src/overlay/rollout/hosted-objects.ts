@@ -39,8 +39,14 @@ export class HostedObjects {
       next = Number.POSITIVE_INFINITY
       this.#host.observesPeers = false
       const busy = this.#countBusy()
-      for (const object of this.all) next = Math.min(next, object.advance(now))
-      if (!this.#host.permit.decide(this.all) && this.#countBusy() === busy) break
+      let haveOtherFutures = false
+      for (const object of this.all) {
+        const { futures } = object.state
+        next = Math.min(next, object.advance(now))
+        // A future SO starts after its object has decided, and a copy of the state without it is of no use.
+        haveOtherFutures ||= object.state.futures.length !== futures.length
+      }
+      if (!this.#host.permit.decide(this.all) && this.#countBusy() === busy && !haveOtherFutures) break
       // After the last time there is more to settle, in a step of its own.
       next = now
     }

@@ -3,21 +3,32 @@ import { run } from '../../../sim/fleet/simulator.ts'
 import { drawScenario } from '../../../sim/random/scenario.ts'
 import { PeerContext } from '../../../src/overlay/protocol/peer-context.ts'
 
-const found = (seed: number) =>
-  run(drawScenario(seed).scenario, { rechecks: 5 }).violations.map(({ rule, text }) => `${rule} ${text}`)
+/** The first violation in small drawn fleets. */
+function firstFound(seeds: number) {
+  for (let seed = 1; seed <= seeds; seed++) {
+    const [first] = run(drawScenario(seed, 6).scenario, { rechecks: 10 }).violations
+    if (first !== undefined) return `${first.rule} ${first.text}`
+  }
+  return undefined
+}
 
 describe('sim/checks/forgotten-marks (SPEC M76)', () => {
-  it('components have nothing to do that no change was reported for', () => assert.deepEqual(found(4), []))
-
-  it('finds a change that is not reported', () => {
-    const { report } = PeerContext.prototype
-    PeerContext.prototype.report = function (change) {
-      if (change !== 'conditions') report.call(this, change)
-    }
-    try {
-      assert.match(found(4).join(), /M76 after .* objects would /)
-    } finally {
-      PeerContext.prototype.report = report
-    }
+  const { report } = PeerContext.prototype
+  afterEach(() => {
+    PeerContext.prototype.report = report
   })
+
+  it('finds nothing in the core as it is', () => assert.equal(firstFound(1), undefined))
+
+  for (const [forgotten, component] of [
+    ['contacts', 'membership|grantReports|objects'],
+    ['epoch', 'census'],
+    ['bundles', 'objects']
+  ])
+    it(`finds that "${forgotten}" is not reported`, () => {
+      PeerContext.prototype.report = function (change) {
+        if (change !== forgotten) report.call(this, change)
+      }
+      assert.match(firstFound(8) ?? 'nothing', new RegExp(`^M76 after \\S+ (${component}) would `))
+    })
 })
