@@ -7,6 +7,7 @@ import { join, relative } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { CallError, Refusal } from '../../src/errors.ts'
 import { PROGRAM_ADDRESS, START_EARLY } from '../../src/http-method.ts'
+import { parseDuration } from '../../src/schedule/duration.ts'
 import type { ObjectProgram } from '../../src/upgrade/program.ts'
 import type { HostedObject, ObjectContext, Value } from '../../src/versions/author-api.ts'
 import { NotStarted } from '../host/host.ts'
@@ -34,8 +35,10 @@ const [FIRST_PAUSE_MS, MAX_PAUSE_MS] = [5, 100]
 const HEALTH_MS = 4_500
 /** Codes of a health check that this process could not send. EAGAIN is none of them: the program does not accept connections. */
 const LIMITS: ReadonlySet<unknown> = new Set(['EMFILE', 'ENFILE', 'ENOMEM'])
-/** Time between SIGTERM and SIGKILL, less than the host allows. */
-const STOP_MS = 4_000
+/** Time between SIGTERM and SIGKILL, and time of the whole stop, which is less than the host allows. */
+const [KILL_MS, STOP_MS] = [4_000, 4_500]
+/** Longest wait before SIGTERM for a service that is still busy. */
+const IDLE_MS = 1_000
 
 /** A class whose objects run this program. @param bundle directory with the files of the program */
 export function objectOf(
@@ -161,7 +164,12 @@ class ProgramObject implements HostedObject {
     this.#stopping = true
     // Some programs end only when all their connections are closed.
     this.#connections?.destroy()
-    await this.#process?.stop(STOP_MS)
+    const end = performance.now() + STOP_MS
+    const { directory, writesWithin } = this.#program
+    // Other programs are written for a peer, and store before they answer (SPEC Y5).
+    if (directory !== undefined || writesWithin !== undefined)
+      await this.#process?.finishWrites(parseDuration(writesWithin ?? '0s')!, IDLE_MS)
+    await this.#process?.stop(Math.min(KILL_MS, end - performance.now()))
     this.#outgoing.close()
   }
 

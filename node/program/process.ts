@@ -13,6 +13,7 @@ import { Refusal } from '../../src/errors.ts'
 import { NotStarted } from '../host/host.ts'
 import { ASIDE, eachLine } from '../host/log-throttle.ts'
 import { isAtLimit, lacksSpace } from '../os/system-errors.ts'
+import { untilIdle } from './idle.ts'
 import type { Installer } from './installation.ts'
 
 /** Fixed, whatever the PATH of the daemon is. The running node comes first. */
@@ -159,6 +160,12 @@ export class ProgramProcess {
         reject(isKilled || isAtLimit(error) ? new NotStarted(text) : new Error(text))
       })
     })
+  }
+
+  /** Lets it write what it has answered: waits for its timers, `lateMs`, and then until it is idle, at most `boundMs`. */
+  async finishWrites(lateMs: number, boundMs: number): Promise<void> {
+    if (lateMs > 0) await Promise.race([this.ended, delay(lateMs)])
+    if (!this.isOver) await untilIdle(this.#process.pid!, boundMs)
   }
 
   /** Sends SIGTERM, and SIGKILL after `graceMs`. */

@@ -66,6 +66,11 @@ export interface ObjectCommand extends TransformCommand {
    * answers that when it serves. @default false
    */
   early?: boolean
+  /**
+   * For a service that answers first, writes by a timer, and does not do so at SIGTERM: how long it gets after its last request, like '2s'.
+   * At most 3s; clients wait that much longer in an upgrade. @default it is stopped as soon as it is idle
+   */
+  writesWithin?: string
 }
 
 /** A class that replaces one of version − 1; the key is the name of the old class. */

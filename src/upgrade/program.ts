@@ -2,6 +2,7 @@
 import { z } from 'zod'
 import { HTTP_METHOD } from '../http-method.ts'
 import { nameSchema, versionSchema } from '../names.ts'
+import { parseDuration } from '../schedule/duration.ts'
 import { methodSchema } from './manifest.ts'
 import { filePathSchema, type Needs } from './permissions.ts'
 
@@ -56,6 +57,11 @@ export const transformProgramSchema = z.strictObject({
 
 const LISTEN = "'socket', 'port', or the number of a port"
 
+/** A peer of any release allows a program 5 s to stop. */
+const MAX_LATE_MS = 3_000
+const LATE = "a time of at most 3s, like '1500ms'; a service that writes later has to do so at SIGTERM"
+const lateSchema = z.string(LATE).refine((text) => (parseDuration(text) ?? Infinity) <= MAX_LATE_MS, LATE)
+
 export const objectProgramSchema = transformProgramSchema
   .extend({
     methods: z.record(nameSchema, z.union([z.enum(['observer', 'mutator']), methodSchema])).default({}),
@@ -64,7 +70,8 @@ export const objectProgramSchema = transformProgramSchema
     http: z.boolean().default(false),
     listen: z.union([z.enum(['socket', 'port']), z.int().min(1).max(MAX_PORT)], LISTEN).default('socket'),
     directory: filesSchema.element.optional(),
-    early: z.boolean().optional()
+    early: z.boolean().optional(),
+    writesWithin: lateSchema.optional()
   })
   .refine(
     ({ methods }) => !Object.hasOwn(methods, HTTP_METHOD),

@@ -203,6 +203,7 @@ ${permissionFields(permissions)}${scheduleField(permissions)}
 
 export function programUpgradeOf({ name, program, ways, ...permissions }: RunningProgram): string {
   const { command, files, exclude, environment, directory, methods, calls, health, http, listen } = program
+  const { early, writesWithin } = program
   const given = {
     command,
     ...(files.length === 0 ? {} : { files }),
@@ -213,7 +214,9 @@ export function programUpgradeOf({ name, program, ways, ...permissions }: Runnin
     ...(Object.keys(calls).length === 0 ? {} : { calls }),
     ...(health === undefined ? {} : { health }),
     ...(http ? { http } : {}),
-    ...(listen === 'socket' ? {} : { listen })
+    ...(listen === 'socket' ? {} : { listen }),
+    ...(early === true ? { early } : {}),
+    ...(writesWithin === undefined ? {} : { writesWithin })
   }
   const fields = Object.entries(given).map(([field, value]) => `        ${field}: ${literal(value)}`)
   return `    ${name}: {

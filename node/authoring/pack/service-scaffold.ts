@@ -27,6 +27,8 @@ export async function serviceSources(service: RunningService): Promise<Sources> 
         command: ${literal(command)},${variables}${named}
         // Its files are installed in the state directory, and it runs there, so that all that it writes is state.
         directory: './${FILES}',
+        // If it saves by a timer, and not at SIGTERM, give it the time; otherwise each upgrade loses its last writes:
+        // writesWithin: '2s',
         listen: ${port},
         http: true
       }`

@@ -141,6 +141,30 @@ describe('files that travel as one archive', function () {
     assert.equal(await readFile(state(1, 'count.json'), 'utf8'), '7', 'the old state stays as it was')
   })
 
+  /** Stops a service right after its answer. @param save code that has `save` called later @returns what it has stored */
+  async function storedBy(save: string, more: Partial<ObjectCommand> = {}): Promise<string> {
+    const server = `const save = () => require('node:fs').writeFileSync('count.json', '6')
+require('node:http').createServer((request, response) => response.end('6', () => { if (request.url === '/add') ${save} }))`
+    await write('service/counter.js', `${server}.listen(process.env.PORT)`)
+    const { object, call } = await start(await build({ ...service, ...more }))
+    assert.equal(await call(1, 'add'), 6)
+    await object.stop(1000)
+    return await readFile(state(1, 'count.json'), 'utf8')
+  }
+
+  it('Y3: a service that writes after its answer is stopped when it is idle, with its children', async () => {
+    const work = `for (const end = Date.now() + 100; Date.now() < end; ); save()`
+    assert.equal(
+      await storedBy(`{ ${work} }`, { command: ['sh', '-c', 'node counter.js & trap "kill $!" TERM; wait'] }),
+      '6'
+    )
+  })
+
+  it('Y3: one that writes by a timer gets the time that its author names', async () => {
+    assert.equal(await storedBy('setTimeout(save, 200)', { writesWithin: '1s' }), '6')
+    await assert.rejects(build({ ...service, writesWithin: '1m' }), /writesWithin: a time of at most 3s/)
+  })
+
   it('Y21: files of the old version go, those of the service stay, and what both changed is not guessed', async () => {
     await write('service/old.js', '')
     await write('service/settings.json', 'first')
