@@ -3,6 +3,7 @@
  * the file is called, and files that usually hold secrets, known by their names.
  */
 import { createPrivateKey } from 'node:crypto'
+import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { basename, join, normalize } from 'node:path'
 import type { Metafile } from 'esbuild'
@@ -39,9 +40,24 @@ const MARKERS: readonly [text: string, key: RegExp, what: string][] = [
 ]
 const LONGEST_BEGINNING = 1000
 
-/** In JSON, or in code, whose compiler drops quotes. */
-const JWK =
-  /\bkty["']?\s*:\s*["'](?:RSA|EC|OKP)["'][^{}]*\bd["']?\s*:\s*["'][\w-]{40,}["']|\bd["']?\s*:\s*["'][\w-]{40,}["'][^{}]*\bkty\b/
+/** A field of a JWK: in JSON, in a text that holds JSON, or in code, whose compiler drops quotes. */
+const field = (name: string, value: string): RegExp =>
+  new RegExp(String.raw`\b${name}\\?["']?\s*:\s*\\?["'\x60](?:${value})\\?["'\x60]`)
+const [KEY_TYPE, PRIVATE_PART] = [field('kty', 'RSA|EC|OKP'), field('d', String.raw`[\w-]{40,}`)]
+const LONGEST_TYPE = 32
+/** Bytes of a key of RSA with 8,192 bits, and its certificate. */
+const LONGEST_JWK = 16 * 1024
+
+/** Looks at the object around each `kty` only: a file may be longer than a text can be. */
+function hasJwk(contents: Buffer): boolean {
+  for (let at = contents.indexOf('kty'); at >= 0; at = contents.indexOf('kty', at + 1)) {
+    if (!KEY_TYPE.test(contents.toString('latin1', at, at + LONGEST_TYPE))) continue
+    const before = contents.toString('latin1', Math.max(0, at - LONGEST_JWK), at).split(/[{}]/)
+    const [after] = contents.toString('latin1', at, at + LONGEST_JWK).split(/[{}]/, 1)
+    if (PRIVATE_PART.test(before.at(-1)! + after)) return true
+  }
+  return false
+}
 
 /** Keys that are the whole file, or settings in a small one. */
 const SMALL: readonly [key: RegExp, what: string][] = [
@@ -62,7 +78,7 @@ function privateKeyIn(path: string, contents: Buffer): string | undefined {
   for (const [marker, key, what] of MARKERS)
     for (let at = contents.indexOf(marker); at >= 0; at = contents.indexOf(marker, at + 1))
       if (key.test(contents.toString('latin1', at, at + LONGEST_BEGINNING))) return what
-  if (contents.includes('kty') && JWK.test(contents.toString('latin1'))) return 'a private key (JWK)'
+  if (hasJwk(contents)) return 'a private key (JWK)'
   if (contents.length > MAX_KEY_BYTES) return undefined
   const text = contents.toString('latin1')
   if (basename(path) === 'peer.key' && PEER_KEY.test(text)) return 'the key of a peer'
@@ -161,24 +177,32 @@ export async function withoutSecrets(
   { listed, run }: NamedFiles,
   left: Map<string, string>
 ): Promise<FoundFile[]> {
-  const [kept, keys]: [FoundFile[], string[]] = [[], []]
+  const kept: FoundFile[] = []
+  const keys = new Map<string, string>()
   for (const one of files) {
     const { path, type } = one
     const isMeant = listed.has(path) || (run.has(path) && !PROGRAM.test(path))
     const isLooked = type === 'file' && !isMeant && (!isPublished(path) || isInstalledCode(path))
     const secret = isLooked ? await secretOf(directory, one) : undefined
-    if (secret?.kind === 'key') keys.push(`${path} (${secret.what})`)
+    if (secret?.kind === 'key') keys.set(path, secret.what)
     else if (secret !== undefined) left.set(path, secret.what)
     else kept.push(one)
   }
-  if (keys.length === 0) return kept
-  const first = keys[0]!.replace(/ \(.*/, '')
-  throw new Refusal('Usage', `every peer of the fleet would get ${keys.join(', ')}`, {
-    fix: `delete it, or leave it out with exclude: ['${first}'] beside "command" in upgrade.ts; if all peers are to have it, ${EXAMPLE}, name it there: files: ['./${first}']`
+  if (keys.size === 0) return kept
+  const paths = [...keys.keys()]
+  throw new Refusal('Usage', `every peer of the fleet would get ${described(keys)}`, {
+    fix: `delete it, or leave it out with exclude: ${listOf(paths)} beside "command" in upgrade.ts; if all peers are to have it, ${EXAMPLE}, name it there: files: ${listOf(paths.map(asWritten))}`
   })
 }
 
 const EXAMPLE = 'like the test key of a published package'
+
+const described = (keys: Iterable<[path: string, what: string]>): string =>
+  [...keys].map(([path, what]) => `${path} (${what})`).join(', ')
+/** As `upgrade.ts` names a file. */
+const asWritten = (path: string): string => (path.startsWith('../') ? path : `./${path}`)
+const listOf = (paths: readonly string[]): string =>
+  `[${paths.map((path) => `'${path.replace(/['\\]/g, '\\$&')}'`).join(', ')}]`
 
 /**
  * Finds the private keys that built modules have.
@@ -198,7 +222,9 @@ export async function keysInModules(
   const known = new Map<string, Secret | undefined>()
   for (const [built, { inputs }] of outputs)
     for (const [input, { bytesInOutput }] of Object.entries(inputs)) {
-      if (bytesInOutput === 0 || input.includes(':') || programs.has(input)) continue
+      // Generated modules have names like `program:./x.js`, and so may files.
+      const isFile = !input.includes(':') || existsSync(join(directory, input))
+      if (bytesInOutput === 0 || !isFile || programs.has(input)) continue
       if (!known.has(input)) known.set(input, secretIn(input, await readFile(join(directory, input))))
       const secret = known.get(input)
       if (secret?.kind !== 'key') continue
@@ -222,14 +248,12 @@ export function checkKeys(
 ): string[] {
   const named = new Set([...shared, ...files].map((path) => normalize(path)))
   const refused = [...keys].filter(([path]) => !named.has(path))
-  const [first] = refused
-  if (first === undefined)
+  if (refused.length === 0)
     return shared
       .filter((path) => !keys.has(normalize(path)))
       .map((path) => `"sharedKeys" names ${path}, and no private key of it would travel; remove it there`)
-  const all = refused.map(([path, what]) => `${path} (${what})`).join(', ')
-  const path = first[0].startsWith('.') ? first[0] : `./${first[0]}`
-  throw new Refusal('Usage', `every peer of the fleet would get ${all} with the code that imports it`, {
-    fix: `keep it in a file on each host: needs: { files: ['/etc/…'] }; if all peers are to have it, ${EXAMPLE}, name it beside "classes" in upgrade.ts: sharedKeys: ['${path}']`
+  const wanted = listOf([...shared, ...refused.map(([path]) => asWritten(path))])
+  throw new Refusal('Usage', `every peer of the fleet would get ${described(refused)} with the code that imports it`, {
+    fix: `keep it in a file on each host: needs: { files: ['/etc/…'] }; if all peers are to have it, ${EXAMPLE}, name it beside "classes" in upgrade.ts: sharedKeys: ${wanted}`
   })
 }

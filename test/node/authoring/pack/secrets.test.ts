@@ -1,5 +1,6 @@
 /** SPEC Y20: private keys and files with secrets do not travel with a program, unless the author names them. */
 import assert from 'node:assert/strict'
+import { constants } from 'node:buffer'
 import { createPublicKey, generateKeyPairSync, type KeyObject } from 'node:crypto'
 import { mkdir, mkdtemp, rm, symlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -46,6 +47,7 @@ describe('secrets in bundles', () => {
       age: `# created: 2026\nAGE-SECRET-KEY-1${'Q'.repeat(58)}\n`,
       WireGuard: `[Interface]\nPrivateKey = ${'a'.repeat(43)}=\n`,
       JWK: JSON.stringify(ec.export({ format: 'jwk' })),
+      'JWK in a text': JSON.stringify({ signing: JSON.stringify(rsa.export({ format: 'jwk' })) }),
       DER: edwards.export({ format: 'der', type: 'pkcs8' }),
       'DER, PKCS#1': rsa.export({ format: 'der', type: 'pkcs1' }),
       'DER, SEC 1': ec.export({ format: 'der', type: 'sec1' }),
@@ -56,6 +58,12 @@ describe('secrets in bundles', () => {
     }
     for (const [what, contents] of Object.entries(keys)) assert.equal(kindOf('notes.txt', contents), 'key', what)
     assert.equal(kindOf('peer.key', `${'ab'.repeat(32)}\n`), 'key')
+  })
+
+  it('a file that is longer than a text can be is looked through', () => {
+    const model = Buffer.alloc(constants.MAX_STRING_LENGTH + 1)
+    model.write('kty', 1000)
+    assert.equal(secretIn('model.bin', model), undefined)
   })
 
   it('what is public or only about keys is no key', () => {
@@ -174,6 +182,14 @@ export default defineUpgrade({ version: 1, description: '', classes: { Till: { o
       const fix = /sharedKeys: \['(\.\.\/node_modules\/of-the-company\/index\.js)'\]/
       await assert.rejects(packed(company), { name: 'Usage', message: fix })
       assert.equal(await packed(company, "sharedKeys: ['../node_modules/of-the-company/index.js']"), '')
+
+      // The fix names all of them, in the form that the field takes.
+      for (const name of ['.keys/a.js', 'b:live.js'])
+        await write(`up/${name}`, `export default ${JSON.stringify(pem(ec))}`)
+      const both = "import a from './.keys/a.js'\nimport b from './b:live.js'\nconst account = [a, b]"
+      const insisting = "sharedKeys: ['./.keys/a.js', './b:live.js']"
+      await assert.rejects(packed(both), ({ message }: Error) => message.endsWith(insisting))
+      assert.equal(await packed(both, insisting), '')
 
       // What a compiler leaves out does not travel.
       assert.equal(await packed(`/*\n${pem(ec)}*/\nconst unused = ${JSON.stringify(pem(ec))}\nconst account = 1`), '')
