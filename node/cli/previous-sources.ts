@@ -172,10 +172,18 @@ async function shippedCode(
       // The next bundle gets this line again, and a source map of its own.
       const { BANNER } = await import('../authoring/pack/build.ts')
       const plain = code.replace(`${BANNER}\n`, '').replace(/^\/\/# sourceMappingURL=.*\n?/m, '')
-      const types = name === undefined ? '' : join(work, 'bundle', typesFile(name))
-      return { code: plain, types: existsSync(types) ? await readFile(types, 'utf8') : undefined }
+      if (name === undefined) return { code: plain, types: undefined }
+      const types = join(work, 'bundle', typesFile(name))
+      return { code: asAuthored(plain), types: existsSync(types) ? await readFile(types, 'utf8') : undefined }
     })
   } finally {
     await file.close()
   }
 }
+
+/** `pack` wraps each class, and takes one that extends such a wrapper for the class within it. So the next version extends that class. */
+const asAuthored = (code: string): string =>
+  code.replace(
+    /^export \{\n {2}(\S+) as default\n\};$/m,
+    "export default $1[Symbol.for('upstart-peer/forms/class')] ?? $1;"
+  )

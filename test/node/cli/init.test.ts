@@ -6,6 +6,7 @@ import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { promisify } from 'node:util'
 import { openTrust } from '../../../src/trust/trust.ts'
+import { envelopeOf } from '../forms/packed-versions.ts'
 import { ADDRESS, FakeFleet } from './fake-fleet.ts'
 import { type Ended, inProcess } from './in-process.ts'
 
@@ -85,6 +86,17 @@ describe('upstart init', function () {
     assert.equal((await json('check elsewhere/v2 --parent elsewhere/v1.upgrade')).ok, true)
     const { warnings } = await json('pack elsewhere/v2 --parent elsewhere/v1.upgrade')
     assert.equal(warnings.length, 1, 'that it has no transform function')
+  })
+
+  it('C27: a class that extends the shipped code is packed with what it adds', async () => {
+    const path = join(directory, 'elsewhere/v2/cart.ts')
+    const added = "{ ...Former.methods, size: 'observer' } as const\n  size(): number { return 7 }"
+    await writeFile(path, (await readFile(path, 'utf8')).replace('{ ...Former.methods } as const', added))
+    const upgrade = join(directory, 'elsewhere/v2/upgrade.ts')
+    await writeFile(upgrade, (await readFile(upgrade, 'utf8')).replace(/^ *future: .*\n/m, ''))
+    await json('pack elsewhere/v2 --parent elsewhere/v1.upgrade --no-check -o sized.upgrade')
+    const { content } = await envelopeOf(join(directory, 'sized.upgrade'))
+    assert.deepEqual(content.classes[0]!.interface.methods['size'], { kind: 'observer' })
   })
 
   it('C27, C29: who may call a method stays as it was, and what a version allows beyond the last one is said', async () => {
