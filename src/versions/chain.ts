@@ -92,7 +92,7 @@ export class Chain {
           )
       }
     })
-    for (const link of this.#links) link.findRelease(this.#links)
+    for (const link of this.#links.toReversed()) link.findRelease(this.#links)
     this.#phase = 'proving'
   }
 
@@ -174,7 +174,7 @@ export class Chain {
   answer(call: ChainCall): Promise<Value> | Value {
     if (this.#phase !== 'serving' && !(call.continues === true && this.#phase === 'draining')) throw this.#refusal()
     return this.#operate(operationOf(call.callId, call.leftMs, call.method), (operation) =>
-      this.#enter(this.#linkFor(call), call.method, call.args, { operation, held: call.held, origin: null }, call)
+      this.#enter(this.#at(call.version), call.method, call.args, { operation, held: call.held, origin: null }, call)
     )
   }
 
@@ -337,12 +337,6 @@ export class Chain {
     throw new CallError('Retired', `version ${version} is retired; the oldest version served is ${lowest.title}`)
   }
 
-  /** A caller that simulates another version by this call needs the very one that it names. */
-  #linkFor({ version, simulates }: ChainCall): Link {
-    const link = this.#at(version)
-    return simulates === undefined && link.release?.fault === null ? link.release : link
-  }
-
   #operate<T>(operation: Operation, code: (operation: Operation) => Promise<T> | T): Promise<T> | T {
     const answer = code(operation)
     // It has ended already, so `cut` and `drain` need not know it.
@@ -372,12 +366,15 @@ export class Chain {
 
   /** Executes a method for a caller that does not hold the lock. */
   #enter(
-    link: Link,
+    called: Link,
     method: string,
     args: Value[],
     caller: Caller,
     { ticket, simulates }: Pick<ChainCall, 'ticket' | 'simulates'> = {}
   ): Promise<Value> | Value {
+    const link = called.serving
+    // It may have more methods than the version that is called.
+    if (link !== called) called.declared(method)
     const { kind, concurrent } = link.declared(method)
     if (!concurrent && caller.held) {
       throw new CallError('WouldBlock', `${link.title}.${method} is not concurrent and the caller holds an object`)
@@ -392,7 +389,7 @@ export class Chain {
       // A process that was busy reads the call late, and its cancellation later still.
       if (caller.operation.stage === 'waiting' && caller.operation.leftMs() <= 0)
         throw new CallError('DeadlineExceeded', 'its time was over before it was executed')
-      const checked = () => simulates !== undefined && checkPlacement(this.#links, link.version, simulates)
+      const checked = () => simulates !== undefined && checkPlacement(this.#links, called.version, simulates)
       checked()
       caller.operation.stage = 'running'
       const answer = this.#execution.run(link, method, args, caller, hold !== null)
@@ -470,7 +467,7 @@ export class Chain {
 
   #callDelegate(link: Link, method: string, args: Value[]): Promise<Value> | Value {
     const frame = currentContext()
-    const delegate = link.delegate!
+    const delegate = link.delegate!.serving
     if (frame === undefined || frame.link !== link) {
       throw new Error(`${link.title} may call its delegate only while one of its own methods runs`)
     }

@@ -43,7 +43,7 @@ export class Link {
   readonly #init: LinkInit
   instance: HostedSimulation | null = null
   /** A link toward the object that is the same release, and serves the callers of this one. */
-  release: Link | undefined
+  #release: Link | undefined
   /** Why the link is not served; null if it is. */
   fault: string | null = null
 
@@ -74,21 +74,32 @@ export class Link {
 
   /**
    * Finds the link that brings this release back, for its callers: between the two they would be translated to another release and back,
-   * and lose what that cannot express. What this one has stored for them is known to it alone, and then it goes on serving them.
+   * and lose what that cannot express. What this one has stored for them is known to it alone, and then it goes on serving them. So it
+   * does where it, or a link that rests on it, intercepts: those know their own calls by the way that these take.
+   *
+   * @param links ascending; those toward the object have found theirs
    */
   findRelease(links: readonly Link[]): void {
     const { methods } = this.interface
     const isLinked = hasFormMethods(methods) || HTTP_METHOD in methods || 'replicaVote' in methods
-    if (this.role !== 'past' || isLinked || this.intercepts.size > 0 || this.#init.hasFiles?.() === true) return
+    const isIntercepted = links.some((one) => one.version <= this.version && one.intercepts.size > 0)
+    if (this.role !== 'past' || isLinked || isIntercepted || this.#init.hasFiles?.() === true) return
     const [stored] = this.space.entries({ limit: 1 })
     if (stored !== undefined) return
-    this.release = links.findLast((one) => one.role !== 'future' && one.#isReleaseOf(this))
+    const found = links.findLast((one) => one.role !== 'future' && one.version > this.version && one.#isReleaseOf(this))
+    this.#release = found?.serving
   }
 
-  #isReleaseOf({ version, interface: { methods } }: Link): boolean {
-    const own = this.interface.methods
+  /** The link that executes the calls at this version. */
+  get serving(): Link {
+    return this.#release?.fault === null ? this.#release : this
+  }
+
+  #isReleaseOf(earlier: Link): boolean {
+    const [own, { methods }] = [this.interface.methods, earlier.interface]
+    const versions = [earlier.version, ...(earlier.#init.sameAs ?? [])]
     return (
-      this.#init.sameAs?.includes(version) === true &&
+      this.#init.sameAs?.some((one) => versions.includes(one)) === true &&
       Object.keys(methods).every((name) => Object.hasOwn(own, name) && own[name]!.kind === methods[name]!.kind)
     )
   }

@@ -1,0 +1,75 @@
+/** SPEC Y23: which links a call passes in a chain in which releases come back. */
+import assert from 'node:assert/strict'
+import type { SimulationContext } from '../../../src/versions/author-api.ts'
+import type { LinkInit } from '../../../src/versions/link.ts'
+import { type Code, link, world } from './chain-fixture.ts'
+
+/** Answers the versions that a call has passed. */
+class Passing {
+  static methods = { way: 'mutator' } as const
+  readonly context: SimulationContext
+  constructor(context: SimulationContext) {
+    this.context = context
+  }
+  async way(): Promise<number[]> {
+    const { version, delegate } = this.context
+    return [version, ...((await delegate?.way()) ?? [])]
+  }
+  effects(): never[] {
+    return []
+  }
+}
+class Intercepting extends Passing {
+  static intercepts = ['way']
+  intercept(): never[] {
+    return []
+  }
+}
+class Storing extends Passing {
+  initial(): void {
+    this.context.state.put('known', 'here alone')
+  }
+}
+class Larger extends Passing {
+  static override methods = { way: 'mutator', more: 'observer' } as const
+  more(): void {}
+}
+
+/** @param sameAs version → earlier ones of its release @param codes version → its code */
+function linksOf(count: number, sameAs: Record<number, number[]>, codes: Record<number, Code> = {}): LinkInit[] {
+  return Array.from({ length: count }, (_, at) => ({
+    ...link(codes[at + 1] ?? Passing, at + 1, at + 1 === count ? 'current' : 'past'),
+    sameAs: sameAs[at + 1] ?? []
+  }))
+}
+const wayOf = async (version: number, links: LinkInit[]): Promise<number[]> => (await world(links)).call(version, 'way')
+
+describe('releases that come back', () => {
+  it('Y23: callers of earlier versions, too, pass no version that was rolled back', async () => {
+    const links = linksOf(4, { 4: [2] })
+    assert.deepEqual([await wayOf(1, links), await wayOf(2, links), await wayOf(3, links)], [[1, 4], [4], [3, 4]])
+  })
+
+  it('Y23: a correction that is corrected again serves the callers of both, whichever it names', async () => {
+    for (const again of [2, 4]) {
+      const links = linksOf(6, { 3: [1], 4: [2], 5: [3, 1], 6: [again] })
+      assert.deepEqual([await wayOf(1, links), await wayOf(2, links), await wayOf(4, links)], [[5, 6], [6], [6]])
+    }
+  })
+
+  it('Y23: a link stays in the way if it has stored something, or if it or one on it intercepts', async () => {
+    for (const codes of [{ 2: Storing }, { 2: Intercepting }, { 1: Intercepting }])
+      assert.deepEqual(await wayOf(2, linksOf(4, { 4: [2] }, codes)), [2, 3, 4])
+  })
+
+  it('Y23: callers have the methods of their own version only', async () => {
+    const { call } = await world(linksOf(4, { 4: [2] }, { 4: Larger }))
+    await assert.rejects(call(2, 'more'), { name: 'NoSuchMethod' })
+  })
+
+  it('Y23: a caller that simulates an earlier version takes the same way', async () => {
+    const { chain } = await world(linksOf(4, { 4: [2] }).slice(1))
+    const call = { version: 2, method: 'way', args: [], callId: 'placed', held: false, simulates: 1 }
+    assert.deepEqual(await chain.call(call), [4])
+  })
+})
