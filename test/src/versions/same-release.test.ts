@@ -58,8 +58,8 @@ describe('releases that come back', () => {
   })
 
   it('Y23: a link stays in the way if it has stored something, or if it or one on it intercepts', async () => {
-    for (const codes of [{ 2: Storing }, { 2: Intercepting }, { 1: Intercepting }])
-      assert.deepEqual(await wayOf(2, linksOf(4, { 4: [2] }, codes)), [2, 3, 4])
+    const cases: Record<number, Code>[] = [{ 2: Storing }, { 2: Intercepting }, { 1: Intercepting }]
+    for (const codes of cases) assert.deepEqual(await wayOf(2, linksOf(4, { 4: [2] }, codes)), [2, 3, 4])
   })
 
   it('Y23: callers have the methods of their own version only', async () => {
