@@ -1,6 +1,7 @@
 /** `explain` (SPEC C14): why a peer waits or failed, since when, for which peers, and what an operator can do. */
 
 import { Refusal } from '../../src/errors.ts'
+import { type KeyNames, keyNamesFor } from '../keys/key-names.ts'
 import { unreachedMembers } from '../operator/doctor/reachability.ts'
 import { caseOf } from '../operator/fleet-health.ts'
 import { isGone, nameOf, namer } from '../operator/peer-status.ts'
@@ -120,7 +121,13 @@ function activityOf({ peers }: Status, peer: string, object: string): string {
   return `${object} ${version}, ${record.phase}${record.serving ? '' : ', does not serve'}${link}`
 }
 
-function explanationText(status: Status, peer: PeerStatus, objects: readonly Explained[], columns: number): string {
+function explanationText(
+  status: Status,
+  peer: PeerStatus,
+  objects: readonly Explained[],
+  columns: number,
+  names: KeyNames
+): string {
   const labels = Object.entries(peer.labels).map(([label, value]) => `${label}=${value}`)
   const group = peer.group === null ? 'no group' : `group ${peer.group}`
   const place = peer.self
@@ -142,7 +149,7 @@ function explanationText(status: Status, peer: PeerStatus, objects: readonly Exp
     lines.push(`  ${one.phase}${duration}`)
     if (one.reason !== '') lines.push(`  because: ${one.reason}`)
     for (const { peer: other, doing } of one.waitsFor) lines.push(`  waits for ${nameIn(status, other)}: ${doing}`)
-    if (one.statement !== null) lines.push(`  ${pausedText(one.statement, status)}`)
+    if (one.statement !== null) lines.push(`  ${pausedText(one.statement, status, names)}`)
     for (const { version, reason } of one.failed.filter((failure) => !one.reason.endsWith(failure.reason)))
       lines.push(`  failed at version ${version}: ${reason}`)
     if (one.unwell !== null) lines.push(`  fault: ${one.unwell}`)
@@ -203,5 +210,8 @@ export async function explain(
     faults: peer.faults ?? [],
     objects
   }
-  return { json, text: explanationText(status, inOneLine(peer), inOneLine(objects), columns) }
+  return {
+    json,
+    text: explanationText(status, inOneLine(peer), inOneLine(objects), columns, await keyNamesFor(options))
+  }
 }

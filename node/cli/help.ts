@@ -373,7 +373,7 @@ const MEMBERS: Record<string, Entry> = {
       'return --data /var/lib/upstart-peer/data --from /srv/shop':
         'with what its services have written since the export'
     },
-    answer: { data, state: '`joined`, or `stopped` if the peer is not running' }
+    answer: { data, state: '`joined`, or `stopped` if the peer is not running', notes }
   },
   backup: {
     summary: 'copy the data of a peer while it runs',

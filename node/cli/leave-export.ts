@@ -10,7 +10,7 @@ import { checkPlace } from '../backup/backup.ts'
 import { pinnedOf } from '../config/http-address.ts'
 import { untilLeft, untilObjectsEnded } from '../export/departure.ts'
 import { Export, type Exported } from '../export/export.ts'
-import { readMark } from '../export/export-files.ts'
+import { checkWhole, readMark } from '../export/export-files.ts'
 import { type HeldData, readHeld } from '../export/held-objects.ts'
 import { isRunning, takeOut } from '../export/stopped-peer.ts'
 import type { Status } from '../operator/status.ts'
@@ -20,7 +20,7 @@ import { type Answer, printable, type Terminal } from './command-output.ts'
 import { askEach, type Connect, connected } from './connection.ts'
 import { orderToLeave } from './leave.ts'
 import { readRoot } from './options.ts'
-import type { StatementOptions } from './statement.ts'
+import { findPeer, type StatementOptions } from './statement.ts'
 
 /** Time that an order takes to reach a peer. */
 const ORDER_MS = 5_000
@@ -54,7 +54,8 @@ export async function leaveWithExport(
   checkPlace(data, to)
   const isSigned = (options.sign ?? options.signWith) !== undefined
   const held = isSigned ? await readHeld(data) : await ordered(data)
-  checkHeld(held, data, name)
+  checkWhole(data)
+  checkHeld(held, data, name === undefined ? undefined : await idOf(connect, options, held, name))
   const say = (text: string): void => terminal.error(printable(terminal, `${text}\n`))
   let known: Known | undefined
   const ports = (className: string, version: number) => portOf(known, className, version)
@@ -75,15 +76,36 @@ export async function leaveWithExport(
         }
         say('waits until the peer has left')
         await untilLeft(data, reporter(connect, options, held, say))
-      } else if (!held.isAway) order = await leaveStopped(connect, options, held, data)
+      } else if (!held.isAway) {
+        await exporting.copyAhead()
+        order = await leaveStopped(connect, options, held, data)
+      }
       await untilObjectsEnded(data)
       answer = await exporting.complete()
     } catch (error) {
       await exporting.drop()
-      throw error
+      throw (await readHeld(data)).isAway ? afterLeaving(error as Error, data) : error
     }
   })
   return answerOf(answer!, { held, to, data, known, order })
+}
+
+/** Nothing serves on this host now, which the operator has to know. */
+function afterLeaving(error: Error, data: string): Refusal {
+  const [code, problem] = error instanceof Refusal ? [error.code, error.problem] : (['Usage', error.message] as const)
+  const first = error instanceof Refusal && error.fix !== undefined ? error.fix : 'remove the cause'
+  return new Refusal(code, `the peer has left and keeps its data, but nothing was exported: ${problem}`, {
+    fix: `${first}. The same command continues; "upstart return --data ${data}" lets the peer serve again`,
+    cause: error
+  })
+}
+
+/** Only the fleet knows the names of peers. */
+async function idOf(connect: Connect, options: LeaveOptions, { peer }: HeldData, name: string): Promise<string> {
+  const address = options.peer
+  if (peer.endsWith(name) || address === undefined) return name
+  const root = await readRoot(options.root)
+  return await findPeer(name, () => connected(connect, root, address, (connection) => connection.status()))
 }
 
 /** An order from elsewhere may be on its way to this peer. */

@@ -1,4 +1,5 @@
-/** Commands on the host of a peer, which prove themselves by its data directory: `lock`, `unlock` (SPEC C17, S26), `return` (C30), `logs` (C32), `backup`, `restore` (C36). */
+/** Commands on the host of a peer, which prove themselves by its data directory: `lock`, `unlock` (SPEC S26), `return` (C30), `logs` (C32), `backup`, `restore` (D34, D35). */
+import { existsSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { type Command, Option } from 'commander'
 import { Refusal } from '../../src/errors.ts'
@@ -87,15 +88,17 @@ interface ReturnOptions {
 }
 
 async function returnToFleet({ data, from, discardChanges }: ReturnOptions): Promise<Answer> {
+  let notes: string[] = []
   // Loads the store, which other commands do without.
   if (from !== undefined) {
     const { takeDataBack } = await import('../export/returned-state.ts')
-    await takeDataBack({ data: resolve(data), from: resolve(from), isReplaced: discardChanges === true })
-  }
+    notes = await takeDataBack({ data: resolve(data), from: resolve(from), isReplaced: discardChanges === true })
+  } else if (existsSync(data)) (await import('../export/export-files.ts')).checkWhole(data)
   const { returnPeer } = await import('../daemon/return-request.ts')
   const state = await returnPeer(data, from === undefined && discardChanges !== true)
   const next = 'to make it a member of its group again, state a roster: upstart roster --group NAME'
-  return { json: { data, state }, text: `${RETURN_TEXTS[state]}\n${next}` }
+  const lines = [RETURN_TEXTS[state], ...notes.map((note) => `note: ${note}`), next]
+  return { json: { data, state, notes }, text: lines.join('\n') }
 }
 
 export function localPeerCommands(program: Command, terminal: Terminal, connect: Connect): void {
@@ -129,7 +132,7 @@ export function localPeerCommands(program: Command, terminal: Terminal, connect:
       )
       .option(
         '--discard-changes',
-        'lose what services have written since the peer left, or, in another fleet, what its classes have now'
+        'lose what services have written since the peer left; with --from, what the peer has and the export lacks'
       ),
     terminal,
     returnToFleet

@@ -2,7 +2,8 @@
 import type { Command } from 'commander'
 import { Refusal } from '../../src/errors.ts'
 import { describePauseScope, endOfPause, isHold, noteOfHold } from '../../src/statements/describe.ts'
-import type { PauseStatus, PeerStatus, Status } from '../operator/status.ts'
+import { NO_NAMES, signersText } from '../keys/key-names.ts'
+import type { PauseStatus, PeerStatus } from '../operator/status.ts'
 import { oneLine, shortHash } from '../os/text-layout.ts'
 import type { Terminal } from './command-output.ts'
 import type { Connect } from './connection.ts'
@@ -72,34 +73,36 @@ async function checkScope(scope: Scope, { force, peer }: ForceOptions, status: A
 const scopeText = ({ peer, class: className, labels }: Scope): string =>
   JSON.stringify([peer, className, Object.entries(labels ?? {}).sort()])
 
+type Known = Awaited<ReturnType<AskStatus>>
+
 /** What a pause is about, why, and whose it is. */
-function aboutPause({ target, of, note, keys }: PauseStatus, log: Status['log']): string {
+function aboutPause({ target, of, note, keys }: PauseStatus, { log, keyNames = NO_NAMES }: Known): string {
   const version = log.find((one) => one.hash === target)?.version
   const upgrade = version === undefined ? `upgrade ${shortHash(target ?? '')}` : `version ${version}`
-  const by = `by key ${keys.map((key) => key.slice(0, 8)).join('+')}`
+  const by = `by ${signersText(keys, keyNames)}`
   const why = note === '' ? by : `${oneLine(note)}, ${by}`
   return `${target === null ? 'every upgrade' : upgrade}${describePauseScope(of ?? undefined)} (${why})`
 }
 
 /** The same with the command that ends it. */
-const listed = (pause: PauseStatus, log: Status['log']): string =>
-  `"${endOfPause(pause)}" for ${aboutPause(pause, log)}`
+const listed = (pause: PauseStatus, known: Known): string => `"${endOfPause(pause)}" for ${aboutPause(pause, known)}`
 
 /** Hash of the one hold of this peer or label, or else of the one other pause that is limited to just that. */
 async function findHold(name: string, status: AskStatus): Promise<string> {
   const scope = await scopeNamed(name, status)
-  const { pauses, log } = await status()
+  const known = await status()
+  const { pauses } = known
   const alike = pauses.filter((one) => one.of !== null && scopeText(one.of) === scopeText(scope))
   const holds = alike.filter(isHold)
   const found = holds.length > 0 ? holds : alike
   if (found.length === 1) return found[0]!.hash
   if (found.length > 1) {
-    const each = found.map((one) => `"upstart resume ${shortHash(one.hash)}" for ${aboutPause(one, log)}`)
+    const each = found.map((one) => `"upstart resume ${shortHash(one.hash)}" for ${aboutPause(one, known)}`)
     throw new Refusal('Usage', `${found.length} statements hold ${name}`, { fix: `end each one: ${each.join('; ')}` })
   }
   if (pauses.length === 0)
     throw new Refusal('Usage', `no hold or pause is in force, so ${name} is not held`, { fix: 'see "upstart status"' })
-  const all = pauses.map((one) => listed(one, log)).join('; ')
+  const all = pauses.map((one) => listed(one, known)).join('; ')
   throw new Refusal('Usage', `nothing holds just ${name}; in force, and ended with: ${all}`)
 }
 
@@ -109,13 +112,14 @@ async function findHold(name: string, status: AskStatus): Promise<string> {
  */
 async function findPause(name: string | undefined, status: AskStatus): Promise<string> {
   if (name !== undefined && /^[0-9a-f]{64}$/.test(name)) return name
-  const { pauses, log } = await status()
+  const known = await status()
+  const { pauses } = known
   const named = pauses.filter((one) => name !== undefined && name.length >= 8 && one.hash.startsWith(name))
   if (named.length === 1) return named[0]!.hash
-  const target = log.find((one) => String(one.version) === name)?.hash
+  const target = known.log.find((one) => String(one.version) === name)?.hash
   const found = pauses.filter((one) => !isHold(one) && (name === undefined || one.target === target))
   if (found.length === 1) return found[0]!.hash
-  const all = pauses.map((one) => listed(one, log)).join('; ')
+  const all = pauses.map((one) => listed(one, known)).join('; ')
   if (pauses.length === 0)
     throw new Refusal('Usage', 'no pause is in force, so there is nothing to lift', { fix: 'see "upstart status"' })
   if (found.length > 1) throw new Refusal('Usage', `${found.length} pauses are in force`, { fix: `name one: ${all}` })
@@ -135,7 +139,8 @@ async function repeated(
 ): Promise<Settled | undefined> {
   // A file is for others to sign.
   if (peer === undefined || out !== undefined || keys.length === 0) return undefined
-  const { pauses, log } = await status()
+  const known = await status()
+  const { pauses } = known
   const scope = of === undefined ? '' : scopeText(of)
   const same = pauses.filter(
     (one) =>
@@ -158,21 +163,23 @@ async function repeated(
           statement: { what: 'pause', target, ...(of === undefined ? {} : { of }) },
           already: true
         },
-        text: `${isHold(enough) ? 'on hold' : 'paused'} already, ${until}; it ends with ${listed(enough, log)}`
+        text: `${isHold(enough) ? 'on hold' : 'paused'} already, ${until}; it ends with ${listed(enough, known)}`
       }
     }
   }
-  for (const one of same) note(`the same order that ends sooner stays in force, too; it ends with ${listed(one, log)}`)
+  for (const one of same)
+    note(`the same order that ends sooner stays in force, too; it ends with ${listed(one, known)}`)
   return undefined
 }
 
 /** Says what may go on without the pause, and what may not yet. */
-function tellLifted(lifts: string, { pauses, log }: Status, { note, follows }: Making): void {
+function tellLifted(lifts: string, known: Known, { note, follows }: Making): void {
+  const { pauses } = known
   const lifted = pauses.find(({ hash }) => hash === lifts)
   if (lifted === undefined) return
   const others = pauses.filter((one) => one !== lifted)
-  follows(`it was for ${aboutPause(lifted, log)}`)
-  if (others.length > 0) note(`still in force, and ended with: ${others.map((one) => listed(one, log)).join('; ')}`)
+  follows(`it was for ${aboutPause(lifted, known)}`)
+  if (others.length > 0) note(`still in force, and ended with: ${others.map((one) => listed(one, known)).join('; ')}`)
 }
 
 const FORCE = ['--force', 'state the pause even if no known peer has the label or class'] as const

@@ -26,6 +26,7 @@ import {
   vouchedIn
 } from '../../src/trust/rotation.ts'
 import { encodeRoots, MAX_ROOTS_BYTES, openTrust, type Trust } from '../../src/trust/trust.ts'
+import { type KeyNames, keyNamesFor } from '../keys/key-names.ts'
 import type { SignedItem } from '../network/operator-protocol.ts'
 import { ofFile } from '../os/system-errors.ts'
 import { type Answer, type Terminal, withAction } from './command-output.ts'
@@ -302,7 +303,12 @@ async function show(connect: Connect, options: ShowOptions): Promise<Answer> {
       roots: trust.roots.map(rootJson),
       ...(options.out === undefined ? {} : { path: options.out })
     },
-    text: [`fleet ${trust.fleet}`, ...trust.roots.map(rootText), ...holderLines(trust.root), ...written].join('\n')
+    text: [
+      `fleet ${trust.fleet}`,
+      ...trust.roots.map(rootText),
+      ...holderLines(trust.root, await keyNamesFor(options)),
+      ...written
+    ].join('\n')
   }
 }
 
@@ -329,9 +335,9 @@ function rootText(root: ParsedRoot): string {
   return `root ${version}  ${hash.slice(0, 16)}  ${ends}${vouched === 0 ? '' : `  vouches for ${vouched}`}`
 }
 
-function holderLines(root: ParsedRoot): string[] {
+function holderLines(root: ParsedRoot, names: KeyNames): string[] {
   return Object.entries(holdersByRole(root)).map(([role, holders]) => {
-    const ids = holderIds(holders).map((id) => id.slice(0, 16))
+    const ids = holderIds(holders).map((id) => `${id.slice(0, 16)}${names.has(id) ? ` (${names.get(id)})` : ''}`)
     return `  ${(role === 'targets' ? 'release' : role).padEnd(9)} ${holders!.threshold} of ${ids.length}: ${ids.join(', ')}`
   })
 }

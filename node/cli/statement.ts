@@ -11,6 +11,7 @@ import { describeStatement } from '../../src/statements/describe.ts'
 import { statementBodySchema } from '../../src/statements/statement.ts'
 import { parseStatement, signStatement } from '../../src/trust/signed-metadata.ts'
 import { openTrust } from '../../src/trust/trust.ts'
+import { type KeyNames, keyNamesFor } from '../keys/key-names.ts'
 import type { Status } from '../operator/status.ts'
 import { shortHash } from '../os/text-layout.ts'
 import { type Answer, type Terminal, withAction } from './command-output.ts'
@@ -38,7 +39,7 @@ export interface StatementOptions extends SigningOptions {
 export type { Content }
 
 /** Asks the peer of `--peer`. @throws Refusal without one */
-export type AskStatus = () => Promise<Status>
+export type AskStatus = () => Promise<Status & { keyNames?: KeyNames }>
 
 /** What a command may look at, and add, beside its content. */
 export interface Making {
@@ -132,10 +133,10 @@ export async function makeStatement(
   const make = async (connection: Connection | null): Promise<Answer> => {
     const notes: string[] = []
     const consequences: string[] = []
-    let asked: Promise<Status> | undefined
+    let asked: ReturnType<AskStatus> | undefined
     const ask: AskStatus = async () => {
       if (connection === null) throw new Refusal('Usage', 'this needs the status of a peer: give --peer ADDRESS')
-      asked ??= connection.status()
+      asked ??= connection.status().then(async (one) => ({ ...one, keyNames: await keyNamesFor(options) }))
       return await asked
     }
     const now = connection === null ? Date.now() : timeOf(await ask(), notes)

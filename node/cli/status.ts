@@ -4,7 +4,7 @@ import { type Command, Option } from 'commander'
 import { Refusal } from '../../src/errors.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
 import { describeStatement } from '../../src/statements/describe.ts'
-import { type KeyNames, keyNamesBeside, NO_NAMES, signersText } from '../keys/key-names.ts'
+import { type KeyNames, keyNamesFor, NO_NAMES, signersText } from '../keys/key-names.ts'
 import type { HistoryItem } from '../operator/history.ts'
 import type { Status } from '../operator/status.ts'
 import { cut, heightCut, inOneLine, shortHash, wrapped } from '../os/text-layout.ts'
@@ -28,7 +28,7 @@ async function status(connect: Connect, terminal: Terminal, options: StatusOptio
   const found = await connected(connect, await readRoot(options.root), options.peer, (connection) =>
     connection.status()
   )
-  return { json: { ...found }, text: statusText(found, columnsOf(terminal), options.all, await namesFor(options)) }
+  return { json: { ...found }, text: statusText(found, columnsOf(terminal), options.all, await keyNamesFor(options)) }
 }
 
 /**
@@ -41,7 +41,7 @@ async function watch(connect: Connect, terminal: Terminal, options: StatusOption
   const isScreen = terminal.columns?.() !== undefined
   const draw = isScreen ? createLogUpdate(process.stdout) : (text: string) => terminal.out(`${text}\n\n`)
   let last: Status | undefined
-  const names = await namesFor(options)
+  const names = await keyNamesFor(options)
   return connected(connect, rootBytes, options.peer, async (connection) => {
     while (terminal.closed?.aborted !== true) {
       const found = await connection.status().catch((error: unknown) => {
@@ -85,7 +85,7 @@ async function history(
     connection.history()
   )
   const newest = items.slice(-options.last)
-  const names = await namesFor(options)
+  const names = await keyNamesFor(options)
   const versions = new Map(items.flatMap((item) => (item.kind === 'entry' ? [[item.hash, item.version] as const] : [])))
   const lines = newest
     .map(inOneLine)
@@ -118,10 +118,6 @@ function itemText(item: HistoryItem, versions: ReadonlyMap<string, number>, name
 
 const keysText = (keys: readonly string[], names: KeyNames): string =>
   keys.length === 0 ? '' : `; by ${signersText(keys, names)}`
-
-/** Public keys mostly lie beside the root or the own key. */
-const namesFor = ({ root, identity }: ConnectionOptions & { identity?: string }): Promise<KeyNames> =>
-  keyNamesBeside([root, identity])
 
 export function statusCommands(program: Command, terminal: Terminal, connect: Connect): void {
   withAction<StatusOptions>(

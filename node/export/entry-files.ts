@@ -26,7 +26,7 @@ interface Line {
   key: string
   value: Value
   /** Of a replicated class. The largest one over all members is the newest. */
-  group?: string
+  group?: string | null
   ballot?: string
   /** The version whose callers see it. */
   version?: number
@@ -44,15 +44,25 @@ export function writeEntries(
   const state = new ObjectState(attempt, { bulk: true })
   try {
     const own = state.space(spaceOf('current', 0))
-    const groups = groupsIn(own)
+    const groups = groupsOf(own)
     const entries = to.entries === undefined ? 0 : writeLines(to.entries, entriesOf(own, groups))
-    return { entries, others: writeLines(to.others, othersOf(state, own, version), false), groups }
+    return {
+      entries,
+      others: writeLines(to.others, othersOf(state, own, version), false),
+      groups: groups.filter((one) => one !== null)
+    }
   } finally {
     state.drop()
   }
 }
 
-function* entriesOf(own: KeyValueStore, groups: readonly string[]): Iterable<Line> {
+/** The groups of which a replicated class has values; null stands for a peer without one. */
+export const groupsOf = (own: KeyValueStore): (string | null)[] => [
+  ...groupsIn(own),
+  ...(new StateCells(own, null).stage === 'empty' ? [] : [null])
+]
+
+function* entriesOf(own: KeyValueStore, groups: readonly (string | null)[]): Iterable<Line> {
   for (const [key, value] of ownEntries(own)) if (groups.length === 0 || !isOfGroups(key)) yield { key, value }
   for (const group of groups)
     for (const [key, { ballot, entry }] of new StateCells<StoredEntry>(own, group).rows('', '')) {
@@ -94,8 +104,11 @@ function writeLines(file: string, lines: Iterable<Line>, isExpected = true): num
 
 /** Bytes are `{ base64 }`, as `upstart call --json` has them; dates are texts, and integers have all their digits. */
 const textOf = (line: Line): string =>
-  JSON.stringify(line, (_, one) => {
+  JSON.stringify(line, function (this: Record<string, unknown>, name, one) {
+    // A Buffer has made an object of itself before this function sees it.
+    const original = this[name]
+    if (original instanceof Uint8Array) return { base64: Buffer.from(original).toString('base64') }
     if (typeof one === 'bigint') return withAllDigits(one)
     if (typeof one === 'number') return Number.isFinite(one) ? withAllDigits(one) : String(one)
-    return one instanceof Uint8Array ? { base64: Buffer.from(one).toString('base64') } : one
+    return one
   })

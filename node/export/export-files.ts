@@ -15,6 +15,8 @@ const aboutSchema = z.looseObject({
   at: z.iso.datetime(),
   peer: z.string(),
   fleet: z.string(),
+  /** That in which it left. In a later one its objects may have written what the export lacks. */
+  incarnation: z.int().min(0),
   objects: z.record(
     z.string(),
     z.looseObject({
@@ -38,6 +40,8 @@ export interface Mark {
   to: string
   /** Their classes. */
   services: string[]
+  /** A copy from `to` into the peer has begun and not ended: the peer has parts of both. */
+  isHalfReturned?: boolean
 }
 
 export const writeAbout = (directory: string, about: About): void => writeJson(join(directory, ABOUT), about)
@@ -59,6 +63,15 @@ export const removeMark = (data: string): void =>
   asPeer(data, (at) => {
     if (existsSync(join(at, MARK))) rmSync(join(at, MARK))
   })
+
+/** @throws Refusal if the data of the peer is a mixture, since `return --from` was interrupted */
+export function checkWhole(data: string): void {
+  const found = readMark(data)
+  if (found?.isHalfReturned !== true) return
+  throw new Refusal('Usage', `${data} has only a part of ${found.to}, since its copy was interrupted`, {
+    fix: `complete it: upstart return --data ${data} --from ${found.to}`
+  })
+}
 
 /** @throws Refusal if the peer returns to data that a service may have changed elsewhere */
 export function checkUnchanged(data: string): void {

@@ -6,6 +6,8 @@ import { execFileSync } from 'node:child_process'
 import {
   chmodSync,
   existsSync,
+  lchownSync,
+  lstatSync,
   mkdirSync,
   readdirSync,
   renameSync,
@@ -85,13 +87,13 @@ export class Export {
     this.#draft = `${init.to}.partial`
   }
 
-  /** Copies the data while the objects serve, so that little is left when they have ended. @throws Refusal */
+  /** Copies the data before the peer leaves, so that little is left, and nothing unforeseen, when its objects have ended. @throws Refusal */
   async copyAhead(): Promise<void> {
     const { data, say } = this.#init
     await this.#begin()
     const plans = this.#plansOf(await readHeld(data))
     await checkSpace(plans.flatMap(({ pairs }) => pairs.filter(({ from }) => existsSync(from))))
-    say('copying while the objects serve')
+    say('copying before the peer leaves')
     let last = await this.#copy(plans)
     for (let pass = 1; pass < MAX_PASSES && last.changedBytes > 0; pass++) {
       const { changedBytes } = last
@@ -105,19 +107,31 @@ export class Export {
     const { data, to, say } = this.#init
     await this.#begin()
     const held = await readHeld(data)
-    if (!held.isAway) throw new Error('an export is completed when the peer has left')
+    checkAway(data, held, held)
     const plans = this.#plansOf(held)
     for (const before of this.#plans) if (!plans.some((one) => isSame(one, before))) await removeTree(before.directory)
     say('copying what has changed')
     const { leftOut, unkept } = await this.#copy(plans)
     const at = new Date().toISOString()
-    const about: About = { format: 1, at, peer: held.peer, fleet: held.fleet, objects: {} }
+    const about: About = {
+      format: 1,
+      at,
+      peer: held.peer,
+      fleet: held.fleet,
+      incarnation: held.incarnation,
+      objects: {}
+    }
     const notes = [...leftOut.map((path) => `${path} is no file, and was not copied`), ...unkept]
     const objects: ExportedObject[] = []
-    for (const plan of plans) objects.push(await this.#write(plan, about, notes))
+    for (const plan of plans) {
+      objects.push(await this.#write(plan, about, notes))
+      // Only the mode of the data directory kept other users from these files.
+      chmodSync(plan.directory, 0o700)
+    }
     await removeTree(join(this.#draft, STORES))
     writeAbout(this.#draft, about)
     await syncTree(this.#draft)
+    checkAway(data, held, await readHeld(data))
     const services = objects.flatMap(({ className, unit }) => (unit === null ? [] : [className]))
     mark(data, { format: 1, at, to, services })
     renameSync(this.#draft, to)
@@ -196,7 +210,7 @@ export class Export {
     }
     const isService = program.program.directory !== undefined
     if (isService) rmSync(join(directory, RECORD), { force: true })
-    else await installProgram(held, program, directory)
+    else await installProgram(plan, program)
     const [home, place] = [directory, isService ? '' : 'state'].map((path) =>
       path.replace(this.#draft, () => this.#init.to)
     )
@@ -235,9 +249,8 @@ const isSame = ({ held: a }: Plan, { held: b }: Plan): boolean =>
 
 /** The files of a program that runs beside its state, as they are when its peer starts it. */
 async function installProgram(
-  { bundle }: HeldObject,
-  { program, packed }: PackedProgram,
-  directory: string
+  { held: { bundle }, directory, owner }: Plan,
+  { program, packed }: PackedProgram
 ): Promise<void> {
   const place = join(directory, 'program')
   await removeTree(place)
@@ -247,6 +260,21 @@ async function installProgram(
     await chmod(join(place, file), 0o755)
   }
   if (packed !== undefined) await installerOf(packed, bundle).copyTo(place, join(directory, 'packages'))
+  if (owner === undefined) return
+  for (const tree of [place, join(directory, 'packages')].filter(existsSync)) giveTree(tree, owner)
+  // Last: until now its user cannot get in, and put links into the way of root.
+  lchownSync(directory, owner.uid, owner.gid)
+}
+
+function giveTree(path: string, owner: Owner): void {
+  lchownSync(path, owner.uid, owner.gid)
+  if (lstatSync(path).isDirectory()) for (const name of readdirSync(path)) giveTree(join(path, name), owner)
+}
+
+/** @throws Refusal if its objects may have run since `before` */
+function checkAway(data: string, before: HeldData, now: HeldData): void {
+  if (!now.isAway || now.incarnation !== before.incarnation)
+    throw new Refusal('Usage', `the peer of ${data} was returned to its fleet meanwhile`, { fix: 'repeat the command' })
 }
 
 function nameOf({ uid }: Owner): string {

@@ -34,6 +34,8 @@ export interface HeldData {
   fleet: string
   /** The peer has left its fleet, and starts no object. */
   isAway: boolean
+  /** Of its last process. It stays while the peer is away, and grows as soon as the peer takes part again. */
+  incarnation: number
   /** It has the order to leave, and obeys it. */
   isLeaving: boolean
   objects: HeldObject[]
@@ -46,6 +48,7 @@ export async function readHeld(data: string): Promise<HeldData> {
       peer: String(snapshot.get('identity') ?? ''),
       fleet: String(snapshot.get('fleet') ?? ''),
       isAway: isAwayIn(snapshot),
+      incarnation: (snapshot.get('peer') as { incarnation: number } | undefined)?.incarnation ?? 0,
       isLeaving: isLeavingIn(snapshot),
       objects: objectsIn(data, snapshot)
     }

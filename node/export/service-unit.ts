@@ -1,6 +1,6 @@
 /** The unit by which systemd starts a program as its peer did (SPEC Z13). */
 import { accessSync, constants } from 'node:fs'
-import { join, resolve } from 'node:path'
+import { dirname, join, resolve } from 'node:path'
 import type { ObjectProgram } from '../../src/upgrade/program.ts'
 import { PATH } from '../program/process.ts'
 
@@ -33,7 +33,7 @@ export interface ServiceUnit {
 }
 
 export function unitOf({ name, version, program, directory, state, peer, user, port }: UnitInit): ServiceUnit {
-  const { command, listen, environment, calls } = program
+  const { command, listen, environment } = program
   const unit = name.replace(/([a-z\d])([A-Z])/g, '$1-$2').toLowerCase()
   const listens = listen === 'socket' ? null : (port ?? (typeof listen === 'number' ? listen : ANY_PORT))
   const variables = {
@@ -62,11 +62,27 @@ export function unitOf({ name, version, program, directory, state, peer, user, p
     'WantedBy=multi-user.target',
     ''
   ]
-  const called = Object.keys(calls)
-  const notes =
-    called.length === 0 ? [] : [`${name} calls ${called.join(', ')} through its peer, which it lacks from now on`]
+  const notes = notesOn(name, program, port, listens)
   // The unit that a peer has adopted may have the plain name, and is still kept from starting.
   return { file: `${unit}-exported.service`, text: lines.join('\n'), port: listens, notes }
+}
+
+/** What the program had from its peer, and its operator has to look after. */
+function notesOn(name: string, program: ObjectProgram, known: number | undefined, port: number | null): string[] {
+  const { command, listen, calls, early } = program
+  const called = Object.keys(calls).join(', ')
+  const node = dirname(process.execPath)
+  return [
+    called !== '' && `${name} calls ${called} through its peer, which it lacks from now on`,
+    early === true && `${name} opens its state at "POST /start", which its peer sent: add that to its unit`,
+    port !== null &&
+      known === undefined &&
+      `if clients reached ${name} at another port than ${port}, change PORT in its unit`,
+    typeof listen === 'number' && port !== listen && `if ${name} does not read PORT, it listens on ${listen}`,
+    command.some((word) => /\b(node|npm|npx|node_modules)\b/.test(word)) &&
+      !['/usr/bin', '/usr/local/bin'].includes(node) &&
+      `${name} runs with the node in ${node}: before you remove that, name another one in its unit`
+  ].filter((note) => note !== false)
 }
 
 /** systemd wants the whole path of a program, and looks in other places than peers. */

@@ -12,10 +12,10 @@ const [MAX_FILES, MAX_BYTES] = [256, 4096]
 export type KeyNames = ReadonlyMap<string, string>
 export const NO_NAMES: KeyNames = new Map()
 
-/** @param files whose directories are looked through after the working directory; undefined ones are left out */
-export async function keyNamesBeside(files: readonly (string | undefined)[]): Promise<KeyNames> {
+/** Looks into the working directory, beside the root, and beside the own key. */
+export async function keyNamesFor({ root, identity }: { root?: string; identity?: string }): Promise<KeyNames> {
   const names = new Map<string, string>()
-  const places = files.flatMap((file) => (file === undefined ? [] : [dirname(resolve(file))]))
+  const places = [root, identity].flatMap((file) => (file === undefined ? [] : [dirname(resolve(file))]))
   for (const place of new Set([process.cwd(), ...places])) {
     const found = (await readdir(place).catch(() => [])).filter((name) => name.endsWith('.pub'))
     for (const name of found.sort().slice(0, MAX_FILES)) {

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import type { ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
-import { existsSync } from 'node:fs'
+import { existsSync, globSync, renameSync, rmSync, statSync, symlinkSync } from 'node:fs'
 import { createServer } from 'node:net'
 import { setTimeout as delay } from 'node:timers/promises'
 import { until } from '../../harness/fleet.ts'
@@ -51,6 +51,20 @@ describe('upstart leave --export, of a service', function () {
     return error
   }
 
+  /** The copier follows no link in the data directory. */
+  async function interruptedReturn(): Promise<void> {
+    const places = globSync(shelf.at('p/objects/Shelf/*/files'))
+    for (const place of places) {
+      renameSync(place, `${place}.away`)
+      symlinkSync('files.away', place)
+    }
+    assert.match(await refused('return --data p --from out'), /a directory is expected/)
+    for (const place of places) {
+      rmSync(place)
+      renameSync(`${place}.away`, place)
+    }
+  }
+
   it('Z12, Z13: the running version continues at the same port with all that was acknowledged', async () => {
     await shelf.old('POST', 'from release 1')
     written.push('from release 1')
@@ -75,6 +89,7 @@ describe('upstart leave --export, of a service', function () {
     await until('the service answers', async () => (await titles().catch(() => undefined)) !== undefined)
     assert.deepEqual(await titles(), written)
     assert.ok(existsSync(shelf.at('out/Shelf/node_modules/shelf/package.json')), 'its packages, no link to them')
+    assert.equal(statSync(shelf.at('out/Shelf')).mode & 0o077, 0, 'as closed as the data directory')
   })
 
   it('Z15: the peer comes back with what the service has written since', async () => {
@@ -86,10 +101,23 @@ describe('upstart leave --export, of a service', function () {
     )
     service!.kill('SIGTERM')
     await once(service!, 'exit')
+    await interruptedReturn()
+    for (const line of ['return --data p --discard-changes', 'leave --export again --data p'])
+      assert.match(await refused(line), /p has only a part of \S+out, since its copy was interrupted; complete it/)
     await shelf.upstart('return --data p --from out')
     await shelf.restart()
     await until('the object serves', async () => (await titles().catch(() => undefined)) !== undefined, 60_000)
     assert.deepEqual(await titles(), written)
     assert.deepEqual((await shelf.old('GET')).body, written)
+  })
+
+  it('Z15: an export from before its return does not replace what the peer has stored since', async () => {
+    await write('in the fleet again')
+    await shelf.upstart('leave --export newer --data p --sign me')
+    assert.match(await refused('return --data p --from out'), /lacks what the peer has stored since it returned/)
+    await shelf.upstart('return --data p --from newer')
+    await shelf.restart()
+    await until('the object serves', async () => (await titles().catch(() => undefined)) !== undefined, 60_000)
+    assert.deepEqual(await titles(), written)
   })
 })

@@ -1,7 +1,8 @@
 /** SPEC Z12: `upstart leave --export` gives back what an object has acknowledged, whatever its peer does at that moment. */
 import assert from 'node:assert/strict'
+import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type Client, createClient } from '../../../node/index.ts'
 import { privateKeyFromSeed } from '../../../src/trust/keys.ts'
@@ -9,6 +10,7 @@ import type { Value } from '../../../src/versions/author-api.ts'
 import { allAt, type Daemon, FIXTURES, LiveFleet, until } from '../../harness/fleet.ts'
 import { runUpstart } from '../cli/run-upstart.ts'
 
+const UPSTART = join(import.meta.dirname, '../../../node/bin/upstart.js')
 /** Of the operator of every test fleet. */
 const OPERATOR_SEED = new Uint8Array(32).fill(5)
 
@@ -113,10 +115,34 @@ describe('upstart leave --export, in every state of a peer', function () {
     assert.match(stopped, /Slow 1: 4 entries/)
     assert.equal(entriesOf('p2', 'Slow')['value/x'], 2)
 
-    const leaving = leave(leaver, '--sign', key)
-    await until('it has the order', async () => (await client.status()).peers.some((one) => one.leaving === true))
+    // The command is killed while it waits, and repeated without the key.
+    const own = [
+      '--root',
+      at('root.json'),
+      '--peer',
+      leaver.addresses[0]!,
+      '--data',
+      at('p3'),
+      '--export',
+      at('p3.out')
+    ]
+    const first = spawn(process.execPath, [UPSTART, 'leave', ...own, '--sign', key], { stdio: 'pipe' })
+    let said = ''
+    first.stderr.on('data', (part) => {
+      said += part
+    })
+    await until(
+      'it waits',
+      () => said.includes('the peer waits until the upgrade of Slow ends'),
+      60_000,
+      () => said
+    )
+    first.kill('SIGKILL')
+    await once(first, 'exit')
+    assert.deepEqual([existsSync(at('p3.out')), existsSync(at('p3.out.partial'))], [false, true])
+    const leaving = leave(leaver)
     open('p3/gate')
-    assert.match(await leaving, /the peer waits until the upgrade of Slow ends[\s\S]*Slower 2: 4 entries/)
+    assert.match(await leaving, /Slower 2: 4 entries/)
     assert.equal(entriesOf('p3', 'Slower')['value/x'], 3)
 
     open('p2/gate')
