@@ -24,6 +24,7 @@ import { createNode, Libp2pTransport } from './network/transport.ts'
 import { protocolOf } from './network/wire.ts'
 import type { History } from './operator/history.ts'
 import type { PeerStatus, Status } from './operator/status.ts'
+import { unreadable } from './os/system-errors.ts'
 
 export interface ClientInit {
   /** Contents or path of the root.json of the fleet. */
@@ -137,7 +138,10 @@ async function readCredentials(
 ): Promise<{ ticket: string; seed: Uint8Array } | undefined> {
   if (credentials === undefined) return undefined
   const { ticket } = credentials
-  const bytes = typeof ticket === 'string' ? await readFile(ticket) : ticket
+  const bytes =
+    typeof ticket === 'string'
+      ? await readFile(ticket).catch(unreadable(ticket, 'give the file that "upstart admit --operator" wrote'))
+      : ticket
   return { ticket: new TextDecoder().decode(bytes), seed: await readSeed(credentials.key) }
 }
 
