@@ -1,8 +1,9 @@
 /**
  * What peers cost that have nothing to do: scripts/bench idle [--peers N] [--settle SECONDS] [--seconds SECONDS] [--json].
  * `upstart-peer` processes that each host an object, and as many bare libp2p nodes, are connected each with each and rest at the same
- * time. Prints processor time and wake-ups of a process in a minute, those of its own processes included.
+ * time. Prints processor time, wake-ups and bytes sent of a process in a minute, those of its own processes included.
  */
+import { execFileSync } from 'node:child_process'
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -26,11 +27,27 @@ const BARE = new URL('./idle/bare.ts', import.meta.url)
 interface Use {
   cpuMs: number
   wakeups: number
+  /** Sent by TCP, with the headers of IP and TCP. */
+  bytes: number
+}
+
+/** Of IPv4, and of TCP with time stamps. */
+const HEADER_BYTES = 52
+
+/** Over the connections that it has now: those of a fleet at rest stay. */
+function bytesSentBy(pid: number): number {
+  const sockets = execFileSync('ss', ['--tcp', '--info', '--processes', '--numeric', '--oneline', '--no-header'], {
+    encoding: 'utf8'
+  }).split('\n')
+  const counter = (line: string, name: string): number => Number(new RegExp(` ${name}:(\\d+)`).exec(line)?.[1] ?? 0)
+  return sockets
+    .filter((line) => line.includes(`pid=${pid},`))
+    .reduce((sum, line) => sum + counter(line, 'bytes_sent') + HEADER_BYTES * counter(line, 'segs_out'), 0)
 }
 
 /** Of all threads of a process and its descendants, since their begin. */
 function useOf(pid: number): Use {
-  const use = { cpuMs: 0, wakeups: 0 }
+  const use = { cpuMs: 0, wakeups: 0, bytes: bytesSentBy(pid) }
   for (const one of familyOf(pid))
     for (const task of readdirSync(`/proc/${one}/task`)) {
       const read = (name: string): string => readFileSync(join('/proc', String(one), 'task', task, name), 'utf8')
@@ -44,7 +61,7 @@ function useOf(pid: number): Use {
 function perMinute(before: readonly Use[], after: readonly Use[]): Use {
   const grown = (name: keyof Use): number =>
     after.reduce((sum, use, index) => sum + use[name] - before[index]![name], 0) / after.length / (seconds / 60)
-  return { cpuMs: Math.round(grown('cpuMs')), wakeups: Math.round(grown('wakeups')) }
+  return { cpuMs: Math.round(grown('cpuMs')), wakeups: Math.round(grown('wakeups')), bytes: Math.round(grown('bytes')) }
 }
 
 async function startPeers(fleet: LiveFleet): Promise<number[]> {
@@ -74,13 +91,15 @@ try {
   const [ours, bare] = after.map((uses, index) => perMinute(before[index]!, uses)) as [Use, Use]
   const ratio = {
     cpu: Number((ours.cpuMs / bare.cpuMs).toFixed(2)),
-    wakeups: Number((ours.wakeups / bare.wakeups).toFixed(2))
+    wakeups: Number((ours.wakeups / bare.wakeups).toFixed(2)),
+    bytes: Number((ours.bytes / bare.bytes).toFixed(2))
   }
   if (values.json) console.log(JSON.stringify({ peers, ours, bare, ratio }))
   else {
     console.log('| of one process in a minute | ours | bare libp2p | ratio |\n|---|---|---|---|')
     console.log(`| processor | ${ours.cpuMs} ms | ${bare.cpuMs} ms | ${ratio.cpu} |`)
     console.log(`| wake-ups | ${ours.wakeups} | ${bare.wakeups} | ${ratio.wakeups} |`)
+    console.log(`| sent | ${ours.bytes} B | ${bare.bytes} B | ${ratio.bytes} |`)
   }
 } finally {
   await Promise.all(workers.map((worker) => worker.end()))
