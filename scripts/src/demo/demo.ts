@@ -5,7 +5,7 @@ import { setTimeout as pause } from 'node:timers/promises'
 import type { AnsweredCount } from '../../../node/operator/status.ts'
 import { Generator } from '../../../src/prng.ts'
 import { Audit, runs, type Seen } from '../../../test/harness/audit.ts'
-import { Daemons } from '../../../test/harness/daemons.ts'
+import { type DaemonInit, Daemons } from '../../../test/harness/daemons.ts'
 import { Faults, KILLS } from '../../../test/harness/faults.ts'
 import { Worker } from '../../../test/harness/worker.ts'
 import { groupsOfThree } from '../chaos/upgrade-loop.ts'
@@ -31,6 +31,16 @@ type Step = (typeof STEPS)[number] | 'done'
 /** The load runs for a while before and after the roll-out, for comparison. */
 const CALM_MS = 1_500
 const PROGRESS_MS = 200
+
+/** Further groups keep their letters. */
+const GROUPS: Readonly<Record<string, string>> = { a: 'shop', b: 'mail' }
+
+/** shop-1, shop-2, shop-3, mail-1 … */
+const namedPeers = (peers: number): DaemonInit[] =>
+  groupsOfThree(peers).map(({ group: letter }, index) => {
+    const group = GROUPS[letter] ?? letter
+    return { group, name: `${group}-${(index % 3) + 1}` }
+  })
 
 export class Demonstration {
   readonly screen: Screen
@@ -117,7 +127,7 @@ export class Demonstration {
     this.#enter('peers', () => `${started} of ${peers}`)
     const flags = chaos === null ? [] : ['--log-level', 'debug']
     await this.daemons.spawnAll(
-      groupsOfThree(peers).map((one) => ({ ...one, flags })),
+      namedPeers(peers).map((one) => ({ ...one, flags: [...flags, '--name', one.name] })),
       () => {
         started += 1
       }

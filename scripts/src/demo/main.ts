@@ -79,8 +79,8 @@ const invitation = (root: string, address: string): string => `
    export UPSTART_ROOT=${root}
    export UPSTART_PEER=${address}
    upstart status --watch
-   upstart call KV2 get default key-00000 --at 2 --group a
-   upstart call KV get key-00000 --at 1 --group a
+   upstart call KV2 get default key-00000 --at 2 --group shop
+   upstart call KV get key-00000 --at 1 --group shop
 
 `
 

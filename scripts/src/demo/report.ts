@@ -215,7 +215,7 @@ function unavailabilityLines({ peers }: Findings, report: Report, paint: Paint):
     lines.push(
       `   ${each
         .slice(at, at + 6)
-        .map((one) => one.padEnd(13))
+        .map((one) => one.padEnd(17))
         .join('')}`.trimEnd()
     )
   const { unavailableMsMedian, unavailableMsMax, nodeStartMs, fsyncMs } = report
