@@ -1,15 +1,29 @@
 - name: copy the release
   ansible.builtin.copy:
-    src: "{{ item }}"
+    src: "{{ fleet }}/{{ item }}"
     dest: ~/
-  loop: "{{ ['install', 'upstart-peer.tar.gz', 'root.json'] | map('regex_replace', '^', fleet + '/') + lookup('fileglob', fleet + '/*.deb', wantlist=True) }}"
-  register: copied
+  loop: "{{ ['install', 'upstart-peer.tar.gz'] + packages }}"
 
+# The checksum is written last, so that a run which failed in between is repeated.
 - name: install it
-  ansible.builtin.shell: dpkg --install ./*.deb && sh install upstart-peer.tar.gz && install -m 0644 root.json /etc/upstart-peer/
+  ansible.builtin.shell: |
+    set -e
+    if sha256sum upstart-peer.tar.gz | cmp -s - /opt/upstart-peer/current/archive.sha256; then exit; fi
+    {% if packages %}dpkg --install --refuse-downgrade {{ packages | map('quote') | join(' ') }}{% endif +%}
+    sh install upstart-peer.tar.gz
+    sha256sum upstart-peer.tar.gz >/opt/upstart-peer/current/archive.sha256
+    echo changed
   args:
     chdir: "~"
-  when: copied is changed
+  register: installed
+  changed_when: "'changed' in installed.stdout_lines"
+  notify: restart the peer
+
+- name: copy the root of the fleet
+  ansible.builtin.copy:
+    src: "{{ fleet }}/root.json"
+    dest: /etc/upstart-peer/root.json
+    mode: '0644'
   notify: restart the peer
 
 - name: ask for the id of the peer
@@ -19,21 +33,24 @@
   register: id
   changed_when: false
 
+# A host that was installed again has another id than its ticket.
 - name: admit it
-  ansible.builtin.command: upstart admit {{ id.stdout }} --root root.json --sign ops -o tickets/{{ inventory_hostname }}
+  ansible.builtin.shell: >-
+    mkdir -p tickets && grep -qs {{ id.stdout }} tickets/{{ inventory_hostname }}
+    || upstart admit {{ id.stdout }} --root root.json --sign ops -o tickets/{{ inventory_hostname }}
   args:
     chdir: "{{ fleet }}"
-    creates: tickets/{{ inventory_hostname }}
+  register: admitted
+  changed_when: admitted.stdout != ''
   delegate_to: localhost
 
 - name: list its address
   ansible.builtin.lineinfile:
     path: "{{ fleet }}/peers"
+    regexp: ^/dns4/{{ inventory_hostname | regex_escape }}/
     line: /dns4/{{ inventory_hostname }}/tcp/4001/p2p/{{ id.stdout }}
     create: true
   delegate_to: localhost
-  # One file for all hosts.
-  throttle: 1
 
 - name: copy its ticket
   ansible.builtin.copy:
@@ -53,7 +70,10 @@
   changed_when: "'changed' in configured.stdout_lines"
   notify: restart the peer
 
-- name: start it
+- name: restart it if something has changed
+  ansible.builtin.meta: flush_handlers
+
+- name: start it, also at each boot
   ansible.builtin.systemd:
     name: upstart-peer
     enabled: true
