@@ -1,4 +1,4 @@
-/** `backup` and `restore` (SPEC C36): the data of a peer, copied while it runs, and put in the place of lost or damaged data. */
+/** `backup` and `restore` (SPEC D34, D35): the data of a peer, copied while it runs, and put in the place of lost or damaged data. */
 import { execFile } from 'node:child_process'
 import { resolve } from 'node:path'
 import { promisify } from 'node:util'

@@ -8,7 +8,7 @@ import type { DialCause } from '../network/dial-failure.ts'
 import type { Relayed } from '../network/relay-server.ts'
 import type { Tally } from './rollout-timeline.ts'
 
-/** Calls of other nodes and clients that this node answered, by the version called and by the versions that both ran (SPEC D27). */
+/** Calls of other nodes and clients that this node answered, by the version called and by the versions that both ran. */
 export interface AnsweredCount {
   object: string
   version: number

@@ -149,4 +149,14 @@ describe('commands for operators', function () {
     }
     assert.equal(peers.length, 3)
   })
+
+  it('the first orders of an incident stop that fleet, and bring its old code back', async () => {
+    const page = await readFile(join(ROOT, 'docs/operating.md'), 'utf8')
+    const [pause, , undo] = [...page.matchAll(/^\| .+ \| `(upstart (?:pause|abort|undo)\b[^`]*?) --sign .*` \| /gm)]
+    const codeOf = async (command: string) => (await run(command)).code
+    for (const order of [pause, undo]) assert.equal(await codeOf(`${order![1]} --sign me`), 0)
+    assert.equal(await codeOf('upstart wait 3 --for 1m'), 5, 'the rollback waits for the end of the pause')
+    assert.equal(await codeOf('upstart resume --sign me'), 0)
+    assert.equal(await codeOf('upstart wait 3 --for 2m'), 0)
+  })
 })

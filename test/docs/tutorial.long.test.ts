@@ -13,7 +13,7 @@ describe(PAGE, function () {
   let reader: Reader
   before(async () => {
     reader = await Reader.begin(PAGE, {
-      awaited: /^upstart (inject v1|status|call \w+ (get|has|authorOf))\b/,
+      awaited: /^upstart (status|call \w+ (get|has|authorOf))\b/,
       ports: ['4101']
     })
   })

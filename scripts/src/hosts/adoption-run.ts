@@ -1,12 +1,12 @@
 /**
  * `scripts/hosts --on services`: a peer adopts the services of its host, gives them back, adopts them again and upgrades them, while
- * their clients write. The host restarts between.
+ * their clients write. The host restarts between. At the end the peer leaves, and the services go on without it.
  */
 import { copyFile, mkdir, writeFile } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
-import { NotesWriter, notes } from '../../../test/harness/notes-service.ts'
+import { NotesWriter } from '../../../test/harness/notes-service.ts'
 import type { Operator } from '../demo/operator.ts'
 import { type AdoptedService, installService, SERVICES, sourceOf } from './adopted-services.ts'
 import { INSTALLED } from './hosts.ts'
@@ -55,6 +55,8 @@ export class AdoptionRun {
     await this.#all('is adopted again', (service) => this.#adopt(service))
     await this.#release(2)
     await this.#all('runs release 2', (service) => this.#runsRelease(service, 2))
+    await Promise.all([...this.#writers.values()].map((writer) => writer.end()))
+    await this.#export()
     return await this.#report()
   }
 
@@ -138,11 +140,26 @@ export class AdoptionRun {
     }
   }
 
+  /** The peer is still enabled, so it starts again with the host, and must keep off the ports. */
+  async #export(): Promise<void> {
+    const leave = `upstart leave --root /etc/upstart-peer/root.json --data ${DATA} --export /srv/out`
+    this.#say(await this.#host.run('systemctl stop upstart-peer', 'umask 077', leave))
+    await this.#host.run('systemctl enable --now /srv/out/*-exported.service')
+    this.#say('the host restarts')
+    await this.#host.reboot()
+  }
+
+  /** Without its peer a service listens on the loopback of its host. */
+  async #notesOf({ name, port }: AdoptedService): Promise<string[]> {
+    const ask = `python3 -c 'import urllib.request as r; print(r.urlopen("http://127.0.0.1:${port}/notes").read().decode())'`
+    await this.#host.run(`systemctl is-active ${name.toLowerCase()}-exported`)
+    return (await this.#host.run(`for n in $(seq 60); do ${ask} && exit; sleep 1; done; exit 1`)).split('\n')
+  }
+
   async #report(): Promise<boolean> {
     const results = await Promise.all(
       [...this.#writers].map(async ([service, writer]) => {
-        await writer.end()
-        const all = new Set(await notes(this.#placeOf(service)))
+        const all = new Set(await this.#notesOf(service))
         const lost = writer.acknowledged.filter((note) => !all.has(note))
         this.#say(
           `${service.name}: ${lost.length} of ${writer.acknowledged.length} acknowledged notes lost ${lost.slice(0, 5).join(', ')}`

@@ -19,12 +19,12 @@ import { type Order, PLACES, type Place } from './site.ts'
 const USAGE = `scripts/hosts: Debian hosts with systemd upgrade under load, while one of them reboots
 
   --on PLACE   hosts (default);
-               production: docs/production.md as it stands, from an archive to the last host that leaves;
+               production: docs/production.md and docs/deciding.md as they stand, from an archive to the way out;
                incidents: three hosts, of which one gets its address late, one has no room for logs, one loses its
                disk, and one changes to an earlier release and back, while a stolen key is replaced;
                containers: of one machine, each with a published port;
                pods: those of scripts/deploy/kubernetes.yaml, without a cluster; or
-               services: of one host, whose peer adopts them, gives them back, and upgrades them
+               services: of one host, whose peer adopts them, gives them back, upgrades them, and exports them
   --peers N    from 3 to 6 (default 3)
   --keys N     keys written before the upgrade (default 500)
   --json       the last line is one JSON object
@@ -42,7 +42,7 @@ const TOOLS_FOR: Readonly<Record<Place, Readonly<Record<string, string>>>> = {
   pods: { podman: 'podman containernetworking-plugins iptables', runc: 'runc', catatonit: 'catatonit' }
 }
 const EARLIER = join(import.meta.dirname, '../../../test/fixtures/releases/0.1.0-a584021c/package.tgz')
-const BOUND_MS = 900_000
+const BOUND_MS = 1_500_000
 /** What was killed may take a moment to go. */
 const [END_MS, LOOK_MS] = [10_000, 50]
 /** Its first process is a shell, which waits for what others leave behind. */
