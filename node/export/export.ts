@@ -18,6 +18,7 @@ import {
 } from 'node:fs'
 import { chmod, cp } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
+import { Refusal } from '../../src/errors.ts'
 import { spaceOf } from '../../src/versions/state-store.ts'
 import { directoryOf } from '../adoption/adoption-directory.ts'
 import { readJournal } from '../adoption/journal.ts'

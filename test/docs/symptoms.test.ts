@@ -17,7 +17,9 @@ function quotedOn(page: string): string[] {
 /** Whether one line has all of it. `…` stands for a value that the code puts in, or for the rest of a text. */
 function isWritten(quoted: string, code: string): boolean {
   const parts = quoted.replace(/^… | …$/g, '').split('…')
-  return new RegExp(parts.map((part) => RegExp.escape(part)).join(String.raw`\$\{.*\}`)).test(code)
+  return new RegExp(
+    parts.map((part) => part.replaceAll(/[.*+?^${}()|[\]\\]/g, '\\$&')).join(String.raw`\$\{.*\}`)
+  ).test(code)
 }
 
 describe('symptoms in the manual', () => {

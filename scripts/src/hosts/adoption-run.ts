@@ -145,8 +145,15 @@ export class AdoptionRun {
     const leave = `upstart leave --root /etc/upstart-peer/root.json --data ${DATA} --export /srv/out`
     this.#say(await this.#host.run('systemctl stop upstart-peer', 'umask 077', leave))
     await this.#host.run('systemctl enable --now /srv/out/*-exported.service')
+    await this.#refuses('sh install --remove', 'has the node of /opt/upstart-peer in its PATH')
+    await this.#refuses('sh install root.json', 'cannot be unpacked, and nothing was installed')
     this.#say('the host restarts')
     await this.#host.reboot()
+  }
+
+  async #refuses(command: string, text: string): Promise<void> {
+    const said = await this.#host.run(`! ${command} 2>&1`)
+    if (!said.includes(text)) throw new Error(`${command}: ${said}`)
   }
 
   /** Without its peer a service listens on the loopback of its host. */
