@@ -20,7 +20,7 @@ interface CheckOptions {
 
 /**
  * Calls in exhaustive histories, random histories and the steps of the longest of them, and random histories in processes that are
- * killed. They take one or two seconds, ten seconds and a few minutes.
+ * killed (docs/check.md).
  */
 const EFFORTS: Readonly<Record<string, Omit<Effort, 'seed'>>> = {
   short: { calls: 16_000, histories: 1_000, steps: 60, killed: 0 },
@@ -229,7 +229,7 @@ export function checkCommands(program: Command, terminal: Terminal): void {
       .description('test the code of an upgrade against its specification, with calls at both versions in every order')
       .argument('<source>', 'directory of upgrade.ts, or the file itself')
       .option('--parent <file>', 'upgrade file of an earlier version, which has the old code (repeatable)', collect)
-      .option('--effort <effort>', 'short (2 s), normal (10 s) or long (minutes)', 'normal')
+      .option('--effort <effort>', 'short (3 s), normal (10 s) or long (minutes)', 'normal')
       .option(
         '--steps <n>',
         'steps of the longest random histories (default: 60, 300 or 1000, by the effort)',

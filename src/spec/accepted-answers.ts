@@ -86,11 +86,13 @@ function choicesOf(count: number, names: readonly string[], repeating: ReadonlyS
 
 /** Whether an exception of the code is one that the model allows. @param text of the call's error */
 export function isExpectedError(errors: Specification['errors'], text: string, expected: string): boolean {
-  if (errors === undefined) return true
+  if (errors === undefined || errors === 'any') return true
   const thrown = thrownText(text)
-  const nameOf = (one: string) => /^\w+(?=: )/.exec(one)?.[0]
-  return errors === 'message' ? thrown === expected : nameOf(thrown) === nameOf(expected)
+  return errors === 'message' ? thrown === expected : errorName(thrown) === errorName(expected)
 }
+
+/** `NotFound` of `NotFound: atlas`. */
+export const errorName = (text: string): string | undefined => /^\w+(?=: )/.exec(text)?.[0]
 
 /** What the code threw: before it the text of a call's error names the method. */
 export const thrownText = (text: string): string => text.replace(/^\S+@\d+\.\w+: /, '')

@@ -8,6 +8,8 @@ import { CallersStage, claimsStateless } from './caller-side-stage.ts'
 import { Coverage, type CoverageRow } from './coverage.ts'
 import { same } from './deep-equality.ts'
 import { checkEffects, emits } from './effects.ts'
+import { tryInGroups } from './group-histories.ts'
+import { hasVotes } from './group-stage.ts'
 import {
   crashAnywhere,
   cutAnywhere,
@@ -27,9 +29,9 @@ import { smallCalls } from './model.ts'
 import { type Droppable, findDroppable, findUndecided, type Interceptions, type Undecided } from './needed-refusals.ts'
 import { tryRandom } from './random-histories.ts'
 import { shortened } from './shorten.ts'
-import { mutatorsOf, type Specification } from './specification.ts'
+import { type Domain, mutatorsOf, type Specification } from './specification.ts'
 import type { CheckedCode, CheckedSimulation, Stage } from './stage.ts'
-import { type CheckSetup, FAILED_BEFORE, isPossible, type Step, type Violation } from './steps.ts'
+import { type CheckSetup, FAILED_BEFORE, isOfGroup, isPossible, type Step, type Violation } from './steps.ts'
 import { Work } from './work.ts'
 
 export interface Effort {
@@ -102,9 +104,9 @@ const PASSES: readonly Pass[] = [
 /** Share of the effort for SOs that run on callers' nodes. */
 const CALLERS_SHARE = 0.1
 
-/** The mutators of its delegate that an SO learns of: one that follows from a form rests on the state that they change. */
+/** The mutators of its delegate that an SO learns of: one that follows from a form, or votes in a group, rests on the state that they change. */
 const seenBy = ({ interface: own, intercepts }: CheckedSimulation, delegate: Interface): readonly string[] =>
-  hasFormMethods(own.methods) ? Object.keys(delegate.methods) : intercepts
+  hasFormMethods(own.methods) || hasVotes(own) ? Object.keys(delegate.methods) : intercepts
 
 export function interceptionsOf({ future, past, ...code }: Omit<CheckedCode, 'transform'>): Interceptions {
   return {
@@ -117,6 +119,10 @@ export function interceptionsOf({ future, past, ...code }: Omit<CheckedCode, 'tr
 const EXHAUSTIVE = 0.7
 /** Steps of most random histories. */
 const RANDOM_STEPS = 30
+/** A call in a group makes some twenty calls among its members, so that there are fewer histories. */
+const GROUPS_SHARE = 0.04
+const GROUP_STEPS = 24
+const IN_GROUPS = 'three members of both versions, one away at times'
 /** Evaluations of a model that cost as much as one call of the code. Less is spent on hints than on the check. */
 const HINTS_PER_CALL = 1
 const SLOW_HINTS_PER_CALL = 60
@@ -124,6 +130,8 @@ const SLOW_HINTS_PER_CALL = 60
 interface Stages {
   main: Stage
   processes?: Stage
+  /** For a replicated class. */
+  group?: Stage | undefined
   stacked?: (codes: readonly CheckedCode[]) => Stage
 }
 
@@ -167,6 +175,7 @@ class Check {
       await this.#onCallers()
       await this.#effects()
       await this.#random()
+      await this.#inGroups()
     }
     const coverage = this.#coverage.rows()
     return {
@@ -217,10 +226,12 @@ class Check {
 
   async #again(known: readonly (readonly Step[])[]): Promise<Partial<Tried>> {
     for (const steps of known) {
-      if (!isModelled(this.#spec, steps) || !isPossible(this.#setup, steps)) continue
+      const stage = isOfGroup(steps) ? this.#stages.group : this.#stages.main
+      if (stage === undefined || !isModelled(this.#spec, steps) || !isPossible(this.#setup, steps)) continue
+      const setup = { ...this.#setup, stage }
       this.#coverage.begin(steps.length)
-      const found = await judge(this.#setup, steps, { coverage: this.#coverage })
-      if (found !== undefined) return { violation: await shortened(this.#setup, found) }
+      const found = await judge(setup, steps, { coverage: this.#coverage })
+      if (found !== undefined) return { violation: await shortened(setup, found) }
     }
     return {}
   }
@@ -295,6 +306,18 @@ class Check {
     }))
   }
 
+  /** Only if one node alone is right: then a violation is the group's. */
+  async #inGroups(): Promise<void> {
+    const { group: stage } = this.#stages
+    if (stage === undefined || this.#isViolated) return
+    const { seed, histories } = this.#effort
+    const { durationsMs } = this.#spec
+    const few = { seed, histories: Math.ceil(histories * GROUPS_SHARE), calls: GROUP_STEPS, restarts: 0, durationsMs }
+    await this.#pass(IN_GROUPS, 0.95, async () => ({
+      violation: await tryInGroups({ ...this.#setup, stage }, few, this.#coverage)
+    }))
+  }
+
   /** They cost less than the check itself. What was not decided is added to the notes. */
   #hints(notes: string[]): Pick<CheckReport, 'undecided' | 'droppable' | 'droppableByInterception'> {
     const sight = interceptionsOf(this.#code)
@@ -350,7 +373,9 @@ const covers = (found: readonly Droppable[], one: Droppable): boolean =>
 
 const hasAlike = (spec: Specification): boolean =>
   (['old', 'new'] as const).some((side) =>
-    Object.values(spec[side].methods).some((model) => model.args.some((one: { alike: boolean }) => one.alike))
+    Object.values(spec[side].methods).some((model) =>
+      model.args.some((one: Domain<unknown>) => one.alike && one.small.length > 1)
+    )
   )
 
 /** How many more calls histories of one more mutator take, with the upgrade at one more position. */

@@ -1,4 +1,7 @@
-/** What a specification need not say (SPEC Q1): a method that is the same at both versions has the same effect on both states. */
+/**
+ * What a specification need not say (SPEC Q1): a method that is the same at both versions has the same effect on both states, and so
+ * has every method where both states are equal.
+ */
 import { keyOf } from './deep-equality.ts'
 
 /** What counts here of the model of a method. */
@@ -11,24 +14,28 @@ interface Type {
   readonly methods: Readonly<Record<string, Method>>
 }
 
-/**
- * The shadows that are not given, of the mutators of one type on the state of the other.
- *
- * @param corrected methods that differ, and that only one of the two types has at a time: it changes both states
- */
+/** What is known of the two states. */
+interface Relation {
+  /** They are equal at every moment. */
+  readonly isEqual: boolean
+  /** Methods that differ, and that only one of the two types has at a time: it changes both states. */
+  readonly corrected: readonly string[]
+}
+
+/** The shadows of the mutators of the other type on the own state: the given ones, and those that follow from the models. */
 export function defaultShadows<Shadow>(
   own: Type,
   other: Type,
-  given: Readonly<Record<string, Shadow>> = {},
-  corrected: readonly string[] = []
+  given: Readonly<Record<string, Shadow>> | undefined,
+  { isEqual, corrected }: Relation
 ): Record<string, Shadow | NonNullable<Method['effect']>> {
   const shadows: Record<string, NonNullable<Method['effect']>> = {}
   for (const [method, model] of Object.entries(other.methods)) {
+    if (model.kind !== 'mutator') continue
     const same = own.methods[method]
-    if (Object.hasOwn(given, method) || model.kind !== 'mutator' || same?.kind !== 'mutator') continue
-    const { effect } = corrected.includes(method) ? model : same
-    if (effect !== undefined && hasSameArguments(model, same))
-      shadows[method] = (state, ...args) => effect(state, ...args)
+    const isSame = same?.kind === 'mutator' && hasSameArguments(model, same)
+    const effect = isSame && !corrected.includes(method) ? same.effect : isSame || isEqual ? model.effect : undefined
+    if (effect !== undefined) shadows[method] = (state, ...args) => effect(state, ...args)
   }
   return { ...shadows, ...given }
 }

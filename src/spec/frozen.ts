@@ -23,7 +23,8 @@ export function frozen<Kind>(value: Kind): Kind {
   // What is frozen was frozen here, with all that is in it; or is empty.
   if (Object.isFrozen(value)) return value
   Object.freeze(value)
-  for (const key in value) frozen(value[key])
+  if (Array.isArray(value)) for (const one of value) frozen(one)
+  else for (const key in value) frozen(value[key])
   return value
 }
 

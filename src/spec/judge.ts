@@ -27,8 +27,9 @@ import {
 } from './model.ts'
 import { matchNames, type Names, OpaqueTexts, renamed, translate } from './opaque.ts'
 import { LostCall } from './other-classes.ts'
+import { IN_GROUP, remedyOf } from './remedies.ts'
 import { makesUp, type Specification } from './specification.ts'
-import { type Hooks, NeedsDirectory, type Subject } from './stage.ts'
+import { type Hooks, type Member, NeedsDirectory, type Subject } from './stage.ts'
 import {
   type Answer,
   answerKey,
@@ -37,10 +38,14 @@ import {
   type CheckSetup,
   callStep,
   formatCall,
+  isElapse,
+  isOfGroup,
   type Line,
+  memberOf,
   type Step,
   type Violation
 } from './steps.ts'
+import { AN_EXCEPTION, hasOtherName, judgeUnstated } from './unstated.ts'
 import { isExplained } from './violation-kind.ts'
 
 export interface JudgeOptions {
@@ -60,30 +65,11 @@ export interface JudgeOptions {
 }
 
 /** Runs a history. @returns the first violation */
-export async function judge(
+export const judge = (
   setup: CheckSetup,
   steps: readonly Step[],
   options: JudgeOptions = {}
-): Promise<Violation | undefined> {
-  const found = await play(setup, steps, options)
-  if (found === undefined || setup.spec.durationsMs !== undefined || !steps.some(isElapse)) return found
-  // A specification without time says what stays, not for how long: that is what the code of one version does by itself.
-  const alone = aloneIn(setup, found)
-  return alone === undefined || (await play(setup, alone)) !== undefined ? undefined : found
-}
-
-const isElapse = (step: Step): boolean => step.do === 'elapse'
-
-/** The history on a node that has only the version of the last call; undefined if another version has changed the state. */
-function aloneIn({ spec }: CheckSetup, { lines }: Violation): Step[] | undefined {
-  const last = lines.at(-1)!.step
-  if (last.do !== 'call') return undefined
-  const steps = lines.map((line) => line.step).filter((step) => step.do === 'call' || isElapse(step))
-  const own = steps.filter((step) => step.do !== 'call' || step.side === last.side)
-  const isAlone = steps.every((step) => own.includes(step) || methodOf(spec, step as CallStep).kind === 'observer')
-  if (!isAlone) return undefined
-  return last.side === 'old' ? own : [{ do: 'upgrade' }, ...own]
-}
+): Promise<Violation | undefined> => judgeUnstated(setup, steps, options, play)
 
 async function play(
   setup: CheckSetup,
@@ -98,9 +84,8 @@ async function play(
   const subject = await setup.stage.open({ ...(isHeld ? hooksOf(gate) : {}), isAnswered, isTimed })
   const run = new Run(setup, subject, gate, lost, options)
   const { observers, last = observers, twice = false } = options
-  const look = async (observers: Observers | undefined, isReversed = false): Promise<Violation | undefined> => {
-    if (observers === undefined) return undefined
-    const served = (['old', 'new'] as const).filter((side) => run.isServed(side)).flatMap((side) => observers[side])
+  const look = async (observers: Observers, isReversed = false): Promise<Violation | undefined> => {
+    const served = run.served(observers)
     for (const call of isReversed ? served.toReversed() : served) {
       const seen = await run.apply(call)
       if (seen !== undefined) return seen
@@ -109,9 +94,10 @@ async function play(
   }
   try {
     for (const step of steps) {
-      const violation = (await run.apply(step)) ?? (await look(observers))
+      const violation = (await run.apply(step)) ?? (observers && (await look(observers)))
       if (violation !== undefined) return violation
     }
+    if (last === undefined) return undefined
     const violation = last === observers ? undefined : await look(last)
     return violation ?? (twice ? await look(last, true) : undefined)
   } finally {
@@ -163,12 +149,22 @@ interface PreparedCall {
   names: Names
 }
 
+/** How far a node is with the upgrade. */
+interface NodeProgress {
+  phase: Phase
+  /** The future SO has started, or the node has upgraded. */
+  isSimulated: boolean
+}
+
+type Event = Exclude<Step, { do: 'call' | 'unanswered' | 'together' | 'cut' }>
+
 class Run {
   readonly lines: Line[] = []
   readonly #answers = new Map<Line, Answer>()
   /** Several after concurrent or killed calls, until later answers rule some out. */
   #worlds: World[]
-  phase: Phase = 'before'
+  /** By member; one node alone is the first. */
+  readonly #nodes: NodeProgress[]
   readonly #setup: CheckSetup
   readonly #subject: Subject
   readonly #gate: CallGate
@@ -176,8 +172,6 @@ class Run {
   readonly #options: JudgeOptions
   readonly #answered: OpaqueTexts | undefined
   #calls = 0
-  /** Whether the future SO has started. */
-  simulated = false
 
   constructor(setup: CheckSetup, subject: Subject, gate: CallGate, lost: LostCall, options: JudgeOptions) {
     this.#setup = setup
@@ -185,42 +179,54 @@ class Run {
     this.#gate = gate
     this.#lost = lost
     this.#options = options
+    this.#nodes = (subject.members ?? [subject]).map(() => ({ phase: 'before', isSimulated: false }))
     this.#worlds = [{ pair: initialPair(setup.spec), names: new Map() }]
     this.#answered = makesUp(setup.spec) ? new OpaqueTexts(formsOf(setup.spec)) : undefined
   }
 
-  /** Whether calls of a side can be answered now. */
-  isServed(side: Side): boolean {
-    if (this.phase === 'before') return side === 'old' || this.simulated
-    return side === 'new' || this.#setup.past
+  /** Those of the versions that one node alone answers now. */
+  served({ old, new: next }: Observers): readonly CallStep[] {
+    const { phase, isSimulated } = this.#nodes[0]!
+    if (phase === 'before' ? isSimulated : this.#setup.past) return [...old, ...next]
+    return phase === 'before' ? old : next
   }
 
-  async apply(step: Step): Promise<Violation | undefined> {
+  apply(step: Step): Promise<Violation | undefined> {
+    const { trace } = this.#options
+    return trace === undefined ? this.#apply(step) : this.#traced(step, trace)
+  }
+
+  async #traced(step: Step, trace: NonNullable<JudgeOptions['trace']>): Promise<Violation | undefined> {
     const before = this.lines.length
     const violation = await this.#apply(step)
-    for (const line of this.#options.trace === undefined ? [] : this.lines.slice(before))
-      this.#options.trace!(line, violation === undefined ? '' : violation.expected, this.#worlds[0]!.pair)
+    // The start of a future SO that the step needed has been traced by itself.
+    if (this.lines.length > before && this.lines.at(-1)!.step === step)
+      trace(this.lines.at(-1)!, violation?.expected ?? '', this.#worlds[0]!.pair)
     return violation
   }
 
-  async #apply(step: Step): Promise<Violation | undefined> {
-    if (step.do === 'call') return await this.#call(step)
-    if (step.do === 'unanswered') return await this.#unansweredCall(step)
-    if (step.do === 'together' || step.do === 'cut') return await this.#heldCall(step)
+  #apply(step: Step): Promise<Violation | undefined> {
+    if (step.do === 'call') return this.#call(step)
+    if (step.do === 'unanswered') return this.#unansweredCall(step)
+    return step.do === 'together' || step.do === 'cut' ? this.#heldCall(step) : this.#event(step)
+  }
+
+  async #event(step: Event): Promise<Violation | undefined> {
     this.lines.push({ step, got: '' })
     try {
       await this.#perform(step)
     } catch (error) {
       return this.#broken(step, error as Error)
     }
-    this.#options.coverage?.event(step.do, this.phase)
+    const node = this.#nodes[memberOf(step) ?? 0]!
+    this.#options.coverage?.event(step.do, node.phase)
     const { spec } = this.#setup
     if (step.do === 'elapse') this.#change((pair) => elapsed(spec, pair, step.ms))
     if (step.do === 'simulate' || step.do === 'upgrade') {
-      if (!this.simulated) this.#change((pair) => begun(spec, pair))
-      this.simulated = true
+      if (!this.#nodes.some((one) => one.isSimulated)) this.#change((pair) => begun(spec, pair))
+      node.isSimulated = true
     }
-    if (step.do === 'upgrade') this.phase = 'after'
+    if (step.do === 'upgrade') node.phase = 'after'
     return undefined
   }
 
@@ -228,21 +234,41 @@ class Run {
     this.#worlds = this.#worlds.map(({ pair, names }) => ({ pair: by(pair), names }))
   }
 
-  #perform(step: Extract<Step, { do: 'simulate' | 'upgrade' | 'restart' | 'elapse' }>): Promise<void> {
-    if (step.do === 'elapse') return this.#subject.elapse(step.ms)
-    if (step.do === 'upgrade') return this.#subject.upgrade(step.interruptedAfter)
-    return step.do === 'simulate' ? this.#subject.simulate() : this.#subject.restart()
+  #perform(step: Event): Promise<void> {
+    switch (step.do) {
+      case 'elapse':
+        return this.#subject.elapse(step.ms)
+      case 'away':
+      case 'back':
+        return this.#subject.members![step.member]!.setAway(step.do === 'away')
+      case 'upgrade':
+        return this.#subjectOf(step).upgrade(step.interruptedAfter)
+      case 'simulate':
+        return this.#subjectOf(step).simulate()
+      case 'restart':
+        return this.#subjectOf(step).restart()
+    }
+  }
+
+  #subjectOf({ member }: { member?: number }): Subject | Member {
+    return member === undefined ? this.#subject : this.#subject.members![member]!
+  }
+
+  #phaseOf({ member = 0 }: Call): Phase {
+    return this.#nodes[member]!.phase
   }
 
   /** An SO, a TF or an object that fails is a violation whatever the specification says. */
   #broken(step: Step, { name, message }: Error): Violation {
     if (name === 'NeedsDirectory') throw new NeedsDirectory(message)
     const text = name === 'RerunDiffers' ? message : `${step.do} failed: ${name}: ${message}`
-    return { rule: name === 'RerunDiffers' ? 'rerun' : 'type', lines: this.lines, expected: 'no failure', text }
+    const rule = name === 'RerunDiffers' ? 'rerun' : 'type'
+    return { rule, lines: this.lines, expected: 'no failure', text, ...(isOfGroup([step]) && { remedy: IN_GROUP }) }
   }
 
   async #call(step: CallStep): Promise<Violation | undefined> {
-    const missing = await this.#simulateFor(step)
+    const starting = this.#simulateFor(step)
+    const missing = starting && (await starting)
     if (missing !== undefined) return missing
     const asked = this.#asked(step)
     if (asked === undefined) return undefined
@@ -281,8 +307,10 @@ class Run {
       wanted ??= expected[0]!.outcome
       left.push(...this.#explained(asked.given, expected, got, world.names))
     }
-    this.#options.coverage?.call(call, this.phase, 'refused' in wanted!)
-    if (left.length === 0) return this.#violation(call, wanted!, got)
+    this.#options.coverage?.call(call, this.#phaseOf(call), 'refused' in wanted!)
+    const isRenamed =
+      step.do === 'call' && this.#worlds.length === 1 && hasOtherName(this.#setup.spec, call, wanted!, got)
+    if (left.length === 0 || isRenamed) return this.#violation(call, wanted!, got)
     this.#worlds = left
     return undefined
   }
@@ -299,7 +327,7 @@ class Run {
   #expected({ pair, names }: World, { given, made, names: own }: PreparedCall): Expected[] {
     // Several worlds may have different names for the made-up value that was given.
     const call = names === own ? given : { ...given, args: renamed(given.args, own, names) }
-    return expectations(this.#setup.spec, pair, this.phase, call, made)
+    return expectations(this.#setup.spec, pair, this.#phaseOf(given), call, made)
   }
 
   /** The names with which an answer is right: none if it is wrong, several where it can be read in several ways. */
@@ -323,15 +351,17 @@ class Run {
     return args === null ? undefined : { given, made, names, real: { ...call, args: args as Value[] } }
   }
 
-  async #answer({ real }: PreparedCall): Promise<Answer> {
-    const got = await answerOf(this.#subject, this.#setup, real)
-    if (this.#answered === undefined || !('value' in got)) return got
-    return { value: this.#answered.named(got.value, real.side) }
+  #answer({ real }: PreparedCall): Promise<Answer> {
+    const answer = answerOf(this.#subjectOf(real), this.#setup, real)
+    const answered = this.#answered
+    if (answered === undefined) return answer
+    return answer.then((got) => ('value' in got ? { value: answered.named(got.value, real.side) } : got))
   }
 
-  async #simulateFor({ side }: Call): Promise<Violation | undefined> {
-    const isNeeded = side === 'new' && this.phase === 'before' && !this.simulated
-    return isNeeded ? await this.apply({ do: 'simulate' }) : undefined
+  /** Starts the future SO, if the call is the first one that needs it. */
+  #simulateFor({ side, member }: Call): Promise<Violation | undefined> | undefined {
+    if (side === 'old' || this.#nodes[member ?? 0]!.isSimulated) return undefined
+    return this.apply({ do: 'simulate', ...(member !== undefined && { member }) })
   }
 
   /** Two concurrent calls must be explained by one order of them, a killed call by all of its effect or none. */
@@ -342,7 +372,7 @@ class Run {
     }
     const [first, second] = [this.#asked(step.first), step.do === 'cut' ? null : this.#asked(step.second)]
     if (first === undefined || second === undefined) return undefined
-    this.#options.coverage?.event(step.do, this.phase)
+    this.#options.coverage?.event(step.do, this.#phaseOf(step.first))
     const end = step.do === 'cut' ? 'killed' : 'waits'
     const { held, answer } = this.#gate.hold(step.heldAt, end, () => this.#answer(first))
     const isHeld = await held
@@ -382,10 +412,12 @@ class Run {
   }
 
   #violation(step: CallStep, outcome: Outcome, got: Answer): Violation {
+    const steps = this.lines.map((line) => line.step)
+    const remedy = remedyOf(this.#setup, steps, step, outcome, got)
     const names = this.#worlds[0]!.names
-    const expected = 'throws' in outcome ? `an exception: ${outcome.throws}` : translate(outcomeKey(outcome), names)
+    const expected = 'throws' in outcome ? AN_EXCEPTION + outcome.throws : translate(outcomeKey(outcome), names)
     const called = formatCall(this.#setup, step)
-    const common = { lines: this.lines, expected }
+    const common = { lines: this.lines, expected, ...(remedy !== undefined && { remedy }) }
     if ('refused' in outcome) {
       const text = `${called} must be refused here by its specification, and was answered: ${answerKey(got)}`
       return { ...common, rule: 'disallow', text }

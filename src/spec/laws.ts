@@ -4,6 +4,7 @@
  */
 
 import { keyOf } from './deep-equality.ts'
+import { isSameState } from './default-shadows.ts'
 import { differInCalls, differInType } from './equivalence.ts'
 import { frozen } from './frozen.ts'
 import { callsBetween, type Found, isForeign, witnessed } from './legal-shadows.ts'
@@ -125,7 +126,7 @@ export function examine(spec: Specification, work = new Work(), sight: Simulated
       work.spend(KNOWN_STEP)
       examined += 1
       if (!holds(spec, place)) {
-        examiner.note({ law: 'invariant', text: `I does not hold: ${said(place.pair)}`, calls })
+        examiner.note({ law: 'invariant', text: `I does not hold: ${said(place.pair)}; ${invariantFix(spec)}`, calls })
         continue
       }
       // Future SOs start before the node upgrades, so that MF need not map later states.
@@ -164,6 +165,11 @@ const holds = once((spec: Specification, { pair }: NumberedPair) => {
   return modelled('invariant', () => run(all), all, run)
 })
 
+const invariantFix = ({ invariant }: Specification): string =>
+  invariant === isSameState
+    ? 'without "mapping" both states must be equal: write a mapping and shadows, or name the method in "corrects"'
+    : 'correct the shadow, or weaken "invariant"'
+
 const said = (pair: Pair): string => `old ${keyOf(pair.old)}, new ${keyOf(pair.next)}`
 const written = ({ method, args }: Call): string => `${method}(${args.map(keyOf).join(', ')})`
 
@@ -172,7 +178,9 @@ const mappingFaults = once(({ spec, work }: Examiner, { pair }: NumberedPair): s
   if ('lacks' in mapped) return [`MF is not total: ${mapped.lacks}`]
   const faults: string[] = []
   if (!spec.invariant(pair.old, mapped.next))
-    faults.push(`MF does not meet I: old ${keyOf(pair.old)} gives ${keyOf(mapped.next)}`)
+    faults.push(
+      `MF does not meet I: old ${keyOf(pair.old)} gives ${keyOf(mapped.next)}; correct "mapping", or weaken "invariant"`
+    )
   if (spec.fromNowOn === true) return faults
   const pairs = pairsOf(spec)
   for (const call of smallCalls(spec, 'old', 'mutator')) {
@@ -232,7 +240,9 @@ function checkCalls(examiner: Examiner, { place, phase, calls }: Reached): void 
 
 const shadowFaults = once((examiner: Examiner, { given, from, to }: Move): string[] => {
   const { spec, work, open } = examiner
-  const faults = holds(spec, to) ? [] : [`${written(given)} and its shadow break I: ${said(to.pair)}`]
+  const faults = holds(spec, to)
+    ? []
+    : [`${written(given)} and its shadow break I: ${said(to.pair)}; ${invariantFix(spec)}`]
   const [other, state] = given.side === 'old' ? (['new', 'next'] as const) : (['old', 'old'] as const)
   const key = `${other} ${given.method}`
   if (isUndetermined(to[state]) || isForeign(spec, other, given) || open.has(key)) return faults

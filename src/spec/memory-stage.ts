@@ -142,10 +142,13 @@ export class MemoryNode implements Subject {
 
   /** Arguments and answer are copied, as on the way between two nodes. */
   async call(version: number, method: string, args: readonly Value[]): Promise<Value> {
-    this.#calls += 1
     this.#tick()
-    const call = { version, method, args: passed(args) as Value[], callId: `call-${this.#calls}`, held: false }
-    return passed(await this.#inMemory(() => this.#chain.call(call)))
+    const call = { version, method, args: passed(args) as Value[], callId: this.#callId(), held: false }
+    try {
+      return passed(await this.#chain.answer(call))
+    } finally {
+      this.#mustBeInMemory()
+    }
   }
 
   /** @throws NeedsDirectory if code asks for its directory, whatever it makes of what it gets for that */
@@ -153,9 +156,18 @@ export class MemoryNode implements Subject {
     try {
       return await run()
     } finally {
-      // biome-ignore lint/correctness/noUnsafeFinally: no other result or error counts then
-      if (this.#asksForFiles) throw needsDirectory()
+      this.#mustBeInMemory()
     }
+  }
+
+  #mustBeInMemory(): void {
+    if (this.#asksForFiles) throw needsDirectory()
+  }
+
+  /** Members of a group recognise a repetition by its id, so that no two of them may use the same one. */
+  #callId(): string {
+    this.#calls += 1
+    return `${this.#around.outside?.peer ?? 'call'}-${this.#calls}`
   }
 
   async simulate(): Promise<void> {
@@ -197,7 +209,7 @@ export class MemoryNode implements Subject {
   }
 
   async restart(): Promise<void> {
-    this.#chain.crash(new Error('the check killed it'))
+    this.#chain.crash(KILLED)
     this.#store = this.#store.crash()
     await this.#start()
   }
@@ -282,7 +294,7 @@ export class MemoryNode implements Subject {
         after: () => () => undefined,
         // An answer that cannot be sent must fail the mutator before its commit.
         checkAnswer: (answer) => void passed(answer),
-        newCallId: () => `own-${++this.#calls}`,
+        newCallId: () => this.#callId(),
         ...outside
       },
       this.#links()
@@ -320,8 +332,8 @@ export class MemoryNode implements Subject {
     const space = spaceOf(role, version)
     const title = `${className}@${version}`
     const surrounded = (context: SimulationContext) => {
-      const placed = files === undefined ? Object.create(context, { directory: { get: this.#needsFiles } }) : context
-      return trace === undefined ? placed : traced(title, placed, declared, trace)
+      if (files === undefined) Object.defineProperty(context, 'directory', { get: this.#needsFiles, enumerable: false })
+      return trace === undefined ? context : traced(title, context, declared, trace)
     }
     return {
       version,
@@ -337,6 +349,9 @@ export class MemoryNode implements Subject {
 }
 
 class Interruption extends Error {}
+
+/** Made once, since its stack takes longer than a restart. */
+const KILLED = new Error('the check killed it')
 
 const PEER = 'the-node-under-check'
 

@@ -32,6 +32,8 @@ export interface Call {
   readonly args: readonly Value[]
   /** Its arguments are resolved. */
   readonly isGiven?: true
+  /** In a group: the member that is called, from 0. */
+  readonly member?: number
 }
 
 /** `throws`: what the exception says, for reports. */
@@ -64,17 +66,18 @@ export function modelled<Answer>(
   what: string,
   run: () => Answer,
   given: readonly unknown[],
-  again: (given: readonly any[]) => unknown
+  again: (given: readonly any[]) => unknown,
+  fix?: string
 ): Answer {
   try {
     return run()
   } catch (error) {
-    throw inPlace(what, error, given, again) ?? faultOf(what, `throws ${String(error)}`, given)
+    throw inPlace(what, error, given, again) ?? faultOf(what, `throws ${String(error)}`, given, fix)
   }
 }
 
-const faultOf = (what: string, does: string, given: readonly unknown[]): Refusal =>
-  new Refusal('Malformed', `spec: ${what} ${does}; it was given ${given.map(argumentText).join(', ')}`)
+const faultOf = (what: string, does: string, given: readonly unknown[], fix?: string): Refusal =>
+  new Refusal('Malformed', `spec: ${what} ${does}; it was given ${given.map(argumentText).join(', ')}`, { fix })
 
 /** The fault, if a function threw because it tried to change what it was given. */
 function inPlace(
@@ -165,7 +168,7 @@ export function expect(spec: Specification, pair: Pair, phase: Phase, call: Call
   const next = model.kind === 'observer' ? pair : pairAfter(spec, pair, given, done.state)
   if (!makesUp(spec)) return { outcome: { value }, pair: next }
   const name = made ?? unusedIn(pair.old, pair.next)
-  return { outcome: { value: nameFresh(value, name) }, pair: frozenPair(nameFresh(next, name)) }
+  return { outcome: { value: nameFresh(value, name) }, pair: next === pair ? pair : frozenPair(nameFresh(next, name)) }
 }
 
 /**
@@ -257,11 +260,15 @@ export function shadowed(
   const what = `the shadow of ${method} (shadows.${side})`
   return checkedState(
     what,
-    modelled(what, () => run(all), all, run),
+    modelled(what, () => run(all), all, run, SHADOW_THROWS),
     state,
     args
   )
 }
+
+/** Also for the shadow that the author left out, which is the effect of the other type's own method. */
+const SHADOW_THROWS =
+  "the call succeeds at its own version, so write a shadow that does not throw (with witness: 'none' if only old data may break a new rule), or refuse the call (disallows)"
 
 export function resultOf(model: MethodModel<any>, state: unknown, args: readonly Value[]): Result {
   return model.kind === 'observer' ? model.result(state, ...args) : (model.result?.(state, ...args) ?? null)

@@ -14,13 +14,13 @@ const NUMBERED = new RegExp(`"${MARK}(\\d+)`, 'g')
 /** The value that a call makes up, for the effect or the result of its model. If a call makes several, name them. */
 export const fresh = (name = ''): string => FRESH + name
 
-/** A copy of a plain value with other names; the value itself if none changes. */
-export function rename<Value>(value: Value, by: (name: string) => string): Value
-export function rename(value: unknown, by: (name: string) => string): unknown {
-  if (typeof value === 'string') return value.startsWith(MARK) ? by(value) : value
-  if (typeof value !== 'object' || value === null) return value
+/** A copy of a plain value with other names; the value itself if none changes. @param prefix of those that may change */
+export function rename<Value>(value: Value, by: (name: string) => string, prefix?: string): Value
+export function rename(value: unknown, by: (name: string) => string, prefix = MARK): unknown {
+  if (typeof value === 'string') return value.startsWith(prefix) ? by(value) : value
+  if (typeof value !== 'object' || value === null || !hasName(value, prefix)) return value
   const made = <One>(members: One[], make: (members: One[]) => unknown): unknown => {
-    const changed = members.map((one) => rename(one, by))
+    const changed = members.map((one) => rename(one, by, prefix))
     return changed.every((one, at) => one === members[at]) ? value : make(changed)
   }
   if (Array.isArray(value)) return made(value, (all) => all)
@@ -29,9 +29,22 @@ export function rename(value: unknown, by: (name: string) => string): unknown {
   return made(Object.entries(value), Object.fromEntries)
 }
 
+/** It allocates next to nothing, and spares `rename` the copies of most parts of a state. */
+function hasName(value: unknown, prefix: string): boolean {
+  if (typeof value === 'string') return value.startsWith(prefix)
+  if (typeof value !== 'object' || value === null || ArrayBuffer.isView(value)) return false
+  if (Array.isArray(value) || value instanceof Set || value instanceof Map) {
+    for (const one of value) if (hasName(one, prefix)) return true
+    return false
+  }
+  for (const key in value)
+    if (key.startsWith(prefix) || hasName((value as Record<string, unknown>)[key], prefix)) return true
+  return false
+}
+
 /** Gives a name to what a call made. */
 export const nameFresh = <Value>(value: Value, name: string): Value =>
-  rename(value, (one) => (one.startsWith(FRESH) ? `${MARK}${name}${one.slice(FRESH.length)}` : one))
+  rename(value, (one) => `${MARK}${name}${one.slice(FRESH.length)}`, FRESH)
 
 /** A name that does not occur in these states. */
 export function unusedIn(...states: readonly unknown[]): string {

@@ -38,8 +38,12 @@ function objectOf(value: object, depth: number): unknown {
   if (value instanceof Date) return new Date(value.getTime())
   if (value instanceof Uint8Array && !(value instanceof Uint8ClampedArray)) return Buffer.from(value)
   if (depth === MAX_DEPTH) refuse(`nested deeper than ${MAX_DEPTH}`)
-  // `from` and not `map`, which leaves holes.
-  if (Array.isArray(value)) return Array.from(value, (one) => copyOf(one, depth + 1))
+  if (Array.isArray(value)) {
+    // Not by `map`, which leaves holes.
+    const list: unknown[] = []
+    for (const one of value) list.push(copyOf(one, depth + 1))
+    return list
+  }
   if (isOfClass(value)) refuse(`a ${value.constructor.name}`)
   const copy: Record<string, unknown> = {}
   for (const key of Object.keys(value)) {

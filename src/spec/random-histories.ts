@@ -30,6 +30,9 @@ export interface RandomOptions {
   held?: number
 }
 
+/** The values that histories draw from, by domain. */
+export type Pools = Map<Domain<any>, readonly Value[]>
+
 const LONG_EVERY = 40
 /** Values that are drawn of each domain. */
 const POOL = 48
@@ -63,9 +66,9 @@ export async function tryRandom(
   options: RandomOptions,
   coverage: Coverage
 ): Promise<Violation | undefined> {
-  const makers = new Map<Domain<any>, readonly Value[]>()
+  const pools: Pools = new Map()
   for (let number = 0; number < options.histories; number++) {
-    const history = new RandomHistory(setup, options, number, makers)
+    const history = new RandomHistory(setup, options, number, pools)
     const steps = history.steps()
     coverage.begin(steps.length)
     const observers = { [options.observe === true ? 'observers' : 'last']: history.observers }
@@ -76,7 +79,7 @@ export async function tryRandom(
 }
 
 /** Small values, and others that the domain's generator makes. */
-function poolOf(domain: Domain<any>, seed: number, known: Map<Domain<any>, readonly Value[]>): readonly Value[] {
+function poolOf(domain: Domain<any>, seed: number, known: Pools): readonly Value[] {
   let pool = known.get(domain)
   if (pool === undefined) {
     const drawn = fc.sample(domain.any as fc.Arbitrary<Value>, { seed, numRuns: POOL })
@@ -98,13 +101,13 @@ export class RandomHistory {
   readonly #options: RandomOptions
   readonly #draws: Draws
   readonly #isLong: boolean
-  readonly #pools: Map<Domain<any>, readonly Value[]>
+  readonly #pools: Pools
   /** Those that this history asks. */
   readonly observers: Observers
   /** Few values make calls meet each other. */
   readonly #chosen = new Map<Domain<any>, readonly Value[]>()
 
-  constructor(setup: CheckSetup, options: RandomOptions, number: number, pools: Map<Domain<any>, readonly Value[]>) {
+  constructor(setup: CheckSetup, options: RandomOptions, number: number, pools: Pools) {
     this.#setup = setup
     this.#options = options
     this.#draws = new Draws(options.seed, number)
@@ -124,6 +127,12 @@ export class RandomHistory {
     const isRerun = draws.chance(SHARE_OF_RERUNS)
     const upgrade: Step = isRerun ? { do: 'upgrade', interruptedAfter: draws.below(4) } : { do: 'upgrade' }
     return [...this.#before(at), upgrade, ...this.#part(this.#setup.past ? ['old', 'new'] : ['new'], length - at)]
+  }
+
+  /** One call for a history that is put together elsewhere; undefined if these sides have no mutators. */
+  mutator(served: readonly Side[]): Call | undefined {
+    const methods = this.#weighted(served)
+    return methods.length === 0 ? undefined : this.#call(methods)
   }
 
   /** Until the upgrade. The future SO starts at once, later, or never. */

@@ -29,6 +29,7 @@ class Shortener {
     await this.#separate()
     await this.#dropSingly()
     await this.#dropPairs()
+    await this.#dropStarts()
     await this.#simplify()
     // Attempts do not say which rule is violated.
     return this.best === found ? found : ((await judge(this.#setup, stepsOf(this.best))) ?? this.best)
@@ -52,12 +53,22 @@ class Shortener {
 
   /** Puts plain steps in the place of two calls at once, of killed calls, and of a TF that is run again. */
   async #separate(): Promise<void> {
-    for (let at = this.best.lines.length - 2; at >= 0; at--) {
-      const { step } = this.best.lines[at]!
-      const plain = plainSteps(step)
-      if (plain !== undefined)
-        await this.#attempt(stepsOf(this.best).toSpliced(at, 1, ...plain), this.best.lines.length + plain.length - 1)
+    for (let at = this.best.lines.length - 1; at >= 0; at--) {
+      // A plain step may have failed before the end of the history.
+      const step = this.best.lines[at]?.step
+      for (const plain of step === undefined ? [] : plainSteps(step))
+        if (
+          await this.#attempt(stepsOf(this.best).toSpliced(at, 1, ...plain), this.best.lines.length + plain.length - 1)
+        )
+          break
     }
+  }
+
+  /** A future SO starts by itself before its first call. An earlier start stays only if the violation needs it. */
+  async #dropStarts(): Promise<void> {
+    const steps = stepsOf(this.best)
+    const others = steps.filter((step) => step.do !== 'simulate')
+    if (others.length < steps.length) await this.#attempt(others, steps.length)
   }
 
   async #dropSingly(): Promise<void> {
@@ -98,11 +109,15 @@ class Shortener {
   }
 }
 
-/** Undefined for steps that are plain. */
-function plainSteps(step: Step): Step[] | undefined {
-  if (step.do === 'together') return [callStep(step.first), callStep(step.second)]
-  if (step.do === 'cut' || step.do === 'unanswered') return [callStep(step.first)]
-  return step.do === 'upgrade' && step.interruptedAfter !== undefined ? [{ do: 'upgrade' }] : undefined
+/** What may stand for a step, the simplest first. Nothing for steps that are plain. */
+function plainSteps(step: Step): Step[][] {
+  if (step.do === 'together') {
+    const calls = [callStep(step.first), callStep(step.second)]
+    return [calls, calls.toReversed()]
+  }
+  if (step.do === 'unanswered') return [[callStep(step.first)]]
+  if (step.do === 'cut') return [[callStep(step.first)], [{ do: 'restart' }]]
+  return step.do === 'upgrade' && step.interruptedAfter !== undefined ? [[{ do: 'upgrade' }]] : []
 }
 
 export const shortened = (setup: CheckSetup, violation: Violation): Promise<Violation> =>

@@ -152,7 +152,21 @@ type Member<Name extends string, Content> =
 type SidesOf<O, N, OM, NM> = Member<'old', Shadows<O, O, N, OM, NM>> & Member<'new', Shadows<N, O, N, NM, OM>>
 
 /** What says how the two types hang together. */
-export type RelationInit<O, N, OM, NM> = (O extends N
+export type RelationInit<O, N, OM, NM> =
+  | StatedRelation<O, N, OM, NM>
+  | ([O, N] extends [N, O] ? EqualStates<O, N, OM, NM> : never)
+
+/** Without a mapping and an invariant both states are equal, so that every shadow follows from the models. */
+interface EqualStates<O, N, OM, NM> {
+  readonly mapping?: undefined
+  readonly invariant?: undefined
+  readonly shadows?: {
+    readonly old?: Partial<Shadows<O, O, N, OM, NM>>
+    readonly new?: Partial<Shadows<N, O, N, NM, OM>>
+  }
+}
+
+type StatedRelation<O, N, OM, NM> = (O extends N
   ? {
       /** MF: the new state when the future SO starts, for every old state. @default the same state */
       mapping?(old: O): N
@@ -194,9 +208,12 @@ export interface SpecificationInit<O, N, OM extends Methods<O>, NM extends Metho
   readonly madeUp?: readonly MadeUp[]
   /**
    * What must be equal where a model throws: only the word before the first colon, which is the class of the error or begins its
-   * message, or all of it. @default nothing: any exception is right
+   * message, or all of it. With `'any'` every exception is right. @default that word, where the model has one and the object of the
+   * caller's version throws it
    */
-  readonly errors?: 'name' | 'message'
+  readonly errors?: 'name' | 'message' | 'any'
+  /** Whether a replicated class is also checked in a group, whose members must all answer as the model does. @default true */
+  readonly inGroup?: boolean
   /**
    * Methods of both types that version 2 corrects: the old model has the error of version 1. Before the node upgrades callers of both
    * versions may see the error, afterwards neither needs to. @default none
@@ -231,7 +248,8 @@ export interface Specification {
   readonly opaque?: RegExp
   readonly madeUp?: readonly MadeUp[]
   readonly others?: OtherClasses
-  readonly errors?: 'name' | 'message'
+  readonly errors?: 'name' | 'message' | 'any'
+  readonly inGroup?: boolean
   readonly durationsMs?: readonly number[]
   readonly corrects?: readonly string[]
   readonly fromNowOn?: boolean
@@ -291,10 +309,11 @@ export function defineSpec<O, N, OM extends Methods<O>, NM extends Methods<N>>(
     shadows?: Partial<Specification['shadows']>
   }
   // With a mapping the states have two forms, and no effect suits both.
-  const corrected = mapping === undefined ? spec.corrects : []
+  const corrected = mapping === undefined ? (spec.corrects ?? []) : []
+  const known = { corrected, isEqual: mapping === undefined && spec.invariant === undefined }
   const shadows = {
-    old: defaultShadows(spec.old, spec.new, given?.old, corrected),
-    new: defaultShadows(spec.new, spec.old, given?.new, corrected)
+    old: defaultShadows(spec.old, spec.new, given?.old, known),
+    new: defaultShadows(spec.new, spec.old, given?.new, known)
   }
   checkNames('shadows.old', shadows.old, mutatorsOf(spec.new), 'a mutator of the new type', true)
   checkNames('shadows.new', shadows.new, mutatorsOf(spec.old), 'a mutator of the old type', true)
@@ -302,6 +321,8 @@ export function defineSpec<O, N, OM extends Methods<O>, NM extends Methods<N>>(
   checkNames('disallows.before', before, Object.keys(spec.new.methods), 'a method of the new type', false)
   checkNames('disallows.after', after, Object.keys(spec.old.methods), 'a method of the old type', false)
   checkCorrected(spec)
+  if (spec.errors !== undefined && !['name', 'message', 'any'].includes(spec.errors))
+    throw new Refusal('Malformed', `spec: errors is ${spec.errors}`, { fix: "write 'name', 'message' or 'any'" })
   const { durations, ...others } = spec
   const durationsMs = durationsOf(durations, spec)
   const relation = {

@@ -1,5 +1,5 @@
 /**
- * The node under test (SPEC Q5): it has the code of two versions. A *stage* makes such nodes: in memory (`memory.ts`), on a disk
+ * The node under test (SPEC Q5): it has the code of two versions. A *stage* makes such nodes: in memory (`memory-stage.ts`), on a disk
  * or in processes (`node/authoring/check/`).
  */
 import type { Interface, Simulation } from '../upgrade/manifest.ts'
@@ -45,6 +45,14 @@ export interface Subject {
   /** The code finds that so much time has passed, and its timers that are due run. Only if `isTimed` was asked for. */
   elapse(ms: number): Promise<void>
   close(): Promise<void>
+  /** Of a group. The subject itself is then its first member. */
+  readonly members?: readonly Member[]
+}
+
+/** One node of a group. */
+export interface Member extends Pick<Subject, 'call' | 'simulate' | 'upgrade' | 'restart'> {
+  /** A member that is away runs on, and neither reaches the others nor is reached. */
+  setAway(isAway: boolean): Promise<void>
 }
 
 /** Makes a fresh node at the old version. */

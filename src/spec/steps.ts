@@ -7,11 +7,13 @@ import type { Stage, Subject } from './stage.ts'
 export type Step =
   | ({ readonly do: 'call' } & Call)
   /** The future SO starts. */
-  | { readonly do: 'simulate' }
+  | { readonly do: 'simulate'; readonly member?: number }
   /** With a number the TF is also interrupted after that many writes, and run again. */
-  | { readonly do: 'upgrade'; readonly interruptedAfter?: number }
+  | { readonly do: 'upgrade'; readonly interruptedAfter?: number; readonly member?: number }
   /** The object's process is killed and started again. */
-  | { readonly do: 'restart' }
+  | { readonly do: 'restart'; readonly member?: number }
+  /** A member of a group is cut off from the others, or reaches them again. */
+  | { readonly do: 'away' | 'back'; readonly member: number }
   /** Two concurrent calls: `first` is held at its point number `heldAt` until `second` has ended or waits for it. */
   | { readonly do: 'together'; readonly first: Call; readonly second: Call; readonly heldAt: number }
   /** The object's process is killed at point number `heldAt` of a call, and started again. */
@@ -22,6 +24,15 @@ export type Step =
   | { readonly do: 'elapse'; readonly ms: number }
 export type CallStep = Extract<Step, { do: 'call' }>
 export type ElapseStep = Extract<Step, { do: 'elapse' }>
+
+export const isElapse = (step: Step): boolean => step.do === 'elapse'
+
+/** Of a group under check. One of them may be away. */
+export const MEMBERS = 3
+
+/** Undefined in a history of one node, and for time, which all members share. */
+export const memberOf = (step: Step): number | undefined => ('member' in step ? step.member : undefined)
+export const isOfGroup = (steps: readonly Step[]): boolean => steps.some((step) => memberOf(step) !== undefined)
 
 /** Name of the pass over histories that an earlier check has kept. */
 export const FAILED_BEFORE = 'histories that failed before'
@@ -41,6 +52,8 @@ export interface Violation {
   /** The answer that the last call should have had. */
   expected: string
   text: string
+  /** What to write if the code is meant as it is. */
+  remedy?: string
 }
 
 /** What a history runs on. */
@@ -62,7 +75,7 @@ export const callStep = (call: Call): CallStep => ({ do: 'call', ...call })
 export const versionOf = ({ from, to }: Pick<CheckSetup, 'from' | 'to'>, side: Side): number =>
   side === 'old' ? from : to
 
-export async function answerOf(subject: Subject, setup: CheckSetup, call: Call): Promise<Answer> {
+export async function answerOf(subject: Pick<Subject, 'call'>, setup: CheckSetup, call: Call): Promise<Answer> {
   try {
     return { value: await subject.call(versionOf(setup, call.side), call.method, call.args) }
   } catch (error) {
@@ -81,16 +94,25 @@ export const answerKey = (got: Answer): string => ('failed' in got ? got.failed 
 
 /** A call as reports write it: getColor(1)@2. */
 export function formatCall(setup: Pick<CheckSetup, 'from' | 'to'>, call: Call): string {
-  return `${call.method}(${call.args.map(argumentText).join(', ')})@${versionOf(setup, call.side)}`
+  const member = call.member === undefined ? '' : ` at member ${call.member + 1}`
+  return `${call.method}(${call.args.map(argumentText).join(', ')})@${versionOf(setup, call.side)}${member}`
 }
 
-/** Whether a history has only calls that some SO or object serves. */
+/** Whether a history has only calls that some SO or object serves, and at most one member is away, which nobody calls. */
 export function isPossible({ future, past }: CheckSetup, steps: readonly Step[]): boolean {
-  const upgrade = steps.findIndex((step) => step.do === 'upgrade')
-  const end = upgrade < 0 ? steps.length : upgrade
-  return steps.every((step, at) =>
-    callsOf(step).every(({ side }) => (at < end ? side === 'old' || future : side === 'new' || past))
-  )
+  const upgraded = new Set<number | undefined>()
+  let away: number | undefined
+  const isServed = ({ side, member }: Call) =>
+    (member === undefined || member !== away) &&
+    (upgraded.has(member) ? side === 'new' || past : side === 'old' || future)
+  for (const step of steps) {
+    if (step.do === 'upgrade') upgraded.add(step.member)
+    else if (step.do === 'away' || step.do === 'back') {
+      if (away !== (step.do === 'away' ? undefined : step.member)) return false
+      away = step.do === 'away' ? step.member : undefined
+    } else if (!callsOf(step).every(isServed)) return false
+  }
+  return true
 }
 
 export function callsOf(step: Step): Call[] {

@@ -82,7 +82,8 @@ async function buildNew(
   const { classes, declared, modules } = await buildUpgrade(steps, source, before, parents)
   const upgrades = classes.map((one) => classUpgrade(one, declared, before, []))
   const specs = classes.flatMap((one) => (one.spec === null ? [] : [one.spec]))
-  for (const [path, bytes] of specs.length === 0 ? [] : await buildModules(source, specs)) modules.set(path, bytes)
+  for (const [path, bytes] of specs.length === 0 ? [] : await buildModules(source, specs, 'linked'))
+    modules.set(path, bytes)
   for (const [path, bytes] of modules) {
     await mkdir(dirname(join(directory, path)), { recursive: true })
     await writeFile(join(directory, path), bytes)

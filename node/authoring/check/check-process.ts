@@ -3,17 +3,21 @@
  * parent; started as a program, this file is the child.
  */
 import { fork } from 'node:child_process'
-import { flushCompileCache } from 'node:module'
+import { flushCompileCache, getCompileCacheDir } from 'node:module'
 import { dirname, join } from 'node:path'
+import { setFlagsFromString } from 'node:v8'
 import { Refusal, receivedRefusal } from '../../../src/errors.ts'
 import { type CheckReport, check, type Effort, interceptionsOf } from '../../../src/spec/check.ts'
 import { keyOf } from '../../../src/spec/deep-equality.ts'
+import { GroupStage, isReplicated } from '../../../src/spec/group-stage.ts'
 import { type JudgeOptions, judge } from '../../../src/spec/judge.ts'
 import { isModelled } from '../../../src/spec/kept-steps.ts'
 import { MemoryStage } from '../../../src/spec/memory-stage.ts'
 import { differences, matrixOf } from '../../../src/spec/method-matrix.ts'
+import { stepsOf } from '../../../src/spec/shorten.ts'
 import type { Specification } from '../../../src/spec/specification.ts'
 import { type CheckedCode, NeedsDirectory, type Stage } from '../../../src/spec/stage.ts'
+import { isOfGroup } from '../../../src/spec/steps.ts'
 import { suggest, suggestInterceptors } from '../../../src/spec/suggest.ts'
 import { asCalled } from '../../../src/versions/form-methods.ts'
 import { importDefault } from '../../host/object-runtime.ts'
@@ -62,6 +66,16 @@ const DISK_HISTORIES_DIVISOR = 30
 const MIN_DISK_HISTORIES = 10
 const DISK_STEPS = 60
 
+const COMPILE_CACHE = 'NODE_COMPILE_CACHE'
+/** The child has the compile cache of this command. Code under check must stay out of it: its paths are new each time. */
+const LENT = '--lent-cache'
+
+/** Nearly all that a history allocates dies with it: a young generation that grows at once needs few collections, and no threads. */
+const HEAP_FLAGS = ['--semi-space-growth-factor=16', '--no-parallel-scavenge']
+/** A check of so few calls ends before the best compiler has paid for itself. Without it the process takes a fifth less. */
+const FEW_CALLS = 20_000
+const FEW_CALLS_FLAGS = ['--no-turbofan', '--no-maglev-inlining']
+
 /** @throws Refusal naming what cannot be checked */
 export async function runChecks(work: Work, progress: (text: string, share: number) => void): Promise<ClassReport[]> {
   const ended = await withTemporaryDirectory(join(await parentDirectory(), 'upstart-states-'), (stateDirectory) =>
@@ -82,8 +96,11 @@ export async function replay(work: Omit<Work, 'effort' | 'suggest'> & { replay: 
 type Ended = Extract<Message, { reports: unknown } | { replay: unknown }>
 
 async function runChild(work: Work, progress: (text: string, share: number) => void): Promise<Ended> {
-  const child = fork(import.meta.filename, ['--check'], {
+  const compiled = process.env[COMPILE_CACHE] === undefined ? getCompileCacheDir() : undefined
+  const child = fork(import.meta.filename, ['--check', ...(compiled === undefined ? [] : [LENT])], {
     execArgv: [...LOADING],
+    // Node adds a folder for its own version.
+    env: compiled === undefined ? process.env : { ...process.env, [COMPILE_CACHE]: dirname(compiled) },
     stdio: ['ignore', 2, 2, 'ipc'],
     // JSON has no bigints, dates and infinities, which arguments may be.
     serialization: 'advanced'
@@ -144,7 +161,8 @@ async function checkClass(
   const report = (pass: string, share: number) =>
     progress(`${plan.old.className} → ${plan.new.className}: ${pass}`, share)
   const found = spec === null ? null : await checkInStage(spec, code, stages, { ...effort, known: failed }, report)
-  const isViolated = found?.report.passes.some((pass) => pass.violation !== null) === true
+  // No refusal helps a group.
+  const isViolated = found?.report.passes.some(({ violation }) => violation && !isOfGroup(stepsOf(violation))) === true
   const canSuggest = isAsked && isViolated && found?.stage === stages.memory(code).name
   const suggested = canSuggest && spec !== null ? await suggestionsFor(spec, code, stages) : {}
   return {
@@ -198,9 +216,15 @@ async function play(plan: ClassPlan, work: Work, { steps }: KeptHistory, watchdo
       next: keyOf(next)
     })
   const setup = { spec, from, to, future: future !== null, past: past !== null }
-  const { memory, disk } = stagesOf(plan, spec, work, watchdog, (text) => did.push(text))
+  const { memory, group, disk } = stagesOf(plan, spec, work, watchdog, (text) => did.push(text))
+  const stage = isOfGroup(steps) ? group(code) : memory(code)
+  if (stage === undefined)
+    throw new Refusal(
+      'Usage',
+      'this history is of a group, and the class is checked in none; the next check removes it'
+    )
   try {
-    const violation = await judge({ ...setup, stage: memory(code) }, steps, { trace })
+    const violation = await judge({ ...setup, stage }, steps, { trace })
     return { steps: traced, violates: violation === undefined ? null : `${violation.rule}: ${violation.text}` }
   } catch (error) {
     if (!(error instanceof NeedsDirectory)) throw error
@@ -213,6 +237,8 @@ async function play(plan: ClassPlan, work: Work, { steps }: KeptHistory, watchdo
 interface Stages {
   /** Of one class upgrade, or of several in sequence. */
   memory(codes: CheckedCode | readonly CheckedCode[]): Stage
+  /** Undefined unless the class is replicated. */
+  group(code: CheckedCode): Stage | undefined
   disk: Stage
   processes: Stage
 }
@@ -236,6 +262,8 @@ function stagesOf(
   const directories = modules.flatMap((module) => (module === null ? [] : [dirname(module)]))
   return {
     memory: (codes) => watchdog.wrap(new MemoryStage(codes, around)),
+    group: (code) =>
+      isReplicated(code) && spec?.inGroup !== false ? watchdog.wrap(new GroupStage(code, around)) : undefined,
     disk: watchdog.wrap(new DiskStage(code, { ...shared, parent: stateDirectory })),
     // Calls to processes have a time limit of their own.
     processes: new ProcessStage(code, directory, [...new Set(directories)], others)
@@ -246,12 +274,12 @@ function stagesOf(
 async function checkInStage(
   spec: Specification,
   code: CheckedCode,
-  { memory, disk, processes }: Stages,
+  { memory, group, disk, processes }: Stages,
   effort: Effort,
   progress: (pass: string, share: number) => void
 ): Promise<{ stage: string; report: CheckReport }> {
   try {
-    const stages = { main: memory(code), processes, stacked: memory }
+    const stages = { main: memory(code), processes, stacked: memory, group: group(code) }
     return { stage: stages.main.name, report: await check(spec, code, stages, effort, progress) }
   } catch (error) {
     if (!(error instanceof NeedsDirectory)) throw error
@@ -262,7 +290,9 @@ async function checkInStage(
       steps: DISK_STEPS,
       isSlow: true
     }
-    return { stage: disk.name, report: await check(spec, code, { main: disk, processes }, less, progress) }
+    const report = await check(spec, code, { main: disk, processes }, less, progress)
+    if (group(code) !== undefined) report.notes.push('not checked in a group, since the class keeps files')
+    return { stage: disk.name, report }
   }
 }
 
@@ -278,10 +308,13 @@ if (process.argv[2] === '--check' && process.argv[1] === import.meta.filename &&
   process.once('message', async (work: Work) => {
     // The parent kills this process at the end, which would discard the compile cache.
     flushCompileCache()
+    for (const flag of [...HEAP_FLAGS, ...(work.effort.calls <= FEW_CALLS ? FEW_CALLS_FLAGS : [])])
+      setFlagsFromString(flag)
     interceptChance()
     try {
       const reports: ClassReport[] = []
       const watchdog = new Watchdog(work.directory, work.stuckMs ?? STUCK_MS)
+      if (process.argv.includes(LENT)) delete process.env[COMPILE_CACHE]
       const { replay } = work
       const played = replay && work.classes.find((plan) => plan.new.className === replay.className)
       if (replay !== undefined && played === undefined)
@@ -294,6 +327,9 @@ if (process.argv[2] === '--check' && process.argv[1] === import.meta.filename &&
       const { name, message } = error as Error
       const isOurs = typeof (error as Refusal).code === 'string' && (error as Refusal).code === name
       send({ failed: { name: isOurs ? name : 'Malformed', message: isOurs ? message : `${name}: ${message}` } })
+    } finally {
+      // It waits to be killed: an exit would add the code under check to the compile cache.
+      process.channel?.ref()
     }
   })
 }

@@ -116,7 +116,7 @@ function drawLine(line: Line, y: number, versions: ClassReport, expected: string
     return `<rect x="${LANES.node - 190}" y="${y - 12}" width="380" height="20" rx="4" fill="#eef1f6" stroke="#9aa4b5"/><text x="${LANES.node}" y="${y + 3}" text-anchor="middle">${text(label.replaceAll('*', ''))}</text>`
   }
   const from = LANES[step.side]
-  const answer = line.got === 'null' ? '' : ` → ${line.got}`
+  const answer = line.got === 'null' && expected === '' ? '' : ` → ${line.got}`
   const wrong = expected === '' ? '' : `, must be ${expected}`
   const middle = (from + LANES.node) / 2
   const color = expected === '' ? '#1c2330' : '#b3261e'

@@ -32,7 +32,9 @@ export async function repeatably<Result>(run: () => Promise<Result>): Promise<Re
 }
 
 function now(original: () => number): number {
-  if (conditions === undefined) return codeTime() ?? original()
+  // In a history in which time passes a TF has that time, which stands still: it may drop what has expired.
+  const standing = codeTime()
+  if (standing !== undefined || conditions === undefined) return standing ?? original()
   conditions.nowMs += 1
   return conditions.nowMs
 }

@@ -76,12 +76,16 @@ export function stepText({ step }: Pick<Line, 'step'>, versions: Versions): stri
     case 'unanswered':
       return `${formatCall(versions, step.first)}, whose call ${step.lostAt + 1} to another class is lost`
     case 'upgrade':
+      if (step.member !== undefined) return `*member ${step.member + 1} upgrades*`
       return step.interruptedAfter === undefined ? '*upgrade*' : '*upgrade*, the TF run twice'
     case 'simulate':
-      return '*the future SO starts*'
+      return `*the future SO starts${step.member === undefined ? '' : ` at member ${step.member + 1}`}*`
     case 'elapse':
       return `*${durationText(step.ms)} later*`
     case 'restart':
-      return '*the process is killed and started again*'
+      return `*${step.member === undefined ? 'the process' : `member ${step.member + 1}`} is killed and started again*`
+    case 'away':
+    case 'back':
+      return `*member ${step.member + 1} is ${step.do}*`
   }
 }

@@ -143,11 +143,15 @@ const MAX_RUN = 8
 /** Rows that stand for a run: at its beginning. */
 const SHOWN_OF_RUN = 3
 
-function violationLines({ rule, lines: all, expected, text }: Violation, versions: Versions): string[] {
+function violationLines({ rule, lines: all, expected, text, remedy }: Violation, versions: Versions): string[] {
   const lines = shownLines(all)
   const rows = lines.map((line, at) => {
     const isLast = at === lines.length - 1
-    return [stepText(line, versions), line.got === 'null' ? '' : line.got, isLast ? `must be ${expected}` : '']
+    return [
+      stepText(line, versions),
+      line.got === 'null' && !isLast ? '' : line.got,
+      isLast ? `must be ${expected}` : ''
+    ]
   })
   const runs = Object.values(Object.groupBy(rows.keys(), (at) => runOf(lines, at))) as number[][]
   const shown = runs.flatMap((run) => {
@@ -156,7 +160,11 @@ function violationLines({ rule, lines: all, expected, text }: Violation, version
     const left = run.length - SHOWN_OF_RUN - 1
     return [...whole.slice(0, SHOWN_OF_RUN), [`… ${left} more calls of the same method`, '', ''], whole.at(-1)!]
   })
-  return [`violates ${rule}: ${text}`, table([['STEP', 'RESULT', ''], ...shown])]
+  return [
+    `violates ${rule}: ${text}`,
+    table([['STEP', 'RESULT', ''], ...shown]),
+    ...(remedy === undefined ? [] : [`remedy: ${remedy}`])
+  ]
 }
 
 /** The first line of the run of calls of one method to which a line belongs. */
@@ -183,7 +191,8 @@ export function historyText(report: ClassReport): string {
   if (violation !== undefined && violation !== null) {
     const steps = shownLines(violation.lines).map((line) => stepText(line, report))
     const kept = report.failedBefore === undefined ? '' : ` (it failed before, and is kept in ${report.failedBefore})`
-    return `${steps.join('; ')}: ${violation.text}${kept}`
+    const remedy = violation.remedy === undefined ? '' : ` (${violation.remedy})`
+    return `${steps.join('; ')}: ${violation.text}${remedy}${kept}`
   }
   const { method, version } = report.matrix.find((row) => row.before === 'missing' || row.after === 'missing')!
   return `the simulation object of version ${version} lacks ${method}`

@@ -4,9 +4,10 @@
  * the call is written to a file.
  */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { flushCompileCache } from 'node:module'
 import { join } from 'node:path'
 import { isMainThread, Worker, workerData } from 'node:worker_threads'
-import type { Stage, Subject } from '../../../src/spec/stage.ts'
+import type { Member, Stage, Subject } from '../../../src/spec/stage.ts'
 
 /**
  * Limit of a call in processor time, so that a busy machine ends no check. Checks make thousands of calls a second in memory, and
@@ -38,8 +39,8 @@ export function stuckIn(directory: string): string | null {
 export class Watchdog {
   readonly #shared = new SharedArrayBuffer(TEXT_AT + TEXT_BYTES)
   readonly #numbers = new Int32Array(this.#shared, 0, 2)
-  readonly #text = new Uint8Array(this.#shared, TEXT_AT)
-  readonly #encoder = new TextEncoder()
+  readonly #text = Buffer.from(this.#shared, TEXT_AT)
+  #running = { calls: 0 }
 
   constructor(directory: string, stuckMs: number) {
     const watched: Watched = { shared: this.#shared, file: fileIn(directory), stuckMs }
@@ -59,37 +60,55 @@ export class Watchdog {
   }
 
   #wrapSubject(subject: Subject): Subject {
-    const running = new Set<() => Promise<unknown>>()
-    const watch = async <T>(what: string, run: () => Promise<T>): Promise<T> => {
-      running.add(run)
-      this.#note(what)
-      try {
-        return await run()
-      } finally {
-        running.delete(run)
-        if (running.size === 0) this.#note('')
-      }
-    }
+    const members = subject.members?.map((one): Member => {
+      const setAway = (isAway: boolean) => this.#watch('a member that is back', () => one.setAway(isAway))
+      return { ...this.#wrapNode(one), setAway }
+    })
     return {
-      call: (version, method, args) => watch(`${method}@${version}`, () => subject.call(version, method, args)),
-      simulate: () => watch('the start of the future SO', () => subject.simulate()),
-      upgrade: (after) => watch('the TF, or the start of the new object,', () => subject.upgrade(after)),
-      restart: () => {
-        // Calls of a killed object never end.
-        running.clear()
-        return watch('the start of an object', () => subject.restart())
-      },
-      elapse: (ms) => watch('a timer', () => subject.elapse(ms)),
-      close: async () => {
-        this.#note('')
-        await subject.close()
+      ...this.#wrapNode(subject),
+      ...(members && { members }),
+      elapse: (ms) => this.#watch('a timer', () => subject.elapse(ms)),
+      close: () => {
+        this.#forget()
+        return subject.close()
       }
     }
   }
 
+  #wrapNode(node: Subject | Member): Omit<Member, 'setAway'> {
+    return {
+      call: (version, method, args) => this.#watch(`${method}@${version}`, () => node.call(version, method, args)),
+      simulate: () => this.#watch('the start of the future SO', () => node.simulate()),
+      upgrade: (after) => this.#watch('the TF, or the start of the new object,', () => node.upgrade(after)),
+      restart: () => {
+        this.#forget()
+        return this.#watch('the start of an object', () => node.restart())
+      }
+    }
+  }
+
+  #watch<Result>(what: string, run: () => Promise<Result>): Promise<Result> {
+    const running = this.#running
+    running.calls += 1
+    this.#note(what)
+    const result = run()
+    const ended = () => {
+      running.calls -= 1
+      if (this.#running.calls === 0) this.#note('')
+    }
+    result.then(ended, ended)
+    return result
+  }
+
+  /** Calls of a killed object never end. */
+  #forget(): void {
+    this.#running = { calls: 0 }
+    this.#note('')
+  }
+
   #note(what: string): void {
     this.#numbers[0]! += 1
-    this.#numbers[1] = this.#encoder.encodeInto(what, this.#text).written
+    this.#numbers[1] = what === '' ? 0 : this.#text.write(what)
   }
 }
 
@@ -101,6 +120,8 @@ function report({ shared, file }: Watched, how: string): boolean {
 }
 
 if (!isMainThread && workerData?.shared !== undefined) {
+  // The thread ends with its process, which is killed.
+  flushCompileCache()
   const watched = workerData as Watched
   const numbers = new Int32Array(watched.shared, 0, 1)
   const { stuckMs } = watched

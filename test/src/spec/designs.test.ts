@@ -1,5 +1,8 @@
 import assert from 'node:assert/strict'
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { check } from '../../../src/spec/check.ts'
+import { blocksOf } from '../../docs/pages.ts'
 import { accepted } from './designs/accepted.ts'
 import { accounts } from './designs/accounts.ts'
 import { corrected } from './designs/corrected.ts'
@@ -33,4 +36,10 @@ describe('designs of other types than sets (SPEC Q17)', function () {
       else assert.match(found.join('\n'), design.wrong)
       assert.equal(report.ok, design.wrong === null)
     })
+
+  it('what docs/check.md shows of shadows stands in a design, line for line', () => {
+    const textOf = (path: string) => readFileSync(join(import.meta.dirname, path), 'utf8')
+    const shown = blocksOf(textOf('../../../docs/check.md')).find(({ text }) => text.startsWith('  shadows:'))!
+    assert.ok(textOf('designs/accounts.ts').includes(shown.text))
+  })
 })

@@ -4,6 +4,7 @@ import spec from '../../../examples/sets/v2/spec.ts'
 import { keyOf } from '../../../src/spec/deep-equality.ts'
 import { alike, defineSpec, defineType, oneOf, undetermined } from '../../../src/spec/index.ts'
 import { findBreaches } from '../../../src/spec/laws.ts'
+import { after } from '../../../src/spec/model.ts'
 import { findUndecided } from '../../../src/spec/needed-refusals.ts'
 import type { Specification } from '../../../src/spec/specification.ts'
 
@@ -39,8 +40,41 @@ describe('a specification by itself (SPEC Q1 to Q4)', () => {
     const same = defineSpec({ old: times([1, 2]), new: times([1, 2]) })
     assert.deepEqual(findBreaches(same), [])
     // Numbers have one type, and may have two meanings.
-    const define = () => defineSpec({ old: times([1, 2]), new: times([60, 120]) })
+    const define = () => defineSpec({ old: times([1, 2]), new: times([60, 120]), mapping: (all) => all })
     assert.throws(define, { name: 'Malformed', message: /shadows\.old lacks keep/ })
+  })
+
+  const one = defineType({
+    initial: 0,
+    methods: ({ mutator, observer }) => ({ add: mutator([], (sum) => (sum + 1) % 4), sum: observer([], (sum) => sum) })
+  })
+
+  it('Q1: of equal states every shadow follows from the models', () => {
+    const several = defineType({
+      initial: 0,
+      methods: ({ mutator }) => ({ addSome: mutator([oneOf(1, 2)], (sum, more) => (sum + more) % 4) })
+    })
+    const derived = defineSpec({ old: one, new: several })
+    assert.deepEqual(findBreaches(derived), [])
+    assert.deepEqual(after(derived, { old: 1, next: 1 }, { side: 'new', method: 'addSome', args: [2] }), {
+      old: 3,
+      next: 3
+    })
+  })
+
+  it('Q6: where a derived shadow does not fit, the report says what to write', () => {
+    const other = (add: (sum: number) => number) =>
+      defineSpec({ old: one, new: defineType({ initial: 0, methods: ({ mutator }) => ({ add: mutator([], add) }) }) })
+    const texts = findBreaches(other((sum) => (sum + 2) % 4)).map(({ text }) => text)
+    assert.match(
+      texts.join('\n'),
+      /add\(\) and its shadow break I: .* write a mapping and shadows, or name the method in "corrects"/
+    )
+    const ruled = other((sum) => {
+      if (sum > 0) throw new Error('one is enough')
+      return 1
+    })
+    assert.throws(() => findBreaches(ruled), { message: /the shadow of add .* write a shadow that does not throw/ })
   })
 
   it('Q3: that of the sets holds', () => assert.deepEqual(findBreaches(spec), []))

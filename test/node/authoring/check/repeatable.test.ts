@@ -32,13 +32,29 @@ const MAKES_UP = `
   await codeClock.elapse(120_000)
   const passed = Date.now() - next[0]
   clearInterval(interval)
+  const inTransform = await repeatably(async () => Date.now() - next[0])
+  codeClock.begin()
+  const chained = []
+  const again = () => setTimeout(() => chained.push(Date.now() - next[0] - passed) && again(), 100.5)
+  again()
+  await codeClock.elapse(30 * 86_400_000)
+  codeClock.begin()
+  const [killed, alive, hurried] = [codeClock.spawn(), codeClock.spawn(), []]
+  killed.run(() => setInterval(() => hurried.push('killed'), 1))
+  alive.run(() => [setTimeout(() => hurried.push('short'), 100), setInterval(() => hurried.push('long'), 600)])
+  killed.end()
+  await codeClock.hurry(500)
   codeClock.release()
-  console.log(JSON.stringify({ one, same, other, another, isDate, first, later, next, ran, passed, machine: Math.abs(Date.now() - first[0]) }))`
+  const machine = Math.abs(Date.now() - performance.timeOrigin - performance.now())
+  codeClock.tick()
+  const [anew] = times()
+  console.log(JSON.stringify({ one, same, other, another, isDate, first, later, next, ran, passed, inTransform, chained, hurried, anew, machine }))`
 
 describe('code under the same conditions', () => {
   const module = new URL('../../../../node/authoring/check/', import.meta.url).href
   let seen: any
   before(() => {
+    // It ends only if the intervals of the machine have ended with their history.
     const { stdout } = spawnSync(process.execPath, ['--input-type=module', '-e', MAKES_UP, module], {
       encoding: 'utf8'
     })
@@ -55,7 +71,8 @@ describe('code under the same conditions', () => {
         [now + 1, now + 1]
       ]
     )
-    assert.ok(seen.machine >= 15, 'afterwards it is that of the machine, which went on')
+    assert.ok(seen.machine < 60_000, 'afterwards it is that of the machine')
+    assert.equal(seen.anew, now, 'the next history begins at the same time')
   })
 
   it('Q37: timers run when time passes, each at its own time', () => {
@@ -67,6 +84,17 @@ describe('code under the same conditions', () => {
     ]
     assert.deepEqual([seen.ran, seen.passed], [ran, 120_000])
   })
+
+  it('Q37: a transform that is run twice has the time of its history', () => assert.equal(seen.inTransform, 120_000))
+
+  it('Q37: a timer that sets itself again runs exactly at first and at the end, and seldom between', () => {
+    const { chained } = seen
+    assert.deepEqual([...chained.slice(0, 3), chained.at(-1)], [100, 200, 300, 30 * 86_400_000])
+    assert.ok(chained.length < 200, `${chained.length} runs`)
+  })
+
+  it('Q7: short timers of members run in no time, and none of a process that has ended', () =>
+    assert.deepEqual(seen.hurried, ['short']))
 
   it('Q30: a transform makes up the same ids and dates, and others once they are over', () => {
     const { one, same, other, another, isDate } = seen

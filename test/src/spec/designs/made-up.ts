@@ -21,10 +21,7 @@ const Invoices = () =>
 const invoices = defineSpec({
   old: Invoices(),
   new: Invoices(),
-  madeUp: [{ old: /^i\d+$/, new: { read: (id) => /^in_(.+)$/.exec(id)?.[1], write: (id) => `in_${id}` } }],
-  invariant: (old, next) => JSON.stringify(old) === JSON.stringify(next),
-  mapping: (all) => all,
-  shadows: { old: { create }, new: { create } }
+  madeUp: [{ old: /^i\d+$/, new: { read: (id) => /^in_(.+)$/.exec(id)?.[1], write: (id) => `in_${id}` } }]
 })
 let made = 0
 const invoicesWith = (prefix: string) =>
@@ -83,10 +80,7 @@ const notes = defineSpec({
       new: /^\d{4}-.+Z$/,
       mayRepeat: true
     }
-  ],
-  invariant: (old, next) => JSON.stringify(old) === JSON.stringify(next),
-  mapping: (all) => all,
-  shadows: { old: { write }, new: { write } }
+  ]
 })
 const now = () => {
   made += 1

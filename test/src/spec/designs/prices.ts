@@ -27,10 +27,7 @@ const specWith = (others: { Prices?: Record<number, Record<string, (article: str
         total: observer([order], total)
       })
     }),
-    others,
-    invariant: (old, next) => ['a', 'b'].every((order) => total(old, order) === total(next, order)),
-    mapping: (all) => all,
-    shadows: { old: { add }, new: { add: (all, order, article) => add(all, order, article) } }
+    others
   })
 
 /** The new version of Prices answers in whole euros. */

@@ -1,0 +1,182 @@
+/**
+ * A group of nodes in memory, for a replicated class (SPEC Q7). Each member has its own store and chain, and upgrades by itself.
+ * Its calls to the own class go to the other members, unless one of the two is away.
+ */
+import { CallError } from '../errors.ts'
+import type { Interface } from '../upgrade/manifest.ts'
+import type { Value } from '../versions/author-api.ts'
+import type { OutwardCall } from '../versions/chain-interface.ts'
+import { type CodeClock, MemoryNode, type MemorySurroundings } from './memory-stage.ts'
+import { answerOfOther } from './other-classes.ts'
+import { passed } from './plain-values.ts'
+import type { CheckedCode, Member, Stage, Subject } from './stage.ts'
+import { MEMBERS } from './steps.ts'
+
+/** Code that runs beside other code, with timers of its own. */
+export interface CodeProcess {
+  run<Result>(code: () => Result): Result
+  /** Its timers no longer run. */
+  end(): void
+}
+
+export interface GroupClock extends CodeClock {
+  spawn(): CodeProcess
+  /** Runs the timers of at most this length, though no time passes. Resolves when the code can only wait. */
+  hurry(mostMs: number): Promise<void>
+}
+
+type GroupSurroundings = MemorySurroundings & { clock: GroupClock }
+
+const GROUP = 'the-group-under-check'
+/** Members wait less than this before they try again, ms. They do so in no time, which leaves the time of the model exact. */
+const PAUSE_MS = 500
+/** Attempts that members need to found their group, or to vote again after a start. */
+const JOIN_ATTEMPTS = 4
+/** Attempts of one call, after which its time begins to pass, until it gives up. */
+const CALL_ATTEMPTS = 20
+const CALL_TIMEOUT_MS = 10_000
+
+export const hasVotes = ({ methods }: Interface): boolean => Object.hasOwn(methods, 'replicaVote')
+
+/** Whether both versions keep their state by the votes of a group. */
+export const isReplicated = ({ old, new: next }: CheckedCode): boolean =>
+  hasVotes(old.interface) && hasVotes(next.interface)
+
+export class GroupStage implements Stage {
+  readonly name = 'in a group'
+  readonly #code: CheckedCode
+  readonly #around: GroupSurroundings
+
+  constructor(code: CheckedCode, around: GroupSurroundings) {
+    this.#code = code
+    this.#around = around
+  }
+
+  async open(): Promise<Subject> {
+    const { clock } = this.#around
+    clock.begin()
+    const members: GroupNode[] = []
+    for (let at = 0; at < MEMBERS; at++) members.push(new GroupNode(this.#code, this.#around, members))
+    for (const member of members) await member.begin()
+    await rejoin(clock)
+    const [first] = members as [GroupNode]
+    return {
+      members,
+      call: (version, method, args) => first.call(version, method, args),
+      simulate: () => first.simulate(),
+      upgrade: () => first.upgrade(),
+      restart: () => first.restart(),
+      elapse: (ms) => clock.elapse(ms),
+      close: async () => {
+        clock.release()
+        for (const member of members) await member.close()
+      }
+    }
+  }
+}
+
+async function rejoin(clock: GroupClock): Promise<void> {
+  for (let attempt = 0; attempt < JOIN_ATTEMPTS; attempt++) await clock.hurry(PAUSE_MS)
+}
+
+class GroupNode implements Member {
+  readonly #code: CheckedCode
+  readonly #around: GroupSurroundings
+  readonly #group: readonly GroupNode[]
+  readonly #peer: string
+  readonly #node: MemoryNode
+  /** Undefined until it has begun. */
+  #process: CodeProcess | undefined
+  #isAway = false
+
+  /** @param group the members before this one; the others follow before it begins */
+  constructor(code: CheckedCode, around: GroupSurroundings, group: readonly GroupNode[]) {
+    this.#code = code
+    this.#around = around
+    this.#group = group
+    this.#peer = `member-${group.length + 1}`
+    const { defer, trace } = around
+    this.#node = new MemoryNode([code], {
+      defer,
+      ...(trace === undefined ? {} : { trace: (text) => trace(`${this.#peer}: ${text}`) }),
+      outside: {
+        peer: this.#peer,
+        group: GROUP,
+        members: () => group.map((one) => ({ peer: one.#peer, self: one === this, reachable: this.#reaches(one) })),
+        outward: (call) => this.#send(call)
+      }
+    })
+  }
+
+  begin(): Promise<void> {
+    return this.#spawn().run(() => this.#node.begin())
+  }
+
+  async call(version: number, method: string, args: readonly Value[]): Promise<Value> {
+    const { clock, isTicking } = this.#around
+    if (isTicking === true) clock.tick()
+    const answer = this.#process!.run(() => this.#node.call(version, method, args))
+    let isAnswered = false
+    const answered = () => {
+      isAnswered = true
+    }
+    answer.then(answered, answered)
+    await clock.hurry(0)
+    for (let attempt = 0; !isAnswered && attempt < CALL_ATTEMPTS; attempt++) await clock.hurry(PAUSE_MS)
+    for (let waitedMs = 0; !isAnswered && waitedMs < CALL_TIMEOUT_MS; waitedMs += PAUSE_MS) await clock.elapse(PAUSE_MS)
+    return await answer
+  }
+
+  simulate(): Promise<void> {
+    return this.#process!.run(() => this.#node.simulate())
+  }
+
+  async upgrade(): Promise<void> {
+    await this.#spawn().run(() => this.#node.upgrade())
+    await rejoin(this.#around.clock)
+  }
+
+  async restart(): Promise<void> {
+    await this.#spawn().run(() => this.#node.restart())
+    await rejoin(this.#around.clock)
+  }
+
+  async setAway(isAway: boolean): Promise<void> {
+    this.#isAway = isAway
+    if (!isAway) await rejoin(this.#around.clock)
+  }
+
+  close(): Promise<void> {
+    return this.#node.close()
+  }
+
+  #spawn(): CodeProcess {
+    this.#process?.end()
+    this.#process = this.#around.clock.spawn()
+    return this.#process
+  }
+
+  #reaches(other: GroupNode): boolean {
+    return other === this || (other.#process !== undefined && !other.#isAway && !this.#isAway)
+  }
+
+  async #send(call: OutwardCall): Promise<Value> {
+    const { old, new: next } = this.#code
+    const sent = { ...call, args: passed(call.args) }
+    if (call.class !== old.className && call.class !== next.className)
+      return passed(answerOfOther(this.#around.others, sent))
+    const { to } = call
+    const callee = to !== 'any' && 'peer' in to ? this.#group.find((one) => one.#peer === to.peer) : this
+    if (callee === undefined || !this.#reaches(callee))
+      throw new CallError('Unavailable', `the check keeps ${(callee ?? this).#peer} and ${this.#peer} apart`)
+    return passed(await callee.#process!.run(() => callee.#receive(sent)))
+  }
+
+  async #receive({ version: named, method, args, callId, held }: OutwardCall): Promise<Value> {
+    const { from, to } = this.#code
+    // The past SOs of still older versions are not part of this upgrade. They pass votes on as they are.
+    const version = named < to ? from : to
+    if (version > this.#node.highest) await this.#node.simulate()
+    return await this.#node.answer({ version, method, args, callId, held })
+  }
+}

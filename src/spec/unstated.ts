@@ -1,0 +1,87 @@
+/**
+ * What a specification does not state, and callers rely on all the same (SPEC Q6, Q37): how long something stays, and the names of
+ * exceptions. The measure is a node that has only the caller's version: a difference from the model counts if that node has none.
+ */
+import { errorName, isExpectedError } from './accepted-answers.ts'
+import type { JudgeOptions } from './judge.ts'
+import { type Call, methodOf, type Outcome, THROWN } from './model.ts'
+import type { Specification } from './specification.ts'
+import {
+  type Answer,
+  type CallStep,
+  type CheckSetup,
+  callsOf,
+  isElapse,
+  isOfGroup,
+  type Line,
+  type Step,
+  type Violation
+} from './steps.ts'
+
+/** Runs a history. @returns the first difference from the model */
+type Play = (setup: CheckSetup, steps: readonly Step[], options: JudgeOptions) => Promise<Violation | undefined>
+
+/** Begins `expected` of a violation where the model throws. */
+export const AN_EXCEPTION = 'an exception: '
+
+/** Methods whose own object does not throw the names that their model has: these were not meant to be compared. */
+const unnamed = new WeakMap<Specification, Set<string>>()
+const titleOf = ({ side, method }: Call): string => `${side} ${method}`
+
+/** Whether the code throws another name than the model, in a specification that does not say whether that matters. */
+export function hasOtherName(spec: Specification, call: Call, wanted: Outcome, got: Answer): boolean {
+  if (spec.errors !== undefined || !('throws' in wanted) || !('failed' in got)) return false
+  if (errorName(wanted.throws) === undefined || isExpectedError('name', got.text, wanted.throws)) return false
+  return spec.corrects?.includes(call.method) !== true && unnamed.get(spec)?.has(titleOf(call)) !== true
+}
+
+/** @returns the first difference that counts */
+export async function judgeUnstated(
+  setup: CheckSetup,
+  steps: readonly Step[],
+  options: JudgeOptions,
+  play: Play
+): Promise<Violation | undefined> {
+  const { spec } = setup
+  const found = await play(setup, steps, options)
+  if (found === undefined) return undefined
+  if (spec.errors === undefined && isOtherException(found)) {
+    const isKept = await keepsName(setup, found, play)
+    if (isKept === undefined)
+      return await judgeUnstated({ ...setup, spec: { ...spec, errors: 'any' } }, steps, options, play)
+    if (!isKept) {
+      unnamed.set(spec, new Set(unnamed.get(spec)).add(titleOf(found.lines.at(-1)!.step as CallStep)))
+      return await judgeUnstated(setup, steps, options, play)
+    }
+  }
+  if (spec.durationsMs !== undefined || !steps.some(isElapse)) return found
+  const alone = aloneIn(spec, found)
+  return alone === undefined || (await play(setup, alone, { draft: true })) !== undefined ? undefined : found
+}
+
+const isOtherException = ({ lines, expected }: Violation): boolean =>
+  lines.at(-1)!.got === THROWN && expected.startsWith(AN_EXCEPTION)
+
+/** Whether the object of the caller's version throws the name that the model has; undefined if this history cannot tell. */
+async function keepsName(setup: CheckSetup, found: Violation, play: Play): Promise<boolean | undefined> {
+  const alone = aloneIn(setup.spec, found)
+  if (alone === undefined) return undefined
+  let got = ''
+  const trace = (line: Line) => {
+    got = line.got
+  }
+  const own = await play(setup, alone, { trace, draft: true })
+  if (own === undefined) return got === THROWN ? true : undefined
+  return own.lines.length === alone.length && isOtherException(own) ? false : undefined
+}
+
+/** The history on a node that has only the version of the last call; undefined if anything else has changed the state. */
+function aloneIn(spec: Specification, { lines }: Violation): Step[] | undefined {
+  const all = lines.map((line) => line.step)
+  const last = all.at(-1)!
+  if (last.do !== 'call' || isOfGroup(all)) return undefined
+  const isOwn = (step: Step) => isElapse(step) || (step.do === 'call' && step.side === last.side)
+  const isIdle = (step: Step) => callsOf(step).every((call) => methodOf(spec, call).kind === 'observer')
+  if (!all.every((step) => isOwn(step) || isIdle(step))) return undefined
+  return last.side === 'old' ? all.filter(isOwn) : [{ do: 'upgrade' }, ...all.filter(isOwn)]
+}
