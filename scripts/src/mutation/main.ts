@@ -2,14 +2,16 @@
 import { parseArgs } from 'node:util'
 import { families } from '../../../examples/sets/variants/index.ts'
 import { table } from '../../../node/os/text-layout.ts'
+import { authorMutants, namesMethod, type Reported, reportOf } from './authors.ts'
 import { coreMutants, findBySwarm } from './core.ts'
 import { exhaustShipped, judgeDesign, type Row } from './designs.ts'
 import { exampleMutants, isMissed, rowOf, type Tried, tryMutant } from './examples.ts'
 
-const USAGE = `scripts/mutation core|examples|check
+const USAGE = `scripts/mutation core|examples|authors|check
 
   core [SEEDS] [WORDS]  defects of the core whose description has these words; the swarm tries so many seeds (default 1000)
   examples              the shipped SOs and TFs of the sets, each broken in one place; \`upstart check\` must find each
+  authors               defects that authors make, in the other examples; the check of \`pack\` must name the method of each
   check                 designs of upgrades, right and wrong, whose verdict is known; \`upstart check\` must agree.
                         --full: the longest histories on every right design, some ten minutes of one processor
 
@@ -38,6 +40,14 @@ async function examples(json: boolean): Promise<number> {
   for (const mutant of exampleMutants) tried.push(await tryMutant(mutant))
   print(json ? JSON.stringify(tried) : markdown(['file', 'broken', 'found by'], tried.map(rowOf)))
   return tried.filter(isMissed).length
+}
+
+async function authors(json: boolean): Promise<number> {
+  const tried: Reported[] = []
+  for (const mutant of authorMutants) tried.push(await reportOf(mutant))
+  const rows = tried.map(({ mutant, report }) => [mutant.within, mutant.what, report ?? '**nothing**'])
+  print(json ? JSON.stringify(tried) : markdown(['file', 'defect', 'report'], rows))
+  return tried.filter((one) => !namesMethod(one)).length
 }
 
 function linesOf({ design, expected, found, droppable, needless, disagreements }: Row): string[] {
@@ -82,6 +92,7 @@ async function check(json: boolean, _: string[], full: boolean): Promise<number>
 const catalogues: Record<string, (json: boolean, args: string[], full: boolean) => Promise<number>> = {
   core,
   examples,
+  authors,
   check
 }
 const options = { json: { type: 'boolean', default: false }, full: { type: 'boolean', default: false } } as const

@@ -1,0 +1,128 @@
+/**
+ * Defects that authors make, planted in the examples other than the sets (SPEC Q17). Each goes through the check that `pack` makes,
+ * whose message must name the method.
+ */
+import { join } from 'node:path'
+import { historyText } from '../../../node/authoring/check/text.ts'
+import { pack } from '../../../node/authoring/pack/pack.ts'
+import { openUpgradeFile } from '../../../node/bundles/upgrade-file.ts'
+import { checkSource, isFailing } from '../../../node/cli/check.ts'
+import type { Envelope } from '../../../src/trust/signed-metadata.ts'
+import type { Manifest } from '../../../src/upgrade/manifest.ts'
+import { type Mutant, withMutant } from './mutant.ts'
+
+export interface AuthorMutant extends Mutant {
+  /** With its version: the method that has the defect, or whose callers meet it first. */
+  method: string
+}
+
+export interface Reported {
+  mutant: AuthorMutant
+  /** What `pack` says of it; null if the check finds nothing. */
+  report: string | null
+}
+
+export async function reportOf(mutant: AuthorMutant): Promise<Reported> {
+  const [, example, version] = /^(examples\/[\w-]+)\/v(\d)\//.exec(mutant.within)!
+  return await withMutant(mutant, [example!], async (root) => {
+    const parent = await packedBefore(Number(version), join(root, example!))
+    const source = join(root, example!, `v${version}`)
+    const { reports } = await checkSource(source, { parent, effort: 'short', seed: '1' }, () => undefined)
+    const failing = reports.find(isFailing)
+    return { mutant, report: failing === undefined ? null : historyText(failing) }
+  })
+}
+
+/** @returns the upgrade files of the versions before this one */
+async function packedBefore(version: number, example: string): Promise<string[]> {
+  const files: string[] = []
+  const parents: Envelope<Manifest>[] = []
+  for (let before = 1; before < version; before++) {
+    const [source, out] = [join(example, `v${before}`), join(example, `v${before}.upgrade`)]
+    await pack({ source, fleet: 'ab'.repeat(32), parents, files, expiresMs: Date.parse('2090-01-01T00:00:00Z'), out })
+    const file = await openUpgradeFile(out)
+    await file.close()
+    parents.push(file.envelope)
+    files.push(out)
+  }
+  return files
+}
+
+/** Whether the report has a call of the method, at its version. */
+export function namesMethod({ mutant, report }: Reported): boolean {
+  const [name, version] = mutant.method.split('@')
+  return report !== null && new RegExp(`\\b${name}\\([^()]*\\)@${version}`).test(report)
+}
+
+const planted = (file: string, method: string, what: string, from: string, to: string): AuthorMutant => ({
+  within: `examples/${file}`,
+  ...{ method, what, from, to }
+})
+
+export const authorMutants: readonly AuthorMutant[] = [
+  planted(
+    'box-office/v2/box-office.ts',
+    'refund@2',
+    'one method still counts in euros',
+    'this.total() - order.price)',
+    'this.total() - order.price / 100)'
+  ),
+  planted(
+    'box-office/v2/box-office.ts',
+    'total@2',
+    'a sum is cached in a field, and callers of the other version write',
+    "  total(): number {\n    return (this.context.state.get('total/all') as number | undefined) ?? 0",
+    "  #total: number | undefined\n  total(): number {\n    return (this.#total ||= (this.context.state.get('total/all') as number | undefined) ?? 0)"
+  ),
+  planted(
+    'box-office/v2/box-office.ts',
+    'sell@2',
+    'a test for null looks for undefined, so that every seat counts as sold',
+    'if (this.order(seat) !== null) throw',
+    'if (this.order(seat) !== undefined) throw'
+  ),
+  planted(
+    'box-office/v3/box-office.ts',
+    'guestIn@3',
+    'the default of a new field also stands for an order that does not exist',
+    '?.guest ?? null',
+    "?.guest ?? 'unknown'"
+  ),
+  planted('seats/v2/seats.ts', 'reserve@2', 'the index 0 is taken for "not found"', 'index < 0 ?', 'index <= 0 ?'),
+  planted(
+    'seats/v2/seats.ts',
+    'reserve@2',
+    'a value is read first and changed afterwards, with another call between',
+    '  reserve(seat: string, party: Party): Promise<Booking> {\n    return this.change(seat, (found) => {',
+    '  async reserve(seat: string, party: Party): Promise<Booking> {\n    const found = await this.read(seat)\n    return this.change(seat, () => {'
+  ),
+  planted(
+    'seats/v2/seats.ts',
+    'seat@1',
+    'the way back of a form drops the waiting list',
+    'waiting: waiting.map(({ name }) => name)',
+    'waiting: waiting.slice(1).map(({ name }) => name)'
+  ),
+  planted(
+    'seats/v2/upgrade.ts',
+    'reserve@2',
+    'the past SO is left out, though members of version 1 need the votes of the others',
+    "      past: './past-seats.ts',\n",
+    ''
+  ),
+  planted(
+    'files/v2/past-perm-fs.ts',
+    'remove@1',
+    'an adapter forgets to return the answer',
+    'return this.#files.remove(path)',
+    'void this.#files.remove(path)'
+  ),
+  planted(
+    'files/v2/future-acl-fs.ts',
+    'setOwner@2',
+    'an adapter swaps two arguments of one type',
+    'this.#files.setOwner(path, owner)',
+    'this.#files.setOwner(owner, path)'
+  ),
+  planted('kv/v2/past-kv.ts', 'get@1', 'an empty text is taken for no value', '?.value ?? null', '?.value || null')
+]
