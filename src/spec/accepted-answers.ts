@@ -94,5 +94,5 @@ export function isExpectedError(errors: Specification['errors'], text: string, e
 /** `NotFound` of `NotFound: atlas`. */
 export const errorName = (text: string): string | undefined => /^\w+(?=: )/.exec(text)?.[0]
 
-/** What the code threw: before it the text of a call's error names the method. */
-export const thrownText = (text: string): string => text.replace(/^\S+@\d+\.\w+: /, '')
+/** What the code threw: before it the text of a call's error names the method, and each one that threw it again. */
+export const thrownText = (text: string): string => text.replace(/^(?:\S+@\d+\.\w+: )+/, '')

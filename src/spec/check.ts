@@ -300,6 +300,8 @@ class Check {
     const { processes } = this.#stages
     // Each of these histories takes a second: what fails is known already.
     if (processes === undefined || killed === 0 || this.#isViolated) return
+    // Processes have the time of the machine, in which something may expire that the model keeps.
+    if (this.#spec.durationsMs !== undefined) return
     const few = { seed, histories: killed, calls: 8, restarts: 10 }
     await this.#pass('random histories in processes that are killed', 0.9, async () => ({
       violation: await tryRandom({ ...this.#setup, stage: processes }, few, this.#coverage)

@@ -3,9 +3,9 @@
  * the author knows which. So each remedy names its condition.
  */
 import { anyOrder, near } from './accepted-answers.ts'
-import { keyOf } from './deep-equality.ts'
+import { keyOf, same } from './deep-equality.ts'
 import { methodOf, type Outcome } from './model.ts'
-import { namesIn } from './opaque.ts'
+import { namesIn, withoutNames } from './opaque.ts'
 import { makesUp } from './specification.ts'
 import {
   type Answer,
@@ -54,9 +54,11 @@ export function remedyOf(
 
 function remedyOfAnswer(setup: CheckSetup, call: CallStep, wanted: unknown, got: unknown): string | undefined {
   const { spec } = setup
-  if (methodOf(spec, call).accepts === undefined) {
-    if (anyOrder(got, wanted)) return `if ${call.method} promises no order, let its model accept anyOrder`
-    if (near(ROUNDING)(got, wanted))
+  // The code and the model number their made-up values differently.
+  const [answer, expected] = [withoutNames(got), withoutNames(wanted)]
+  if (methodOf(spec, call).accepts === undefined && !same(answer, expected)) {
+    if (anyOrder(answer, expected)) return `if ${call.method} promises no order, let its model accept anyOrder`
+    if (near(ROUNDING)(answer, expected))
       return `if callers of ${call.method} allow for rounding, let its model accept near(0.001)`
   }
   if (namesIn(wanted).length > namesIn(got).length && MADE_UP.test(keyOf(got)))

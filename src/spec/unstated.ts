@@ -3,8 +3,7 @@
  * exceptions. The measure is a node that has only the caller's version: a difference from the model counts if that node has none.
  */
 import { errorName, isExpectedError } from './accepted-answers.ts'
-import type { JudgeOptions } from './judge.ts'
-import { type Call, methodOf, type Outcome, THROWN } from './model.ts'
+import { type Call, methodOf, type Outcome, type Pair, THROWN } from './model.ts'
 import type { Specification } from './specification.ts'
 import {
   type Answer,
@@ -18,8 +17,14 @@ import {
   type Violation
 } from './steps.ts'
 
+/** What is used here of the options of the judge. The others are passed on. */
+interface PlayOptions {
+  draft?: boolean
+  trace?: (line: Line, must: string, pair: Pair) => void
+}
+
 /** Runs a history. @returns the first difference from the model */
-type Play = (setup: CheckSetup, steps: readonly Step[], options: JudgeOptions) => Promise<Violation | undefined>
+type Play = (setup: CheckSetup, steps: readonly Step[], options: PlayOptions) => Promise<Violation | undefined>
 
 /** Begins `expected` of a violation where the model throws. */
 export const AN_EXCEPTION = 'an exception: '
@@ -39,7 +44,7 @@ export function hasOtherName(spec: Specification, call: Call, wanted: Outcome, g
 export async function judgeUnstated(
   setup: CheckSetup,
   steps: readonly Step[],
-  options: JudgeOptions,
+  options: PlayOptions,
   play: Play
 ): Promise<Violation | undefined> {
   const { spec } = setup

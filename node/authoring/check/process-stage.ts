@@ -16,7 +16,8 @@ import { isIdempotent, type LinkedCode, linksOf, withRetries } from './code.ts'
 
 const PEER = 'peer-under-check'
 const STOP_MS = 5_000
-const CALL_MS = 30_000
+/** As long as the watchdog waits in memory, so that a busy machine makes no violation. */
+const CALL_MS = 300_000
 
 export class ProcessStage implements Stage {
   readonly name = 'in processes'
