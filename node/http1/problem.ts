@@ -1,7 +1,7 @@
 /** Errors in answers over HTTP, as problem details (RFC 9457). */
 import { type ServerResponse, STATUS_CODES } from 'node:http'
 import type { FastifyError } from 'fastify'
-import { CallError, type CallErrorName, type Executed, Refusal } from '../../src/errors.ts'
+import { CallError, type CallErrorName, type Executed, encodeError } from '../../src/errors.ts'
 
 export interface Problem {
   status: number
@@ -72,12 +72,11 @@ const STATUS: Readonly<Record<CallErrorName, number>> = {
 
 /** Undefined for an error that is no refusal and no failed call. */
 export function refusedProblem(error: unknown): Problem | undefined {
-  if (error instanceof Refusal)
-    return { status: error.code === 'Oversize' ? 413 : 400, title: error.code, detail: error.message }
+  const { family, name: title, message: detail, retryAfterMs } = encodeError(error)
+  if (family === 'refusal') return { status: title === 'Oversize' ? 413 : 400, title, detail }
   if (!(error instanceof CallError)) return undefined
-  const { name, message, retryAfterMs, executed } = error
-  const status = STATUS[name as CallErrorName]
-  return { status, title: name, detail: message, executed, ...(retryAfterMs === undefined ? {} : { retryAfterMs }) }
+  const hint = retryAfterMs === undefined ? {} : { retryAfterMs }
+  return { status: STATUS[title as CallErrorName], title, detail, executed: error.executed, ...hint }
 }
 
 export const INTERNAL_ERROR: Problem = {
