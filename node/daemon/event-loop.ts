@@ -225,6 +225,8 @@ export class EventLoop {
           Math.max(0, Math.min(effect.at - this.now(), 2 ** 31 - 1))
         )
         return
+      default:
+        effect satisfies never
     }
   }
 

@@ -295,6 +295,8 @@ export class Machine implements ObservedMachine, HostContext {
       case 'contested':
         // No relay is needed to reach a simulated peer, and no two processes have one identity.
         return
+      default:
+        effect satisfies never
     }
   }
 

@@ -295,6 +295,8 @@ export class Peer {
         return this.#objectOfEvent(event.object)?.onMeasured(event)
       case 'died':
         return this.#objectOfEvent(event.object)?.onDied(event, this.now)
+      case 'copy-lost':
+        return this.#objectOfEvent(event.object)?.onCopyLost(event)
       case 'schedule-answer':
         this.#context.report('objectEvent')
         return this.#host.customSchedules.onAnswer(event, this.now)
@@ -318,6 +320,8 @@ export class Peer {
         return
       case 'annex':
         return this.#onAnnex(event.fields)
+      default:
+        event satisfies never
     }
   }
 
@@ -445,6 +449,8 @@ export class Peer {
         return this.membership.onSeek(from, message, this.now)
       case 'shuffle':
         return this.membership.onShuffle(from, message, this.now)
+      default:
+        message satisfies never
     }
   }
 

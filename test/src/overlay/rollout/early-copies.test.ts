@@ -62,6 +62,15 @@ describe('copies of states before their permit (SPEC L6)', () => {
     assert.equal(object(member).wish.unavailable, null)
   })
 
+  it('is made again when it follows its object no more, and no permit is asked for meanwhile', () => {
+    const member = waitingMember()
+    member.inject(rolling)
+    member.answer('copy')
+    member.step({ type: 'copy-lost', object: OBJECT, attempt: 2 })
+    assert.deepEqual(names(member), ['abandon', 'copy'])
+    assert.deepEqual([attempts(member), object(member).wish.unavailable], [[2, 3], null])
+  })
+
   it('a new simulation object has a part in the state, so it is copied again', () => {
     const member = waitingMember()
     member.inject(rolling)
