@@ -25,10 +25,11 @@ export function searchHolder(searcher: Searcher, bundle: Bundle, now: number): C
   const { roundMaxMs, keepMs, pieceTimeoutMs } = context.limits
   bundle.search ??= { at: undefined, backoffMs: pieceTimeoutMs, count: 0, dialledKeeper: undefined }
   const { search } = bundle
-  search.at ??= now + search.backoffMs
-  if (now < search.at) return search.at
   // Stays below `keepMs`, so that a holder that does not need the bundle does not delete it between two requests.
   const mostMs = Math.max(Math.min(roundMaxMs, keepMs / 2), pieceTimeoutMs, hours?.pauseMs(bundle.version) ?? 0)
+  // A pause ends early if the version is hastened, a later one comes, or the clock is set.
+  search.at = Math.min(search.at ?? now + search.backoffMs, now + mostMs)
+  if (now < search.at) return search.at
   search.backoffMs = Math.min(2 * search.backoffMs, mostMs)
   search.at = now + search.backoffMs
   search.count += 1

@@ -174,8 +174,14 @@ export class PieceRequests {
 
   /** Returns when to run again without a change, ms. */
   tick(now: number): number {
-    if (this.#searchAt <= now || this.#awaited === 'anything') this.#searchAt = this.#search(now)
+    if (this.#searchAt <= now || this.#awaited === 'anything' || this.#isPaused(now)) this.#searchAt = this.#search(now)
     return this.#searchAt
+  }
+
+  /** The search for a holder waits for the upload hours. What ends that early wakes this component, and does not call `searchAgain`. */
+  #isPaused(now: number): boolean {
+    if (this.#searcher.hours === undefined || this.#awaited !== 'holder') return false
+    return this.#searchAt > now + this.#context.limits.roundMaxMs
   }
 
   #search(now: number): number {

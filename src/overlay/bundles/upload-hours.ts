@@ -25,12 +25,17 @@ export class UploadHours {
     if (this.opensFor(version) === undefined) return true
     // One that leaves hands over what only it holds.
     if (statements.leaveOrders(self).length > 0) return true
-    const running = Object.values(this.#view.get(peer)?.objects ?? {}).map((object) => object.version)
-    if (!running.some((one) => one > 0) || running.some((one) => one >= version)) return true
+    if (!this.#servesEarlier(peer, version)) return true
     // The bundles are announced again when the hours begin.
     if (this.#refused.size === 0) this.#context.report('transfer')
     this.#refused.add(version)
     return false
+  }
+
+  /** Only such a peer waits for the hours, as far as its record shows. */
+  #servesEarlier(peer: string, version: number): boolean {
+    const running = Object.values(this.#view.get(peer)?.objects ?? {}).map((object) => object.version)
+    return running.some((one) => one > 0) && running.every((one) => one < version)
   }
 
   /** When the bundle of a version is sent to peers that serve without it, Unix ms; undefined: now. */
@@ -47,7 +52,9 @@ export class UploadHours {
    * newest version: a holder may delete another one for which nobody asks.
    */
   pauseMs(version: number): number {
-    const opensAt = version === this.#context.log.head.version ? this.opensFor(version) : undefined
+    const { log, self } = this.#context
+    const mayWait = version === log.head.version && this.#servesEarlier(self, version)
+    const opensAt = mayWait ? this.opensFor(version) : undefined
     return opensAt === undefined ? 0 : Math.ceil(opensAt - this.#context.unixTime())
   }
 

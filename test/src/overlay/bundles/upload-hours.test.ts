@@ -10,12 +10,37 @@ import { LonePeer, OBJECT } from '../lone-peer.ts'
 const HOUR_MS = 3_600_000
 const schedule: Schedule = { when: { kind: 'manual' }, constraints: [] }
 
-/** It serves version 2, and its neighbour runs `version`. */
-function sender(version: number, replaces = false) {
-  const peer = new LonePeer({ uploadHours: dailyWindow('22:00-06:00', 'UTC') })
-  const first = peer.installed()
+const peerWithHours = (): LonePeer => new LonePeer({ uploadHours: dailyWindow('22:00-06:00', 'UTC') })
+
+function meetNeighbour(peer: LonePeer): void {
   peer.step({ type: 'connected', peer: 'peer-b' })
   peer.step({ type: 'message', from: 'peer-b', message: { kind: 'neighbour', what: 'ask', urgent: true } })
+}
+
+/** Its entry comes, and no piece of its bundle. */
+function hearOfUpgrade(peer: LonePeer): Entry {
+  const entry = peer.world.makeEntry({ lineages: ['A'], schedule, pieces: 1, future: true, past: true })
+  peer.step({ type: 'published', from: 'peer-b', topic: 'entry', bytes: entry.bytes })
+  return entry
+}
+
+/** Requests for pieces in so many hours. The neighbour lacks them all. */
+function wantsIn(peer: LonePeer, hours: number): number {
+  let wants = 0
+  for (const end = peer.now + hours * HOUR_MS; peer.now < end; peer.now += 60_000)
+    for (const effect of peer.step({ type: 'wake' })) {
+      if (effect.type !== 'send' || effect.message.kind !== 'want') continue
+      wants += 1
+      peer.step({ type: 'message', from: effect.to, message: { ...effect.message, kind: 'lack' } })
+    }
+  return wants
+}
+
+/** It serves version 2, and its neighbour runs `version`. */
+function sender(version: number, replaces = false) {
+  const peer = peerWithHours()
+  const first = peer.installed()
+  meetNeighbour(peer)
   const entry: Entry = peer.inject(undefined, replaces ? [first] : undefined)
   const runs = { version, entry: '', lowest: version, highest: version, phase: 'idle', target: 0, serving: true }
   peer.hear('peer-b', { objects: { [OBJECT]: { ...runs, reason: '', failed: [] } as ObjectRecord } }, 'peer-b')
@@ -70,20 +95,26 @@ describe('upload hours (SPEC B9)', () => {
   it('a peer that lacks the newest bundle asks for it ever more rarely until they begin, and then as ever', () => {
     const { peer, at } = sender(1)
     at(7)
-    const { bytes } = peer.world.makeEntry({ lineages: ['A'], schedule, pieces: 1, future: true, past: true })
-    peer.step({ type: 'published', from: 'peer-b', topic: 'entry', bytes })
-    const wantsIn = (hours: number): number => {
-      let wants = 0
-      for (const end = peer.now + hours * HOUR_MS; peer.now < end; peer.now += 60_000)
-        for (const effect of peer.step({ type: 'wake' })) {
-          if (effect.type !== 'send' || effect.message.kind !== 'want') continue
-          wants += 1
-          peer.step({ type: 'message', from: effect.to, message: { ...effect.message, kind: 'lack' } })
-        }
-      return wants
-    }
-    const [day, night] = [wantsIn(15), wantsIn(1)]
+    hearOfUpgrade(peer)
+    const [day, night] = [wantsIn(peer, 15), wantsIn(peer, 1)]
     assert.ok(day > 3 && day < 20 && night > 25, `${day} requests by day, ${night} in the first hour`)
+  })
+
+  it('it asks as ever once the upgrade is hastened', () => {
+    const { peer, at } = sender(1)
+    at(7)
+    const entry = hearOfUpgrade(peer)
+    wantsIn(peer, 7)
+    peer.state({ what: 'hasten', target: entry.hash })
+    assert.ok(wantsIn(peer, 1) > 25)
+  })
+
+  it('a peer that has no version yet asks as ever', () => {
+    const peer = peerWithHours()
+    peer.passes(7 * HOUR_MS)
+    meetNeighbour(peer)
+    hearOfUpgrade(peer)
+    assert.ok(wantsIn(peer, 1) > 25)
   })
 
   for (const [title, version, replaces] of [
