@@ -1,4 +1,7 @@
-/** The components of one peer, built from the lowest layer up (docs/internals/architecture.md). */
+/**
+ * The components of one peer, built from the lowest layer up (docs/internals/architecture.md). Which of them run after a change, and in which
+ * order, is the table in `reconcile.ts`.
+ */
 import { SmallMap } from '../small-map.ts'
 import { BundleRetention } from './bundles/retention.ts'
 import { Gossip } from './gossip/gossip-components.ts'

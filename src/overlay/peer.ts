@@ -38,6 +38,8 @@ import type { Lock } from './rollout/upgrade-locks.ts'
 import { Submissions } from './submissions.ts'
 import { type Acquaintance, assumeRest } from './warm-start.ts'
 
+type ObjectEvent = Extract<Event, { type: 'wanted' | 'done' | 'measured' | 'died' | 'copy-lost' | 'quarantined' }>
+
 export class Peer {
   readonly #components: Components
   /** Those of `#components`: each event begins with them. */
@@ -273,8 +275,6 @@ export class Peer {
         return this.#submissions.accept(event, this.now)
       case 'head-seen':
         return this.#onHeadSeen(event)
-      case 'wanted':
-        return this.#objectOfEvent(event.object)?.onWanted(event.version)
       case 'called':
         return this.census.onCall(event.object, event.version)
       case 'piece-sent':
@@ -287,21 +287,16 @@ export class Peer {
         return this.pieces.onLost(event.bundle, event.index)
       case 'unpacked':
         return this.#onUnpacked(event)
+      case 'wanted':
       case 'done':
-        // Nothing waits for the removal of old directories.
-        if (event.command === 'clean' && event.ok) return
-        return this.#objectOfEvent(event.object)?.onDone(event, this.now)
       case 'measured':
-        return this.#objectOfEvent(event.object)?.onMeasured(event)
       case 'died':
-        return this.#objectOfEvent(event.object)?.onDied(event, this.now)
       case 'copy-lost':
-        return this.#objectOfEvent(event.object)?.onCopyLost(event)
+      case 'quarantined':
+        return this.#onObjectEvent(event)
       case 'schedule-answer':
         this.#context.report('objectEvent')
         return this.#host.customSchedules.onAnswer(event, this.now)
-      case 'quarantined':
-        return this.#objectOfEvent(event.object)?.onQuarantined(event.version, event.reason)
       case 'clock':
         return this.#onClock(event)
       case 'adopt':
@@ -325,10 +320,27 @@ export class Peer {
     }
   }
 
-  /** It runs before the step ends. */
-  #objectOfEvent(name: string): HostedObject | undefined {
+  #onObjectEvent(event: ObjectEvent): void {
+    // Nothing waits for the removal of old directories.
+    if (event.type === 'done' && event.command === 'clean' && event.ok) return
     this.#context.report('objectEvent')
-    return this.objects.get(name)
+    const object = this.objects.get(event.object)
+    switch (event.type) {
+      case 'wanted':
+        return object?.onWanted(event.version)
+      case 'done':
+        return object?.onDone(event, this.now)
+      case 'measured':
+        return object?.onMeasured(event)
+      case 'died':
+        return object?.onDied(event, this.now)
+      case 'copy-lost':
+        return object?.onCopyLost(event)
+      case 'quarantined':
+        return object?.onQuarantined(event.version, event.reason)
+      default:
+        event satisfies never
+    }
   }
 
   #onPieceStored(event: Extract<Event, { type: 'piece-stored' }>): void {

@@ -42,7 +42,10 @@ export type ComponentName =
 
 const readsOthers = ({ context, host }: Components): boolean => context.group !== null || host.observesPeers
 
-/** Who wakes whom. What one component does concerns mostly those after it, so most events take one turn. */
+/**
+ * Who wakes whom; `protocol/changes.ts` says what each change is, such as `signed` for a new entry or statement. What one component does
+ * concerns mostly those after it, so most events take one turn.
+ */
 const COMPONENTS: readonly Component[] = [
   {
     name: 'refutation',
@@ -65,7 +68,7 @@ const COMPONENTS: readonly Component[] = [
     wokenIf: {
       view: readsOthers,
       contacts: readsOthers,
-      counts: ({ context, objects }) => objects.readCensus && context.fleet.estimatesByCensus
+      counts: ({ context, objects }) => objects.readsCensus && context.fleet.estimatesByCensus
     },
     // A lock expires, or a load is no longer watched: schedules that still need it run first, and ask for it again.
     earliestAt: ({ host }) => host.conditions.dueAt,

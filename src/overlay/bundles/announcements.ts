@@ -1,14 +1,18 @@
-/** When a peer announces the pieces that it holds, and to which neighbours (SPEC O7). */
+/**
+ * When a peer announces the pieces that it holds, and to which neighbours (SPEC O7): a complete bundle at once, an incomplete one after a
+ * pause. So fast links do not carry a message for each piece, and on slow links no rare one waits. `upload-hours.ts` may withhold it.
+ */
 import type { Bundle } from './bundle-state.ts'
 import { countHoldersOf } from './holders.ts'
 import type { PieceSet } from './piece-set.ts'
 
-/**
- * An incomplete bundle is announced again after the first time if a sixteenth more is held than was announced, else after the second, and
- * after the last one if all that came is common. So fast links do not carry a message for each piece, and on slow links no rare one waits.
- */
+/** The pause since the last announcement, if this factor more is held than was announced then. */
+const ANNOUNCE_MS = 10
 const ANNOUNCED_GROWTH = 1 + 1 / 16
-const [ANNOUNCE_MS, ANNOUNCE_MAX_MS, COMMON_MS] = [10, 100, 1_000]
+/** The pause if less was added. */
+const ANNOUNCE_MAX_MS = 100
+/** The pause if all added pieces are common. */
+const COMMON_MS = 1_000
 /** A piece is common if so many neighbours hold it: of eight others nearly every one has a neighbour, too, that has announced it. */
 const COMMON = 3
 

@@ -1,6 +1,6 @@
 /**
- * The pieces that a peer requests (SPEC O7): a few at a time, by the bundles' priority and rarest first. A request that is not answered in
- * time is given up, and one that waits at a slow neighbour moves to a faster one.
+ * The pieces that a peer requests (SPEC O7): a few at a time, by the bundles' priority. `rarest-piece.ts` chooses the piece and the
+ * neighbour. A request that is not answered in time is given up, and one that waits at a slow neighbour moves to a faster one.
  */
 import { sharePieces } from '../../upgrade/piece-lookup.ts'
 import type { MessageOf } from '../protocol/messages.ts'

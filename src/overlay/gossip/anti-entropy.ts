@@ -21,7 +21,10 @@ import type { View } from './view.ts'
  * of both summaries at the last round that found a difference, and how many rounds in a row had found the same one before.
  */
 type Exchange = 'greeted' | 'met' | { readonly states: number; readonly repeated: number }
-/** A difference that remains for so many rounds is one that bounded views keep, and is no longer answered. */
+/**
+ * A difference that remains for so many rounds, for each slice of the statements, is one that bounded views keep. It is not answered again
+ * until either side changes.
+ */
 const MAX_REPEATED = 3
 
 /** Growth of the interval between rounds: in a small fleet, and in a large one with and without urgent updates. */

@@ -1,7 +1,7 @@
 /**
  * How often a peer exchanges the counts of the census (SPEC O21). In a small fleet new counts bring the next round of anti-entropy forward.
- * In a large one they change all the time while an upgrade rolls out, so each peer limits its rate of exchanges, unless schedules may wait
- * for them.
+ * In a large one they change all the time while an upgrade rolls out, so each peer limits its rate: from `LARGE` peers on to one exchange in
+ * `censusLargeMs` (20 minutes by default). Counts that schedules may wait for go within `censusMs` (a minute). Unchanged ones are not spread.
  */
 import type { PeerContext } from '../protocol/peer-context.ts'
 

@@ -2,7 +2,8 @@
  * Which records this peer stores and sends before others: those of peers that the fleet judges an upgrade by (SPEC O9, O25,
  * S8, S40 to S43). They are canaries, waves, domains and other classes of the log's newest schedules, and the peers that are
  * the most versions behind. Each such set is the lowest of a ranking that is the same everywhere, so all peers of a fleet of
- * any size judge by the same records.
+ * any size judge by the same records. The ranking is by place, a hash of upgrade and peer (`peer-places.ts`); `#rank` says who takes part,
+ * and `#listed` how many are pinned.
  */
 
 import {

@@ -1,6 +1,6 @@
 /**
  * The view: the newest signed record of each peer, reconciled by version vectors as in Scuttlebutt (SPEC O3). It holds a small fleet
- * completely. In a larger one it is bounded: `#evict` says whose records are dropped, and `preferenceOf` which strangers stay.
+ * completely. In a larger one it is bounded: `eviction.ts` says whose records are dropped.
  */
 
 import { SetDigest } from '../../digest.ts'
@@ -14,6 +14,7 @@ import type { PeerContext } from '../protocol/peer-context.ts'
 import { hasLeft, isNewer, type PeerRecord, type SignedRecord, type Stamp } from '../protocol/record.ts'
 import { Annexes, type AnnexStamp, NO_ANNEXES } from './annexes.ts'
 import type { Census } from './census.ts'
+import { leastPreferred, preferenceOf, type Role, rankOf, victimOf } from './eviction.ts'
 import { JudgedPeers } from './judged-peers.ts'
 import type { NamedSets } from './named-sets.ts'
 import { hashOf, PeerTable } from './peer-table.ts'
@@ -22,28 +23,6 @@ import { hashOf, PeerTable } from './peer-table.ts'
 const STRANGERS_WHEN_FULL = 8
 const MAX_TOMBSTONES = 1024
 const NO_MEMBERS: ReadonlySet<string> = new Set()
-
-/**
- * What a peer is to this one: itself, a member of its group, a neighbour, pinned because schedules judge by it (`judged-peers.ts`), or none of
- * these.
- */
-type Role = 'self' | 'member' | 'neighbour' | 'pinned' | 'stranger'
-
-/** A pseudorandom rank of a peer, another one for each salt. */
-export const rankOf = (peer: string, salt: number): number => rankOfHash(hashOf(peer), salt)
-
-function rankOfHash(hash: number, salt: number): number {
-  let mixed = Math.imul(hash ^ salt, 0x85ebca6b)
-  mixed = Math.imul(mixed ^ (mixed >>> 13), 0xc2b2ae35)
-  return (mixed ^ (mixed >>> 16)) >>> 1
-}
-
-/**
- * Of strangers a view stores those with the lowest numbers: a random sample, which differs from peer to peer by the salt. Peers on which a
- * version failed come sooner, since guards of schedules look for them.
- */
-const preferenceOf = ({ record, hasFailed }: SignedRecord, salt: number): number =>
-  rankOf(record.peer, salt) / (hasFailed ? 4 : 1)
 
 export class View {
   readonly #context: PeerContext
@@ -322,34 +301,15 @@ export class View {
     for (let excess = this.#countStrangers() - strangers; excess > 0; excess--) this.#remove(this.#lastStranger()!)
   }
 
-  /**
-   * Drops one record: of the stranger that is preferred least. Where no stranger is left a pinned one goes first, then a neighbour's, then one of
-   * the own group, without whose records no permit can be obtained.
-   */
   #evict(): void {
-    const victim = this.#lastStranger() ?? this.#last('pinned') ?? this.#last('neighbour') ?? this.#last('member')
+    const victim = victimOf(this.#records, this.#salt, (record) => this.#roleOf(record))
     if (victim !== undefined) this.#remove(victim)
   }
 
   #lastStranger(mayHaveFailed = true): SignedRecord | undefined {
-    let last: SignedRecord | undefined
-    let most = -1
-    const { hashes, values } = this.#records
-    for (let at = 0; at < hashes.length; at++) {
-      // No preference is above the rank, so most records need not be read.
-      if (rankOfHash(hashes[at]!, this.#salt) <= most) continue
-      const one = values[at]!
-      const preference = preferenceOf(one, this.#salt)
-      if (preference <= most || (one.hasFailed && !mayHaveFailed) || !this.#isStranger(one.record)) continue
-      last = one
-      most = preference
-    }
-    return last
-  }
-
-  /** Always the last in the table, so that a record that was refused is not accepted later in place of another one. */
-  #last(role: Role): SignedRecord | undefined {
-    return this.all().findLast(({ record }) => this.#roleOf(record) === role)
+    const fits = ({ record, hasFailed }: SignedRecord): boolean =>
+      (mayHaveFailed || !hasFailed) && this.#isStranger(record)
+    return leastPreferred(this.#records, this.#salt, fits)
   }
 
   #hasStranger(): boolean {

@@ -1,4 +1,7 @@
-/** Which peers the newest schedules of a log look at (SPEC O9, S43). */
+/**
+ * The panels of the newest schedules of a log: the sets of peers that they look at, such as canaries or those with a label (SPEC O9, S43).
+ * `judged-peers.ts` says whose records are pinned for them.
+ */
 import {
   combinedCondition,
   conditionsOf,

@@ -14,7 +14,7 @@ export class HostedObjects {
   readonly byName: SmallMap<string, HostedObject>
   all: readonly HostedObject[] = []
   /** Some object waited for what the census shows when they ran last. */
-  readCensus = false
+  readsCensus = false
 
   /** @param byName is empty; lower layers read it as `context.objects` */
   constructor(context: PeerContext, host: ObjectHost, byName: SmallMap<string, HostedObject>) {
@@ -50,7 +50,7 @@ export class HostedObjects {
       // After the last time there is more to settle, in a step of its own.
       next = now
     }
-    this.readCensus = this.all.some((object) => object.readsCensus)
+    this.readsCensus = this.all.some((object) => object.readsCensus)
     return next
   }
 

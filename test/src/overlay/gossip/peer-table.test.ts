@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
+import { rankOf } from '../../../../src/overlay/gossip/eviction.ts'
 import { hashOf, PeerTable } from '../../../../src/overlay/gossip/peer-table.ts'
-import { rankOf } from '../../../../src/overlay/gossip/view.ts'
 import { Generator } from '../../../../src/prng.ts'
 
 const names = Array.from({ length: 4000 }, (_, index) => `12D3KooW${String(index).padStart(7, '0')}`)

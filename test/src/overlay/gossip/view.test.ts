@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
+import { rankOf } from '../../../../src/overlay/gossip/eviction.ts'
 import { hashOf } from '../../../../src/overlay/gossip/peer-table.ts'
-import { rankOf, type View } from '../../../../src/overlay/gossip/view.ts'
+import type { View } from '../../../../src/overlay/gossip/view.ts'
 import { type PeerRecord, signedRecord } from '../../../../src/overlay/protocol/record.ts'
 import { Generator } from '../../../../src/prng.ts'
 import { gossipOf } from '../context.ts'
