@@ -187,17 +187,20 @@ export class Node {
     const life = ++this.#life
     const { Acceptor, Clock, Member, Register, Values, absentEntry, expiry, firstForm } = this.code
     const clock = new Clock(this.peer, 1, () => Math.floor(world.now), `${life}`)
+    const ask = async (peer: string, question: Question) => {
+      const answer = await this.#ask(peer, life, async (to) => to.answer(question))
+      if (world.defect !== 'a member votes before it filled itself' || question.ask !== 'standing') return answer
+      // It hears that nobody can fill it, and that nobody knows of votes that it lacks.
+      return { stage: this.cells.stage === 'joined' ? 'joined' : 'founding', votes: false, bounds: {} }
+    }
     const member: Member<StoredEntry> = new Member(this.cells, new Acceptor(this.cells, clock), clock, {
       peer: this.peer,
       expiry,
       members: () => [...this.roster],
       send: (peer, message) => this.#ask(peer, life, (to) => to.receive(message)),
-      ask: async (peer, question) => {
-        const answer = await this.#ask(peer, life, async (to) => to.answer(question))
-        if (world.defect !== 'a member votes before it filled itself' || question.ask !== 'standing') return answer
-        // It hears that nobody can fill it, and that nobody knows of votes that it lacks.
-        return { stage: this.cells.stage === 'joined' ? 'joined' : 'founding', votes: false, bounds: {} }
-      },
+      ask,
+      // The name that earlier releases use.
+      ...{ look: ask },
       store: (write) => this.#store(life, member, write)
     })
     const ownFirst = () => [this.peer, ...this.roster.filter((peer) => peer !== this.peer)]
