@@ -14,6 +14,7 @@ import { openFilesBelow } from '../os/open-files.ts'
 import type { Owner } from '../os/owner-rights.ts'
 import { sayBytes } from '../os/text-layout.ts'
 import { asPeer, copyOf, moveDirectory, trialCopyOf, withdrawnCopyOf } from './adoption-directory.ts'
+import type { ClientHold } from './client-hold.ts'
 import { enterStep, type Journal, makeRecords, type Step } from './journal.ts'
 import { openFileText, processesOfUnit, runCommand, untilStopped, userOfService } from './old-service.ts'
 import { askPeer, type Request, type RequestedOrder, type View } from './peer-requests.ts'
@@ -25,6 +26,8 @@ const MAX_PASSES = 5
 const MAX_TRIALS = 3
 /** Bound on the end of the service after the command that stops it, and on its start. */
 const SERVICE_MS = 60_000
+/** Bound on the time in which the peer takes a port that is free. */
+const PORT_MS = 5_000
 const POLL_MS = 10
 
 export type Plan = Pick<Journal, 'sources' | 'port' | 'commands' | 'unit' | 'owner' | 'bytes'>
@@ -41,6 +44,8 @@ export interface ServiceAdoptionInit {
   /** The longest pause that the operator accepts, ms; null: any. */
   atMostMs: number | null
   trial: TrialReach
+  /** Keeps clients from the port while it changes hands, and from the service for so long before it stops. */
+  hold?: { clients: ClientHold; ms: number } | undefined
   /** Reports what is done now. */
   say(text: string): void
 }
@@ -106,7 +111,9 @@ export class ServiceAdoption {
       if (!isStopped) await this.#copyForth()
       this.#isPortAwaited = (await this.#ask('listen')).trial !== undefined
       begun = performance.now()
+      await this.#holdClients()
       await this.#stopService()
+      await this.#init.hold?.clients.releaseWhenOpen(this.#isPortAwaited ? PORT_MS : 0)
       copied = await this.#copyForth()
       this.#checkWhole(copied)
       this.#checkElapsed(begun)
@@ -232,10 +239,16 @@ export class ServiceAdoption {
    * @returns when the service was back
    */
   async restartService(isHeld = false): Promise<number> {
-    const { plan } = this.#init
+    const { plan, hold } = this.#init
     const { enable, start } = plan.commands
     await this.#run('enable', enable)
-    if (isHeld) await this.#vacate()
+    if (isHeld) {
+      // The data is the service's already, so it starts in any case.
+      await hold?.clients.holdNew().catch(({ message }: Error) => this.#notes.add(message))
+      await this.#vacate()
+    }
+    // The command that starts it may itself connect to it.
+    void hold?.clients.releaseWhenOpen(SERVICE_MS)
     const failure = (await this.#isServiceBack()) ? undefined : await this.#run('start', start)
     const end = performance.now() + SERVICE_MS
     while (plan.port !== null && !(await this.#isServiceBack())) {
@@ -397,6 +410,17 @@ export class ServiceAdoption {
       })
     // What that changed must outlive a power cut, after which two services would run otherwise.
     await this.#run('sync', 'sync')
+  }
+
+  async #holdClients(): Promise<void> {
+    const { hold, say } = this.#init
+    if (hold === undefined) return
+    say('clients wait, and the service finishes its work')
+    const open = await hold.clients.holdAll(hold.ms)
+    if (open > 0)
+      this.#notes.add(
+        `clients kept ${open} of their connections open, which ended with the service: requests on these failed, and were not executed`
+      )
   }
 
   async #stopService(): Promise<void> {

@@ -4,8 +4,15 @@ import { relative, sep } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { Refusal } from '../../src/errors.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
-import { type Outcome, type Plan, ServiceAdoption, type TrialReach } from '../adoption/adoption.ts'
+import {
+  type Outcome,
+  type Plan,
+  ServiceAdoption,
+  type ServiceAdoptionInit,
+  type TrialReach
+} from '../adoption/adoption.ts'
 import { asPeer, directoryOf } from '../adoption/adoption-directory.ts'
+import { ClientHold } from '../adoption/client-hold.ts'
 import { type Journal, type KnownJournal, lockAdoption, readJournal } from '../adoption/journal.ts'
 import { type Commands, hiddenProcesses } from '../adoption/old-service.ts'
 import { askPeer, type View } from '../adoption/peer-requests.ts'
@@ -25,6 +32,7 @@ export interface AdoptOptions extends Partial<Commands> {
   unit?: string
   port?: number
   atMost?: number
+  hold?: number
   trial: TrialReach
   eachHost?: boolean
   dryRun?: boolean
@@ -37,6 +45,8 @@ export interface AdoptOptions extends Partial<Commands> {
 /** Bound on what an upgrade needs to be installed, once it is known. */
 const READY_MS = 15_000
 const READY_POLL_MS = 250
+/** Linux gives a connection up after two minutes without an answer, and programs earlier. */
+const MAX_HOLD_MS = 30_000
 
 const COMMANDS = ['stop', 'disable', 'enable', 'start'] as const
 
@@ -143,13 +153,14 @@ function planText(
   name: string,
   { sources, port, commands }: Plan,
   notes: readonly string[],
-  trial: TrialReach
+  { trial, hold }: AdoptOptions
 ): string {
   const { stop, disable, enable, start } = commands
   const steps = [
     `copy ${sources.map(({ path }) => path).join(', ')} while the service runs`,
     ...(trial === 'none' ? [] : [`start ${name} on the copy, beside the service, to see whether it can`]),
     `run: ${disable}`,
+    ...(hold === undefined ? [] : [`make clients wait, and leave the service alone for ${formatDuration(hold)}`]),
     `run: ${stop}`,
     `wait until ${port === null ? '' : `port ${port} is free and `}no process has its files open`,
     `open ${port === null ? 'its listeners' : `port ${port}`}, where requests wait`,
@@ -178,12 +189,15 @@ interface Run {
 export async function adopt(name: string, options: AdoptOptions, terminal: Terminal): Promise<Answer> {
   const { data, atMost = null } = options
   const lock = lockAdoption(data, name)
+  let hold: ServiceAdoptionInit['hold']
   try {
     const known = readJournal(data, name)
     const journal = known?.journal
     const view = await lookAt(data, name, journal)
     const say = (text: string): void => terminal.error(printable(terminal, `${text}\n`))
-    const begin = (plan: Plan) => new ServiceAdoption({ data, name, plan, atMostMs: atMost, trial: options.trial, say })
+    hold = await prepareHold(name, options, view, journal)
+    const init = { data, name, atMostMs: atMost, trial: options.trial, hold, say }
+    const begin = (plan: Plan) => new ServiceAdoption({ ...init, plan })
     const run = { name, options, view, begin, say }
     const isUnderWay = journal !== undefined && journal.step !== 'copying'
     if (options.empty === true) return await beginEmpty(run, isUnderWay)
@@ -191,8 +205,32 @@ export async function adopt(name: string, options: AdoptOptions, terminal: Termi
     if (view.version > 0 && view.step !== 'awaited') return await goOnWithout(run)
     return await beginAdoption(run, known?.isForeign === true ? undefined : journal)
   } finally {
+    await hold?.clients.release()
     lock.close()
   }
+}
+
+/** @throws Refusal if clients cannot be held, before anything has changed */
+async function prepareHold(
+  name: string,
+  { hold: ms, port: given, empty, atMost }: AdoptOptions,
+  view: View,
+  journal: Journal | undefined
+): Promise<ServiceAdoptionInit['hold']> {
+  if (ms === undefined) return undefined
+  const isSettled = journal !== undefined && journal.step !== 'copying'
+  const port = isSettled ? journal.port : readPort(name, given ?? journal?.port ?? undefined, view)
+  if (port === null || empty === true)
+    throw new Refusal('Usage', '--hold is for a service whose port the peer takes over', { fix: 'leave it out' })
+  if (ms > MAX_HOLD_MS)
+    throw new Refusal('Usage', `--hold ${formatDuration(ms)}: clients would give up`, {
+      fix: `give at most ${formatDuration(MAX_HOLD_MS)}`
+    })
+  if (atMost !== undefined && 2 * ms >= atMost)
+    throw new Refusal('Usage', 'clients may wait twice as long as --hold, which is more than --at-most allows', {
+      fix: 'allow more, or hold them for less'
+    })
+  return { clients: await ClientHold.prepare(port), ms }
 }
 
 /**
@@ -239,7 +277,7 @@ async function beginAdoption(run: Run, last: Journal | undefined): Promise<Answe
   if (options.dryRun === true) {
     await checkPort(plan)
     await askPeer(options.data, name, { order: 'check' })
-    return answerOf(run, 'planned', planText(name, plan, notes, options.trial), { sources, port, commands, notes })
+    return answerOf(run, 'planned', planText(name, plan, notes, options), { sources, port, commands, notes })
   }
   await untilReady(name, () => askPeer(options.data, name, { order: 'look' }), options.eachHost === true)
   for (const note of notes) say(`note: ${note}`)

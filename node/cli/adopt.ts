@@ -26,6 +26,11 @@ export function adoptCommands(program: Command, terminal: Terminal): void {
       .option('--start <command>', 'starts the service')
       .option('--port <number>', 'port of the service, which a --proxy of the peer takes over', wholeNumber)
       .option('--at-most <duration>', 'change nothing if the pause would be longer, like 30s', milliseconds)
+      .option(
+        '--hold <duration>',
+        'make clients wait while the port changes hands, and leave the service without requests this long before it stops, like 2s (needs root and nftables)',
+        milliseconds
+      )
       .addOption(
         new Option('--trial <reach>', 'what the class may reach when it first starts on a copy, beside the service')
           .choices(['offline', 'network', 'none'])

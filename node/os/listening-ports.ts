@@ -6,6 +6,8 @@ import { processIds, unlessUnreadable } from './processes.ts'
 
 const TABLES = ['/proc/net/tcp', '/proc/net/tcp6']
 const LISTENING = '0A'
+/** Established, and still being opened. */
+const CONNECTED = ['01', '03']
 const CHUNK_BYTES = 16 * 1024
 
 /** Whether a program listens on this port, at any address of the host. */
@@ -39,6 +41,19 @@ export function holdersOf(port: number): Holder[] {
     .map((pid) => ({ pid, name: unlessUnreadable(() => readFileSync(`/proc/${pid}/comm`, 'utf8').trim()) ?? '?' }))
 }
 
+/** How many clients are connected to this port. Linux only. */
+export function connectionsOn(port: number): number {
+  let count = 0
+  for (const table of TABLES)
+    for (const line of linesOf(table)) {
+      const [, local = '', , state = ''] = line.trim().split(/\s+/)
+      if (CONNECTED.includes(state) && portIn(local) === port) count += 1
+    }
+  return count
+}
+
+const portIn = (address: string): number => Number.parseInt(address.split(':')[1]!, 16)
+
 /** Inodes of the listening sockets. The system lists these before connections, of which there may be very many. */
 function listenersOn(port: number): string[] {
   const found: string[] = []
@@ -46,7 +61,7 @@ function listenersOn(port: number): string[] {
     for (const line of linesOf(table)) {
       const [, local = '', , state, , , , , , inode = ''] = line.trim().split(/\s+/)
       if (state !== LISTENING) break
-      if (Number.parseInt(local.split(':')[1]!, 16) === port) found.push(inode)
+      if (portIn(local) === port) found.push(inode)
     }
   return found
 }
