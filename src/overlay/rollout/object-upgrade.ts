@@ -4,10 +4,8 @@
  */
 import { shortHash } from '../../names.ts'
 import type { Reason } from '../../schedule/verdict.ts'
-import type { StatementSet } from '../../statements/statement-set.ts'
-import type { LineageVersion, Schema } from '../../upgrade/version-schema.ts'
+import type { LineageVersion } from '../../upgrade/version-schema.ts'
 import { missingBundle, refusedPermission } from '../bundles/needed-bundles.ts'
-import type { CallCounts } from '../protocol/call-failure-rate.ts'
 import type { Event, HostCommand } from '../protocol/events.ts'
 import {
   BEGUN,
@@ -22,17 +20,13 @@ import {
   targetOf
 } from '../protocol/lifecycle.ts'
 import type { ObjectRecord } from '../protocol/record.ts'
-import { gotWorse } from '../protocol/version-status.ts'
 import type { AdoptedObject } from './adoptions.ts'
+import { CurrentObject, NO_VERSIONS, pastOf, type Service } from './current-object.ts'
 import { Decision, type DecisionOwner } from './decision.ts'
 import { FutureSos, type FutureSosOwner } from './future-sos.ts'
 import type { PermitWish } from './permits.ts'
-import { RestartBackoff } from './restart-backoff.ts'
 import type { ObjectHost } from './rollout-components.ts'
 import { chooseTarget, forbidden } from './target.ts'
-
-/** Whether the current object answers calls. `stopped`: for the upgrade. */
-export type Service = 'none' | 'starting' | 'serving' | 'stopped' | 'failing'
 
 /** Kinds of reasons that depend on records of other peers, and those that may depend on the census. */
 const AWAIT_OTHERS: ReadonlySet<string> = new Set([
@@ -46,8 +40,8 @@ const AWAIT_OTHERS: ReadonlySet<string> = new Set([
 ])
 const READ_CENSUS: ReadonlySet<string> = new Set(['guard', 'custom', 'any', 'not', 'notWhile'])
 
-/** Share of failed calls that is worth a word. */
-const MANY_FAILED = 0.1
+/** A call that needs a future SO waits so long for the end of `warming`, ms. Then the SO comes first. */
+const SHORT_WARMING_MS = 2_000
 
 type Done = Extract<Event, { type: 'done' }>
 
@@ -58,59 +52,68 @@ interface StateCopy {
   readonly entry: string
   /** Versions that the object's process hosts: each has a part in the state. */
   readonly hosted: string
-  /** `whole`: it has all but the last changes, and follows the object. */
-  state: 'due' | 'under way' | 'whole'
 }
+
+/** What this process has prepared of the upgrade, beyond the durable phase. */
+type Preparation =
+  | { readonly name: 'none' }
+  /** In `waiting`. `due`: the host is yet to be told to go on with it. `copied`: it has all but the last changes, and follows the object. */
+  | { readonly name: 'due' | 'copying' | 'copied'; readonly copy: StateCopy }
+  /** In `warming`. An object without state has no copy. */
+  | { readonly name: 'warming'; readonly copy: StateCopy | undefined; readonly since: number }
+  /** In `warming`: its process is started, and waits for the data of a service (SPEC Z3). */
+  | { readonly name: 'awaiting data' }
+  /** In `transforming`: this process started while the object was down for its upgrade, and the TF has to run again. */
+  | { readonly name: 'resuming' }
+
+const UNPREPARED: Preparation = { name: 'none' }
 
 /** Members of its group need not wait for that, which may take minutes. */
 const COPYING: Reason = { kind: 'turn', sentence: 'its state is copied before its group is asked for a permit' }
 
-const NONE: readonly number[] = []
 /** Shared by most records, and never changed. */
 const NO_FAILURES: ObjectRecord['failed'] = []
 const NO_PEERS: string[] = []
 
 export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwner {
   state: ObjectState
-  service: Service = 'none'
-  #reason = ''
-  /** The reason as data, where a schedule gives it. */
-  #why: Reason | undefined
   readonly host: ObjectHost
-  #restartAt = Number.POSITIVE_INFINITY
-  /** The process started while the object was down for its upgrade: the TF has to run again. */
-  #isResuming = false
-  readonly #deaths = new RestartBackoff()
   readonly #decision: Decision
   readonly #futures: FutureSos
-  /** Versions of the past that the object's process hosts. */
-  #hostedPast: readonly number[] = NONE
-  #retiring = false
+  readonly #current: CurrentObject
+  #preparation = UNPREPARED
+  /** As data where a schedule gives it. */
+  #reason: string | Reason = ''
   /** Past SOs of the process that was warmed last, those retired since included. */
-  #warmPast: readonly number[] = NONE
+  #warmPast = NO_VERSIONS
   #permitWish: number | null = null
-  #copy: StateCopy | undefined
-  /** Its process is started, and waits for the data of a service (SPEC Z3). */
-  #isPrepared = false
-  /** How many calls fail at the current version, as the driver last measured. */
-  #rate: CallCounts | undefined
-  /** How one of the failed calls failed. */
-  #fault = ''
+  /** The highest version whose future SO an attempt was given up for. */
+  #yieldedTo = 0
 
   constructor(state: ObjectState, host: ObjectHost) {
     this.state = state
     this.host = host
     this.#decision = new Decision(this)
     this.#futures = new FutureSos(this)
+    this.#current = new CurrentObject(this, this.#futures)
   }
 
+  get service(): Service {
+    return this.#current.service
+  }
+  /** The driver has stopped it. */
+  set service(_: 'stopped') {
+    this.#current.stop()
+  }
   /** Why it waits, or what went wrong: one sentence. */
   get reason(): string {
-    return this.#reason
+    return typeof this.#reason === 'string' ? this.#reason : this.#reason.sentence
   }
   set reason(sentence: string) {
     this.#reason = sentence
-    this.#why = undefined
+  }
+  get #why(): Reason | undefined {
+    return typeof this.#reason === 'string' ? undefined : this.#reason
   }
   /** Whether what it waits for may depend on the census: a guard, or a custom schedule. */
   get readsCensus(): boolean {
@@ -148,19 +151,18 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
       if (this.state.current === null && this.state.phase.name === 'returning')
         this.keep(enter(this.state, { name: 'idle' }))
       const obstacle = this.host.adopted.obstacle(this.state.object)
-      if (obstacle === undefined) this.#start()
+      if (obstacle === undefined) this.#current.start()
       else if (this.state.current !== null) this.#suspend(obstacle)
       return
     }
-    this.service = this.state.current === null ? 'none' : 'stopped'
+    this.#current.stop()
     this.#abandon(resumption.from)
-    this.#isResuming = true
+    this.#preparation = { name: 'resuming' }
   }
 
   /** Takes every step that is possible now. Returns when to run again without an event, ms. */
   advance(now: number): number {
-    if (this.#restartAt <= now) this.#start()
-    const steadyAt = this.#deaths.tick(this.service === 'serving', now)
+    const steadyAt = this.#current.tick(now)
     this.#futures.withholdStrays()
     const { name } = this.state.phase
     let next = Number.POSITIVE_INFINITY
@@ -168,10 +170,11 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     if (this.isPrepared && this.host.adopted.all.get(this.state.object)?.step === 'given') this.#beginTransform()
     // A drain is not interrupted: it is short, and the old object cannot start again before its end.
     if (name === 'transforming' || name === 'proving' || this.#isConverting) this.#considerAbort()
-    if (this.#isResuming) next = Math.min(next, this.#resume(now))
-    if (!this.#retiring) next = Math.min(next, this.#futures.advance(now))
-    this.#considerRetirement()
-    return Math.min(next, this.#restartAt, steadyAt)
+    if (this.#preparation.name === 'warming') next = Math.min(next, this.#considerYield(this.#preparation.since, now))
+    if (this.#preparation.name === 'resuming') next = Math.min(next, this.#resume(now))
+    if (!this.#current.isRetiring) next = Math.min(next, this.#futures.advance(now))
+    this.#current.considerRetirement()
+    return Math.min(next, this.#current.restartAt, steadyAt)
   }
 
   onWanted(version: number): void {
@@ -187,7 +190,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     // The host may report the end of a process before it reports that the process serves.
     const activating = phase.name === 'activating' && phase.attempt === event.attempt
     if (this.service !== 'serving' && this.service !== 'starting' && !activating) return
-    this.#failing(event, now)
+    this.#current.onFailed(event, now)
   }
 
   onDone(event: Done, now: number): void {
@@ -201,7 +204,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
       case 'drain':
         return this.#onStep(event, 'draining', now, () => {
           const next = enter(this.state, { ...this.#attempt(), name: 'transforming' })
-          this.keep({ ...next, before: this.#rate ?? null })
+          this.keep({ ...next, before: this.#current.rate ?? null })
           this.#transform()
         })
       case 'transform':
@@ -215,9 +218,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
       case 'prove':
         return this.#onStep(event, 'proving', now, () => {
           const { target, attempt } = this.#attempt()
-          this.#hostedPast = [...new Set([...this.#warmPast, ...this.pastOf(target)])]
-          this.#rate = undefined
-          this.#fault = ''
+          this.#current.onCommitted([...new Set([...this.#warmPast, ...this.pastOf(target)])])
           this.keep(commit(this.state))
           this.run({ command: 'serve', object: this.state.object, attempt, version: target })
         })
@@ -225,7 +226,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
         if (this.state.phase.name !== 'activating' || event.attempt !== this.state.phase.attempt) return
         if (this.service === 'failing' || this.service === 'starting') return
         if (event.ok) this.#serving(now)
-        else this.#failing(event, now)
+        else this.#current.onFailed(event, now)
         return
       case 'abandon':
         if (this.state.phase.name === 'returning' && event.attempt === this.state.phase.attempt) this.#returned()
@@ -233,10 +234,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
       case 'simulate':
         return this.#futures.onSimulated(event, now)
       case 'remove':
-        if (!this.#retiring) return this.#futures.onRemoved(event)
-        this.#retiring = false
-        if (!event.ok) this.host.outbox.send({ type: 'alarm', name: 'RetireFailed', text: event.reason })
-        return
+        return this.#current.isRetiring ? this.#current.onRetired(event) : this.#futures.onRemoved(event)
       case 'clean':
         if (event.ok) return
         this.host.outbox.send({ type: 'alarm', name: 'CleanFailed', text: `${this.state.object}: ${event.reason}` })
@@ -244,19 +242,8 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     }
   }
 
-  onMeasured({ attempt, calls, failed, fault = '' }: Extract<Event, { type: 'measured' }>): void {
-    if (attempt !== this.state.current?.attempt) return
-    this.#rate = { calls, failed }
-    this.#fault = fault
-  }
-
-  /** What operators should know of an object that serves: how its calls fail, if many do, or more than before the upgrade. */
-  get #callFailures(): string {
-    const now = this.#rate
-    if (now === undefined || this.#fault === '') return ''
-    const before = this.state.before ?? undefined
-    const isBad = now.failed >= MANY_FAILED * now.calls || (before !== undefined && gotWorse({ now, before }))
-    return isBad ? `calls fail: ${this.#fault}` : ''
+  onMeasured(event: Extract<Event, { type: 'measured' }>): void {
+    this.#current.onMeasured(event)
   }
 
   /** Its part of the own record; `SelfRecord` fills `since` in. */
@@ -271,20 +258,20 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
       phase: phase.name,
       target: targetOf(phase),
       serving: this.service === 'serving',
-      reason: (this.reason === '' && this.service === 'serving' ? this.#callFailures : this.reason).slice(0, 300),
+      reason: (this.reason === '' && this.isServing ? this.#current.callFailures : this.reason).slice(0, 300),
       since: 0,
       failed:
         failures.length === 0
           ? NO_FAILURES
           : failures.map(({ version, reason }) => ({ version, reason: `${object}: ${reason}`.slice(0, 300) }))
     }
-    if (this.#why !== undefined) {
-      const { kind, peers, statement } = this.#why
+    if (typeof this.#reason !== 'string') {
+      const { kind, peers, statement } = this.#reason
       record.why = { kind, peers: peers === undefined ? NO_PEERS : [...peers] }
       if (statement !== undefined) record.why.statement = statement
     }
-    if (this.#deaths.crashes > 0) record.crashes = this.#deaths.crashes
-    const now = this.#rate
+    const { crashes, rate: now } = this.#current
+    if (crashes > 0) record.crashes = crashes
     const before = this.state.before ?? undefined
     if (now !== undefined && before !== undefined && this.#isCompared()) record.calls = { now, before }
     return record
@@ -340,13 +327,12 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     const isCopying = verdict.permit !== null && !this.#isCopied(target)
     this.#permitWish = isCopying ? null : verdict.permit
     if (isCopying || !verdict.go) {
-      const reason = isCopying ? COPYING : verdict.go ? undefined : verdict.reason
-      this.reason = reason!.sentence
-      this.#why = reason
+      this.#reason = isCopying || verdict.go ? COPYING : verdict.reason
       return now + ((verdict.go ? undefined : verdict.inMs) ?? Number.POSITIVE_INFINITY)
     }
-    if (this.state.current !== null) this.#copy ??= this.#newCopy(target)
-    const attempt = this.#copy?.attempt ?? this.state.attempts + 1
+    const copy = this.#copy ?? (this.state.current === null ? undefined : this.#newCopy(target))
+    const attempt = copy?.attempt ?? this.state.attempts + 1
+    this.#preparation = { name: 'warming', copy, since: now }
     this.reason = ''
     this.keep(enter(this.state, { name: 'warming', target: target.version, entry: target.entry.hash, attempt }))
     const past = this.pastOf(target.version)
@@ -358,42 +344,44 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
 
   // ---- the copy of its state
 
+  get #copy(): StateCopy | undefined {
+    return 'copy' in this.#preparation ? this.#preparation.copy : undefined
+  }
+
   /** Whether the state is copied for a version, but for the last changes (L6). If not, that begins. */
   #isCopied(target: LineageVersion): boolean {
     // The upgrade may repair an object that fails, which no copy could follow.
     if (this.service !== 'serving') return true
     if (this.#copy === undefined) {
-      this.#copy = this.#newCopy(target)
+      const copy = this.#newCopy(target)
       // The number is never used again, by later processes neither.
-      this.keep({ ...this.state, attempts: this.#copy.attempt })
-      this.#orderCopy(this.#copy, target)
+      this.keep({ ...this.state, attempts: copy.attempt })
+      this.#orderCopy(copy, target)
     }
-    return this.#copy.state === 'whole'
+    return this.#preparation.name === 'copied'
   }
   #newCopy({ entry }: LineageVersion): StateCopy {
-    return { attempt: this.state.attempts + 1, entry: entry.hash, hosted: this.#hosted, state: 'due' }
+    return { attempt: this.state.attempts + 1, entry: entry.hash, hosted: this.#current.hosted }
   }
   #orderCopy(copy: StateCopy, { version }: LineageVersion): void {
     const [{ object }, { attempt }] = [this.state, copy]
-    copy.state = 'under way'
+    this.#preparation = { name: 'copying', copy }
     this.run({ command: 'copy', object, attempt, version, future: this.#futures.loaded() })
-  }
-  get #hosted(): string {
-    return `${this.#hostedPast} ${this.#futures.loaded()}`
   }
 
   /** Drops a copy that cannot become the state of the next version, and has one go on that was made for an attempt which did not begin. */
   #checkCopy(target: LineageVersion | undefined): void {
-    if (this.#copy === undefined) return
-    const { attempt, entry, hosted, state } = this.#copy
-    const isOfUse = this.service === 'serving' && hosted === this.#hosted && !this.host.departure.isOrdered
-    if (target === undefined || entry !== target.entry.hash || !isOfUse) this.#abandon(attempt)
-    else if (state === 'due') this.#orderCopy(this.#copy, target)
+    const copy = this.#copy
+    if (copy === undefined) return
+    const isOfUse = this.isServing && copy.hosted === this.#current.hosted && !this.host.departure.isOrdered
+    if (target === undefined || copy.entry !== target.entry.hash || !isOfUse) this.#abandon(copy.attempt)
+    else if (this.#preparation.name === 'due') this.#orderCopy(copy, target)
   }
 
   #onCopied(event: Done, now: number): void {
-    if (this.#copy?.attempt !== event.attempt || this.state.phase.name !== 'waiting') return
-    if (event.ok) this.#copy.state = 'whole'
+    const preparation = this.#preparation
+    if (preparation.name !== 'copying' || preparation.copy.attempt !== event.attempt) return
+    if (event.ok) this.#preparation = { ...preparation, name: 'copied' }
     else if (event.interrupted === true) this.#abandon(event.attempt)
     else if (event.again === true) {
       this.#postpone(event.reason, now)
@@ -404,11 +392,31 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     if (this.#copy?.attempt === attempt && this.state.phase.name === 'waiting') this.#abandon(attempt)
   }
 
+  /**
+   * No future SO starts in `warming`, which lasts minutes for a large state. So the attempt is given up for calls that need one, and the
+   * next copy has its state, too. Once for each version, since the SO may fail to start. Returns when to run again, ms.
+   */
+  #considerYield(since: number, now: number): number {
+    const never = Number.POSITIVE_INFINITY
+    const { current, object } = this.state
+    if (this.#futures.wanted === 0 || current === null || !this.#isConverting) return never
+    const next = this.host.log.schema.next(object, this.#futures.highest(current.version))
+    if (next === undefined || next.upgrade.future === null) return never
+    if (next.version > this.#futures.wanted || next.version <= this.#yieldedTo) return never
+    if (!this.host.pieces.isReady(next.entry.manifest.bundle.sha256)) return never
+    if (now < since + SHORT_WARMING_MS) return since + SHORT_WARMING_MS
+    this.#yieldedTo = next.version
+    const { target, entry, attempt } = this.#attempt()
+    this.keep(enter(this.state, { name: 'waiting', target, entry }))
+    this.#abandon(attempt)
+    return never
+  }
+
   /** Why the object must not stop now, whatever the schedule says; undefined if it may. */
   obstacle(target: number): string | undefined {
     if (this.service === 'starting') return 'the current object is starting'
     if (this.#futures.obstacle !== undefined) return this.#futures.obstacle
-    if (this.#retiring) return 'past SOs are being removed'
+    if (this.#current.isRetiring) return 'past SOs are being removed'
     const stale = this.#futures.stale(target)
     if (stale > 0)
       return `the future SO of version ${stale} missed calls; "upstart retry --discard-future" starts it again without its state`
@@ -424,27 +432,29 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     const wanted = chooseTarget(this.state, this.host, now).target
     const lapsed = wanted?.entry.hash !== entry || !this.#decision.mayBegin(wanted, now)
     if (lapsed) {
+      const copy = this.#copy
       this.keep(enter(this.state, { name: 'waiting', target, entry }))
-      if (this.#copy === undefined) return this.#abandon(attempt)
+      if (copy === undefined) return this.#abandon(attempt)
       // It is of use when the conditions hold again.
-      this.#copy.state = 'due'
+      this.#preparation = { name: 'due', copy }
       return
     }
-    this.#copy = undefined
-    if (this.service === 'serving') {
+    const { isServing } = this
+    this.#preparation = UNPREPARED
+    this.#current.stop()
+    if (isServing) {
+      // How long the pause will be, if the host expects a long one.
+      if (event.reason !== '') this.reason = event.reason
       this.keep({ ...enter(this.state, { name: 'draining', target, entry, attempt }), before: null })
-      this.service = 'stopped'
       this.run({ command: 'drain', object: this.state.object, boundMs: this.host.drainMs })
       return
     }
-    this.#restartAt = Number.POSITIVE_INFINITY
-    if (this.state.current !== null) this.service = 'stopped'
-    this.#isPrepared = this.host.adopted.all.get(this.state.object)?.step === 'prepared'
-    if (!this.#isPrepared) this.#beginTransform()
+    if (this.host.adopted.all.get(this.state.object)?.step === 'prepared') this.#preparation = { name: 'awaiting data' }
+    else this.#beginTransform()
   }
 
   #beginTransform(): void {
-    this.#isPrepared = false
+    this.#preparation = UNPREPARED
     this.keep({ ...enter(this.state, { name: 'transforming', ...this.#attempt() }), before: null })
     this.#transform()
   }
@@ -459,9 +469,8 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
       this.reason = 'waits until members of its group confirm the permit that it held when its process ended'
       return isAllowed
     }
-    this.#isResuming = false
+    this.#preparation = UNPREPARED
     this.reason = ''
-    if (this.state.phase.name !== 'transforming') return Number.POSITIVE_INFINITY
     if (isAllowed) this.#transform()
     else this.#rollBack('members of its group do not confirm the permit that it held when its process ended')
     return Number.POSITIVE_INFINITY
@@ -545,12 +554,12 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
       this.#permitWish = null
       this.keep(enter(this.state, { name: 'idle' }))
       // An object that died while the new code was imported may be starting already.
-    } else if (this.service !== 'starting') this.#start()
+    } else if (this.service !== 'starting') this.#current.start()
   }
 
   /** Ends an attempt. The data of a service that it began with is set aside, so that the next attempt need not copy it. */
   #abandon(attempt: number): void {
-    if (this.#copy?.attempt === attempt) this.#copy = undefined
+    if ((this.#copy?.attempt ?? attempt) === attempt) this.#preparation = UNPREPARED
     this.run({ command: 'abandon', object: this.state.object, attempt, ...this.#adopted })
   }
 
@@ -565,7 +574,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     if (this.state.current === null) this.host.adopted.onFailed(this.state.object, reason)
   }
   get isPrepared(): boolean {
-    return this.#isPrepared && this.state.phase.name === 'warming'
+    return this.#preparation.name === 'awaiting data'
   }
   get awaitsData(): boolean {
     return this.state.phase.name === 'waiting' && this.#why?.kind === 'adoption'
@@ -574,60 +583,34 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     if ('attempt' in this.state.phase && this.state.phase.name !== 'returning') this.#rollBack(reason)
   }
   stop(): void {
-    this.#restartAt = Number.POSITIVE_INFINITY
     this.#suspend(this.host.adopted.obstacle(this.state.object) ?? '')
     this.run({ command: 'drain', object: this.state.object, boundMs: this.host.drainMs })
   }
   #suspend(reason: string): void {
-    this.service = 'stopped'
+    this.#current.stop()
     this.reason = reason
   }
   start(): void {
-    this.#start()
+    this.#current.start()
   }
   empty(): void {
     const { object, attempts, current } = this.state
-    this.service = 'none'
     this.keep({ ...emptyObject(object), attempts })
+    this.#current.stop()
     this.#abandon(current!.attempt)
   }
 
   // ---- the current object's service
 
-  #start(): void {
-    this.#restartAt = Number.POSITIVE_INFINITY
-    const { current, object } = this.state
-    if (current === null) return
-    this.service = 'starting'
-    const { version, attempt } = current
-    const past = this.pastOf(version)
-    this.#hostedPast = past
-    this.run({ command: 'start', object, attempt, version, past, future: this.#futures.loaded() })
-  }
-
-  /** Removes past SOs from the running object that a statement has retired, with all below them (R6). */
-  #considerRetirement(): void {
-    const { current, object } = this.state
-    if (current === null || this.#hostedPast.length === 0 || this.service !== 'serving' || this.#retiring) return
-    if (this.#futures.obstacle !== undefined) return
-    const past = this.pastOf(current.version)
-    const retired = this.#hostedPast.filter((version) => !past.includes(version))
-    if (retired.length === 0) return
-    this.#retiring = true
-    this.#hostedPast = past
-    this.run({ command: 'remove', object, versions: retired })
-  }
-
   #onStarted(event: Done, now: number): void {
     if (this.service !== 'starting' || event.attempt !== this.state.current?.attempt) return
-    if (!event.ok) return this.#failing(event, now)
+    if (!event.ok) return this.#current.onFailed(event, now)
     this.#futures.onStarted(event.stale ?? [])
     this.#serving(now)
   }
 
   #serving(now: number): void {
-    this.service = 'serving'
-    this.#deaths.served(now)
+    this.#current.onServing(now)
     const { name } = this.state.phase
     if (name !== 'activating' && name !== 'returning') {
       if (name === 'idle') this.reason = ''
@@ -637,23 +620,6 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     this.#permitWish = null
     this.keep(enter(this.state, { name: 'idle' }))
     this.run({ command: 'clean', object: this.state.object, keep: this.state.current!.attempt })
-  }
-
-  /** Restarts with back-off: after the commit there is no rollback (L4). */
-  #failing({ reason, interrupted, again }: Pick<Done, 'reason' | 'interrupted' | 'again'>, now: number): void {
-    const cause = again === true ? 'space' : interrupted === true ? 'kill' : 'own'
-    const waitMs = this.#deaths.add(this.service === 'serving', cause, now)
-    this.service = 'failing'
-    this.#futures.onDied(cause !== 'own')
-    this.#retiring = false
-    this.reason = reason
-    if (this.#deaths.blameFutures) this.#futures.withhold(this.#deaths.count)
-    this.#restartAt = now + waitMs
-    this.host.outbox.send({
-      type: 'alarm',
-      name: 'ObjectFailing',
-      text: `${this.state.object} version ${this.state.current?.version}: ${reason}`
-    })
   }
 
   // ---- for its decision and its future SOs
@@ -686,11 +652,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
 
   /** Versions of the past that an object at `version` serves: what the schema can, less what is retired (R6). */
   pastOf(version: number): readonly number[] {
-    const { log, statements } = this.host
-    const { current, object } = this.state
-    // Its current version may be on a fork that is not on the chain any more.
-    const schema = current?.version === version ? log.schemaOf(current.entry) : log.schema
-    return servedPast(schema, statements, object, version)
+    return pastOf(this, version)
   }
 
   /** Future SOs above the new version: they go on with it as their delegate. */
@@ -707,28 +669,4 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   run(command: HostCommand): void {
     this.host.outbox.run({ type: 'run', command })
   }
-}
-
-/** Peers that share a schema share these lists: by object, and its version. */
-const PAST_BY = new WeakMap<Schema, Map<string, Map<number, readonly number[]>>>()
-
-/** What the schema can serve below a version, less what is retired, ascending. */
-function servedPast(schema: Schema, statements: StatementSet, object: string, version: number): readonly number[] {
-  const past = pastBy(schema, object, version)
-  if (past.length === 0 || !statements.mayHave('retire')) return past
-  let retired = 0
-  for (const one of schema.versions(object))
-    if (one.version <= version && statements.retired(one.entry.hash)) retired = one.version
-  // Kept for long: a copy has no room for more, which a filtered list has.
-  return retired === 0 ? past : past.filter((one) => one > retired).slice()
-}
-
-function pastBy(schema: Schema, object: string, version: number): readonly number[] {
-  const known = PAST_BY.get(schema)?.get(object)?.get(version)
-  if (known !== undefined) return known
-  const objects = PAST_BY.get(schema) ?? new Map<string, Map<number, readonly number[]>>()
-  const versions = objects.get(object) ?? new Map<number, readonly number[]>()
-  const past = schema.past(object, version)
-  PAST_BY.set(schema, objects.set(object, versions.set(version, past)))
-  return past
 }

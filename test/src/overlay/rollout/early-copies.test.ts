@@ -80,6 +80,34 @@ describe('copies of states before their permit (SPEC L6)', () => {
     assert.deepEqual([names(member), attempts(member)], [['copy'], [3]])
   })
 
+  it('a long copy without a permit gives way to a future SO that a call needs, once', () => {
+    const alone = new LonePeer()
+    alone.installed()
+    alone.inject(rolling)
+    alone.step({ type: 'wanted', object: OBJECT, version: 2 })
+    alone.passes(1_000)
+    assert.deepEqual(names(alone), ['warm'])
+    alone.passes(1_000)
+    assert.deepEqual(names(alone), ['warm', 'abandon', 'simulate'])
+    alone.answer('warm', { ok: false, reason: 'the attempt was abandoned' })
+    alone.answer('abandon')
+    alone.answer('simulate', NO_FAULT)
+    alone.step({ type: 'wanted', object: OBJECT, version: 2 })
+    alone.passes(60_000)
+    assert.deepEqual([names(alone), attempts(alone), object(alone).state.failures], [['warm'], [3], []])
+  })
+
+  it('H15: its record says how long the pause will be, until the new version serves', () => {
+    const alone = new LonePeer()
+    alone.installed()
+    alone.inject(rolling)
+    alone.answer('warm', { ok: true, reason: 'it stops for about 12s' })
+    alone.answerAll('drain', 'transform')
+    assert.equal(object(alone).record().reason, 'it stops for about 12s')
+    alone.answerAll('prove', 'serve')
+    assert.equal(object(alone).record().reason, '')
+  })
+
   it('L12: a full disk delays it', () => {
     const member = waitingMember()
     member.inject(rolling)
