@@ -7,8 +7,8 @@ import { CallError } from '../../src/errors.ts'
 import { HTTP_METHOD } from '../../src/http-method.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
 import type { Event } from '../../src/overlay/protocol/events.ts'
+import type { Resolved } from '../../src/overlay/rollout/hosted-objects.ts'
 import type { HostedObject } from '../../src/overlay/rollout/object-upgrade.ts'
-import type { Resolved } from '../../src/overlay/rollout/resolve.ts'
 import type { Router } from '../calls/router.ts'
 import {
   failureOf,

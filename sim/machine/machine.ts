@@ -5,6 +5,7 @@
  */
 
 import { type Action, batchOf, isAction } from '../../src/overlay/batch.ts'
+import type { Components } from '../../src/overlay/components.ts'
 import type {
   Authority,
   Effect,
@@ -19,7 +20,7 @@ import { DEFAULT_LIMITS, type PeerInit } from '../../src/overlay/protocol/peer-d
 import type { ObjectRecord, PeerRecord, PhaseName, SignedRecord } from '../../src/overlay/protocol/record.ts'
 import { isAwayIn } from '../../src/overlay/rollout/departure.ts'
 import { staysQuiet } from '../../src/overlay/rollout/load-thresholds.ts'
-import type { Acquaintance } from '../../src/overlay/warm-start.ts'
+import { type Acquaintance, assumeRest } from '../../src/overlay/warm-start.ts'
 import type { Generator } from '../../src/prng.ts'
 import { SmallMap } from '../../src/small-map.ts'
 import type { DiskOptions, HostOptions, Range } from '../environment.ts'
@@ -149,8 +150,9 @@ export class Machine implements ObservedMachine, HostContext {
   /** Before the run: events whose consequences a production peer decides once (SPEC M32). */
   stepAll(events: readonly Event[], acquaintance?: Acquaintance): void {
     const { peer } = this
+    const prepare = acquaintance && ((components: Components) => assumeRest(components, acquaintance))
     if (peer?.stepAll === undefined) for (const event of events) this.step(event)
-    else this.#begin(this.#observe(undefined, () => peer.stepAll!(events, this.nowMs, acquaintance)))
+    else this.#begin(this.#observe(undefined, () => peer.stepAll!(events, this.nowMs, prepare)))
   }
 
   #decide(event: Event): readonly Effect[] {

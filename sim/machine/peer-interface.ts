@@ -1,16 +1,16 @@
 /** What a simulated machine runs (SPEC M7): the production `Peer`, or a stand-in of a test, which may leave out what is optional. */
+import type { Components } from '../../src/overlay/components.ts'
 import type { CensusReading } from '../../src/overlay/gossip/census.ts'
 import type { View } from '../../src/overlay/gossip/view.ts'
 import type { Authority, Effect, Event, Topic } from '../../src/overlay/protocol/events.ts'
 import type { PeerInit } from '../../src/overlay/protocol/peer-defaults.ts'
 import type { ObjectRecord, PeerRecord } from '../../src/overlay/protocol/record.ts'
-import type { Acquaintance } from '../../src/overlay/warm-start.ts'
 import type { Entry } from '../../src/upgrade/manifest.ts'
 
 export interface SimulatedPeer {
   step(event: Event, now: number): Effect[]
   timeAt?(now: number): number
-  stepAll?(events: readonly Event[], now: number, acquaintance?: Acquaintance): Effect[]
+  stepAll?(events: readonly Event[], now: number, prepare?: (components: Components) => void): Effect[]
   sign?(): void
   judge?(topic: Topic, bytes: Uint8Array): 'accept' | 'ignore' | 'reject'
   readonly view: { readonly size: number; all?(): Iterable<{ readonly record: PeerRecord }>; fill?: View['fill'] }

@@ -30,13 +30,12 @@ import { hasLeft, isWrittenOff, type ObjectRecord, type PeerRecord } from './pro
 import { entriesUnder, hostedStates, keptBytes, keptObjects } from './protocol/snapshot.ts'
 import { type ComponentName, Reconciler } from './reconcile.ts'
 import type { Adoption } from './rollout/adoptions.ts'
+import { type Resolved, resolveClass } from './rollout/hosted-objects.ts'
 import type { HostedObject } from './rollout/object-upgrade.ts'
 import type { PermitState } from './rollout/permits.ts'
-import { type Resolved, resolveClass } from './rollout/resolve.ts'
 import type { ObjectHost } from './rollout/rollout-components.ts'
 import type { Lock } from './rollout/upgrade-locks.ts'
 import { Submissions } from './submissions.ts'
-import { type Acquaintance, assumeRest } from './warm-start.ts'
 
 type ObjectEvent = Extract<Event, { type: 'wanted' | 'done' | 'measured' | 'died' | 'copy-lost' | 'quarantined' }>
 
@@ -210,11 +209,11 @@ export class Peer {
     return this.#context.outbox.drain()
   }
 
-  /** For warm starts (`warm-start.ts`): the consequences of these events are decided once. */
-  stepAll(events: readonly Event[], now: number, acquaintance?: Acquaintance): Effect[] {
+  /** For warm starts (`warm-start.ts`): the consequences of these events, and of what `prepare` sets, are decided once. */
+  stepAll(events: readonly Event[], now: number, prepare?: (components: Components) => void): Effect[] {
     this.#context.time = Math.max(this.now, now)
     for (const event of events) this.#handle(event)
-    if (acquaintance !== undefined) assumeRest(this.#components, acquaintance)
+    prepare?.(this.#components)
     this.#settle()
     return this.#context.outbox.drain()
   }

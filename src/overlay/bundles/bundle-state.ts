@@ -1,13 +1,18 @@
 /** The state of the transfer of one bundle that the log names (SPEC O7). */
 import { SmallMap } from '../../small-map.ts'
 import type { BundleTable } from '../../upgrade/manifest.ts'
-import { type Holders, holds } from './holders.ts'
 import { PieceSet } from './piece-set.ts'
 
 /** What the disk held of a bundle at the start. */
 export interface Stored {
   pieces: Uint8Array
   unpacked: boolean
+}
+
+/** A piece to request, and the neighbour to ask. */
+export interface Choice {
+  index: number
+  from: string
 }
 
 /** A piece that was requested from a neighbour. */
@@ -75,7 +80,7 @@ export interface Bundle {
   /** What neighbours were told last, and when, ms. */
   announced: PieceSet
   announcedAt: number
-  /** It was removed, and neighbours were not told yet. */
+  /** It was removed, or pieces of it were lost, and neighbours were not told yet. */
   isRemovalUnannounced: boolean
   /** Pieces of an uploaded bundle that were not sent to any neighbour yet. */
   unsent: PieceSet
@@ -153,4 +158,24 @@ export function superSeed(
   const index = unsent.has(requested) ? requested : ([...unsent].find(isUseful) ?? requested)
   bundle.unsent = unsent.without(index)
   return index
+}
+
+/** By neighbour, in the order of their first announcements. */
+export type Holders = SmallMap<string, PieceSet>
+
+export const holds = (holders: Holders, peer: string, index: number): boolean => holders.get(peer)?.has(index) === true
+
+export const countHoldersOf = (holders: Holders, index: number): number => holders.count((pieces) => pieces.has(index))
+
+/**
+ * The neighbour sent a piece. If it had not announced it an announcement was lost, so it is assumed to hold all; its `lack`
+ * messages correct that.
+ */
+export function noteSent(holders: Holders, peer: string, index: number, count: number): void {
+  if (!holds(holders, peer, index)) holders.set(peer, PieceSet.all(count))
+}
+
+export function noteMissing(holders: Holders, peer: string, index: number): void {
+  const pieces = holders.get(peer)
+  if (pieces !== undefined) holders.set(peer, pieces.without(index))
 }

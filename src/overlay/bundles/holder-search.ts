@@ -6,9 +6,8 @@
 import type { View } from '../gossip/view.ts'
 import type { Membership } from '../membership/membership.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
-import type { Bundle, HolderSearch } from './bundle-state.ts'
+import type { Bundle, Choice, HolderSearch } from './bundle-state.ts'
 import { likelyKeepers } from './keepers.ts'
-import type { Choice } from './rarest-piece.ts'
 import type { UploadHours } from './upload-hours.ts'
 
 export interface Searcher {

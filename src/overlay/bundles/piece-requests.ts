@@ -1,22 +1,27 @@
 /**
- * The pieces that a peer requests (SPEC O7): a few at a time, by the bundles' priority. `rarest-piece.ts` chooses the piece and the
- * neighbour. A request that is not answered in time is given up, and one that waits at a slow neighbour moves to a faster one.
+ * The pieces that a peer requests (SPEC O7): a few at a time, by the bundles' priority, and rarest first as in BitTorrent (`choosePiece`).
+ * A request that is not answered in time is given up, and one that waits at a slow neighbour moves to a faster one.
  */
+
+import type { Generator } from '../../prng.ts'
 import { sharePieces } from '../../upgrade/piece-lookup.ts'
 import type { MessageOf } from '../protocol/messages.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import {
   type Bundle,
   type Bundles,
+  type Choice,
   countInFlight,
+  holds,
   isWanted,
+  noteMissing,
+  noteSent,
   type PieceRequest,
   requestOf,
   unrequested
 } from './bundle-state.ts'
 import { type Searcher, searchHolder } from './holder-search.ts'
-import { holds, noteMissing, noteSent } from './holders.ts'
-import { type Choice, choosePiece, type Source } from './rarest-piece.ts'
+import type { PieceSet } from './piece-set.ts'
 import { ResponseTimes } from './response-times.ts'
 
 /**
@@ -321,3 +326,37 @@ const isBroken = ({ expectedAt, requestedAt }: PieceRequest, now: number): boole
 /** How long a promised piece will take, ms. What is overdue may take as long again. */
 const remainingMs = ({ expectedAt = 0, requestedAt }: PieceRequest, now: number): number =>
   expectedAt > now ? expectedAt - now : now - requestedAt
+
+/** A neighbour that has announced pieces. */
+export interface Source {
+  readonly peer: string
+  readonly pieces: PieceSet
+  /** It may be asked for another piece. */
+  readonly isFree: boolean
+  /** It broke a promise lately. */
+  readonly isDoubted: boolean
+}
+
+/** What only doubted neighbours hold is requested from these, after all else. */
+export function choosePiece(missing: PieceSet, sources: readonly Source[], generator: Generator): Choice | undefined {
+  const trusted = sources.filter(({ isDoubted }) => !isDoubted)
+  const choice = pickRarest(missing, trusted, generator)
+  if (choice !== undefined || trusted.length === sources.length) return choice
+  return pickRarest(missing.difference(missing.inAnyOf(piecesOf(trusted))), sources, generator)
+}
+
+/**
+ * The rarest of the missing pieces that a free neighbour holds, ties at random. A neighbour that holds only a part is preferred: one
+ * that holds all is mostly the origin, whose upload serves the fleet better with pieces that no other peer holds.
+ */
+function pickRarest(missing: PieceSet, sources: readonly Source[], generator: Generator): Choice | undefined {
+  const free = sources.filter(({ isFree }) => isFree)
+  const rarest = missing.inAnyOf(piecesOf(free)).rarestIn(piecesOf(sources))
+  if (rarest.size === 0) return undefined
+  const index = rarest.at(generator.below(rarest.size))
+  const able = free.filter(({ pieces }) => pieces.has(index))
+  const partial = able.filter(({ pieces }) => !pieces.isWhole)
+  return { index, from: generator.pick(partial.length > 0 ? partial : able).peer }
+}
+
+const piecesOf = (sources: readonly Source[]): PieceSet[] => sources.map(({ pieces }) => pieces)

@@ -12,10 +12,17 @@ import type { Event } from '../protocol/events.ts'
 import type { MessageOf } from '../protocol/messages.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { showsBundle } from '../protocol/version-status.ts'
-import { announcementAt, hasNews, needsNews } from './announcements.ts'
-import { type Bundle, type Bundles, bundleOf, lengthOf, requestOf, type Stored, superSeed } from './bundle-state.ts'
-import { EarlyAnnouncements } from './early-announcements.ts'
-import { countHoldersOf } from './holders.ts'
+import { announcementAt, EarlyAnnouncements, hasNews, needsNews } from './announcements.ts'
+import {
+  type Bundle,
+  type Bundles,
+  bundleOf,
+  countHoldersOf,
+  lengthOf,
+  requestOf,
+  type Stored,
+  superSeed
+} from './bundle-state.ts'
 import { PieceRequests } from './piece-requests.ts'
 import { PieceSet } from './piece-set.ts'
 import { UploadHours } from './upload-hours.ts'
@@ -366,6 +373,7 @@ export class PieceTransfer {
     if (bundle === undefined || !bundle.held.has(index)) return
     this.#reportBundles()
     bundle.held = bundle.held.without(index)
+    bundle.isRemovalUnannounced = true
     announceAgain(bundle)
   }
 
@@ -405,6 +413,7 @@ export class PieceTransfer {
     if (bundle.failures >= MAX_UNPACK_FAILURES) return
     const intact = PieceSet.of(intactBits, bundle.held.count)
     bundle.held = intact.isWhole ? PieceSet.none(intact.count) : intact
+    bundle.isRemovalUnannounced = true
     announceAgain(bundle)
   }
 

@@ -11,7 +11,6 @@ import type { PeerContext } from '../protocol/peer-context.ts'
 import { isNewer, type SignedRecord, type Stamp } from '../protocol/record.ts'
 import type { Census } from './census.ts'
 import type { ClockSkew } from './clock-skew.ts'
-import { PendingUpdates } from './pending-updates.ts'
 import type { Roots } from './roots.ts'
 import type { SelfRecord } from './self-record.ts'
 import type { View } from './view.ts'
@@ -491,4 +490,43 @@ function without(stamps: SignedRecord['stamp'][], theirs: readonly Stamp[]): Sig
     const known = named.get(one[0])
     return known === undefined || isNewer(one, known)
   })
+}
+
+const MAX_PENDING = 256
+
+/**
+ * Peers whose records are to spread soon, in the order in which they changed (SPEC O4). Each neighbour gets only the changes since the last
+ * message to it.
+ */
+export class PendingUpdates {
+  /** There was a change since the rounds became rare. */
+  areNew = true
+  /** Number of changes so far. */
+  #count = 0
+  /** Peer → number of its last change, ascending. */
+  readonly #changes = new SmallMap<string, number>()
+  /** Neighbour → number of the change up to which it was sent all. */
+  readonly #sentUpTo = new SmallMap<string, number>()
+
+  add(peer: string): void {
+    this.areNew = true
+    this.#count += 1
+    this.#changes.delete(peer)
+    this.#changes.set(peer, this.#count)
+    if (this.#changes.size > MAX_PENDING) this.#changes.delete(this.#changes.keys().next().value!)
+  }
+
+  /** Peers that changed since the last call for this neighbour. */
+  drainFor(neighbour: string): string[] {
+    const sentUpTo = this.#sentUpTo.get(neighbour) ?? 0
+    if (sentUpTo === this.#count) return NO_PEERS
+    this.#sentUpTo.set(neighbour, this.#count)
+    const changed: string[] = []
+    for (const [peer, number] of this.#changes) if (number > sentUpTo) changed.push(peer)
+    return changed
+  }
+
+  forget(neighbour: string): void {
+    this.#sentUpTo.delete(neighbour)
+  }
 }

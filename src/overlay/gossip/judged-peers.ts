@@ -2,7 +2,7 @@
  * Which records this peer stores and sends before others: those of peers that the fleet judges an upgrade by (SPEC O9, O25,
  * S8, S40 to S43). They are canaries, waves, domains and other classes of the log's newest schedules, and the peers that are
  * the most versions behind. Each such set is the lowest of a ranking that is the same everywhere, so all peers of a fleet of
- * any size judge by the same records. The ranking is by place, a hash of upgrade and peer (`peer-places.ts`); `#rank` says who takes part,
+ * any size judge by the same records. The ranking is by place, a hash of upgrade and peer; `#rank` says who takes part,
  * and `#listed` how many are pinned.
  */
 
@@ -26,10 +26,9 @@ import type { Entry } from '../../upgrade/manifest.ts'
 import type { Schema } from '../../upgrade/version-schema.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { hasLeft, isLeaving, isWrittenOff, type PeerRecord } from '../protocol/record.ts'
+import { newestKeptEntry } from '../protocol/snapshot.ts'
 import { holdsReady, statusIn } from '../protocol/version-status.ts'
-import type { NamedSets } from './named-sets.ts'
-import { placeOf } from './peer-places.ts'
-import { type Judged, type Watched, watchedBy } from './watched-panels.ts'
+import { type Judged, panelsWatchedBy, type WatchedPanels } from './watched-upgrades.ts'
 
 /** What is read of the view that stores the records. */
 interface Records {
@@ -114,7 +113,7 @@ export class JudgedPeers {
 
   /** Whether schedules judge by this peer: others wait for its record, as they do not for that of a peer which is far behind. */
   isAwaited(peer: string): boolean {
-    if (watchedBy(this.#context.log.schema).panels.length === 0) return false
+    if (panelsWatchedBy(this.#context.log.schema).panels.length === 0) return false
     return this.#current().some((one) => one.filter !== undefined && isJudgedAt(one, this.#indexIn(one, peer)))
   }
 
@@ -183,14 +182,14 @@ export class JudgedPeers {
    * Whether a schedule may count this peer itself: as ready, as a canary, or as a host of another class that its object waits for.
    */
   get mayCountSelf(): boolean {
-    const { panels, readiness } = watchedBy(this.#context.log.schema)
+    const { panels, readiness } = panelsWatchedBy(this.#context.log.schema)
     return panels.length > 0 || readiness.length > 0
   }
 
   /** Whether this peer is now ready for other upgrades than its last record says, of those whose schedules count that (S43). */
   isReadinessNews(present: Pick<PeerRecord, 'head' | 'objects'>): boolean {
     const { self, log } = this.#context
-    const { readiness } = watchedBy(log.schema)
+    const { readiness } = panelsWatchedBy(log.schema)
     if (readiness.length === 0) return false
     const last = this.#view.get(self)
     const isReady = (record: typeof present | undefined, { object, entry }: Judged): boolean =>
@@ -382,11 +381,11 @@ export class JudgedPeers {
     const { log, limits } = this.#context
     // Records pinned for schedules, at most.
     const room = Math.max(1, Math.floor((limits.view - limits.degreeMax) / 2))
-    const panels = watchedBy(log.schema).panels.slice(0, Math.min(MAX_PANELS, room))
+    const panels = panelsWatchedBy(log.schema).panels.slice(0, Math.min(MAX_PANELS, room))
     const most = Math.min(MAX_JUDGED, Math.floor(room / Math.max(1, panels.length)))
     const mostBehind = Math.min(MAX_BEHIND, Math.ceil(limits.view / 8))
     const furthestBehind = rankingOf(`behind/${log.head.hash}`, '', undefined, undefined, mostBehind)
-    const panelOf = ({ filter, firstWave, ...own }: Watched['panels'][number]): Ranking => {
+    const panelOf = ({ filter, firstWave, ...own }: WatchedPanels['panels'][number]): Ranking => {
       const panel = { ...this.#panelOf(own, filter, most), firstWave: isOfLowest(filter) ? firstWave : undefined }
       const known = this.#rankings.find((one) => isOf(one, own, filter))
       if (known === undefined) return panel
@@ -539,4 +538,75 @@ function versionsBehind(record: PeerRecord, schema: Schema): number {
     most = Math.max(most, behind)
   }
   return most
+}
+
+/** Upgrades whose places are kept, and peers of each: some megabytes at most. */
+const [MAX_SALTS, MAX_PLACES] = [8, 32_768]
+
+interface Hashing {
+  hash53(text: string): number
+}
+
+/** By salt and peer, the newest salt last. Peers of one process share the authority, and with it the places. */
+const PLACES = new WeakMap<Hashing, Map<string, Map<string, number>>>()
+
+/** @param salt the hash of the upgrade's entry */
+export function placeOf(authority: Hashing, salt: string, peer: string): number {
+  const places = placesFor(authority, salt)
+  const known = places.get(peer)
+  if (known !== undefined) return known
+  const place = authority.hash53(`${salt}/${peer}`) / 2 ** 53
+  if (places.size < MAX_PLACES) places.set(peer, place)
+  return place
+}
+
+function placesFor(authority: Hashing, salt: string): Map<string, number> {
+  const bySalt = PLACES.get(authority) ?? new Map<string, Map<string, number>>()
+  const known = bySalt.get(salt)
+  if (known !== undefined) return known
+  if (bySalt.size === 0) PLACES.set(authority, bySalt)
+  if (bySalt.size === MAX_SALTS) bySalt.delete(bySalt.keys().next().value!)
+  const places = new Map<string, number>()
+  bySalt.set(salt, places)
+  return places
+}
+
+const KEY = 'named'
+/** More than the newest schedules of a log name together, since one names at most 16. */
+const MAX_SETS = 256
+
+/**
+ * Which sets of peers that a schedule names by a label have had a member since the upgrade came (SPEC S47). It is durable: a peer
+ * that starts again could not tell a set that lost its members from one that never had any, such as a misspelt label.
+ */
+export class NamedSets {
+  /** Upgrades up to this version came under a release that took no notes: their sets count as known. `SelfRecord` persists it. */
+  readonly before: number
+  readonly #context: PeerContext
+  /** Hashes of upgrade, object and set, the oldest first. */
+  #known: readonly number[]
+
+  /** @param snapshot what earlier steps persisted */
+  constructor(context: PeerContext, snapshot: ReadonlyMap<string, unknown>) {
+    this.#context = context
+    this.#known = (snapshot.get(KEY) as number[] | undefined) ?? []
+    const peer = snapshot.get('peer') as { notedAfter?: number } | undefined
+    this.before = peer === undefined ? 0 : (peer.notedAfter ?? newestKeptEntry(snapshot))
+  }
+
+  /** A member is known. */
+  note(entry: string, object: string, set: string): void {
+    const hash = this.#hash(entry, object, set)
+    if (this.#known.includes(hash)) return
+    this.#known = [...this.#known, hash].slice(-MAX_SETS)
+    this.#context.outbox.persist(KEY, this.#known)
+  }
+
+  has({ hash, version }: { hash: string; version: number }, object: string, set: string): boolean {
+    return version <= this.before || this.#known.includes(this.#hash(hash, object, set))
+  }
+
+  #hash(entry: string, object: string, set: string): number {
+    return this.#context.hash53(`${entry} ${object} ${set}`)
+  }
 }

@@ -15,8 +15,8 @@ import { hasLeft, isNewer, type PeerRecord, type SignedRecord, type Stamp } from
 import { Annexes, type AnnexStamp, NO_ANNEXES } from './annexes.ts'
 import type { Census } from './census.ts'
 import { leastPreferred, preferenceOf, type Role, rankOf, victimOf } from './eviction.ts'
+import type { NamedSets } from './judged-peers.ts'
 import { JudgedPeers } from './judged-peers.ts'
-import type { NamedSets } from './named-sets.ts'
 import { hashOf, PeerTable } from './peer-table.ts'
 
 /** Unknown peers that a full view accepts in an exchange, so that its sample changes. */

@@ -1,6 +1,17 @@
-/** The upgrades that schedules watch on other peers: changes of these must spread fast (SPEC O21, S22). */
+/**
+ * What the newest schedules of a log watch on other peers: upgrades whose changes must spread fast (SPEC O21, S22), and panels, the sets of
+ * peers that they look at (O9, S43). `judged-peers.ts` says whose records are pinned for a panel.
+ */
 import { shortHash } from '../../names.ts'
-import { combinedCondition, conditionsOf, type Schedule } from '../../schedule/schedule.ts'
+import {
+  combinedCondition,
+  conditionsOf,
+  type Filter,
+  type FirstWave,
+  firstWaveIn,
+  panelsOf,
+  type Schedule
+} from '../../schedule/schedule.ts'
 import type { Entry } from '../../upgrade/manifest.ts'
 import type { Schema } from '../../upgrade/version-schema.ts'
 import type { PeerRecord } from '../protocol/record.ts'
@@ -67,4 +78,49 @@ function watchedBy(schema: Schema): Watched {
   const watched = { guarded, lines: new Map([...linesOf(sudden, SUDDEN_NEWS), ...linesOf([...guarded, ...coded], 0)]) }
   WATCHED_BY.set(schema, watched)
   return watched
+}
+
+/** Schedules of the log's newest upgrades whose peers are pinned, of all classes together. */
+const MAX_SCHEDULES = 4
+
+/** The version of an upgrade's entry, of one object. */
+export interface Judged {
+  entry: Entry
+  object: string
+}
+
+/** What the newest schedules of a log look at. */
+export interface WatchedPanels {
+  panels: readonly (Judged & { filter: Filter; firstWave: FirstWave })[]
+  /** Upgrades whose schedules count the peers that are ready. */
+  readiness: readonly Judged[]
+}
+
+/** Peers that share a schema share this. */
+const PANELS_BY = new WeakMap<Schema, WatchedPanels>()
+
+export function panelsWatchedBy(schema: Schema): WatchedPanels {
+  const known = PANELS_BY.get(schema)
+  if (known !== undefined) return known
+  const schedules: (Judged & { filters: Filter[]; firstWave: FirstWave; countsReady: boolean })[] = []
+  for (const [object, versions] of schema.lineages) {
+    const classes = versions.map((one) => one.className)
+    for (const { entry, upgrade } of versions) {
+      const { schedule, simulate = schedule.when } = upgrade
+      const all = { kind: 'all' as const, of: [combinedCondition(schedule), simulate] }
+      const countsReady = [...conditionsOf(all, classes)].some(({ kind }) => kind === 'signalled')
+      const firstWave = firstWaveIn(all, classes)
+      schedules.push({ entry, object, filters: panelsOf(all, classes), firstWave, countsReady })
+    }
+  }
+  schedules.sort((a, b) => b.entry.version - a.entry.version)
+  const withPanels = schedules.filter(({ filters }) => filters.length > 0).slice(0, MAX_SCHEDULES)
+  const found = {
+    panels: withPanels.flatMap(({ entry, object, filters, firstWave }) =>
+      filters.map((filter) => ({ entry, object, filter, firstWave }))
+    ),
+    readiness: schedules.filter(({ countsReady }) => countsReady).slice(0, MAX_SCHEDULES)
+  }
+  PANELS_BY.set(schema, found)
+  return found
 }

@@ -107,6 +107,8 @@ export class TicketAdmission implements Admission {
       this.#context.outbox.send({ type: 'disconnect', peer: from, reason, blame: true })
     } else if (this.isGood(ticket)) {
       this.#tickets.set(from, ticket)
+      // It may be asked for members of the group from now on.
+      this.#context.report('contacts')
       this.#sendMissingRoots(from, root)
     }
   }

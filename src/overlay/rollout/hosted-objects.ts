@@ -1,5 +1,7 @@
 /** The objects of one peer. They upgrade one at a time, and share its permit (SPEC L, P). */
 import { listOf, type SmallMap } from '../../small-map.ts'
+import type { UpgradeLog } from '../../upgrade/log.ts'
+import type { LineageVersion } from '../../upgrade/version-schema.ts'
 import type { ObjectState } from '../protocol/lifecycle.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { HostedObject } from './object-upgrade.ts'
@@ -57,4 +59,24 @@ export class HostedObjects {
   #countBusy(): number {
     return this.all.reduce((count, { busy }) => count + Number(busy), 0)
   }
+}
+
+/** `object`: the lineage. */
+export type Resolved = LineageVersion & { object: string }
+
+/** By the chain, or by a branch that an object here runs: it stays in service (T6). */
+export function resolveClass(
+  log: UpgradeLog,
+  objects: Iterable<HostedObject>,
+  className: string,
+  version: number
+): Resolved | undefined {
+  const found = log.schema.find(className, version)
+  if (found !== undefined || log.fork.length === 0) return found
+  for (const { state } of objects) {
+    const branch = state.current === null ? undefined : log.schemaOf(state.current.entry)
+    const known = branch?.find(className, version)
+    if (known !== undefined) return known
+  }
+  return undefined
 }

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
+import { choosePiece } from '../../../../src/overlay/bundles/piece-requests.ts'
 import { PieceSet } from '../../../../src/overlay/bundles/piece-set.ts'
-import { choosePiece } from '../../../../src/overlay/bundles/rarest-piece.ts'
 import { Generator } from '../../../../src/prng.ts'
 
 /** Some pieces of `count`, each with this probability. */

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict'
-import { JudgedPeers } from '../../../../src/overlay/gossip/judged-peers.ts'
-import { NamedSets } from '../../../../src/overlay/gossip/named-sets.ts'
+import { JudgedPeers, NamedSets } from '../../../../src/overlay/gossip/judged-peers.ts'
 import type { View } from '../../../../src/overlay/gossip/view.ts'
 import type { PeerContext } from '../../../../src/overlay/protocol/peer-context.ts'
 import { type ObjectRecord, type PeerRecord, signedRecord } from '../../../../src/overlay/protocol/record.ts'

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { countHoldersOf, type Holders, noteMissing, noteSent } from '../../../../src/overlay/bundles/holders.ts'
+import { countHoldersOf, type Holders, noteMissing, noteSent } from '../../../../src/overlay/bundles/bundle-state.ts'
 import { PieceSet } from '../../../../src/overlay/bundles/piece-set.ts'
 import { SmallMap } from '../../../../src/small-map.ts'
 
