@@ -48,6 +48,9 @@ const DELAYS: Partial<Record<ComponentName, number>> = {
   rounds: Number.POSITIVE_INFINITY
 }
 
+/** A peer that lacks neighbours draws its candidates at each run, and runs again by the time of its longest pause between dials, ms. */
+const SEARCH_DELAY_MS = 45_000
+
 /** Components that draw the time of their next run whenever they run. */
 const DRAWN: ReadonlySet<string> = new Set(['membership', 'rounds'])
 
@@ -129,8 +132,10 @@ function missedBy(replay: () => Peer): string[] {
   return CHECKED.flatMap((component) => {
     const peer = replay()
     const waitsMs = peer.plannedRuns[component]! - peer.now
+    const isSearching = component === 'membership' && peer.neighbours.missingCount > 0
+    const delayMs = isSearching ? SEARCH_DELAY_MS : (DELAYS[component] ?? 0)
     const missed = whatFollows(peer, component)
-    if (missed.length === 0 || waitsMs <= (DELAYS[component] ?? 0)) return []
+    if (missed.length === 0 || waitsMs <= delayMs) return []
     const next = waitsMs === Number.POSITIVE_INFINITY ? 'no run is planned' : `its next run is in ${waitsMs} ms`
     return `${component} would ${missed.join(', ')}; ${next}`
   })
