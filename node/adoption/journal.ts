@@ -169,12 +169,12 @@ const strange = (data: string, cause: unknown): Refusal =>
 const lockOf = (data: string, name: string): string => join(directoryOf(data, name), 'command.lock')
 
 /**
- * Whether a command has ended between the stop of the service and the installation, as by a power cut: perhaps neither of the two runs until
- * it is repeated. Asked by the peer.
+ * Whether a command has ended between the stop of the service and the installation, or before the service ran again, as by a power cut:
+ * perhaps neither of the two runs until it is repeated. Asked by the peer.
  */
 export function isInterrupted(data: string, name: string): boolean {
   const step = readJson<Journal | Pointer>(join(directoryOf(data, name), FILE))?.step
-  return (step === 'stopping' || step === 'installing') && !isAtWork(data, name)
+  return (step === 'stopping' || step === 'installing' || step === 'restarting') && !isAtWork(data, name)
 }
 
 /** Whether a command is at work, as the peer sees it. */

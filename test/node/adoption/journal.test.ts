@@ -15,7 +15,14 @@ import {
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { directoryOf } from '../../../node/adoption/adoption-directory.ts'
-import { enterStep, type Journal, lockAdoption, readJournal, recordsOf } from '../../../node/adoption/journal.ts'
+import {
+  enterStep,
+  isInterrupted,
+  type Journal,
+  lockAdoption,
+  readJournal,
+  recordsOf
+} from '../../../node/adoption/journal.ts'
 import { answerRequest, askPeer, type View } from '../../../node/adoption/peer-requests.ts'
 import { adopt } from '../../../node/cli/adopt-service.ts'
 import { withRightsOf } from '../../../node/os/owner-rights.ts'
@@ -39,6 +46,19 @@ describe('Z6: the journal of an adoption', () => {
     const journal: Journal = { format: 1, step: 'adopted', since: '2027-01-01T00:00:00.000Z', ...plan }
     writeFileSync(file, JSON.stringify(journal))
     assert.deepEqual(readJournal(data, 'Notes'), { journal, isForeign: false })
+  })
+
+  it('tells the peer when a command has ended while the service was not to run', () => {
+    const steps = ['copying', 'stopping', 'installing', 'adopted', 'restarting'] as const
+    const interrupted = () =>
+      steps.filter((step) => {
+        enterStep(data, 'Notes', plan, step)
+        return isInterrupted(data, 'Notes')
+      })
+    assert.deepEqual(interrupted(), ['stopping', 'installing', 'restarting'])
+    const lock = lockAdoption(data, 'Notes')
+    assert.deepEqual(interrupted(), [])
+    lock.close()
   })
 
   it('Z7: places of an earlier commit that overlap are not returned, since one copy is old', async () => {
