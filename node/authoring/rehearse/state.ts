@@ -14,6 +14,8 @@ import { STATE_FILE } from '../../host/object-state.ts'
 import { storeFile } from '../../store/data-directory.ts'
 import { openStore } from '../../store/store.ts'
 
+const COPY = 'a copy of its data directory: upstart backup DIR --data DATA'
+
 export interface HeldState {
   /** The original attempt directory. */
   directory: string
@@ -78,12 +80,13 @@ export async function withoutState(
   parents: readonly Envelope<Manifest>[],
   workDirectory: string
 ): Promise<FoundState> {
-  const log = logOf(upgrade.content.fleet, parents, upgrade)
-  const [changed] = lineagesOf(log, upgrade)
-  if (changed !== undefined)
-    throw new Refusal('Usage', `version ${upgrade.content.version} changes the state of ${changed}`, {
-      fix: 'name the --data directory of a stopped peer with --state'
+  const { version, classes } = upgrade.content
+  const changed = classes.find(({ from }) => from !== null)?.from
+  if (changed != null)
+    throw new Refusal('Usage', `version ${version} changes the state of ${changed}`, {
+      fix: `name the --data directory of a stopped peer with --state, or ${COPY}`
     })
+  const log = logOf(upgrade.content.fleet, parents, upgrade)
   const directory = await mkdtemp(join(workDirectory, 'nothing-'))
   const held = upgrade.content.classes.map(({ to }) => ({
     directory,
@@ -221,7 +224,7 @@ function keepStopped(data: string): () => void {
     database.close()
     if (((cause as { errcode?: number }).errcode ?? 0) % 256 === SQLITE_BUSY)
       throw new Refusal('Locked', `${data}: the peer is running`, {
-        fix: 'stop it, or give a copy of its data directory',
+        fix: `stop it, or give ${COPY}`,
         cause
       })
     // A killed peer left a journal, which a reader cannot roll back. The copy is rolled back when it is opened.
