@@ -1,11 +1,20 @@
 /** `upstart init --client` (SPEC C44): writes modules by which programs outside of the fleet call its classes over a gateway. */
+import { existsSync } from 'node:fs'
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { didYouMean } from '../../src/did-you-mean.ts'
 import { Refusal } from '../../src/errors.ts'
+import { releaseOf } from '../../src/upgrade/same-release.ts'
 import { type ClassInForce, classesInForce } from '../authoring/pack/former-code.ts'
-import { type ClientPlan, gatewayCommand, methodsForClients, typesFile, words } from '../authoring/types/client-plan.ts'
+import {
+  type ClientPlan,
+  gatewayCommand,
+  methodsForClients,
+  typesFile,
+  WRITTEN_BY,
+  words
+} from '../authoring/types/client-plan.ts'
 import { pythonClient } from '../authoring/types/python-client.ts'
 import { typescriptClient } from '../authoring/types/typescript-client.ts'
 import { unpackBundle } from '../bundles/archive.ts'
@@ -48,23 +57,20 @@ export async function initClient(connect: Connect, options: ClientOptions, termi
 async function writeClients(files: readonly UpgradeFile[], options: ClientOptions, work: string): Promise<Answer> {
   const { client: directory } = options
   const classes = classesInForce(files.map(({ envelope }) => envelope))
-  const written: string[] = []
+  const texts = new Map<string, string>()
   const notes: string[] = []
   const plans: ClientPlan[] = []
-  await mkdir(directory, { recursive: true }).catch(unwritable(directory))
   for (const name of chosen(options.class, [...classes.keys()])) {
-    const plan = await planOf(classes.get(name)!, files, work)
+    const { plan, lack } = await planOf(classes.get(name)!, files, work)
     plans.push(plan)
-    if (plan.types === undefined)
-      notes.push(`${name}: an earlier release has packed version ${plan.version}, so its types are unknown`)
-    for (const [file, text] of [
-      [`${words(name, '-')}.ts`, typescriptClient(plan)],
-      [`${words(name, '_')}.py`, pythonClient(plan)]
-    ] as const) {
-      await writeFile(join(directory, file), text).catch(unwritable(join(directory, file)))
-      written.push(file)
-    }
+    if (plan.types === undefined) notes.push(`${name}: ${lack}`)
+    texts.set(`${words(name, '-')}.ts`, typescriptClient(plan)).set(`${words(name, '_')}.py`, pythonClient(plan))
   }
+  const written = [...texts.keys()]
+  for (const file of written) await checkReplaceable(join(directory, file))
+  await mkdir(directory, { recursive: true }).catch(unwritable(directory))
+  for (const [file, text] of texts)
+    await writeFile(join(directory, file), text).catch(unwritable(join(directory, file)))
   const next = [gatewayCommand(...plans)]
   const lines = [
     `${directory}: ${plans.map(({ className, version }) => `${className} ${version}`).join(', ')}`,
@@ -86,18 +92,42 @@ function chosen(wanted: readonly string[] | undefined, known: readonly string[])
   )
 }
 
+/** The source of a class has the same name as its client. @throws Refusal if this command has not written the file */
+async function checkReplaceable(path: string): Promise<void> {
+  if (!existsSync(path) || (await readFile(path, 'utf8').catch(unwritable(path))).includes(WRITTEN_BY)) return
+  throw new Refusal('Usage', `${path} exists, and is no client that this command has written`, {
+    fix: 'name another directory with --client'
+  })
+}
+
+/** @returns `lack`: why there are no types, if there are none */
 async function planOf(
   { upgrade, entry }: ClassInForce,
   files: readonly UpgradeFile[],
   work: string
-): Promise<ClientPlan> {
-  const { hash, content } = entry
-  const directory = join(work, hash)
-  await unpackBundle(files.find(({ envelope }) => envelope.hash === hash)!.bundle(), directory, content.bundle)
-  const types = await readFile(join(directory, typesFile(upgrade.to)), 'utf8').catch((error: NodeJS.ErrnoException) => {
-    if (error.code === 'ENOENT') return undefined
-    throw error
-  })
+): Promise<{ plan: ClientPlan; lack: string }> {
+  const { version, replaces } = entry.content
+  // A rollback has the code of an earlier version, whose bundle has the types.
+  const packed = (replaces === undefined ? undefined : releaseOf(upgrade.object)) ?? version
+  const file = files.find(({ envelope }) =>
+    packed === version ? envelope.hash === entry.hash : envelope.content.version === packed
+  )
   const methods = methodsForClients(upgrade.interface, upgrade.access)
-  return { className: upgrade.to, version: content.version, methods, types }
+  if (file === undefined) {
+    const lack = `version ${version} brings back version ${packed}, so its types are unknown without that upgrade file; add it as --parent`
+    return { plan: { className: upgrade.to, version, methods, types: undefined }, lack }
+  }
+  const { hash, content } = file.envelope
+  const original = content.classes.find(({ to }) => to === upgrade.to)
+  // That version may be a rollback itself.
+  if (packed !== version && original !== undefined) {
+    const { plan, lack } = await planOf({ upgrade: original, entry: file.envelope }, files, work)
+    return { plan: { ...plan, version, methods }, lack }
+  }
+  const directory = join(work, hash)
+  if (!existsSync(directory)) await unpackBundle(file.bundle(), directory, content.bundle)
+  const path = join(directory, typesFile(upgrade.to))
+  const types = existsSync(path) ? await readFile(path, 'utf8') : undefined
+  const lack = `an earlier release has packed version ${version}, so its types are unknown`
+  return { plan: { className: upgrade.to, version, methods, types }, lack }
 }

@@ -421,6 +421,15 @@ async function writeVariables(upgrades: string, { file, text }: HostVariables): 
   return [`install -D -m 600 ${relative('.', draft)} ${file}`]
 }
 
+/** @throws Refusal if options ask for different things, of which all but one would be ignored */
+function checkOneTask(options: InitOptions): void {
+  const tasks = (['client', 'again', 'undo', 'repack'] as const).filter((name) => options[name] !== undefined)
+  if (tasks.length > 1)
+    throw new Refusal('Usage', `--${tasks[0]} and --${tasks[1]} exclude each other`, { fix: 'give one of them' })
+  if (options.class !== undefined && options.again !== undefined)
+    throw new Refusal('Usage', '--again writes all classes of a version', { fix: 'leave out --class' })
+}
+
 export function initCommands(program: Command, terminal: Terminal, connect: Connect): void {
   withAction<UndoOptions>(
     withSigning(
@@ -468,6 +477,7 @@ export function initCommands(program: Command, terminal: Terminal, connect: Conn
     ),
     terminal,
     async (options, [service = '.']) => {
+      checkOneTask(options)
       const { client } = options
       if (client !== undefined)
         return await (await import('./init-client.ts')).initClient(connect, { ...options, client }, terminal)

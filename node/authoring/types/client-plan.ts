@@ -37,6 +37,9 @@ export function methodsForClients({ methods }: Interface, access: Access | null 
 /** The file of a bundle with the types of a class. */
 export const typesFile = (className: string): string => `${className}.d.ts`
 
+/** In the first comment of each client. */
+export const WRITTEN_BY = 'Written by "upstart init --client".'
+
 /** BoxOffice → box-office */
 export const words = (name: string, between: string): string =>
   name.replaceAll(/(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])/g, between).toLowerCase()

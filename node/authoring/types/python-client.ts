@@ -1,6 +1,6 @@
 /** The module by which programs in Python call a class over a gateway, with the standard library alone (SPEC U21). */
 import type { Node } from '@babel/types'
-import { type ClientMethod, type ClientPlan, gatewayCommand } from './client-plan.ts'
+import { type ClientMethod, type ClientPlan, gatewayCommand, WRITTEN_BY } from './client-plan.ts'
 import { PythonTypes, pythonName } from './python-types.ts'
 import { SourceModule } from './source-module.ts'
 
@@ -74,7 +74,7 @@ export function pythonClient(plan: ClientPlan): string {
         ${result === 'None' ? '' : `answer: ${shown(result)} = `}self._call('${name}', ${isRepeatable ? 'True' : 'False'}, ${args})
 ${result === 'None' ? '' : '        return answer\n'}`
   )
-  return `"""Calls ${className} as callers of version ${version} do, whatever the fleet runs. Written by "upstart init --client".
+  return `"""Calls ${className} as callers of version ${version} do, whatever the fleet runs. ${WRITTEN_BY}
 
 A peer serves it by HTTP: ${gatewayCommand(plan)}
 

@@ -1,6 +1,6 @@
 /** The module by which programs in TypeScript call a class over a gateway, without any package (SPEC U21). */
 import type { Node } from '@babel/types'
-import { type ClientPlan, gatewayCommand } from './client-plan.ts'
+import { type ClientPlan, gatewayCommand, WRITTEN_BY } from './client-plan.ts'
 import { SourceModule } from './source-module.ts'
 
 /** The types of the client: those of the class, with promises. */
@@ -33,7 +33,7 @@ export function typescriptClient(plan: ClientPlan): string {
     ({ name, isRepeatable }) => `    ${name}: (...args) => call('${name}', ${isRepeatable}, args)`
   )
   return `/**
- * Calls ${className} as callers of version ${version} do, whatever the fleet runs. Written by "upstart init --client".
+ * Calls ${className} as callers of version ${version} do, whatever the fleet runs. ${WRITTEN_BY}
  *
  * A peer serves it by HTTP: ${gatewayCommand(plan)}
  *

@@ -15,7 +15,7 @@ import { releases } from '../../../harness/frozen-release.ts'
 import { FAR, testFleet } from '../../../src/upgrade/fleet.ts'
 import { runUpstart } from '../../cli/run-upstart.ts'
 import { releasedModule } from '../../forms/packed-histories.ts'
-import { packVersions } from '../../forms/packed-versions.ts'
+import { packVersions, rollbackOf } from '../../forms/packed-versions.ts'
 import { callingPeer } from '../../http/gateway/calling-peer.ts'
 import { writeSources } from '../pack/sets.ts'
 
@@ -184,6 +184,28 @@ except CallError as error:
     assert.match(await readFile(join(lib, 'hall.py'), 'utf8'), /def sell\(self, \*args: Any\) -> Any:/)
     const { stdout } = await promisify(execFile)('python3', ['-c', 'import hall; print(hall.Hall)'], { cwd: lib })
     assert.match(stdout, /Hall/)
+  })
+
+  it('C44: after a rollback the types are those of the version that it brings back', async () => {
+    const next = SOURCES['upgrade.ts']
+      .replace('version: 1', 'version: 2')
+      .replace("'./hall.ts'", "'./hall.ts', past: 'subtype'")
+    const source = await writeSources(join(directory, 'v2'), { ...SOURCES, 'upgrade.ts': next })
+    const first = join(directory, 'v1.upgrade')
+    const [second] = await packVersions(directory, [source], [first])
+    const lib = join(directory, 'back')
+    const newest = ['init', '--client', lib, '--parent', await rollbackOf(second!.file)]
+    assert.match((await runUpstart(newest)).out, /note: Hall: version 3 brings back version 1, .* add it as --parent/)
+    const { out } = await runUpstart([...newest, '--parent', first])
+    assert.match(out, /: Hall 3\n {2}hall\.ts\n {2}hall\.py\nprograms call/)
+    assert.match(await readFile(join(lib, 'hall.ts'), 'utf8'), /Promise<Page<Order>>/)
+  })
+
+  it('C44: the source of a class is not replaced by its client, and other tasks are not ignored', async () => {
+    const command = ['init', '--client', join(directory, 'v1'), '--parent', join(directory, 'v1.upgrade')]
+    assert.match((await runUpstart(command)).error, /v1\/hall\.ts exists, and is no client .*; name another directory/)
+    assert.equal(await readFile(join(directory, 'v1/hall.ts'), 'utf8'), SOURCES['hall.ts'])
+    assert.match((await runUpstart([...command, '--again', '2'])).error, /--client and --again exclude each other/)
   })
 
   it('U21: both are typed', async () => {
