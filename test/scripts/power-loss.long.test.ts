@@ -1,5 +1,7 @@
 import assert from 'node:assert/strict'
 import { addCuts, cutRun } from '../../scripts/src/power-loss/cut.ts'
+import { cutDaemon } from '../../scripts/src/power-loss/daemon.ts'
+import { fillDisks } from '../../scripts/src/power-loss/full-disk.ts'
 import { DiskModel, type Loss } from '../../scripts/src/power-loss/image.ts'
 import { cannotRecord, cutStore } from '../../scripts/src/power-loss/store.ts'
 import type { Step } from '../../scripts/src/power-loss/trace.ts'
@@ -32,6 +34,23 @@ describe('scripts/power-loss', () => {
     assert.deepEqual(broken, [])
     assert.equal(acknowledged, 2)
     assert.ok(disks > 500, `${disks} disks`)
+  })
+
+  it('M63: a peer that upgrades loses nothing in a cut, and leaves nothing behind', async function () {
+    this.timeout(900_000)
+    if (cannotRecord() !== undefined) this.skip() // lacks: strace, or the right to trace
+    const { broken, kinds, cutKinds } = await cutDaemon(1, 8, () => undefined)
+    assert.deepEqual(broken, [])
+    assert.ok(kinds > 50 && cutKinds === 6, `${cutKinds} of ${kinds} kinds of steps`)
+  })
+
+  it('M63: nor does it when its disk is full at any step, which is no fault of the version', async function () {
+    this.timeout(900_000)
+    const found = await fillDisks()
+    if (found === undefined) return this.skip() // lacks: the right to mount
+    assert.deepEqual(found.broken, [])
+    assert.equal(found.filled, 24)
+    assert.ok(found.postponed >= 15, `${found.postponed} upgrades were postponed`)
   })
 
   it('M63: a disk keeps what was synced, contents and names, and may lose or tear the rest', () => {

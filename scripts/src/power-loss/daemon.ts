@@ -1,27 +1,18 @@
 /**
- * Power cuts under a real peer (SPEC M63): a peer and what it hosts are recorded from its first start through an upgrade;
- * of moments drawn from all, disks as a cut may leave them are made, and a new peer is started on each. It must come up,
- * hold every write that was acknowledged, and reach every version that was.
+ * Power cuts under a real peer (SPEC M63): a peer and what it hosts are recorded from its first start through three upgrades. At
+ * chosen steps, disks as a cut may leave them are made, and a new peer is started on each. It must come up, reach every version that
+ * was acknowledged, hold every write that was, and leave nothing of other attempts behind.
  */
 import { spawnSync } from 'node:child_process'
-import {
-  existsSync,
-  mkdtempSync,
-  openSync,
-  readdirSync,
-  readFileSync,
-  renameSync,
-  rmSync,
-  writeFileSync,
-  writeSync
-} from 'node:fs'
+import { mkdtempSync, openSync, readdirSync, readFileSync, rmSync, writeSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
-import { INPUT } from '../../../node/host/state-files.ts'
+import { dirname, join, relative } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
 import { createPeer, type RunningPeer } from '../../../node/index.ts'
 import { Generator } from '../../../src/prng.ts'
-import { allAt, FIXTURES, LiveFleet, until } from '../../../test/harness/fleet.ts'
+import { LiveFleet } from '../../../test/harness/fleet.ts'
 import { testFleet } from '../../../test/src/upgrade/fleet.ts'
+import { audit, callNotes, reachHead, sourceOf, VERSIONS } from './audit.ts'
 import { DiskModel, type Loss, materialise } from './image.ts'
 import type { DiskCuts } from './store.ts'
 import { recorder, type Step, stepsIn } from './trace.ts'
@@ -34,40 +25,84 @@ interface Known {
   acknowledged: number[]
 }
 
-interface Recording {
-  data: string
-  folder: string
-  steps: Step[]
+export interface DaemonCuts extends DiskCuts {
+  /** Kinds of steps of the upgrades, and at how many of them the power went. */
+  kinds: number
+  cutKinds: number
 }
 
-function record(): Recording {
+/** @returns the data directory, which is removed, and the steps that made it */
+function record(): { data: string; steps: Step[] } {
   const folder = mkdtempSync(join(tmpdir(), 'upstart-cuts-'))
-  const [acknowledgements, trace] = ['acknowledged', 'trace'].map((name) => join(folder, name))
-  const [command, ...options] = recorder(trace!)
-  const { status, stdout, stderr } = spawnSync(
-    command!,
-    [...options, process.execPath, import.meta.filename, acknowledgements!],
-    {
-      maxBuffer: 1024 * 1024,
-      encoding: 'utf8'
-    }
-  )
-  if (status !== 0) throw new Error(`the program under record ended with ${status}: ${stderr}`)
-  const data = join(stdout.trim(), 'p0')
-  renameSync(data, join(folder, 'left'))
-  return { data, folder, steps: stepsIn(readFileSync(trace!, 'latin1'), data, acknowledgements!) }
+  try {
+    const [acknowledgements, trace] = [join(folder, 'acknowledged'), join(folder, 'trace')]
+    const [command, ...options] = recorder(trace)
+    const work = [process.execPath, import.meta.filename, folder]
+    const { status, stdout, stderr } = spawnSync(command!, [...options, ...work], { encoding: 'utf8' })
+    if (status !== 0) throw new Error(`the program under record ended with ${status}: ${stderr}`)
+    const data = join(stdout.trim(), 'p0')
+    const steps = stepsIn(readFileSync(trace, 'latin1'), data, acknowledgements)
+    checkModel(data, steps)
+    return { data, steps }
+  } finally {
+    rmSync(folder, { recursive: true, force: true })
+  }
 }
 
-export async function cutDaemon(seed: number, disks: number, told: (done: number) => void): Promise<DiskCuts> {
-  const { data, folder, steps } = record()
+/** A system call that the model does not know would make disks that no cut can leave, or hide a missing sync. */
+function checkModel(data: string, steps: readonly Step[]): void {
+  const model = new DiskModel(data)
+  for (const step of steps) model.apply(step)
+  const image = model.after('none', new Generator(1))
+  for (const entry of readdirSync(join(data, 'objects'), { recursive: true, withFileTypes: true })) {
+    const path = join(entry.parentPath, entry.name)
+    const isSame = entry.isDirectory() ? image.get(path) === null : image.get(path)?.equals(readFileSync(path))
+    if (isSame !== true) throw new Error(`the recorded steps do not lead to ${path} as it is`)
+  }
+}
+
+/**
+ * The steps by which upgrades make something durable or give it a name, by what they do to which file at which version. Each commit of
+ * the peer's own store is a kind by itself, since it may be that of a phase.
+ */
+function kindsOf(steps: readonly Step[], data: string): number[][] {
+  const kinds = new Map<string, number[]>()
+  let upgrade: string | undefined
+  for (const [index, step] of steps.entries()) {
+    if (step.what === 'acknowledge') {
+      if (step.text.startsWith('version ')) upgrade = step.text === 'version 1\n' ? undefined : step.text
+      if (step.text.startsWith('serves ')) upgrade = undefined
+      continue
+    }
+    if (upgrade === undefined || !['sync', 'sync all', 'rename', 'rmdir'].includes(step.what)) continue
+    const path = relative(data, step.path)
+    if (!path.startsWith('objects/') && path !== 'peer.sqlite') continue
+    const kind = `${upgrade} ${step.what} ${path === 'peer.sqlite' ? index : path}`
+    kinds.set(kind, [...(kinds.get(kind) ?? []), index])
+  }
+  return [...kinds.values()]
+}
+
+/** Three of four disks are cut at one kind of step after another, the rest and all further ones anywhere. */
+export async function cutDaemon(seed: number, disks: number, told: (done: number) => void): Promise<DaemonCuts> {
+  const { data, steps } = record()
   const random = new Generator(seed, 4)
-  const chosen = Map.groupBy(
-    Array.from({ length: disks }, () => random.below(steps.length)),
-    (index) => index
-  )
+  const kinds = kindsOf(steps, data)
+  const cutKinds = Math.min(kinds.length, Math.ceil(0.75 * disks))
+  const left = [...kinds]
+  const draw = (_: unknown, at: number): number =>
+    at < cutKinds ? random.pick(left.splice(random.below(left.length), 1)[0]!) : random.below(steps.length)
+  const chosen = Map.groupBy(Array.from({ length: disks }, draw), (index) => index)
   const model = new DiskModel(data)
   const known: Known = { version: 0, acknowledged: [] }
-  const result: DiskCuts = { disks: 0, steps: steps.length, acknowledged: 0, broken: [] }
+  const result: DaemonCuts = {
+    disks: 0,
+    steps: steps.length,
+    acknowledged: 0,
+    broken: [],
+    kinds: kinds.length,
+    cutKinds
+  }
   try {
     for (const [index, step] of steps.entries()) {
       model.apply(step)
@@ -79,14 +114,14 @@ export async function cutDaemon(seed: number, disks: number, told: (done: number
         rmSync(data, { recursive: true, force: true })
         result.disks += 1
         told(result.disks)
+        const what = 'path' in step ? `${step.what} ${relative(data, step.path)}` : step.what
         if (wrong !== undefined && result.broken.length < 8)
-          result.broken.push(`step ${index} (${step.what}), loss ${loss}, version ${known.version}: ${wrong}`)
+          result.broken.push(`step ${index} (${what}), loss ${loss}, version ${known.version}: ${wrong}`)
       }
     }
     return result
   } finally {
-    rmSync(folder, { recursive: true, force: true })
-    rmSync(join(data, '..'), { recursive: true, force: true })
+    rmSync(dirname(dirname(data)), { recursive: true, force: true })
   }
 }
 
@@ -94,34 +129,14 @@ function note(known: Known, said: string, result: DiskCuts): void {
   const [what, number] = said.split(' ')
   if (what === 'version') known.version = Number(number)
   if (what === 'insert') known.acknowledged.push(Number(number))
-  if (what !== 'try') result.acknowledged += 1
+  if (what !== 'serves') result.acknowledged += 1
 }
 
 async function wrongWith(data: string, { version, acknowledged }: Known): Promise<string | undefined> {
   let peer: RunningPeer | undefined
   try {
-    const started = await createPeer({ data, root: testFleet().rootBytes, sandbox: 'none' })
-    peer = started
-    const serves = () =>
-      started.status().objects['IntSet']?.serving === true ? started.status().objects['IntSet']!.version : 0
-    if (version > 0)
-      await until(
-        'it serves',
-        () => serves() >= version,
-        30_000,
-        () => started.status().objects
-      )
-    for (const element of acknowledged) {
-      const call = { class: 'IntSet', version: 1, method: 'contains', args: [element], timeoutMs: 20_000 }
-      if ((await started.call(call)) !== true) return `write ${element} is lost at version ${serves()}`
-    }
-    if (version > 0)
-      await until(
-        'nothing is left of earlier attempts',
-        () => started.status().objects['IntSet']!.phase === 'idle' && leftIn(data).length === 1,
-        30_000,
-        () => [started.status().objects, leftIn(data)]
-      )
+    peer = await createPeer({ data, root: testFleet().rootBytes, sandbox: 'none' })
+    if (version > 0) await audit(peer, data, await reachHead(peer, version), acknowledged)
     return undefined
   } catch (error) {
     return `${(error as Error).name}: ${(error as Error).message}`.slice(0, 600)
@@ -130,62 +145,33 @@ async function wrongWith(data: string, { version, acknowledged }: Known): Promis
   }
 }
 
-/** Directories of attempts, and copies in them. */
-function leftIn(data: string): string[] {
-  const object = join(data, 'objects/IntSet')
-  return readdirSync(object).flatMap((name) => [
-    name,
-    ...(existsSync(join(object, name, INPUT)) ? [`${name}/${INPUT}`] : [])
-  ])
-}
+/** Between two writes during an upgrade, ms. */
+const WRITE_MS = 50
 
-const WRITES = 12
-
-/** The same class with another form of its entries, which are converted while it serves. */
-const FORMED = `import { nextForm } from 'upstart-peer/forms'
-import Former from '${join(FIXTURES, 'v1/object.ts')}'
-export default class IntSet extends Former {
-  static form = nextForm(Former, { 'element/': { from: (x: number) => x, to: (x: number) => x } })
-}
-`
-
-/** The recorded program: a peer and its client. It installs a version, writes, upgrades while it writes, and never closes. */
-async function work(acknowledgements: string): Promise<void> {
-  const acknowledged = openSync(acknowledgements, 'a')
+/** The recorded program: a peer and its client. It installs a version, upgrades while it writes, and never closes. */
+async function work(folder: string): Promise<void> {
+  const acknowledged = openSync(join(folder, 'acknowledged'), 'a')
   const say = (text: string): void => void writeSync(acknowledged, `${text}\n`)
-  const fleet = await LiveFleet.create()
+  const fleet = await LiveFleet.create(0, false, folder)
   const peer = await fleet.embed('p0', null, { hosted: 'in processes' })
   const client = await fleet.client()
-  const insert = async (from: number, to: number): Promise<void> => {
-    for (let element = from; element <= to; element++) {
-      say(`try ${element}`)
-      await client.call({ class: 'IntSet', version: 1, method: 'insert', args: [element], timeoutMs: 60_000 })
-      say(`insert ${element}`)
-    }
+  let written = 0
+  const insert = async (): Promise<void> => {
+    written += 1
+    await callNotes(client, 1, 'insert', written)
+    say(`insert ${written}`)
   }
-  await client.injectUpgrade(await fleet.pack('', join(FIXTURES, 'v1')))
-  say('version 1')
-  await until('version 1 serves', () => allAt(peer.status(), 'IntSet', 1, 1), 60_000)
-  await insert(1, WRITES)
-  const upgrades = [
-    // Without a TF the new object goes on with a copy of the state.
-    await fleet.variant('plain', 'v1', [
-      ['version: 1', 'version: 2'],
-      ['schedule:', "past: 'subtype', schedule:"]
-    ]),
-    await fleet.variant('formed', 'v1', [['version: 1', 'version: 3']]),
-    await fleet.variant('direct', 'direct', [['version: 2', 'version: 4']])
-  ]
-  writeFileSync(join(fleet.directory, 'formed/object.ts'), FORMED)
-  for (const [index, source] of upgrades.entries()) {
-    const version = index + 2
-    const packed = fleet.pack('', source)
-    const writes = insert((2 * index + 1) * WRITES + 1, (2 * index + 2) * WRITES)
-    await client.injectUpgrade(await packed)
+  for (const version of VERSIONS) {
+    await client.injectUpgrade(await fleet.pack('', sourceOf(version)))
     say(`version ${version}`)
-    await until(`version ${version} serves`, () => allAt(peer.status(), 'IntSet', version, 1), 60_000)
-    await writes
-    await insert((2 * index + 2) * WRITES + 1, (2 * index + 3) * WRITES)
+    const reached = reachHead(peer, version).then(() => true)
+    if (version > 1) while (!(await Promise.race([reached, delay(WRITE_MS, false)]))) await insert()
+    await reached
+    await insert()
+    // Also waits for the removal of the old state.
+    await audit(peer, join(fleet.directory, 'p0'), version, [written])
+    say(`serves ${version}`)
+    await callNotes(client, version, 'file', 2 * version, 2 * version + 1)
   }
   console.log(fleet.directory)
   process.exit(0)

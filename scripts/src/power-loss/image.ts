@@ -94,6 +94,9 @@ export class DiskModel {
       }
       case 'sync':
         return this.#sync(step.path)
+      case 'sync all':
+        for (const path of [...this.#names.keys()]) this.#sync(path)
+        return
       case 'acknowledge':
         return
       default:

@@ -1,12 +1,16 @@
 /**
  * Power cuts: `main.ts [POINTS] [SEED]` in simulated fleets, until the power went so often; `main.ts --disks [PEERS] [SEED]`
- * under the real store and real peers. Prints how often at which step; exits with 1 if anything was lost.
+ * under the real store and real peers, and full disks under those. Prints how often at which step; exits with 1 if anything was lost.
  */
 
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import type { Cuts } from '../../../sim/machine/power-loss.ts'
 import { commitOf } from '../../../sim/runs/git-commit.ts'
 import { addCuts, cutRun } from './cut.ts'
 import { cutDaemon } from './daemon.ts'
+import { fillDisks } from './full-disk.ts'
 import { cannotRecord, cutStore, type DiskCuts } from './store.ts'
 
 /** Commits of one recorded store: some twenty steps each, eight disks a step. */
@@ -61,8 +65,30 @@ async function onDisks(): Promise<boolean> {
   const isStoreBroken = say('the store', cutStore(first, COMMITS))
   const peers = await cutDaemon(first, wanted, (done) => process.stderr.write(`\r${done} of ${wanted} peers started`))
   process.stderr.write('\n')
-  return say('a peer that upgrades while it is written to', peers) || isStoreBroken
+  const kinds = `cut at ${peers.cutKinds} of ${peers.kinds} kinds of steps`
+  return say(`a peer that upgrades while it is written to, ${kinds}`, peers) || isStoreBroken
+}
+
+async function onFullDisks(): Promise<boolean> {
+  const found = await fillDisks((filled) => process.stderr.write(`\r${filled} full disks`))
+  if (found === undefined) {
+    console.log('full disks skipped: this program may not mount a file system')
+    return false
+  }
+  const { filled, postponed, acknowledged, broken } = found
+  process.stderr.write('\n')
+  for (const one of broken) console.log(`  ${one}`)
+  const outcome = `${postponed} upgrades postponed, ${broken.length === 0 ? 'none' : 'one'} broken`
+  console.log(`full disks: before ${filled} steps with ${acknowledged} acknowledgements, ${outcome}; ${took()}`)
+  return broken.length > 0
+}
+
+if (isOnDisks) {
+  // Else the processes of each peer would compile this program again.
+  const compiled = mkdtempSync(join(tmpdir(), 'upstart-compiled-'))
+  process.env['NODE_COMPILE_CACHE'] ??= compiled
+  process.on('exit', () => rmSync(compiled, { recursive: true, force: true, maxRetries: 5 }))
 }
 
 // Processes that peers hosted may still be on their way out.
-process.exit((isOnDisks ? await onDisks() : simulated()) ? 1 : 0)
+process.exit((isOnDisks ? [await onDisks(), await onFullDisks()].includes(true) : simulated()) ? 1 : 0)

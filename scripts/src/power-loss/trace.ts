@@ -1,4 +1,5 @@
 /** The changes that a recorded program made to a directory, from the lines of `strace -f -y -xx`. */
+import { resolve } from 'node:path'
 
 /** One change of the file system below the watched directory, or a promise that earlier ones are durable. */
 export type Step =
@@ -13,11 +14,13 @@ export type Step =
   | { what: 'unlink' | 'mkdir' | 'rmdir'; path: string }
   /** Of a file: its contents; of a directory: the names in it. */
   | { what: 'sync'; path: string }
+  /** Of the whole file system that has the path. */
+  | { what: 'sync all'; path: string }
   /** The program acknowledged all that it was asked for so far. */
   | { what: 'acknowledge'; text: string }
 
 const SYSTEM_CALLS =
-  'openat,write,pwrite64,writev,pwritev,fsync,fdatasync,rename,renameat,renameat2,unlink,unlinkat,rmdir,ftruncate,mkdir,mkdirat,link,linkat,copy_file_range,sendfile,ioctl'
+  'openat,write,pwrite64,writev,pwritev,fsync,fdatasync,syncfs,rename,renameat,renameat2,unlink,unlinkat,rmdir,ftruncate,mkdir,mkdirat,link,linkat,copy_file_range,sendfile,ioctl'
 
 /** `strace` and its options; the program's own command line follows. */
 export const recorder = (trace: string): string[] => [
@@ -33,15 +36,16 @@ const described = (line: string): string[] =>
   [...line.matchAll(/\d+<((?:\\x[0-9a-f]{2})+)>/g)].map(([, hex]) => text(hex!))
 
 /** strace prints a call in two parts where another thread made one meanwhile. */
-function whole(lines: string): string[] {
+function whole(lines: string): [thread: string, call: string][] {
   const begun = new Map<string, string>()
-  const calls: string[] = []
+  const calls: [string, string][] = []
   for (const line of lines.split('\n')) {
     const [, thread, rest] = /^(\d+)\s+(.*)$/.exec(line) ?? []
     if (thread === undefined || rest === undefined) continue
     if (rest.endsWith('<unfinished ...>')) begun.set(thread, rest.slice(0, -'<unfinished ...>'.length))
-    else if (rest.startsWith('<... ')) calls.push((begun.get(thread) ?? '') + rest.replace(/^<\.\.\. \w+ resumed>/, ''))
-    else calls.push(rest)
+    else if (rest.startsWith('<... '))
+      calls.push([thread, (begun.get(thread) ?? '') + rest.replace(/^<\.\.\. \w+ resumed>/, '')])
+    else calls.push([thread, rest])
   }
   return calls
 }
@@ -51,10 +55,18 @@ export function stepsIn(lines: string, directory: string, acknowledgements: stri
   const steps: Step[] = []
   const within = (path: string | undefined): path is string =>
     path !== undefined && (path === directory || path.startsWith(`${directory}/`))
-  for (const call of whole(lines)) {
-    const [, name, rest, result] = /^(\w+)\((.*?)\s*\)\s+=\s+(-?\d+)/.exec(call) ?? []
+  /** Thread and descriptor → what it opened last under that number. */
+  const opened = new Map<string, string>()
+  for (const [thread, call] of whole(lines)) {
+    const [, name, rest, result, path] = /^(\w+)\((.*?)\s*\)\s+=\s+(-?\d+)(?:<([^>]*)>)?/.exec(call) ?? []
     if (name === undefined || rest === undefined || Number(result) < 0) continue
-    const step = stepOf(name, rest, Number(result))
+    // The copier reaches files through directories that it holds open.
+    const placeOf = (hex: string): string =>
+      resolve(
+        text(hex).replace(/^\/proc\/self\/fd\/(\d+)/, (link, number) => opened.get(`${thread} ${number}`) ?? link)
+      )
+    const step = stepOf(name, rest, Number(result), placeOf)
+    if (name === 'openat' && path !== undefined) opened.set(`${thread} ${result}`, text(path))
     if (step?.what === 'write' && step.path === acknowledgements)
       steps.push({ what: 'acknowledge', text: step.bytes.toString() })
     else if (step !== undefined && 'path' in step && within(step.path)) steps.push(step)
@@ -62,8 +74,8 @@ export function stepsIn(lines: string, directory: string, acknowledgements: stri
   return steps
 }
 
-function stepOf(name: string, rest: string, result: number): Step | undefined {
-  const [from, to] = strings(rest).map(text)
+function stepOf(name: string, rest: string, result: number, placeOf: (hex: string) => string): Step | undefined {
+  const [from, to] = name.includes('write') ? [] : strings(rest).map(placeOf)
   const [file, other] = described(rest)
   switch (name) {
     case 'openat':
@@ -88,6 +100,8 @@ function stepOf(name: string, rest: string, result: number): Step | undefined {
     case 'fsync':
     case 'fdatasync':
       return { what: 'sync', path: file! }
+    case 'syncfs':
+      return { what: 'sync all', path: file! }
     case 'copy_file_range':
       return { what: 'copy', from: file!, path: other!, length: result }
     case 'sendfile':

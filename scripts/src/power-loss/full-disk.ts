@@ -1,0 +1,216 @@
+/**
+ * Full disks under a real peer (SPEC M63): its disk is filled just before one step of an upgrade, for each step and each way to a new
+ * state, while a client writes. The upgrade ends or is postponed; no version is blamed, no write is lost, and nothing is left behind.
+ */
+import { execFileSync } from 'node:child_process'
+import { rmSync } from 'node:fs'
+import { join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
+import { pino } from 'pino'
+import { configurationSchema } from '../../../node/config/settings.ts'
+import { type RunningPeer, startPeer } from '../../../node/daemon/daemon.ts'
+import type { Host, ObjectProcess, TransformProcess } from '../../../node/host/host.ts'
+import { ProcessHost } from '../../../node/host/process-host.ts'
+import { CallError } from '../../../src/errors.ts'
+import { LiveFleet, until } from '../../../test/harness/fleet.ts'
+import { type SmallDisk, smallDisk } from '../../../test/node/store/small-disk.ts'
+import { audit, callNotes, NOTES, reachHead, sourceOf, VERSIONS } from './audit.ts'
+
+/** Somewhat more than the reserve that a copy must leave. */
+const DISK_MIB = 96
+const WRITE_MS = 20
+
+/** In their order, by the names of the host's methods. `last`: the round of changes when the object has stopped. */
+const STEPS = ['warmTransform', 'copyFiles', 'copyStore', 'convert', 'follow', 'last', 'run', 'start'] as const
+type StepName = (typeof STEPS)[number]
+
+export interface FullDisks {
+  /** Times that the disk was filled, and upgrades that were postponed for it. */
+  filled: number
+  postponed: number
+  acknowledged: number
+  broken: string[]
+}
+
+/** A host that calls back before each step of an upgrade. */
+class WatchedHost extends ProcessHost {
+  onStep: (step: StepName) => void = () => undefined
+  #isStopped = false
+
+  #before<Args extends unknown[], Result>(step: () => StepName, run: (...args: Args) => Result) {
+    return (...args: Args): Result => {
+      this.onStep(step())
+      return run(...args)
+    }
+  }
+
+  override async warm(...[plan, outward]: Parameters<Host['warm']>): Promise<ObjectProcess> {
+    const object = await super.warm(plan, outward)
+    const stop = object.stop.bind(object)
+    object.stop = (...args) => {
+      this.#isStopped = true
+      return stop(...args)
+    }
+    if (plan.ahead) object.start = this.#before(() => 'start', object.start.bind(object))
+    return object
+  }
+
+  override async warmTransform(...args: Parameters<Host['warmTransform']>): Promise<TransformProcess> {
+    this.#isStopped = false
+    this.onStep('warmTransform')
+    const transform = await super.warmTransform(...args)
+    const following = transform.following!
+    return {
+      ...transform,
+      run: this.#before(() => 'run', transform.run),
+      following: {
+        ...following,
+        copyFiles: this.#before(() => 'copyFiles', following.copyFiles),
+        copyStore: this.#before(() => 'copyStore', following.copyStore),
+        convert: this.#before(() => 'convert', following.convert),
+        follow: this.#before(() => (this.#isStopped ? 'last' : 'follow'), following.follow)
+      }
+    }
+  }
+}
+
+class Trial {
+  readonly result: FullDisks = { filled: 0, postponed: 0, acknowledged: 0, broken: [] }
+  readonly #fleet: LiveFleet
+  readonly #disk: SmallDisk
+  readonly #data: string
+  readonly #acknowledged: number[] = []
+  #written = 0
+
+  constructor(fleet: LiveFleet, disk: SmallDisk) {
+    this.#fleet = fleet
+    this.#disk = disk
+    this.#data = join(disk.directory, 'p0')
+  }
+
+  /** Each try has a peer of its own, which does not wait for the half minute of a postponement. */
+  async #withPeer(onStep: WatchedHost['onStep'], use: (peer: RunningPeer) => Promise<void>): Promise<void> {
+    const compiledDirectory = join(this.#fleet.directory, 'compiled')
+    const host = new WatchedHost({ directory: join(this.#data, 'host'), sandbox: 'none', compiledDirectory })
+    host.onStep = onStep
+    const settings = configurationSchema.parse({ data: this.#data, http: 'off', root: 'given as bytes' })
+    const { rootBytes } = this.#fleet.keys
+    const peer = await startPeer({ ...settings, rootBytes, log: pino({ level: 'silent' }), host })
+    await use(peer).finally(() => peer.close())
+  }
+
+  async #inject(peer: RunningPeer, version: number): Promise<void> {
+    if (peer.status().head.version >= version) return
+    if (version > 1) await callNotes(peer, version - 1, 'file', 2 * version, 2 * version + 1)
+    const client = await this.#fleet.client(peer.addresses())
+    await client.injectUpgrade(await this.#fleet.pack('', sourceOf(version)))
+    await client.close()
+  }
+
+  async #write(peer: RunningPeer, over: AbortSignal): Promise<void> {
+    while (!over.aborted) {
+      this.#written += 1
+      try {
+        await peer.call({ class: NOTES, version: 1, method: 'insert', args: [this.#written], timeoutMs: 1_000 })
+        this.#acknowledged.push(this.#written)
+        this.result.acknowledged += 1
+      } catch (error) {
+        // The object finds no room either.
+        if (!(error instanceof CallError)) throw error
+      }
+      await delay(WRITE_MS)
+    }
+  }
+
+  /** Tries the upgrade with a disk that is full from this step on. @returns whether it has succeeded all the same */
+  async #tryAt(version: number, step: StepName): Promise<boolean> {
+    let disk: 'empty' | 'full' | 'freed' = 'empty'
+    const onStep = (reached: StepName): void => {
+      if (reached !== step || disk !== 'empty') return
+      disk = 'full'
+      this.#disk.fill(0)
+      this.result.filled += 1
+    }
+    let isUpgraded = false
+    await this.#withPeer(onStep, async (peer) => {
+      const object = () => peer.status().objects[NOTES]!
+      await until('it serves', () => peer.status().objects[NOTES]?.serving === true, 60_000, object)
+      const over = new AbortController()
+      const writes = this.#write(peer, over.signal)
+      try {
+        await this.#inject(peer, version)
+        const hasAlarm = () => peer.status().alarms.some(({ name }) => /^Upgrade(Postponed|Failed)$/.test(name))
+        await until('the attempt ends', () => hasAlarm() || object().version === version, 60_000, object)
+        if (disk !== 'full') throw new Error('the step was not reached')
+      } finally {
+        disk = 'freed'
+        this.#disk.free()
+        over.abort()
+        await writes
+      }
+      await until('it serves again', () => object().serving && /idle|waiting/.test(object().phase), 60_000, object)
+      if (object().failed.length > 0) throw new Error(`the version is blamed: ${object().failed[0]!.reason}`)
+      isUpgraded = object().version === version
+      if (!isUpgraded) this.result.postponed += 1
+      await audit(peer, this.#data, object().version, this.#acknowledged)
+    })
+    return isUpgraded
+  }
+
+  /** @returns a function that brings back the data of the stopped peer as it is now */
+  #save(): () => void {
+    const [saved, writes] = [join(this.#fleet.directory, 'saved'), this.#acknowledged.length]
+    const replace = (from: string, to: string): void => {
+      rmSync(to, { recursive: true, force: true })
+      execFileSync('cp', ['-a', from, to])
+    }
+    replace(this.#data, saved)
+    return () => {
+      replace(saved, this.#data)
+      this.#acknowledged.length = writes
+    }
+  }
+
+  async #upgrade(version: number): Promise<void> {
+    await this.#withPeer(
+      () => undefined,
+      async (peer) => {
+        await this.#inject(peer, version)
+        await audit(peer, this.#data, await reachHead(peer, version), this.#acknowledged)
+      }
+    )
+  }
+
+  async run(told: (filled: number) => void): Promise<void> {
+    await this.#upgrade(1)
+    for (const version of VERSIONS.slice(1)) {
+      for (const step of STEPS) {
+        try {
+          const restore = this.#save()
+          // The room that the peer has in reserve may suffice. Later steps need the old version again.
+          if (await this.#tryAt(version, step)) restore()
+        } catch (error) {
+          this.result.broken.push(`version ${version}, full before ${step}: ${(error as Error).message}`.slice(0, 600))
+          return
+        }
+        told(this.result.filled)
+      }
+      await this.#upgrade(version)
+    }
+  }
+}
+
+/** @returns undefined where this program may not mount a file system */
+export async function fillDisks(told: (filled: number) => void = () => undefined): Promise<FullDisks | undefined> {
+  const disk = smallDisk(DISK_MIB)
+  if (disk === undefined) return undefined
+  const fleet = await LiveFleet.create()
+  try {
+    const trial = new Trial(fleet, disk)
+    await trial.run(told)
+    return trial.result
+  } finally {
+    await fleet.close()
+    disk.remove()
+  }
+}
