@@ -186,6 +186,7 @@ class DataCopier {
     const pass = new Pass({
       owner: 'original',
       copied: this.#copied,
+      replacesFiles: true,
       isFollowed: (path) => isPlace(path.slice(below)),
       isLeftOut: (path) => this.#isOfUpgrade(path.slice(below)),
       ...(objects === 'paused' ? { isLast: true } : { isBesideObject: true })

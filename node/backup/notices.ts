@@ -1,8 +1,8 @@
-/** Tells the processes of a peer's objects that a backup copies their state (`backup-notice.ts`). */
+/** Tells the processes of a peer's objects that a backup copies their state, so that each leaves the file of its store as it is (SPEC D34). */
 import { closeSync, constants, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { BACKUP_NOTICE, NOTICE_MS } from '../host/backup-notice.ts'
 import { openEntry } from '../host/mirror.ts'
+import { BACKUP_NOTICE, NOTICE_MS } from '../host/object-state.ts'
 import { WORK_PREFIX } from '../host/process-mark.ts'
 import { bytePath } from '../os/byte-paths.ts'
 import { HeldDirectory } from '../os/held-directory.ts'

@@ -3,7 +3,7 @@
  * process that makes it. Both are prepared while the old object serves.
  */
 import { readdir, stat } from 'node:fs/promises'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { Refusal, type RefusalName } from '../../src/errors.ts'
 import type { Value } from '../../src/versions/author-api.ts'
 import type { NotStarted, ObjectProcess, TransformProcess } from '../host/host.ts'
@@ -103,6 +103,8 @@ export class UpgradeAttempt {
     this.#copying = (async () => {
       await process?.kill()
       if (old !== undefined) await this.#copyState(old, future)
+      // It waits for its upgrade now, and `status` says why.
+      this.#init.progress(0)
       if (this.#state.name === 'following') this.#keepUp(this.#state.copy)
     })()
     await this.#copying
@@ -144,7 +146,7 @@ export class UpgradeAttempt {
   async #transformBeside({ attempt, version }: Running, future: readonly number[]): Promise<TransformProcess> {
     const old = this.#init.directoryOf(attempt)
     // Before the old object stops, so that a lack of space causes no downtime.
-    if (this.#state.name === 'empty') await checkSpace(old, old, this.#init.reserveBytes)
+    if (this.#state.name === 'empty') await checkSpace(old, dirname(old), this.#init.reserveBytes)
     return await this.#transformOf({ attempt, version, future })
   }
 
@@ -270,6 +272,7 @@ export class UpgradeAttempt {
     this.interrupt()
     const ended = this.#state.name === 'abandoned' ? this.#state.ended : undefined
     await Promise.allSettled([this.#process?.kill(), ended, this.#copying])
+    this.#init.progress(0)
   }
 
   get #isAbandoned(): boolean {

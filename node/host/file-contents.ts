@@ -2,7 +2,7 @@
  * Contents of files, part by part (SPEC H8). Holes are neither read nor written: a database may map a file that is a thousand times as
  * long as its data. Between two parts the process handles signals.
  */
-import { constants, copyFileSync, fdatasync, fstatSync, ftruncateSync, readSync, writeSync } from 'node:fs'
+import { constants, copyFileSync, fdatasync, fstatSync, ftruncateSync, readSync, type Stats, writeSync } from 'node:fs'
 import { promisify } from 'node:util'
 import { yieldTurn } from '../os/event-loop.ts'
 import { fileCalls } from '../os/file-calls.ts'
@@ -93,19 +93,26 @@ export async function copyContents(source: number, target: number, init: Content
   if (fstatSync(target).size !== size) ftruncateSync(target, size)
 }
 
-/** File systems that have refused to share blocks, as pairs of devices. */
-const separate = new Set<string>()
+/** Pairs of devices → whether the last copy from one to the other shared its blocks. */
+const sharing = new Map<string, boolean>()
+/** A smaller file is compared as fast as it is replaced. */
+const LEAST_REPLACED_BYTES = 8 * CHUNK_BYTES
+
+/** Whether a new copy of a changed file takes less time than finding its differences: it would share the blocks of the original. */
+export const isReplacedFaster = (source: Stats, copy: Stats): boolean =>
+  source.size >= LEAST_REPLACED_BYTES && sharing.get(`${source.dev} ${copy.dev}`) === true
 
 function isCloned(source: number, target: number): boolean {
   if (process.platform !== 'linux') return false
   const devices = `${fstatSync(source).dev} ${fstatSync(target).dev}`
-  if (separate.has(devices)) return false
+  if (sharing.get(devices) === false) return false
   try {
     copyFileSync(`/proc/self/fd/${source}`, `/proc/self/fd/${target}`, constants.COPYFILE_FICLONE_FORCE)
+    sharing.set(devices, true)
     return true
   } catch {
     // The copy that follows fails for the same reason if it is another one.
-    separate.add(devices)
+    sharing.set(devices, false)
     return false
   }
 }

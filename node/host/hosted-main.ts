@@ -13,7 +13,6 @@ import { Encoded } from '../encoding/encoded-value.ts'
 import type { LentConnection, Returned } from '../http1/lent-connection.ts'
 import { lacksSpace } from '../os/system-errors.ts'
 import { ArrivingClients, type ClientHandle } from './arriving-clients.ts'
-import { watchBackups } from './backup-notice.ts'
 import type { CallerSideObjects } from './caller-side-objects.ts'
 import { countdown } from './deadlines.ts'
 import {
@@ -34,7 +33,7 @@ import {
   type RuntimeOutward,
   runSchedule
 } from './object-runtime.ts'
-import type { StateChanges } from './object-state.ts'
+import { type StateChanges, watchBackups } from './object-state.ts'
 import type { ThrownErrors } from './thrown-errors.ts'
 import type { Transform } from './transform.ts'
 import { runObjectOnce, runTransformOnce } from './warm-up.ts'

@@ -33,7 +33,7 @@ import type { Owner } from '../os/owner-rights.ts'
 import { lacksSpace, obstacle } from '../os/system-errors.ts'
 import type { CopiedFiles } from './copied-files.ts'
 import { copyAttributes, secondsOf } from './file-attributes.ts'
-import { type ContentsInit, copyContents, copyDifferences, hasSameContents } from './file-contents.ts'
+import { type ContentsInit, copyContents, copyDifferences, hasSameContents, isReplacedFaster } from './file-contents.ts'
 import { syncAll } from './file-sync.ts'
 
 /** A file or directory, and the path of its copy in the state directory. An empty one stands for that whole directory. */
@@ -128,6 +128,8 @@ interface PassInit extends CopyInit {
   except?: string
   /** No later pass needs to know what this one has copied, which takes a sync of each original. @default false */
   isLast?: boolean
+  /** Whether a large file that has changed is copied again where that shares its blocks. All of it counts as changed. @default false */
+  replacesFiles?: boolean
 }
 
 /** A name in a directory that is held open. */
@@ -384,6 +386,10 @@ export class Pass {
 
   async #copyOpened(file: number, from: Place, to: Place, source: Stats, present: Stats | undefined): Promise<void> {
     let target = present
+    if (target !== undefined && this.#init.replacesFiles === true && isReplacedFaster(source, target)) {
+      this.#remove(to, target)
+      target = undefined
+    }
     // The other names of the copy would change with it.
     if (target !== undefined && target.nlink > 1) {
       const held = openReadable(to.directory.at(to.name))

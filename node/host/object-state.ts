@@ -3,7 +3,7 @@
  * `files/<link>/`. Every commit is synced before it returns. Only one process at a time can open the state.
  */
 
-import { statSync } from 'node:fs'
+import { lstatSync, statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import type { DatabaseSync, StatementSync } from 'node:sqlite'
 import { CallError, Refusal } from '../../src/errors.ts'
@@ -426,4 +426,37 @@ function checkedValue(key: string, value: Value): Uint8Array {
     'PayloadTooLarge',
     `the value of ${key} has ${bytes.length} bytes; at most ${MAX_VALUE_BYTES} are kept under one key`
   )
+}
+
+/**
+ * A backup tells the processes of objects that it copies their state by a file of this name in the working directory of each (SPEC
+ * D34). That only shortens its pause: a backup is whole also where the notice is not seen, as by earlier releases.
+ */
+export const BACKUP_NOTICE = 'backup'
+/** A backup writes the file again and again. One that is older was left by a backup that was killed, ms. */
+export const NOTICE_MS = 30_000
+/** An object that commits thousands of times a second looks only so often, ms. */
+const NOTICE_POLL_MS = 20
+
+/** @returns a function that tells whether a backup runs */
+export function watchBackups(workDirectory: string): () => boolean {
+  const file = join(workDirectory, BACKUP_NOTICE)
+  let [isNoticed, pollAt] = [false, 0]
+  return () => {
+    const now = performance.now()
+    if (now < pollAt) return isNoticed
+    pollAt = now + NOTICE_POLL_MS
+    isNoticed = isFresh(file)
+    return isNoticed
+  }
+}
+
+function isFresh(file: string): boolean {
+  try {
+    const status = lstatSync(file, { throwIfNoEntry: false })
+    return status !== undefined && Math.abs(Date.now() - status.mtimeMs) < NOTICE_MS
+  } catch {
+    // The object's code may have closed its working directory, which must not fail its commit.
+    return false
+  }
 }

@@ -3,7 +3,7 @@
  * state is never written to, so that an interrupted transform leaves incomplete files in the new directory only. Most is copied while
  * the old object still serves.
  */
-import { readdirSync, realpathSync, renameSync, rmdirSync, rmSync, statSync } from 'node:fs'
+import { existsSync, readdirSync, realpathSync, renameSync, rmdirSync, rmSync, statSync } from 'node:fs'
 import { basename, dirname, join, relative } from 'node:path'
 import { Refusal } from '../../src/errors.ts'
 import type { TransformFunction, Value } from '../../src/versions/author-api.ts'
@@ -128,14 +128,23 @@ export class Transform {
     else {
       checkRoom(newDirectory, this.#copied!.bytes, reserveBytes)
       await this.#transform(this.#code)
-      // A copy that has followed its object is removed with the old state, when the new one serves.
-      if (!hasStore || pass.hasMovedLinks) await removeTree(this.#input)
+      if (hasStore && !pass.hasMovedLinks) this.#setInputAside()
+      else await removeTree(this.#input)
       // The transform may have moved links that lead into its input.
       if (pass.hasMovedLinks) redirectLinks(newDirectory, [{ from: this.#input, to: newDirectory }])
       await syncTree(newDirectory, INPUT)
     }
     syncNow(dirname(newDirectory))
     return this.#unkeptIn(pass)
+  }
+
+  /**
+   * A copy that has followed its object is removed with the old state, when the new one serves. A new state that still refers to its
+   * files must fail before the commit, though.
+   */
+  #setInputAside(): void {
+    const files = filesOf(this.#input, '')
+    if (existsSync(files)) renameSync(files, join(this.#input, 'used'))
   }
 
   /** Makes the copy equal to the old state. */
@@ -229,7 +238,14 @@ export class Transform {
     const moves = movesOf(oldDirectory, to)
     const { files, progress } = this.#copied!
     const pace = moment === 'last' ? { isLast: true } : { isBesideObject: true, onCopied: progress.onCopied }
-    return new Pass({ owner: 'original', except: packagesIn(oldDirectory), copied: files, moves, ...pace })
+    return new Pass({
+      owner: 'original',
+      except: packagesIn(oldDirectory),
+      copied: files,
+      moves,
+      replacesFiles: true,
+      ...pace
+    })
   }
 
   /** Without a TF the new object goes on with the copy, and `initial` creates the state of the past SO. */

@@ -1,5 +1,6 @@
 /** SPEC Z4: a copy becomes equal to its source by content. */
 import assert from 'node:assert/strict'
+import { randomBytes } from 'node:crypto'
 import {
   chmodSync,
   chownSync,
@@ -21,6 +22,7 @@ import { CopiedFiles } from '../../../node/host/copied-files.ts'
 import { syncNow, syncTree } from '../../../node/host/file-sync.ts'
 import { mirror, Pass, withCompanions } from '../../../node/host/mirror.ts'
 import { takeRightsOf } from '../../../node/os/owner-rights.ts'
+import { quotaDisk } from '../store/quota-disk.ts'
 
 describe('Z4: mirror', () => {
   let place: string
@@ -35,6 +37,25 @@ describe('Z4: mirror', () => {
     symlinkSync('notes', join(from, 'link'))
   })
   afterEach(() => rmSync(place, { recursive: true, force: true }))
+
+  it('H8: a large file that has changed is not compared where a new copy shares its blocks', async function () {
+    this.timeout(60_000)
+    const disk = quotaDisk(200)
+    if (disk === undefined) return this.skip() // lacks: btrfs-progs and the right to mount
+    try {
+      const [file, copy] = [join(disk.directory, 'file'), join(disk.directory, 'copy')]
+      writeFileSync(file, randomBytes(10_000_000))
+      for (const head of ['one', 'two']) {
+        writeFileSync(file, head, { flag: 'r+' })
+        const pass = new Pass({ replacesFiles: true })
+        await pass.copy(file, copy)
+        assert.equal(pass.result.changedBytes, 10_000_000)
+        assert.ok(readFileSync(copy).equals(readFileSync(file)))
+      }
+    } finally {
+      disk.remove()
+    }
+  })
 
   it('writes only what differs, whatever its size and time say, and removes what is gone', async () => {
     const first = await mirror([{ from, to }])
