@@ -1,11 +1,13 @@
-/** Calls that wait while an object is upgraded or restarted (SPEC D23). */
+/** The calls of one object (SPEC D23): they go to the process that serves it, and wait in a queue while it is upgraded or restarted. */
 
 import { CallError } from '../../src/errors.ts'
 import { HTTP_METHOD } from '../../src/http-method.ts'
 import type { Value } from '../../src/versions/author-api.ts'
 import type { CallSignal } from '../calls/call.ts'
-import type { HostCall } from '../host/host.ts'
+import type { Encoded } from '../encoding/encoded-value.ts'
+import type { HostCall, ObjectProcess } from '../host/host.ts'
 import { type SlotHolder, SlotPool } from '../network/slot-pool.ts'
+import type { PassedRequests } from './passed-requests.ts'
 
 /** Calls that may wait for one object. Beyond it the caller with the most waiting calls loses its first one. */
 const MAX_WAITING = 1024
@@ -13,7 +15,7 @@ const MAX_WAITING = 1024
 const MAX_WAIT_MS = 5_000
 
 /** The longest wait where another member of the group serves: its callers need not wait for this one. */
-export const WAIT_BESIDE_OTHERS_MS = 100
+const WAIT_BESIDE_OTHERS_MS = 100
 
 /** Time reserved for the answer, which must arrive before the caller's deadline. */
 const MARGIN_MS = 100
@@ -24,7 +26,7 @@ export function maxWaitMs(leftMs: number): number {
 }
 
 /** Whether a call continues a raw HTTP request that the object has begun. Such calls go to that object also while it stops (D29). */
-export function isContinued({ method, args }: HostCall): boolean {
+function isContinued({ method, args }: HostCall): boolean {
   if (method !== HTTP_METHOD) return false
   const { step, more } = ((args.value as Value[])[0] ?? {}) as { step?: string; more?: boolean }
   return step === 'write' || step === 'read' || step === 'cancel' || (step === 'open' && more === true)
@@ -114,5 +116,199 @@ export class CallQueue {
     return new CallError('Unavailable', `${this.#object} does not serve now: ${why}; not executed`, {
       retryAfterMs: 100
     })
+  }
+}
+
+/** Bound on answering the calls that waited for an upgrade, before the core receives its end. */
+const CATCH_UP_MS = 100
+
+/** A process that serves an object. */
+export interface Running {
+  readonly attempt: number
+  readonly version: number
+  readonly process: ObjectProcess
+  /** Requests whose clients are connected to its program. */
+  readonly requests: PassedRequests
+  /** SOs of other objects run in it. */
+  hasGuests?: boolean
+}
+
+/** `since`: when it stopped accepting calls, by `performance.now`. */
+type ServiceState =
+  /** It was not started yet, or its process has died. */
+  | { name: 'down' }
+  | { name: 'serving'; running: Running }
+  /** The process finishes running calls and accepts no new ones. */
+  | { name: 'stopping'; running: Running; since: number }
+  | { name: 'stopped'; since: number }
+
+export interface ObjectServiceInit {
+  /** Whether another member of the group serves the object. @default none does */
+  isServedElsewhere?(object: string): boolean
+  /** A call to the process of an attempt has ended; `error` is undefined if it succeeded. */
+  ended?(object: string, attempt: number, error: unknown): void
+}
+
+/** What upgrades have cost the callers of an object. */
+export interface Unavailability {
+  /** For each upgrade: how long the object did not serve, ms, and from when on, Unix ms. */
+  unavailableMs: readonly number[]
+  unavailableAt: readonly number[]
+  /** Calls that ran longer than the drain allows and were cut. */
+  cutCalls: number
+}
+
+export class ObjectService {
+  readonly #object: string
+  readonly #init: ObjectServiceInit
+  readonly #gate: CallQueue
+  #state: ServiceState = { name: 'down' }
+  readonly #unavailableMs: number[] = []
+  readonly #unavailableAt: number[] = []
+  #cutCalls = 0
+  /** Number of calls that waited at the gate and are not answered yet; `#caughtUp` is called when it becomes 0. */
+  #late = 0
+  #caughtUp: (() => void) | undefined
+
+  constructor(object: string, init: ObjectServiceInit) {
+    this.#object = object
+    this.#init = init
+    this.#gate = new CallQueue(object)
+  }
+
+  /** The process that answers calls now. */
+  get running(): Running | undefined {
+    return this.#state.name === 'serving' && this.#gate.isOpen ? this.#state.running : undefined
+  }
+
+  get unavailability(): Unavailability {
+    return { unavailableMs: this.#unavailableMs, unavailableAt: this.#unavailableAt, cutCalls: this.#cutCalls }
+  }
+
+  /** The process accepts calls from now on, the waiting ones first. */
+  serve(running: Running): void {
+    const before = this.#state
+    this.#state = { name: 'serving', running }
+    running.process.serve()
+    if ('since' in before) {
+      this.#unavailableMs.push(performance.now() - before.since)
+      this.#unavailableAt.push(performance.timeOrigin + before.since)
+    }
+    this.#gate.open()
+  }
+
+  /** A process has ended. @returns whether it served until now */
+  onEnded(running: Running): boolean {
+    if (this.running !== running) return false
+    this.#state = { name: 'down' }
+    this.#gate.close()
+    return true
+  }
+
+  /**
+   * Lets calls and requests end within the bound, and ends the process. One that has died counts as stopped.
+   *
+   * @param stopped runs before the process ends
+   * @returns how many calls and requests were cut
+   */
+  async stop(boundMs: number, stopped?: () => Promise<void>): Promise<number> {
+    const [before, since] = [this.#state, performance.now()]
+    this.#gate.close()
+    if (before.name === 'stopping') return 0
+    this.#state = before.name === 'serving' ? { ...before, name: 'stopping', since } : { name: 'stopped', since }
+    if (before.name !== 'serving') return 0
+    try {
+      const { requests, process } = before.running
+      // The program ends with the process, so its requests come first.
+      const cutRequests = await requests.drain(boundMs)
+      const { cut } = await process.stop(Math.max(0, boundMs - (performance.now() - since)), stopped)
+      this.#cutCalls += cut + cutRequests
+      return cut + cutRequests
+    } finally {
+      this.#state = { name: 'stopped', since }
+    }
+  }
+
+  /** Stops the object, and refuses all calls from now on. */
+  async close(boundMs: number): Promise<void> {
+    this.#gate.shut(new CallError('Unavailable', 'this node is stopping', { retryAfterMs: 1000 }))
+    await this.stop(boundMs)
+  }
+
+  /** Resolves when the calls that have waited are answered. Commits and messages of the core would delay them. */
+  catchUp(): Promise<void> {
+    return new Promise((resolve) => {
+      const timer = setTimeout(resolve, CATCH_UP_MS)
+      this.#caughtUp = () => {
+        clearTimeout(timer)
+        this.#caughtUp = undefined
+        resolve()
+      }
+      // Waiting calls are counted in the same turn of node's event loop in which the gate opens.
+      setImmediate(() => {
+        if (this.#late === 0) this.#caughtUp?.()
+      })
+    })
+  }
+
+  /**
+   * @param by the object whose code calls, if it is on this node
+   * @param from the peer or client that calls
+   */
+  call(call: HostCall, by: string | undefined, from: string | undefined): Promise<Encoded> {
+    const { running } = this
+    if (running === undefined) return this.#callLate(call, by, from)
+    const begun = performance.now()
+    return running.process.call(call).then(
+      (value) => {
+        this.#init.ended?.(this.#object, running.attempt, undefined)
+        return value
+      },
+      (error) => {
+        const left = this.#leftAfter(running, error, call.timeoutMs - (performance.now() - begun))
+        return this.#callLate({ ...call, timeoutMs: left }, by, from)
+      }
+    )
+  }
+
+  async #callLate(call: HostCall, by: string | undefined, from: string | undefined): Promise<Encoded> {
+    const [object, gate] = [this.#object, this.#gate]
+    for (let left = call.timeoutMs; ; ) {
+      const isLate = !gate.isOpen
+      if (isLate && isContinued(call)) return await this.#continue(call)
+      // A call by the object's own code would wait for itself: the drain ends after it, and so does the commit.
+      if (isLate && by === object)
+        throw new CallError('Unavailable', `${object} does not serve now, not even its own code`, { retryAfterMs: 100 })
+      const boundMs = isLate && this.#init.isServedElsewhere?.(object) ? WAIT_BESIDE_OTHERS_MS : undefined
+      if (isLate) left = await gate.wait(left, call.signal, from, boundMs)
+      const { running } = this
+      if (running === undefined)
+        throw new CallError('Unavailable', `${object} is not running here`, { retryAfterMs: 200 })
+      if (isLate) this.#late += 1
+      const begun = performance.now()
+      try {
+        const value = await running.process.call({ ...call, timeoutMs: left })
+        this.#init.ended?.(object, running.attempt, undefined)
+        return value
+      } catch (error) {
+        left = this.#leftAfter(running, error, left - (performance.now() - begun))
+      } finally {
+        if (isLate && --this.#late === 0) this.#caughtUp?.()
+      }
+    }
+  }
+
+  /** Throws the error of a call, unless the call was not executed because its object was stopped. Then it waits for the object. */
+  #leftAfter(called: Running, error: unknown, left: number): number {
+    this.#init.ended?.(this.#object, called.attempt, error)
+    const isStopped = this.running !== called && !this.#gate.isShut
+    if (!isStopped || !(error instanceof CallError) || error.name !== 'Unavailable' || left <= 1) throw error
+    return left
+  }
+
+  /** A raw request that the object has begun goes on while it stops (SPEC D29). */
+  async #continue(call: HostCall): Promise<Encoded> {
+    if (this.#state.name === 'stopping') return await this.#state.running.process.call({ ...call, continues: true })
+    throw new CallError('OutcomeUnknown', `${this.#object} was stopped before this request had ended; send it again`)
   }
 }
