@@ -155,6 +155,8 @@ async function work(folder: string): Promise<void> {
   const fleet = await LiveFleet.create(0, false, folder)
   const peer = await fleet.embed('p0', null, { hosted: 'in processes' })
   const client = await fleet.client()
+  // Only the output of a program that has failed is shown.
+  process.on('exit', () => console.error(JSON.stringify([peer.status().objects, peer.status().alarms])))
   let written = 0
   const insert = async (): Promise<void> => {
     written += 1
