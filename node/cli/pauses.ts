@@ -173,7 +173,7 @@ async function repeated(
 }
 
 /** Says what may go on without the pause, and what may not yet. */
-function tellLifted(lifts: string, known: Known, { note, follows }: Making): void {
+function describeLifted(lifts: string, known: Known, { note, follows }: Making): void {
   const { pauses } = known
   const lifted = pauses.find(({ hash }) => hash === lifts)
   if (lifted === undefined) return
@@ -204,7 +204,7 @@ export function pauseCommands(program: Command, terminal: Terminal, connect: Con
     .option(...FORCE)
   statement('resume', 'lift a pause; "upstart release" ends holds', async ({ peer }, [pause], status, making) => {
     const lifts = await findPause(pause, status)
-    if (peer !== undefined) tellLifted(lifts, await status(), making)
+    if (peer !== undefined) describeLifted(lifts, await status(), making)
     return { what: 'resume', lifts }
   }).argument(
     '[pause]',
@@ -226,7 +226,7 @@ export function pauseCommands(program: Command, terminal: Terminal, connect: Con
     .option(...FORCE)
   statement('release', 'end a hold', async (_, [whom], status, making) => {
     const lifts = await findHold(whom!, status)
-    tellLifted(lifts, await status(), making)
+    describeLifted(lifts, await status(), making)
     return { what: 'resume', lifts }
   }).argument('<whom>', 'the label or peer of "upstart hold"')
 }

@@ -119,7 +119,7 @@ const CONSEQUENCES: Readonly<Record<string, (shown: Shown) => string>> = {
 }
 
 /** Says what follows from an order, or that it has no effect now. Without a peer to ask that is not known. */
-async function tellEffect(
+async function describeEffect(
   what: string,
   target: string,
   { peer }: StatementOptions,
@@ -149,7 +149,7 @@ export function statementCommands(program: Command, terminal: Terminal, connect:
   for (const [what, description] of Object.entries(decisions))
     statement(what, description, async (options, [upgrade], status, making) => {
       const target = await findUpgrade(upgrade!, status)
-      await tellEffect(what, target, options, status, making)
+      await describeEffect(what, target, options, status, making)
       return { what: what as keyof typeof decisions, target }
     }).argument('<upgrade>', 'version or entry hash')
   statement<RetryOptions>(
@@ -159,7 +159,7 @@ export function statementCommands(program: Command, terminal: Terminal, connect:
       const { node, discardFuture } = options
       const target = await findUpgrade(upgrade!, status)
       const peer = node === undefined ? null : await findPeer(node, status)
-      if (discardFuture !== true) await tellEffect('retry', target, options, status, making, peer)
+      if (discardFuture !== true) await describeEffect('retry', target, options, status, making, peer)
       return { what: 'retry', target, peer, ...(discardFuture === true ? { discardFuture: true } : {}) }
     }
   )

@@ -262,14 +262,14 @@ async function installProgram(
   }
   if (packed !== undefined) await installerOf(packed, bundle).copyTo(place, join(directory, 'packages'))
   if (owner === undefined) return
-  for (const tree of [place, join(directory, 'packages')].filter(existsSync)) giveTree(tree, owner)
+  for (const tree of [place, join(directory, 'packages')].filter(existsSync)) chownTree(tree, owner)
   // Last: until now its user cannot get in, and put links into the way of root.
   lchownSync(directory, owner.uid, owner.gid)
 }
 
-function giveTree(path: string, owner: Owner): void {
+function chownTree(path: string, owner: Owner): void {
   lchownSync(path, owner.uid, owner.gid)
-  if (lstatSync(path).isDirectory()) for (const name of readdirSync(path)) giveTree(join(path, name), owner)
+  if (lstatSync(path).isDirectory()) for (const name of readdirSync(path)) chownTree(join(path, name), owner)
 }
 
 /** @throws Refusal if its objects may have run since `before` */

@@ -99,7 +99,7 @@ function versionConcern(status: Known, { object, className }: LineageHealth, hea
       grade: SYMPTOMS.indexOf(worst.symptom) < SYMPTOMS.indexOf('failing') ? 'bad' : 'poor',
       text: `${className} ${version} has a fault on ${where}`,
       cause: `${namesIn(status, [worst.peer])} ${worst.reason}`,
-      fix: wayFrom(version, status),
+      fix: fixForFaulty(version, status),
       peers: cases.map(({ peer }) => peer),
       object,
       version
@@ -108,7 +108,7 @@ function versionConcern(status: Known, { object, className }: LineageHealth, hea
 }
 
 /** What to do about a faulty version that has served: only a later version ends it. */
-function wayFrom(version: number, { log }: Known): string {
+function fixForFaulty(version: number, { log }: Known): string {
   const faulty = log.find((one) => one.version === version)
   const successor = log.findLast(({ aborted, replaces }) => !aborted && replaces.includes(faulty?.hash ?? ''))
   if (successor !== undefined)

@@ -21,7 +21,7 @@ export function caseOf(
   record: PeerStatus['objects'][string]
 ): Case | undefined {
   const { version, crashes, calls, reason } = record
-  const known = told(health?.[object], version)
+  const known = healthAt(health?.[object], version)
   // While it serves in between, the record has no reason.
   const why = reason !== '' ? reason : (known?.reason ?? '')
   const because = why === '' ? '' : `: ${why}`
@@ -53,7 +53,7 @@ export function faultOf(health: readonly LineageHealth[], object: string, versio
 }
 
 /** What an annex tells of the version that the object runs: it may be of an earlier one. */
-const told = (known: ObjectHealth | undefined, version: number): ObjectHealth | undefined =>
+const healthAt = (known: ObjectHealth | undefined, version: number): ObjectHealth | undefined =>
   known?.version === version ? known : undefined
 
 const shareOf = ({ calls, failed }: { calls: number; failed: number }): string =>
@@ -83,8 +83,8 @@ function versionHealth(peers: readonly PeerStatus[], object: string, version: nu
     run: running.length,
     well: running.length - cases.length,
     failed: failed.length,
-    restarts: running.reduce((sum, { health }) => sum + (told(health?.[object], version)?.restarts ?? 0), 0),
-    failing: meanOf(running.map(({ health }) => (told(health?.[object], version)?.failing ?? 0) / 100)),
+    restarts: running.reduce((sum, { health }) => sum + (healthAt(health?.[object], version)?.restarts ?? 0), 0),
+    failing: meanOf(running.map(({ health }) => (healthAt(health?.[object], version)?.failing ?? 0) / 100)),
     unwell: Object.fromEntries(
       [...Map.groupBy(cases, ({ symptom }) => symptom)].map(([symptom, some]) => [symptom, some.length])
     ),

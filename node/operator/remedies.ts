@@ -38,7 +38,7 @@ export function faultyNext({ health = [], log }: Status, object: string, record:
 }
 
 /** To install it faster would spread the fault; what comes after it is held up by it, and aborted with it. */
-function wayAround({ version, fault, newest }: FaultyNext): string {
+function fixForFaultyNext({ version, fault, newest }: FaultyNext): string {
   const behind = newest > version ? `, and version ${newest} waits behind it` : ''
   const all = newest > version ? `${version} to ${newest}` : `${version}`
   return `version ${version} is faulty (${fault})${behind}: upstart abort ${version}; then make an upgrade that \`replaces\` ${all}: upstart init --running`
@@ -70,7 +70,7 @@ export function remediesOf(
     remedies.push(`retry: upstart retry ${version} --node ${peer.slice(-8)}`)
     if (faulty === undefined) remedies.push(`if the version is faulty, stop it everywhere: upstart abort ${version}`)
   }
-  if (faulty !== undefined) remedies.push(wayAround(faulty))
+  if (faulty !== undefined) remedies.push(fixForFaultyNext(faulty))
   // A TF has no time limit, since it may have a large state.
   if (phase === 'transforming' && !missed) remedies.push(`if it does not end, roll back: upstart abort ${target}`)
   if (statement !== null)

@@ -13,7 +13,7 @@ import { type UnreachedMember, unreachedMembers } from './reachability.ts'
 const DAY_MS = 24 * 3_600_000
 const DIAL_MS = 3_000
 const MAX_ALARMS = 5
-const MAX_STRAYS = 5
+const MAX_FINDINGS = 5
 /** Causes that several members can share; their findings are joined. */
 const ANNOUNCING = new Set(['no-address', 'loopback', 'shared-address'])
 
@@ -81,7 +81,7 @@ function groupsOf({ peers, rosters }: Status): Finding[] {
   })
   if (wrong.length === 0)
     return here.length === 0 ? [] : [good('groups', 'every known member is on the roster of its group')]
-  return [...new Map(wrong)].slice(0, MAX_STRAYS).map(([text, mend]) => poor('groups', text, mend))
+  return [...new Map(wrong)].slice(0, MAX_FINDINGS).map(([text, mend]) => poor('groups', text, mend))
 }
 
 /** Whether this host can connect to an address of the peer. */
@@ -118,7 +118,7 @@ function membersOf(statuses: readonly Status[]): Finding[] {
   const alike = Map.groupBy(unreachedMembers(statuses), ({ peer, cause, text }) =>
     ANNOUNCING.has(cause) ? text : peer
   )
-  return [...alike.values()].slice(0, MAX_STRAYS).map((members) => {
+  return [...alike.values()].slice(0, MAX_FINDINGS).map((members) => {
     const names = members.map(({ peer }) => `…${peer.slice(-8)}`).join(', ')
     const [{ text, fix }] = members as [UnreachedMember]
     if (members.length === 1) return bad('members', `${names} ${text}`, fix)
