@@ -37,7 +37,7 @@ const anchorsOf = (page: string): string[] =>
 
 describe('the book', function () {
   this.timeout(60_000)
-  const pages = globSync(['README.md', 'docs/**/*.md'], { cwd: ROOT })
+  const pages = globSync(['README.md', 'CONTRIBUTING.md', 'SECURITY.md', 'docs/**/*.md'], { cwd: ROOT })
 
   it('no link of a page leads nowhere', () => {
     const wrong = pages.flatMap((page) =>

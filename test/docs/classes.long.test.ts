@@ -1,6 +1,6 @@
 /** docs/classes.md is true: its files compile by its own tsconfig, its tests pass, its commands print what it shows. */
 import assert from 'node:assert/strict'
-import { readdirSync, readFileSync } from 'node:fs'
+import { readFileSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { tryForm } from '../../node/forms/laws.ts'
@@ -9,7 +9,6 @@ import { Reader } from './reader.ts'
 
 const ROOT = resolve(import.meta.dirname, '../..')
 const PAGE = 'docs/classes.md'
-const DESIGNS = join(ROOT, 'test/src/spec/designs')
 
 describe(PAGE, function () {
   this.timeout(120_000)
@@ -46,16 +45,5 @@ describe(PAGE, function () {
     const report = tryForm(form, older, [['member/1', known]])
     assert.deepEqual(report, { tried: 3, broken: [], changed: [], untried: [] })
     assert.deepEqual(form.entries['member/'].from({ ...ann, fee: 2 }, known), { ...known, cents: 200 })
-  })
-
-  it('the part of a specification that it shows is checked: it stands in the designs, line for line', () => {
-    const designs = readdirSync(DESIGNS).map((file) => readFileSync(join(DESIGNS, file), 'utf8'))
-    const parts = blocks.filter(({ text }) => text.startsWith('  '))
-    assert.equal(parts.length, 1)
-    for (const { text, line } of parts)
-      assert(
-        designs.some((design) => design.includes(text)),
-        `${PAGE}:${line} shows what is in no design`
-      )
   })
 })
