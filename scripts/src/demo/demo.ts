@@ -61,7 +61,7 @@ export class Demonstration {
   constructor(init: DemonstrationInit) {
     this.#init = init
     this.screen = createScreen(() => this.#scene(), init.json)
-    this.operator = new Operator(join(init.directory, 'operator'), (command) => this.#tell(`$ ${command}`))
+    this.operator = new Operator(join(init.directory, 'operator'), (command) => this.#show(command, '$ '))
     this.daemons = new Daemons(init.directory, this.operator.root)
     this.#clients = new Worker(new URL('./clients.ts', import.meta.url))
   }
@@ -175,15 +175,16 @@ export class Demonstration {
     if (chaos === null) return null
     const faults = new Faults({
       ...{ daemons: this.daemons, directory, random: new Generator(chaos.seed), faults: KILLS, most: chaos.mostKills },
-      say: (line) => this.#tell(line)
+      say: (line) => this.#show(line)
     })
     await faults.run(Math.ceil(this.#init.peers / 2), () => audit.seen.every(runs(2)))
     return { seed: chaos.seed, kills: faults.happened }
   }
 
-  #tell(line: string): void {
+  /** @param prompt for a pipe; the picture on a terminal has its own */
+  #show(line: string, prompt = ''): void {
     this.#commands.push(line)
-    this.screen.line(line)
+    this.screen.line(prompt + line)
   }
 
   #enter(step: Step, detail: () => string = () => ''): void {

@@ -1,6 +1,7 @@
 /** SPEC Z14, Z15: the export of classes between two versions, with a form, and of replicated ones; and their way into another fleet. */
 import assert from 'node:assert/strict'
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { execFileSync } from 'node:child_process'
+import { mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { writeEntries } from '../../../node/export/entry-files.ts'
 import { filesOf, ObjectState } from '../../../node/host/object-state.ts'
@@ -131,6 +132,19 @@ describe('upstart leave --export, of classes', function () {
     assert.equal(code, 0)
     assert.match(out, /note: Seats is replicated, and its votes are those of the old group; write the values of/)
     assert.equal(await caller(await other.embed('p', null), 'OwnedSeats', 1)('book', 'B1', 'carl'), 'waiting')
+  })
+
+  it('Z13: a program that root exports belongs to the user of its peer', async function () {
+    if (process.geteuid?.() !== 0) this.skip() // lacks: root
+    const peer = await fleet.embed('p', null, { hosted: 'in processes' })
+    await (await fleet.client()).injectUpgrade(await fleet.pack('python/v1'))
+    await until('it serves', () => peer.status().objects['Stock']?.serving === true, 120_000)
+    await peer.close()
+    execFileSync('chown', ['-R', 'nobody', at('p')])
+    await exportOf(peer)
+    assert.match(readFileSync(at('out/stock-exported.service'), 'utf8'), /^User=nobody$/m)
+    for (const path of ['', 'state', 'program', 'program/server.py'])
+      assert.equal(statSync(at('out/Stock', path)).uid, statSync(at('p')).uid, path)
   })
 
   it('Z14: bytes, dates and large integers are there as JSON can have them', () => {
