@@ -31,7 +31,8 @@ describe('upstart leave --export, of classes', function () {
   let other: LiveFleet
   const at = (...path: string[]) => join(fleet.directory, ...path)
   beforeEach(async () => {
-    fleet = await LiveFleet.create()
+    // Where other users get to.
+    fleet = await LiveFleet.create(0, false, '/tmp')
     other = await LiveFleet.create(1)
   })
   afterEach(() => Promise.all([fleet.close(), other.close()]))
@@ -140,6 +141,8 @@ describe('upstart leave --export, of classes', function () {
     await (await fleet.client()).injectUpgrade(await fleet.pack('python/v1'))
     await until('it serves', () => peer.status().objects['Stock']?.serving === true, 120_000)
     await peer.close()
+    // SQLite opens a store by its whole path.
+    execFileSync('chmod', ['go+x', fleet.directory])
     execFileSync('chown', ['-R', 'nobody', at('p')])
     await exportOf(peer)
     assert.match(readFileSync(at('out/stock-exported.service'), 'utf8'), /^User=nobody$/m)
