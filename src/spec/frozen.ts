@@ -10,8 +10,13 @@ function refuseChange(): never {
   throw new TypeError('a model must not change what it is given')
 }
 
-/** The same value, which cannot be changed. Dates and bytes stay as they are. */
-export function frozen<Kind>(value: Kind): Kind {
+/**
+ * The same value, which cannot be changed. Dates and bytes stay as they are.
+ *
+ * @param before a frozen value, such as the state before a call: the parts that it has in the same place need no visit
+ */
+export function frozen<Kind>(value: Kind, before?: any): Kind {
+  if (value === before) return value
   if (typeof value !== 'object' || value === null || value instanceof Date || ArrayBuffer.isView(value)) return value
   if (value instanceof Map || value instanceof Set) {
     if (frozenCollections.has(value)) return value
@@ -23,8 +28,8 @@ export function frozen<Kind>(value: Kind): Kind {
   // What is frozen was frozen here, with all that is in it; or is empty.
   if (Object.isFrozen(value)) return value
   Object.freeze(value)
-  if (Array.isArray(value)) for (const one of value) frozen(one)
-  else for (const key in value) frozen(value[key])
+  if (Array.isArray(value)) for (let at = 0; at < value.length; at++) frozen(value[at], before?.[at])
+  else for (const key in value) frozen(value[key], before?.[key])
   return value
 }
 

@@ -37,6 +37,7 @@ import {
   type CallStep,
   type CheckSetup,
   callStep,
+  callsOf,
   formatCall,
   isElapse,
   isOfGroup,
@@ -83,6 +84,7 @@ async function play(
   const isTimed = setup.spec.durationsMs !== undefined || steps.some(isElapse)
   const subject = await setup.stage.open({ ...(isHeld ? hooksOf(gate) : {}), isAnswered, isTimed })
   const run = new Run(setup, subject, gate, lost, options)
+  if (isHeld) run.mostWorlds = mostWorldsOf(setup.spec, steps)
   const { observers, last = observers, twice = false } = options
   const look = async (observers: Observers, isReversed = false): Promise<Violation | undefined> => {
     const served = run.served(observers)
@@ -149,6 +151,15 @@ interface PreparedCall {
   names: Names
 }
 
+/** Worlds times the mutators of a history. */
+const MAX_UNCERTAINTY = 300
+
+/** Each call that is held or killed may double the worlds, for good if no observer shows what it did. States grow with the mutators. */
+function mostWorldsOf(spec: Specification, steps: readonly Step[]): number {
+  const mutators = steps.filter((step) => step.do !== 'call' || methodOf(spec, step).kind === 'mutator')
+  return Math.max(1, MAX_UNCERTAINTY / mutators.length)
+}
+
 /** How far a node is with the upgrade. */
 interface NodeProgress {
   phase: Phase
@@ -160,6 +171,8 @@ type Event = Exclude<Step, { do: 'call' | 'unanswered' | 'together' | 'cut' }>
 
 class Run {
   readonly lines: Line[] = []
+  /** With more, no call is held or killed. */
+  mostWorlds = Number.POSITIVE_INFINITY
   readonly #answers = new Map<Line, Answer>()
   /** Several after concurrent or killed calls, until later answers rule some out. */
   #worlds: World[]
@@ -208,7 +221,17 @@ class Run {
   #apply(step: Step): Promise<Violation | undefined> {
     if (step.do === 'call') return this.#call(step)
     if (step.do === 'unanswered') return this.#unansweredCall(step)
-    return step.do === 'together' || step.do === 'cut' ? this.#heldCall(step) : this.#event(step)
+    if (step.do !== 'together' && step.do !== 'cut') return this.#event(step)
+    return this.#worlds.length > this.mostWorlds ? this.#plainly(step) : this.#heldCall(step)
+  }
+
+  /** The calls of a step one after the other, each to its end. */
+  async #plainly(step: Step): Promise<Violation | undefined> {
+    for (const call of callsOf(step)) {
+      const violation = await this.apply(callStep(call))
+      if (violation !== undefined) return violation
+    }
+    return undefined
   }
 
   async #event(step: Event): Promise<Violation | undefined> {

@@ -104,7 +104,7 @@ function checkedState(what: string, state: unknown, before: unknown, args: reado
   // A model whose states may be undefined has one before, or is given one.
   if (state === undefined && before !== undefined && !args.includes(undefined))
     throw faultOf(what, 'returns nothing; let it return the next state', [before, ...args])
-  return frozen(state)
+  return frozen(state, before)
 }
 
 /** The call with arguments that depend on the state resolved in this pair. */
@@ -168,7 +168,7 @@ export function expect(spec: Specification, pair: Pair, phase: Phase, call: Call
   const next = model.kind === 'observer' ? pair : pairAfter(spec, pair, given, done.state)
   if (!makesUp(spec)) return { outcome: { value }, pair: next }
   const name = made ?? unusedIn(pair.old, pair.next)
-  return { outcome: { value: nameFresh(value, name) }, pair: next === pair ? pair : frozenPair(nameFresh(next, name)) }
+  return { outcome: { value: nameFresh(value, name) }, pair: next === pair ? pair : namedPair(next, name, pair) }
 }
 
 /**
@@ -212,7 +212,7 @@ export function after(spec: Specification, pair: Pair, call: Call, made?: string
   const done = perform(method, model, side === 'old' ? pair.old : pair.next, args)
   if ('throws' in done) return pair
   const next = pairAfter(spec, pair, { side, method, args }, done.state)
-  return !makesUp(spec) ? next : frozenPair(nameFresh(next, made ?? unusedIn(pair.old, pair.next)))
+  return !makesUp(spec) ? next : namedPair(next, made ?? unusedIn(pair.old, pair.next), pair)
 }
 
 /** The pair after a time without calls. */
@@ -234,7 +234,10 @@ export function stateAfter(type: TypeModel<any>, side: Side, state: unknown, ms:
   )
 }
 
-const frozenPair = ({ old, next }: Pair): Pair => ({ old: frozen(old), next: frozen(next) })
+const namedPair = ({ old, next }: Pair, name: string, before: Pair): Pair => ({
+  old: frozen(nameFresh(old, name, before.old), before.old),
+  next: frozen(nameFresh(next, name, before.next), before.next)
+})
 
 function pairAfter(spec: Specification, pair: Pair, { side, method, args }: Call, own: unknown): Pair {
   return side === 'old'

@@ -14,13 +14,13 @@ const NUMBERED = new RegExp(`"${MARK}(\\d+)`, 'g')
 /** The value that a call makes up, for the effect or the result of its model. If a call makes several, name them. */
 export const fresh = (name = ''): string => FRESH + name
 
-/** A copy of a plain value with other names; the value itself if none changes. @param prefix of those that may change */
-export function rename<Value>(value: Value, by: (name: string) => string, prefix?: string): Value
-export function rename(value: unknown, by: (name: string) => string, prefix = MARK): unknown {
-  if (typeof value === 'string') return value.startsWith(prefix) ? by(value) : value
-  if (typeof value !== 'object' || value === null || !hasName(value, prefix)) return value
+/** A copy of a plain value with other names; the value itself if none changes. */
+export function rename<Value>(value: Value, by: (name: string) => string): Value
+export function rename(value: unknown, by: (name: string) => string): unknown {
+  if (typeof value === 'string') return value.startsWith(MARK) ? by(value) : value
+  if (typeof value !== 'object' || value === null) return value
   const made = <One>(members: One[], make: (members: One[]) => unknown): unknown => {
-    const changed = members.map((one) => rename(one, by, prefix))
+    const changed = members.map((one) => rename(one, by))
     return changed.every((one, at) => one === members[at]) ? value : make(changed)
   }
   if (Array.isArray(value)) return made(value, (all) => all)
@@ -29,22 +29,28 @@ export function rename(value: unknown, by: (name: string) => string, prefix = MA
   return made(Object.entries(value), Object.fromEntries)
 }
 
-/** It allocates next to nothing, and spares `rename` the copies of most parts of a state. */
-function hasName(value: unknown, prefix: string): boolean {
-  if (typeof value === 'string') return value.startsWith(prefix)
-  if (typeof value !== 'object' || value === null || ArrayBuffer.isView(value)) return false
-  if (Array.isArray(value) || value instanceof Set || value instanceof Map) {
-    for (const one of value) if (hasName(one, prefix)) return true
-    return false
+/**
+ * Gives a name to what a call made.
+ *
+ * @param before the state before the call, whose parts have names already. Most of a large state is still in the same place there.
+ */
+export function nameFresh<Value>(value: Value, name: string, before?: unknown): Value
+export function nameFresh(value: any, name: string, before?: any): unknown {
+  if (value === before) return value
+  const isList = Array.isArray(value)
+  const isRecord = !isList && value?.constructor === Object && Object.keys(value).every((key) => !key.startsWith(FRESH))
+  if (!isList && !isRecord)
+    return rename(value, (one) => (one.startsWith(FRESH) ? `${MARK}${name}${one.slice(FRESH.length)}` : one))
+  let copy: any
+  for (const key of isList ? value.keys() : Object.keys(value)) {
+    const [member, earlier] = [value[key], before?.[key]]
+    const named = member === earlier ? member : nameFresh(member, name, earlier)
+    if (Object.is(named, member)) continue
+    copy ??= isList ? [...value] : { ...value }
+    copy[key] = named
   }
-  for (const key in value)
-    if (key.startsWith(prefix) || hasName((value as Record<string, unknown>)[key], prefix)) return true
-  return false
+  return copy ?? value
 }
-
-/** Gives a name to what a call made. */
-export const nameFresh = <Value>(value: Value, name: string): Value =>
-  rename(value, (one) => `${MARK}${name}${one.slice(FRESH.length)}`, FRESH)
 
 /** A name that does not occur in these states. */
 export function unusedIn(...states: readonly unknown[]): string {
@@ -91,24 +97,28 @@ export function matchNames(
 ): Names | null {
   if (wanted === got && !wanted.includes(MARK)) return names
   if (eraseNames(wanted) !== eraseNames(got)) return null
-  const known = new Map(names)
+  let known = names
+  // Most answers have no new name, and need no copy.
+  let more: Map<string, string> | undefined
   const others = got.match(NAMES) ?? []
   for (const [at, name] of (wanted.match(NAMES) ?? []).entries()) {
     const other = others[at]!
     if ((known.get(name) ?? other) !== other) return null
-    if (!known.has(name) && !repeating.has(other) && [...known.values()].includes(other)) return null
-    known.set(name, other)
+    if (known.has(name)) continue
+    if (!repeating.has(other) && [...known.values()].includes(other)) return null
+    more ??= new Map(names)
+    known = more.set(name, other)
   }
   return known
 }
 
 /** Arguments of a model in the names of another one: each stands for the same text. */
 export function renamed<Value>(args: Value, from: Names, to: Names): Value {
-  const back = new Map([...to].map(([name, text]) => [text, name]))
   return rename(args, (name) => {
     const key = JSON.stringify(name)
     const text = from.get(key)
-    return text === undefined || to.get(key) === text ? name : (JSON.parse(back.get(text) ?? key) as string)
+    if (text === undefined || to.get(key) === text) return name
+    return JSON.parse([...to].findLast(([, other]) => other === text)?.[0] ?? key) as string
   })
 }
 

@@ -164,6 +164,26 @@ describe('steps of a shortened history (SPEC Q7)', () => {
   })
 })
 
+describe('calls whose outcome no observer shows (SPEC Q32)', () => {
+  it('do not double the work without end', async () => {
+    let evaluations = 0
+    const Log = defineType({
+      initial: [] as readonly number[],
+      methods: ({ mutator }) => ({
+        set: mutator([oneOf(1)], (all, last) => {
+          evaluations += 1
+          return [...all, last]
+        })
+      })
+    })
+    const Code = answering((last) => last)
+    const setup = setupOf({ spec: defineSpec({ old: Log, new: Log }), old: Code, next: Code })
+    const steps = Array.from({ length: 16 }, (_, at): Step => ({ do: 'cut', first: { ...set, args: [at] }, heldAt: 0 }))
+    assert.equal(await judge(setup, steps), undefined)
+    assert.ok(evaluations < 2 ** 12, `${evaluations} evaluations`)
+  })
+})
+
 describe('histories of a group (SPEC Q7)', () => {
   const setup = { future: false, past: false } as CheckSetup
   const away: Step = { do: 'away', member: 0 }
