@@ -21,7 +21,9 @@ export function programIn(module: string): PackedProgram | undefined {
   if (found === undefined) return undefined
   const [program, , installer] = found
   const packed = installer as PackedFiles | undefined
-  return { program: objectProgramSchema.parse(program), packed }
+  // Its files have their paths in the bundle, which the schema for authors refuses.
+  const { files = [], ...others } = program as Partial<ObjectProgram>
+  return { program: { ...objectProgramSchema.parse(others), files }, packed }
 }
 
 /** The arguments of `objectOf`, whatever the bundler calls it: an object with a command, and the directory of the bundle. */

@@ -148,6 +148,7 @@ describe('upstart leave --export, of classes', function () {
     assert.match(readFileSync(at('out/stock-exported.service'), 'utf8'), /^User=nobody$/m)
     for (const path of ['', 'state', 'program', 'program/server.py'])
       assert.equal(statSync(at('out/Stock', path)).uid, statSync(at('p')).uid, path)
+    assert.match(readFileSync(at('out/stock-exported.service'), 'utf8'), /^ExecStart=\S+python3 \.\/server\.py$/m)
   })
 
   it('Z14: bytes, dates and large integers are there as JSON can have them', () => {
