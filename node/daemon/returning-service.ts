@@ -47,7 +47,9 @@ export class ReturningService implements Service {
 
   async connect(): Promise<Socket> {
     const { host, port } = this.#place as { host: string; port: number }
-    const socket = connect({ host: ANY_ADDRESS.has(host) ? 'localhost' : host, port })
+    // By default node takes a pause of this process, or a connection that `adopt --hold` delays, for an address that does not answer.
+    const patient = { autoSelectFamilyAttemptTimeout: 10_000 }
+    const socket = connect({ host: ANY_ADDRESS.has(host) ? 'localhost' : host, port, ...patient })
     // The caller is the first to read it.
     socket.pause()
     await new Promise<void>((resolve, reject) => socket.once('connect', resolve).once('error', reject))
