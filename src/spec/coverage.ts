@@ -1,4 +1,4 @@
-/** Counts what the histories of a check have exercised (SPEC Q9). */
+/** Counts what the histories of a check have exercised. */
 import type { Call, Phase, Side } from './model.ts'
 import { mutatorsOf, type Specification } from './specification.ts'
 

@@ -1,4 +1,4 @@
-/** What the code of a link does while one history is played (SPEC Q31): its delegate calls, its writes, and what it logs. */
+/** What the code of a link does while one history is played: its delegate calls, its writes, and what it logs. */
 import type { Interface } from '../upgrade/manifest.ts'
 import type { KeyValueStore, SimulationContext, Value } from '../versions/author-api.ts'
 import { argumentText } from './deep-equality.ts'

@@ -1,4 +1,4 @@
-/** The report of a check as one static web page (SPEC Q16): matrix, coverage, and violations as sequence diagrams. */
+/** The report of a check as one static web page: matrix, coverage, and violations as sequence diagrams. */
 import type { CoverageRow } from '../../../src/spec/coverage.ts'
 import type { Line, Violation } from '../../../src/spec/steps.ts'
 import type { CheckPlan } from './check-input.ts'
