@@ -25,10 +25,13 @@ function sleepersOf(pid: number): string | undefined {
 /**
  * Threads are read one after another while they hand work to each other. If none has run between two readings, all slept at one moment, and
  * only a timer or a request can wake them. Other systems than Linux do not tell, and nothing is waited for.
+ *
+ * @returns false if it is still busy after `boundMs`
  */
-export async function untilIdle(pid: number, boundMs: number): Promise<void> {
+export async function untilIdle(pid: number, boundMs: number): Promise<boolean> {
   for (const end = performance.now() + boundMs; performance.now() < end; await delay(POLL_MS)) {
     const sleepers = sleepersOf(pid)
-    if (sleepers !== undefined && sleepers === sleepersOf(pid)) return
+    if (sleepers !== undefined && sleepers === sleepersOf(pid)) return true
   }
+  return false
 }

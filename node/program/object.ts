@@ -167,8 +167,10 @@ class ProgramObject implements HostedObject {
     const end = performance.now() + STOP_MS
     const { directory, writesWithin } = this.#program
     // Other programs are written for a peer, and store before they answer (SPEC Y5).
-    if (directory !== undefined || writesWithin !== undefined)
-      await this.#process?.finishWrites(parseDuration(writesWithin ?? '0s')!, IDLE_MS)
+    if (directory !== undefined || writesWithin !== undefined) {
+      const isIdle = await this.#process?.finishWrites(parseDuration(writesWithin ?? '0s')!, IDLE_MS)
+      if (isIdle === false) this.#context.log('it is stopped while it is still busy; what it has not written is lost')
+    }
     await this.#process?.stop(Math.min(KILL_MS, end - performance.now()))
     this.#outgoing.close()
   }

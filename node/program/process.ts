@@ -162,10 +162,13 @@ export class ProgramProcess {
     })
   }
 
-  /** Lets it write what it has answered: waits for its timers, `lateMs`, and then until it is idle, at most `boundMs`. */
-  async finishWrites(lateMs: number, boundMs: number): Promise<void> {
+  /**
+   * Lets it write what it has answered: waits for its timers, `lateMs`, and then until it is idle, at most `boundMs`.
+   * @returns false if it is still busy
+   */
+  async finishWrites(lateMs: number, boundMs: number): Promise<boolean> {
     if (lateMs > 0) await Promise.race([this.ended, delay(lateMs)])
-    if (!this.isOver) await untilIdle(this.#process.pid!, boundMs)
+    return this.isOver || (await untilIdle(this.#process.pid!, boundMs))
   }
 
   /** Sends SIGTERM, and SIGKILL after `graceMs`. */

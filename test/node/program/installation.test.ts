@@ -160,6 +160,13 @@ require('node:http').createServer((request, response) => response.end('6', () =>
     )
   })
 
+  it('Y3: one that stays busy is stopped all the same, and its log says so', async () => {
+    const said: string[] = []
+    world.log = (message: string) => void said.push(message)
+    assert.equal(await storedBy('for (;;);'), '5')
+    assert.match(said.join(), /stopped while it is still busy/)
+  })
+
   it('Y3: one that writes by a timer gets the time that its author names', async () => {
     assert.equal(await storedBy('setTimeout(save, 200)', { writesWithin: '1s' }), '6')
     await assert.rejects(build({ ...service, writesWithin: '1m' }), /writesWithin: a time of at most 3s/)
