@@ -3,7 +3,7 @@
  * needs a larger heap. Arguments, streams, signals and the exit code pass through.
  */
 import { spawn } from 'node:child_process'
-import { existsSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
 import { constants, totalmem } from 'node:os'
 import { extname } from 'node:path'
 import { fileURLToPath } from 'node:url'
@@ -33,9 +33,18 @@ export const HEAP_OPTIONS: readonly string[] = [
   '--no-incremental-marking'
 ]
 
+/**
+ * The largest heap that Linux allows, MiB: V8 maps each page of 256 KiB by itself, and a process has at most `vm.max_map_count` mappings.
+ * Beyond that node aborts though memory is free, where a bound would have made it collect garbage.
+ */
+export function mappableMib(): number {
+  const setting = '/proc/sys/vm/max_map_count'
+  return existsSync(setting) ? Math.floor((0.9 * Number(readFileSync(setting, 'utf8'))) / 4) : Number.POSITIVE_INFINITY
+}
+
 /** A million peers need a larger heap than the default. A size in NODE_OPTIONS takes precedence. */
 function largestHeap(): string[] {
-  const wantedMib = Math.floor((totalmem() * HEAP_SHARE) / MIB)
+  const wantedMib = Math.min(Math.floor((totalmem() * HEAP_SHARE) / MIB), mappableMib())
   const granted = getHeapStatistics().heap_size_limit / MIB
   const isSet = process.env['NODE_OPTIONS']?.includes('--max-old-space-size') === true
   return isSet || wantedMib <= granted ? [] : [`--max-old-space-size=${wantedMib}`]

@@ -11,7 +11,7 @@ import { execFileSync } from 'node:child_process'
 import { totalmem } from 'node:os'
 import { fileURLToPath } from 'node:url'
 import { parseArgs } from 'node:util'
-import { HEAP_OPTIONS } from '../../../node/cli/sim-launcher.ts'
+import { HEAP_OPTIONS, mappableMib } from '../../../node/cli/sim-launcher.ts'
 import { percentiles } from '../../../sim/checks/measures.ts'
 import { Simulator } from '../../../sim/fleet/simulator.ts'
 import { optimizeFor } from '../../../sim/runs/optimizing.ts'
@@ -47,7 +47,7 @@ const LATEST_MS = 30 * 60_000
 /** As `upstart sim` starts it, with a larger share of the memory. */
 const NODE_OPTIONS = [
   '--expose-gc',
-  `--max-old-space-size=${Math.floor((0.9 * totalmem()) / 2 ** 20)}`,
+  `--max-old-space-size=${Math.min(Math.floor((0.9 * totalmem()) / 2 ** 20), mappableMib())}`,
   ...HEAP_OPTIONS
 ]
 /** Of the push epidemic that times are held against. */
