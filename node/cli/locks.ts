@@ -44,7 +44,7 @@ async function changeLock(
   const lock = duration === undefined ? null : { reason: reason ?? '', forMs: lockMs(duration) }
   return await connected(connect, await readRoot(root), own, async (connection) => {
     const answer = await connection.lock(localToken(key.seed), name, lock)
-    const notes = lock === null ? [] : await unheeded(connection, key.peer)
+    const notes = lock === null ? [] : await unheeded(connection, key.peer).catch(asNote)
     const json = { peer: key.peer, name, answer, ...(notes.length === 0 ? {} : { notes }) }
     return { json, text: [answer, ...notes.map((text) => `note: ${text}`)].join('\n') }
   })
@@ -71,6 +71,12 @@ async function unheeded(connection: Connection, peer: string): Promise<string[]>
     }
   }
   return notes
+}
+
+/** The lock is held already: a private fleet takes it without a ticket, and shows its status only with one. */
+function asNote(error: unknown): string[] {
+  if (!(error instanceof Refusal)) throw error
+  return [`it is not known whether an upgrade has begun, or ignores locks: ${error.message}`]
 }
 
 const heedsLocks = (schedule: Schedule): boolean =>

@@ -1,13 +1,14 @@
 import assert from 'node:assert/strict'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { Client, RunningPeer } from '../../../node/index.ts'
+import { type Client, createClient, type RunningPeer } from '../../../node/index.ts'
 import { generateKeyFiles, readSeed } from '../../../node/keys/operator-keys.ts'
 import { createPeerKey } from '../../../node/keys/peer-key.ts'
 import { signStatement } from '../../../src/trust/signed-metadata.ts'
 import { allAt, LiveFleet, until } from '../../harness/fleet.ts'
 import { type Outsider, outsider } from '../../harness/outsider.ts'
 import { FAR } from '../../src/upgrade/fleet.ts'
+import { runUpstart } from '../cli/run-upstart.ts'
 
 /** Who may call what: objects of the class change it, one who operates asks them to, everybody looks. */
 const ACCESS = "access: { insert: { classes: ['IntSet'] }, ask: { operators: true } }, object:"
@@ -69,6 +70,16 @@ describe('a private fleet (real libp2p)', function () {
     await assert.rejects(fleet.embed('p9', 'g0', { ticket: own, labels }), { name: 'NotAdmitted', message: /zone=b/ })
     const signed = JSON.parse(await readFile(own, 'utf8'))
     assert.equal(signed.signatures.length, 1)
+  })
+
+  it('S26: a job on the host takes a lock without a ticket', async () => {
+    const [data, root] = [join(fleet.directory, 'p0'), join(fleet.directory, 'root.json')]
+    const where = ['--data', data, '--root', root, '--peer', peers[0]!.addresses()[0]!]
+    const connect = (bytes: Uint8Array, addresses: readonly string[]) => createClient({ root: bytes, peers: addresses })
+    const { code, out } = await runUpstart(['lock', '--reason', 'a backup', '--for', '1h', ...where], connect)
+    assert.deepEqual([code, peers[0]!.status().locks.length], [0, 1])
+    assert.match(out, /note: it is not known whether an upgrade has begun/)
+    assert.equal((await runUpstart(['unlock', ...where], connect)).code, 0)
   })
 
   it('A7: without a ticket no status and no call; what proves itself is taken', async () => {
