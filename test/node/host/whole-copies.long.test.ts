@@ -2,12 +2,24 @@
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { closeSync, ftruncateSync, mkdirSync, mkdtempSync, openSync, statSync, writeFileSync, writeSync } from 'node:fs'
+import {
+  closeSync,
+  existsSync,
+  ftruncateSync,
+  mkdirSync,
+  mkdtempSync,
+  openSync,
+  statSync,
+  writeFileSync,
+  writeSync
+} from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
 import { CopiedFiles } from '../../../node/host/copied-files.ts'
 import { mirror } from '../../../node/host/mirror.ts'
 import { Generator } from '../../../src/prng.ts'
+import { until } from '../../harness/fleet.ts'
 import { describeTree, RandomTree } from '../../harness/random-tree.ts'
 import { removeDirectory } from '../../harness/removal.ts'
 
@@ -27,8 +39,8 @@ describe('whole copies, long', function () {
 
   const copy = (copied?: CopiedFiles) => mirror([{ from, to }], { copied, moves: [{ from, to }], owner: 'original' })
 
-  /** A program that copies, and its end by a signal after some time. */
-  async function killed(signal: NodeJS.Signals, afterMs: number): Promise<void> {
+  /** A program that copies, and its end by a signal when `wait` is over. */
+  async function killed(signal: NodeJS.Signals, wait: () => Promise<unknown>): Promise<void> {
     const module = join(import.meta.dirname, '../../../node/host/mirror.ts')
     const init = JSON.stringify({ moves: [{ from, to }], owner: 'original' })
     const code = `import { mirror } from ${JSON.stringify(module)}
@@ -40,7 +52,7 @@ describe('whole copies, long', function () {
     })
     const ended = once(program, 'exit')
     await once(program.stdout, 'data')
-    setTimeout(() => program.kill(signal), afterMs)
+    await wait().finally(() => program.kill(signal))
     await ended
   }
 
@@ -63,7 +75,7 @@ describe('whole copies, long', function () {
     const tree = new RandomTree(from, new Generator(5))
     tree.grow(400)
     for (let moment = 0; moment < 20; moment++) {
-      await killed('SIGKILL', moment * 8)
+      await killed('SIGKILL', () => delay(moment * 8))
       tree.change(10)
     }
     await copy()
@@ -95,7 +107,7 @@ describe('whole copies, long', function () {
     const bytes = Buffer.alloc(64 * 1024 * 1024, 1)
     for (let at = 0; at < 2 * GIB; at += bytes.length) writeSync(file, bytes, 0, bytes.length, at)
     closeSync(file)
-    await killed('SIGTERM', 100)
+    await killed('SIGTERM', () => until('it copies', () => existsSync(join(to, 'mapped'))))
     assert.ok(statSync(join(to, 'mapped')).blocks * 512 < 2 * GIB, 'it had not ended')
   })
 })
