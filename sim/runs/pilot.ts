@@ -6,6 +6,7 @@ import { Simulator } from '../fleet/simulator.ts'
 import { compile } from '../scenario-file/compile.ts'
 import { FieldError } from '../scenario-file/yaml-parser.ts'
 import { type Estimate, estimateOf } from './estimate.ts'
+import { optimizeFor } from './optimizing.ts'
 import type { Task } from './outcome.ts'
 
 /** Shorter runs are over before a small one has told anything, s. */
@@ -37,6 +38,8 @@ function factorOf({ document, enclosed, seed }: Extract<Task, { document: unknow
     if (error instanceof FieldError) return 1
     throw error
   }
+  // V8 would give young objects more room for good, which the large fleet is not to have.
+  optimizeFor(peers)
   // While functions are not optimized yet an event takes several times as long: the later half counts.
   const seen: { events: number; ms: number }[] = []
   const look = ({ kernel }: Simulator) => seen.push({ events: kernel.events, ms: processorMs() })

@@ -39,11 +39,30 @@ describe('sim/runs/estimate', () => {
       ['bad-version', 3000, 0.57 * GB],
       ['schedules', 3000, 0.44 * GB],
       ['late-joiners', 3000, 0.55 * GB],
-      ['partition', 1000, 0.31 * GB]
+      ['partition', 1000, 0.31 * GB],
+      ['waves', 10_000, 3 * GB]
     ] as const) {
       const { document, enclosed } = await loadScenario(name, [overrideOf('--peers', 'peers', `${peers}`)])
       const estimate = estimateOf(compile(document, enclosed, 1)).bytes
       assert.ok(Math.abs(estimate / bytes - 1) < 1 / 2, `${name}, ${peers} peers: ${estimate} bytes`)
+    }
+  })
+
+  it('M35: the time of ready scenarios, with waves, large bundles and sessions, within a factor of 1.5', async () => {
+    // The formula was fitted to these: processor time beside other programs; of the large `waves` from its first 118 of 182 minutes.
+    for (const [name, peers, seconds] of [
+      ['global-1000000', 30_000, 73],
+      ['bad-version', 20_000, 144],
+      ['schedules', 20_000, 82],
+      ['shops-at-night', 6000, 210],
+      ['weekend', 400, 28],
+      ['part-time', 2200, 27],
+      ['waves', 600, 26],
+      ['waves', 10_000, 830]
+    ] as const) {
+      const { document, enclosed } = await loadScenario(name, [overrideOf('--peers', 'peers', `${peers}`)])
+      const estimate = estimateOf(compile(document, enclosed, 1)).seconds
+      assert.ok(estimate > seconds / 1.5 && estimate < seconds * 1.5, `${name}, ${peers} peers: ${estimate} s`)
     }
   })
 
