@@ -1,0 +1,131 @@
+/**
+ * A rolling upgrade of a group of three, with a fault for each member (SPEC M77): one is off when the upgrade comes, the first that stops
+ * for it is killed in its transform, and the second is cut off from the others in its own. The same code does this to real hosts and to
+ * each group of a simulated fleet, and notes what it sees of them.
+ */
+import { aligned } from '../../../sim/runs/statistics.ts'
+import type { ObjectRecord } from '../../../src/overlay/protocol/record.ts'
+import { BOUNDS, quantileOf } from './comparison.ts'
+
+export const MEMBERS = 3
+/** What a transform sleeps, ms. */
+export const TRANSFORM_MS = 8_000
+/** The late member is off from so long before the upgrade until so long after it, ms. */
+export const [BEFORE_MS, LATE_MS] = [5_000, 10_000]
+/** A member is struck so long after it has stopped; for so long it is off, or cut off, ms. */
+const [STRIKES_MS, OFF_MS, CUT_MS] = [3_000, 5_000, 20_000]
+const LATE = MEMBERS - 1
+const TURNS = ['first', 'second', 'third'] as const
+const STOPPED: ReadonlySet<string> = new Set(['draining', 'transforming', 'proving', 'activating'])
+
+export interface Group {
+  /** What a member says of its object; undefined while it is off. */
+  look(member: number): ObjectRecord | undefined
+  /** Kills its processes, and starts its peer again after this time. */
+  crash(member: number, forMs: number): void
+  /** All that it sends to other peers, and they to it, is lost for this time. */
+  cut(member: number, forMs: number): void
+}
+
+/** What happened, in its order, and when: ms after the upgrade was accepted. */
+export type Timeline = ReadonlyMap<string, number>
+
+export class FaultyGroup {
+  readonly timeline = new Map<string, number>()
+  readonly #group: Group
+  readonly #version: number
+  /** Members in the order in which they stopped for the upgrade. */
+  readonly #turns: number[] = []
+
+  /** `BEFORE_MS` before the upgrade to this version is injected. */
+  constructor(group: Group, version: number) {
+    this.#group = group
+    this.#version = version
+    group.crash(LATE, BEFORE_MS + LATE_MS)
+  }
+
+  get isOver(): boolean {
+    return TURNS.every((turn) => this.timeline.has(`the ${turn} serves`))
+  }
+
+  /** Looks at the members, and does what is due. @param atMs since the upgrade was accepted */
+  step(atMs: number): void {
+    const objects = Array.from({ length: MEMBERS }, (_, member) => this.#group.look(member))
+    const note = (what: string, holds: boolean): boolean => {
+      const isNew = holds && !this.timeline.has(what)
+      if (isNew) this.timeline.set(what, atMs)
+      return isNew
+    }
+    const hasPassed = (ms: number, since: string): boolean => atMs >= (this.timeline.get(since) ?? Infinity) + ms
+    note('the late one has the bundle', this.#hasBundle(objects[LATE]))
+    for (const [member, object] of objects.entries()) {
+      if (STOPPED.has(object?.phase ?? '') && !this.#turns.includes(member)) this.#turns.push(member)
+      const turn = TURNS[this.#turns.indexOf(member)]
+      if (turn === undefined) continue
+      note(`the ${turn} stops`, true)
+      note(`the ${turn} serves`, object?.version === this.#version && object.serving)
+    }
+    const [first = 0, second = 0] = this.#turns
+    note('the first is back', objects[first] !== undefined && hasPassed(OFF_MS, 'the first is killed'))
+    if (note('the first is killed', hasPassed(STRIKES_MS, 'the first stops'))) this.#group.crash(first, OFF_MS)
+    if (note('the second is cut off', hasPassed(STRIKES_MS, 'the second stops'))) this.#group.cut(second, CUT_MS)
+    note('the cut ends', hasPassed(CUT_MS, 'the second is cut off'))
+  }
+
+  #hasBundle(object: ObjectRecord | undefined): boolean {
+    return object?.target === this.#version && object.phase !== 'fetching' && object.phase !== 'idle'
+  }
+}
+
+export interface ComparedEvent {
+  event: string
+  /** p50 and p95 of all timelines, ms. */
+  real: [number, number]
+  simulated: [number, number]
+  isWithin: boolean
+}
+
+export interface ComparedTimelines {
+  /** Each order of events that occurred, and in how many timelines. */
+  orders: { events: string[]; real: number; simulated: number }[]
+  events: ComparedEvent[]
+  /** All have one order, and all times are within their bounds. */
+  agree: boolean
+}
+
+/** @param real at least one */
+export function compareTimelines(real: readonly Timeline[], simulated: readonly Timeline[]): ComparedTimelines {
+  const orderOf = (one: Timeline): string => [...one.keys()].join()
+  const orders = [...new Set([...real, ...simulated].map(orderOf))].map((order) => {
+    const count = (all: readonly Timeline[]) => all.filter((one) => orderOf(one) === order).length
+    return { events: order.split(','), real: count(real), simulated: count(simulated) }
+  })
+  const events = orders[0]!.events.map((event): ComparedEvent => {
+    const percentilesOf = (all: readonly Timeline[]): [number, number] => {
+      const sorted = all.flatMap((one) => one.get(event) ?? []).sort((a, b) => a - b)
+      return [Math.round(quantileOf(sorted, 0.5)), Math.round(quantileOf(sorted, 0.95))]
+    }
+    const [here, there] = [percentilesOf(real), percentilesOf(simulated)]
+    const isWithin = [BOUNDS.p50, BOUNDS.p95].every((bound, at) => Math.abs(there[at]! / here[at]! - 1) <= bound)
+    return { event, real: here, simulated: there, isWithin }
+  })
+  return { orders, events, agree: orders.length === 1 && events.every(({ isWithin }) => isWithin) }
+}
+
+export function describeTimelines({ orders, events }: ComparedTimelines): string {
+  const seconds = (both: readonly number[]) => both.map((ms) => (ms / 1000).toFixed(1)).join(' / ')
+  const rows = events.map(({ event, real, simulated, isWithin }) => [
+    event,
+    seconds(real),
+    seconds(simulated),
+    real.map((ms, at) => `${Math.round((simulated[at]! / ms - 1) * 100)} %`).join(' / '),
+    isWithin ? 'within' : 'OUTSIDE'
+  ])
+  const counted = orders.map(({ events: order, real, simulated }, at) => {
+    const which = at === 0 ? 'in this order' : `in ANOTHER order (${order.join(', ')})`
+    return `${which}: ${real} real and ${simulated} simulated roll-outs of a group`
+  })
+  return [aligned([['s after acceptance, p50 / p95', 'real', 'simulated', 'deviation', ''], ...rows]), ...counted].join(
+    '\n'
+  )
+}
