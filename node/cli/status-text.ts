@@ -44,8 +44,9 @@ function rowsOf(peer: PeerStatus, { objects: own, health = [] }: Status): string
     // Failures at versions that the object has passed or skipped no longer matter.
     const last = failed.filter((one) => one.version > version).at(-1)
     const state = reason !== '' ? reason : last === undefined ? '' : `failed at ${last.version}: ${last.reason}`
-    // Some states are converted while their object serves.
-    const share = peer.self && (phase === 'warming' || phase === 'transforming') ? (own[object]?.progress ?? 0) : 0
+    // A state is copied and converted while its object serves, in a group before it has a permit.
+    const isMade = phase === 'waiting' || phase === 'warming' || phase === 'transforming'
+    const share = peer.self && isMade ? (own[object]?.progress ?? 0) : 0
     const done = share === 0 ? '' : `${bar(share)} ${Math.floor(100 * share)} %`
     const known = health.find((one) => one.object === object)?.versions.find((one) => one.version === version)
     const unwell = known?.cases.find((one) => one.peer === peer.peer)?.reason ?? ''

@@ -12,10 +12,10 @@ import { type CallSignal, nameOf, type ReceivedCall } from '../calls/call.ts'
 import { unknownClass } from '../calls/router.ts'
 import type { Encoded } from '../encoding/encoded-value.ts'
 import type { AnsweredCount } from '../operator/status.ts'
+import { maxWaitMs } from './object-service.ts'
 import type { ObjectSupervisor } from './object-supervisor.ts'
 import type { PeerChanges } from './peer-changes.ts'
 import { absenceOf, knownClasses } from './service-directory.ts'
-import { maxWaitMs } from './upgrade-call-queue.ts'
 
 /** The longest wait for a future SO where the caller can run it itself, ms: enough to start it if its code is here (SPEC G6). */
 const START_MS = 1_000

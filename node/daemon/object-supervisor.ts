@@ -30,11 +30,11 @@ import { INPUT, removeTree } from '../host/state-files.ts'
 import { makeDirectories } from '../os/directories.ts'
 import { repeat } from '../os/repeating.ts'
 import { type BundlePath, chainLinks, futureLink, transformPlan } from './chain-plan.ts'
+import { ObjectService, type ObjectServiceInit, type Running, type Unavailability } from './object-service.ts'
 import { PassedRequests } from './passed-requests.ts'
 import { asError, isPassing, type OldState, UpgradeAttempt, type Versions } from './upgrade-attempt.ts'
-import { ObjectService, type ObjectServiceInit, type Running, type Unavailability } from './upgrade-call-queue.ts'
 
-export type { Running } from './upgrade-call-queue.ts'
+export type { Running } from './object-service.ts'
 
 const HEALTH_MS = 10_000
 /** From so long a pause on, `status` says what to expect, ms. */

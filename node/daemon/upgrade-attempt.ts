@@ -11,7 +11,7 @@ import { STATE_FILE } from '../host/object-state.ts'
 import { checkRoom, checkSpace, removeTree } from '../host/state-files.ts'
 import { isAtLimit, lacksSpace } from '../os/system-errors.ts'
 import type { EarlyCopy, FollowedObject } from './early-copy.ts'
-import type { Running } from './upgrade-call-queue.ts'
+import type { Running } from './object-service.ts'
 
 /**
  * How a state is copied while its object serves, by the number of copies that were lost for the same version. The last one cannot be

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { CallQueue } from '../../../node/daemon/upgrade-call-queue.ts'
+import { CallQueue } from '../../../node/daemon/object-service.ts'
 import { CallError } from '../../../src/errors.ts'
 
 describe('calls that wait while an object does not serve (SPEC D23)', () => {
