@@ -9,6 +9,7 @@ import { metricsFault } from '../../../src/versions/class-metrics.ts'
 import { DERIVED, isStateForm, type StateForm } from '../../forms/form.ts'
 import { type FormReport, tryForm } from '../../forms/laws.ts'
 import { ended } from '../../os/process-exit.ts'
+import { statusOf } from '../../os/processes.ts'
 import { LOADING } from '../../startup/package.ts'
 
 /** Decides what the default export of a module must be. */
@@ -41,7 +42,16 @@ type Outcome = { ok: true; found: unknown } | { ok: false; name: string; message
 /** `isBusy`: a module has left handles open, so the process cannot be reused. */
 type Answer = Outcome & { isBusy: boolean }
 
-const TIMEOUT_MS = 30_000
+/** As for code under check: a loop is told by its processor time, so that a busy machine is not taken for one. */
+const LOOPING_MS = 30_000
+const WAITING_MS = 300_000
+const POLL_MS = 1_000
+/** Of `/proc`, on every Linux. */
+const TICK_MS = 10
+
+/** 0 where the system does not tell. */
+const processorMsOf = ({ pid }: ChildProcess): number =>
+  process.platform === 'linux' && pid !== undefined ? (statusOf(pid)?.ticks ?? 0) * TICK_MS : 0
 
 interface Reader {
   child: ChildProcess
@@ -87,10 +97,15 @@ export async function inspect(questions: readonly Question[]): Promise<unknown[]
 
 async function answerOf({ child, ended }: Reader, questions: readonly Question[]): Promise<Answer> {
   const { promise, resolve, reject } = Promise.withResolvers<Answer>()
-  const timer = setTimeout(() => {
-    const text = `importing ${questions.map((one) => one.name).join(', ')} took more than ${TIMEOUT_MS / 1000} s`
-    reject(new Refusal('Malformed', text, { fix: 'remove loops and waits at their top level' }))
-  }, TIMEOUT_MS)
+  const [beganMs, usedMs] = [performance.now(), processorMsOf(child)]
+  const refuse = (what: string, fix: string) =>
+    reject(new Refusal('Malformed', `importing ${questions.map((one) => one.name).join(', ')} ${what}`, { fix }))
+  const timer = setInterval(() => {
+    if (processorMsOf(child) - usedMs > LOOPING_MS)
+      refuse(`took more than ${LOOPING_MS / 1000} s of processor time`, 'remove loops at their top level')
+    else if (performance.now() - beganMs > WAITING_MS)
+      refuse(`has not ended after ${WAITING_MS / 1000} s`, 'remove what waits at their top level, or free the machine')
+  }, POLL_MS)
   child.once('message', resolve)
   ended.then(
     (how) =>
@@ -106,7 +121,7 @@ async function answerOf({ child, ended }: Reader, questions: readonly Question[]
   try {
     return await promise
   } finally {
-    clearTimeout(timer)
+    clearInterval(timer)
     child.off('message', resolve)
   }
 }

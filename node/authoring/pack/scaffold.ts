@@ -344,7 +344,7 @@ export const specification = (name: string, models: string): string => `import {
 import { ${name} as Old } from '${models}'
 import { ${name} as New } from './models.ts'
 
-/** What callers of both versions see is the same. Where you change a model, say here how the other version sees it: docs/classes.md, "The check". */
+/** What callers of both versions see is the same. Where you change a model, say here how the other version sees it: docs/check.md. */
 export default defineSpec({ old: Old, new: New })
 `
 
