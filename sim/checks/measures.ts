@@ -249,7 +249,7 @@ export function withoutNames(sentence: string): string {
     if (!/^(this node never|waits until this condition)/.test(own)) text = own
   }
   const [first = ''] = text.split(/[:;(]/, 1)
-  if (text.includes('; soaks until ')) return `soak of ${first}`
+  if (text.includes('; soaks until ') && !first.startsWith('waits')) return `soak of ${first}`
   return first.trim().replace(/…?\b[PG]?\d[\w.]*/g, '…')
 }
 

@@ -22,6 +22,7 @@ const USAGE = `scripts/hosts: Debian hosts with systemd upgrade under load, whil
                production: docs/production.md and docs/deciding.md as they stand, from an archive to the way out;
                incidents: three hosts, of which one gets its address late, one has no room for logs, one loses its
                disk, and one changes to an earlier release and back, while a stolen key is replaced;
+               simulator: three hosts upgrade with faults, and so does a simulated fleet: order and times are compared;
                containers: of one machine, each with a published port;
                pods: those of scripts/deploy/kubernetes.yaml, without a cluster; or
                services: of one host, whose peer adopts them, gives them back, upgrades them, and exports them
@@ -38,6 +39,7 @@ const TOOLS_FOR: Readonly<Record<Place, Readonly<Record<string, string>>>> = {
   production: { 'systemd-nspawn': 'systemd-container', ssh: 'openssh-client', 'ansible-playbook': 'ansible-core' },
   incidents: { 'systemd-nspawn': 'systemd-container' },
   services: { 'systemd-nspawn': 'systemd-container' },
+  simulator: { 'systemd-nspawn': 'systemd-container' },
   containers: { podman: 'podman containernetworking-plugins iptables', runc: 'runc' },
   pods: { podman: 'podman containernetworking-plugins iptables', runc: 'runc', catatonit: 'catatonit' }
 }

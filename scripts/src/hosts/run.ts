@@ -15,6 +15,7 @@ import { IncidentRun } from './incident-run.ts'
 import { shell } from './machine.ts'
 import { Pods } from './pods.ts'
 import { ProductionRun } from './production-run.ts'
+import { SimulatorRun } from './simulator-run.ts'
 import { BRIDGE, GROUP, OPERATOR, type Order, type Site } from './site.ts'
 import { verdictOf } from './verdict.ts'
 
@@ -134,6 +135,7 @@ function runOf({ on }: Order): { run(): Promise<boolean>; logs(): Promise<string
   if (on === 'services') return new AdoptionRun(directory, order, operator, say)
   if (on === 'production') return new ProductionRun(directory, order, say)
   if (on === 'incidents') return new IncidentRun(directory, order, operator, say)
+  if (on === 'simulator') return new SimulatorRun(directory, order, say)
   return new UpgradeRun(directory, order, on, operator)
 }
 const run = runOf(order)

@@ -6,7 +6,7 @@ import type { Member } from '../../../test/harness/audit.ts'
 import type { Image } from './image.ts'
 
 /** In `services` there is one host, whose peer adopts what runs there. `production` and `incidents` are of hosts, too. */
-export const PLACES = ['hosts', 'production', 'incidents', 'containers', 'pods', 'services'] as const
+export const PLACES = ['hosts', 'production', 'incidents', 'containers', 'pods', 'services', 'simulator'] as const
 export type Place = (typeof PLACES)[number]
 
 /** What a trial is to do. */
