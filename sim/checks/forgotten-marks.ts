@@ -48,8 +48,14 @@ const DELAYS: Partial<Record<ComponentName, number>> = {
   rounds: Number.POSITIVE_INFINITY
 }
 
-/** A peer that lacks neighbours draws its candidates at each run, and runs again by the time of its longest pause between dials, ms. */
-const SEARCH_DELAY_MS = 45_000
+/** The same, but longer in two states. */
+function delayOf(component: ComponentName, peer: Peer): number {
+  // A peer that lacks neighbours draws its candidates, and runs again by the time of its longest pause between dials.
+  if (component === 'membership' && peer.neighbours.missingCount > 0) return 45_000
+  // An object without state asks the schedules of earlier versions once a minute at most.
+  if (component === 'objects' && [...peer.objects.values()].some(({ state }) => state.current === null)) return 60_000
+  return DELAYS[component] ?? 0
+}
 
 /** Components that draw the time of their next run whenever they run. */
 const DRAWN: ReadonlySet<string> = new Set(['membership', 'rounds'])
@@ -132,8 +138,7 @@ function missedBy(replay: () => Peer): string[] {
   return CHECKED.flatMap((component) => {
     const peer = replay()
     const waitsMs = peer.plannedRuns[component]! - peer.now
-    const isSearching = component === 'membership' && peer.neighbours.missingCount > 0
-    const delayMs = isSearching ? SEARCH_DELAY_MS : (DELAYS[component] ?? 0)
+    const delayMs = delayOf(component, peer)
     const missed = whatFollows(peer, component)
     if (missed.length === 0 || waitsMs <= delayMs) return []
     const next = waitsMs === Number.POSITIVE_INFINITY ? 'no run is planned' : `its next run is in ${waitsMs} ms`
