@@ -15,6 +15,8 @@ import { PieceTransfer } from './transfer.ts'
 const REASSIGN_MS = 60_000
 /** What is due may wait so long for another wake of the peer, ms: no other peer waits for it. */
 export const PATIENCE_MS = 10 * 60_000
+/** A bundle of which a piece was requested within this time is still being fetched, ms. */
+const FETCHING_MS = 10 * 60_000
 const NOTHING: readonly unknown[] = []
 /** Priority of bundles that are only kept for others: after all needed ones. */
 const KEEPER_PRIORITY = 2_000_000
@@ -77,18 +79,22 @@ export class BundleRetention {
   }
 
   /**
-   * Why a peer must not leave the fleet yet; undefined if it may. Every peer needs the newest bundle, and this one may hold the
-   * only copy (SPEC O12).
+   * Why a peer must not leave the fleet yet; undefined if it may. It may hold the only copy of the newest bundle, which every peer needs, or
+   * of an earlier one that neighbours are still fetching (SPEC O12).
    */
   get soleCopy(): string | undefined {
-    const { log, statements, neighbours } = this.#context
-    const newest = log.chain.at(-1)
-    const sha256 = newest?.manifest.bundle.sha256 ?? ''
-    const [held, all] = this.pieces.pieceCounts(sha256)
+    const { log, statements, neighbours, time } = this.#context
+    const { pieces } = this
     const staying = neighbours.filter((peer) => statements.leaveOrders(peer).length === 0)
-    if (held < all || staying.length === 0 || staying.some((peer) => this.pieces.isSeeder(peer, sha256)))
-      return undefined
-    return newest === undefined ? undefined : `waits until a neighbour holds the bundle of version ${newest.version}`
+    if (staying.length === 0) return undefined
+    const sole = log.chain.findLast((entry) => {
+      const { sha256 } = entry.manifest.bundle
+      const [held, all] = pieces.pieceCounts(sha256)
+      if (held < all || staying.some((peer) => pieces.isSeeder(peer, sha256))) return false
+      const requestedAt = pieces.lastRequestedAt(sha256)
+      return entry === log.chain.at(-1) || (requestedAt > 0 && time < requestedAt + FETCHING_MS)
+    })
+    return sole === undefined ? undefined : `waits until a neighbour holds the bundle of version ${sole.version}`
   }
 
   /**

@@ -96,6 +96,21 @@ describe('leaving (SPEC O12)', () => {
     assert.ok(endsBy(lone))
   })
 
+  it('O12: and an earlier bundle that a neighbour is fetching', () => {
+    const lone = new LonePeer()
+    const [first, second] = [lone.installed(), lone.inject()].map(({ manifest }) => manifest.bundle.sha256)
+    const hears = (message: Message) => lone.step({ type: 'message', from: 'peer-n', message })
+    lone.step({ type: 'connected', peer: 'peer-n' })
+    hears({ kind: 'neighbour', what: 'ask', urgent: true })
+    hears({ kind: 'have', bundle: second!, pieces: new Uint8Array([255]) })
+    hears({ kind: 'want', bundle: first!, index: 0 })
+    lone.state({ what: 'leave', peer: 'peer-a' })
+    lone.answerAll('warm', 'abandon')
+    assert.match(lone.peer.leaving ?? '', /waits until a neighbour holds the bundle of version 1/)
+    hears({ kind: 'have', bundle: first!, pieces: new Uint8Array([255]) })
+    assert.equal(lone.record?.left, true)
+  })
+
   it('P11: it waits until a member, and each that it can reach, received the release of its permit', () => {
     const lone = new LonePeer({ group: 'g' })
     const { sha256 } = lone.installed().manifest.bundle
