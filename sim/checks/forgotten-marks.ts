@@ -48,10 +48,8 @@ const DELAYS: Partial<Record<ComponentName, number>> = {
   rounds: Number.POSITIVE_INFINITY
 }
 
-/** The same, but longer in two states. */
+/** The same for a peer in its present state. */
 function delayOf(component: ComponentName, peer: Peer): number {
-  // A peer that lacks neighbours draws its candidates, and runs again by the time of its longest pause between dials.
-  if (component === 'membership' && peer.neighbours.missingCount > 0) return 45_000
   // An object without state asks the schedules of earlier versions once a minute at most.
   if (component === 'objects' && [...peer.objects.values()].some(({ state }) => state.current === null)) return 60_000
   return DELAYS[component] ?? 0

@@ -333,9 +333,12 @@ export class Neighbours {
     for (const peer of this.#strangers()) {
       if (begun >= missing) break
       if (this.#asked.has(peer) || this.has(peer) || this.#isGroup(peer) || !this.#isFit(peer)) continue
+      // Counted above, unless it is slow: then another peer is dialled beside it.
+      if (this.#dials.get(peer)?.underWay === true) continue
       const at = this.#pursue(peer, now)
-      if (this.#asked.has(peer) || this.#dials.get(peer)?.underWay === true) begun += 1
-      else next = Math.min(next, at)
+      const isDialled = this.#dials.get(peer)?.underWay === true
+      if (isDialled || this.#asked.has(peer)) begun += 1
+      next = Math.min(next, isDialled ? now + SLOW_DIAL_MS : at)
     }
     if (this.#introduced.length > 0)
       this.#introduced = this.#introduced.filter((peer) => !this.#asked.has(peer) && !this.#dials.has(peer))
