@@ -4,7 +4,7 @@
  */
 import { Peer } from '../../src/overlay/peer.ts'
 import type { Authority, Effect, Event, Topic } from '../../src/overlay/protocol/events.ts'
-import type { ObjectState } from '../../src/overlay/protocol/lifecycle.ts'
+import { type ObjectState, targetOf } from '../../src/overlay/protocol/lifecycle.ts'
 import type { PeerInit } from '../../src/overlay/protocol/peer-defaults.ts'
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import { COMPONENT_NAMES, type ComponentName } from '../../src/overlay/reconcile.ts'
@@ -46,13 +46,6 @@ const DELAYS: Partial<Record<ComponentName, number>> = {
   pieces: 1_000,
   // Counts of the census that become due after a round wait for the next one.
   rounds: Number.POSITIVE_INFINITY
-}
-
-/** The same for a peer in its present state. */
-function delayOf(component: ComponentName, peer: Peer): number {
-  // An object without state asks the schedules of earlier versions once a minute at most.
-  if (component === 'objects' && [...peer.objects.values()].some(({ state }) => state.current === null)) return 60_000
-  return DELAYS[component] ?? 0
 }
 
 /** Components that draw the time of their next run whenever they run. */
@@ -136,9 +129,8 @@ function missedBy(replay: () => Peer): string[] {
   return CHECKED.flatMap((component) => {
     const peer = replay()
     const waitsMs = peer.plannedRuns[component]! - peer.now
-    const delayMs = delayOf(component, peer)
     const missed = whatFollows(peer, component)
-    if (missed.length === 0 || waitsMs <= delayMs) return []
+    if (missed.length === 0 || waitsMs <= (DELAYS[component] ?? 0)) return []
     const next = waitsMs === Number.POSITIVE_INFINITY ? 'no run is planned' : `its next run is in ${waitsMs} ms`
     return `${component} would ${missed.join(', ')}; ${next}`
   })
@@ -148,7 +140,10 @@ function missedBy(replay: () => Peer): string[] {
 function whatFollows(peer: Peer, component?: ComponentName): string[] {
   const [planned, records] = [peer.plannedRuns, peer.objectRecords]
   const states = new Map([...peer.objects].map(([name, { state }]) => [`object/${name}`, withoutProgress(state)]))
+  const firstVersions = firstVersionsOf(peer)
   const effects = peer.recheck(component === undefined ? CHECKED : [component])
+  // An object without state installs the newest version that its schedule permits whenever it runs, and does not wake for each of them.
+  if (firstVersions.some((before, at) => before > 0 && before !== firstVersionsOf(peer)[at])) return []
   const missed = effects.filter((effect) => !isRepeatable(effect, states)).map(describe)
   const isEarlier = (name: string): boolean => !DRAWN.has(name) && peer.plannedRuns[name]! < planned[name]!
   if (Object.keys(planned).some((name) => (component ?? name) === name && isEarlier(name))) missed.push('run earlier')
@@ -156,6 +151,10 @@ function whatFollows(peer: Peer, component?: ComponentName): string[] {
     missed.push('show another state')
   return missed
 }
+
+/** The version that each object without state is to install; 0 for the others. */
+const firstVersionsOf = (peer: Peer): number[] =>
+  [...peer.objects.values()].map(({ state }) => (state.current === null ? targetOf(state.phase) : 0))
 
 /** Figures in reasons may be old. */
 const shown = (objects: Readonly<Record<string, ObjectRecord>>): string =>
