@@ -76,6 +76,13 @@ describe('scripts/power-loss', () => {
     const renamed: Step[] = [...whole, { what: 'rename', from: '/d/a', path: '/d/b' }]
     assert.deepEqual(left(renamed, 'all'), { '/d/a': 'one' })
     assert.deepEqual(left([...renamed, { what: 'sync', path: '/d' }], 'all'), { '/d/b': 'one' })
+    const replaced: Step[] = [
+      ...['/d/a', '/d/a/x', '/d/b', '/d/b/x'].map((path): Step => ({ what: 'mkdir', path })),
+      { what: 'rmdir', path: '/d/b/x' },
+      { what: 'rename', from: '/d/a/x', path: '/d/b/x' },
+      { what: 'sync', path: '/d/a' }
+    ]
+    assert.deepEqual(left(replaced, 'none'), { '/d/a': null, '/d/b': null, '/d/b/x': null })
     const nested: Step[] = [
       { what: 'mkdir', path: '/d/o' },
       { what: 'mkdir', path: '/d/o/1' },

@@ -145,7 +145,10 @@ export class DiskModel {
     const renamed = new Set(this.#pending.filter((one) => dirname(one.path) === path).map(({ rename }) => rename))
     const isSynced = (one: Naming) => dirname(one.path) === path || (one.rename > 0 && renamed.has(one.rename))
     for (const one of this.#pending) if (isSynced(one)) put(this.#synced, one)
-    this.#pending = this.#pending.filter((one) => !isSynced(one))
+    // A rename that is synced with its source has replaced what its target was before, too.
+    const isReplaced = (one: Naming, at: number): boolean =>
+      this.#pending.slice(at + 1).some((later) => later.path === one.path && isSynced(later))
+    this.#pending = this.#pending.filter((one, at) => !isSynced(one) && !isReplaced(one, at))
   }
 
   /** Path → contents (null: a directory) after a cut that takes so much. */
