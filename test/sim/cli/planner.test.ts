@@ -31,23 +31,29 @@ describe('answers for planners', function () {
     return { code, ...said }
   }
 
-  async function shops(sites: string): Promise<Outcome> {
+  async function shops(sites: string, seed = 1): Promise<Outcome> {
     const rows = ['hamburg', 'kiel', 'ulm'].flatMap((shop) => [1, 2, 3].map((till) => `${shop}-${till},${shop},2.5,16`))
     await writeFile(join(folder, 'shops.csv'), `name,shop,up (Mbit/s),down (Mbit/s)\n${rows.join('\n')}\n`)
     const upgrade = 'upgrades: [{ bundle: 4MiB, from: ulm-2, schedule: immediately }]'
     const file = join(folder, 'shops.yaml')
     await writeFile(file, `inventory: shops.csv\ngroups: { size: 0 }\nwrites: 0\n${sites}${upgrade}\n`)
-    return JSON.parse((await say(file, '--json')).out)
+    return JSON.parse((await say(file, '--json', '--seed', String(seed))).out)
   }
 
   it('M73: the peers of a site share its line, and the site where the upgrade was injected is named', async () => {
-    const { sites, fetched } = await shops('sites: shop\n')
+    const { sites } = await shops('sites: shop\n')
     assert.deepEqual([sites!.sites, sites!.source!.site], [3, 'ulm'])
     // 2.5 Mbit/s are 312,500 bytes a second.
     for (const { site, peakSent } of sites!.busiest) assert.ok(peakSent.bytesPerSecond <= 312_500, site)
     const alone = await shops('')
     assert.equal(alone.sites, undefined)
-    assert.ok(fetched.max > 1.5 * alone.fetched.max, `${fetched.max} ${alone.fetched.max}`)
+    // A single run depends on who meets whom.
+    let [sharedMs, aloneMs] = [0, 0]
+    for (const seed of [1, 2, 3, 4, 5]) {
+      sharedMs += (await shops('sites: shop\n', seed)).fetched.max
+      aloneMs += (await shops('', seed)).fetched.max
+    }
+    assert.ok(sharedMs > 1.5 * aloneMs, `${sharedMs} ${aloneMs}`)
     // The others fetch it at least once each over the line.
     assert.ok(sites!.source!.sentBytes > 4 * 2 ** 20)
   })
