@@ -57,6 +57,10 @@ export async function factsOfProcess(pid: number, code?: string): Promise<Servic
     throw new Refusal('Usage', `--pid ${pid}: ${PROC} does not show this process`, {
       fix: 'run the command as its user, on its host'
     })
+  if (line === '')
+    throw new Refusal('Usage', `--pid ${pid}: it has no command line: it is starting, or belongs to the kernel`, {
+      fix: 'name the process of the service when that runs'
+    })
   const directory = code ?? (place === '/' ? undefined : place)
   const port = await portOf(of)
   const begun = (await stat(of)).mtimeMs

@@ -1,7 +1,6 @@
 /** SPEC C31: `init` makes version 1 of a service that runs already. */
 import assert from 'node:assert/strict'
 import { spawn, spawnSync } from 'node:child_process'
-import { once } from 'node:events'
 import { existsSync } from 'node:fs'
 import {
   chmod,
@@ -29,6 +28,10 @@ require('node:http').createServer((request, response) => {
   response.end()
 }).listen(Number(process.argv[2] ?? 8123))
 `
+
+/** Linux fills in the command line a moment after node has reported the start. */
+const untilStarted = ({ pid }) =>
+  until('it has its command line', async () => (await readFile(`/proc/${pid}/cmdline`, 'utf8')).includes('server.js'))
 
 describe('upstart init of a service that runs already', function () {
   this.timeout(60_000)
@@ -277,7 +280,7 @@ describe('upstart init of a service that runs already', function () {
     if (process.platform !== 'linux') return this.skip() // lacks: proc, which shows processes
     const service = spawn(process.execPath, [join(directory, 'my-notes/server.js'), '0'], { cwd: '/', stdio: 'ignore' })
     try {
-      await once(service, 'spawn')
+      await untilStarted(service)
       const { error } = await upstart('init', 'up', '--pid', String(service.pid))
       assert.match(error, /--service \S+\/my-notes is missing; name the directory with the code/)
       const whole = await upstart('init', 'up', '--service', '/', '--pid', String(service.pid))
@@ -299,7 +302,7 @@ describe('upstart init of a service that runs already', function () {
     if (`v${version}` === process.version) return this.skip() // lacks: a second release of node
     const service = spawn(program, ['server.js', '0'], { cwd: join(directory, 'my-notes'), stdio: 'ignore' })
     try {
-      await once(service, 'spawn')
+      await untilStarted(service)
       const own = ['--pid', String(service.pid), '--port', '8123', '--writes', 'data', '--each-host']
       const { notes } = await init(...own)
       assert.ok(notes[0].startsWith(`the service runs on node ${version} (`), notes.join('\n'))
@@ -313,6 +316,7 @@ describe('upstart init of a service that runs already', function () {
     if (process.platform !== 'linux') return this.skip() // lacks: proc, which shows processes
     const service = spawn(process.execPath, ['server.js', '0'], { cwd: join(directory, 'my-notes'), stdio: 'ignore' })
     try {
+      await untilStarted(service)
       let refusal = ''
       await until('it listens', async () => {
         refusal = (await upstart('init', 'up', '--pid', String(service.pid))).error
