@@ -204,12 +204,14 @@ export class PieceRequests {
     const hasPromises = this.#bundles.some(({ requests }) => requests.some(isPromised))
     for (const bundle of wanted.sort((a, b) => a.priority - b.priority)) {
       if (this.#isReusing(bundle)) continue
-      for (; room > 0; room--) {
-        const choice = this.#choose(bundle, now)
+      const sources = this.#sourcesOf(bundle, now)
+      for (; room > 0 && sources.some(isFree); room--) {
+        const choice = choosePiece(unrequested(bundle), sources, this.#context.generator)
         if (choice === undefined) break
         next = Math.min(next, this.#request(bundle, choice, now))
+        addRoom(sources, choice.from, -1)
       }
-      if (hasPromises) next = Math.min(next, this.#moveSlowRequests(bundle, now))
+      if (hasPromises) next = Math.min(next, this.#moveSlowRequests(bundle, sources, now))
       if (room <= 0 && bundle.holders.size > 0) break
       if (countInFlight(bundle) > 0 || neighbours.length === 0) continue
       const found = searchHolder(this.#searcher, bundle, now)
@@ -231,18 +233,16 @@ export class PieceRequests {
     return hasSome
   }
 
-  #choose(bundle: Bundle, now: number): Choice | undefined {
-    const sources = this.#sourcesOf(bundle, now)
-    if (!sources.some(({ isFree }) => isFree)) return undefined
-    return choosePiece(unrequested(bundle), sources, this.#context.generator)
-  }
-
   #sourcesOf(bundle: Bundle, now: number): Source[] {
     const most = this.#mostRequests(bundle)
     const sources: Source[] = []
     bundle.holders.forEach((pieces, peer) => {
-      const isFree = this.#countRequests(peer) < most
-      sources.push({ peer, pieces, isFree, isDoubted: this.#responses.isDoubted(peer, now) })
+      sources.push({ peer, pieces, room: most, isDoubted: this.#responses.isDoubted(peer, now) })
+    })
+    this.#bundles.forEach(({ requests }) => {
+      requests.forEach((request) => {
+        addRoom(sources, senderOf(request), -1)
+      })
     })
     return sources
   }
@@ -283,33 +283,47 @@ export class PieceRequests {
    * A neighbour that could send more takes over what would take much longer elsewhere. It is asked only when the other one has
    * confirmed that it does not send the piece, so none travels twice. Returns by when it has to, ms.
    */
-  #moveSlowRequests(bundle: Bundle, now: number): number {
-    const slow = bundle.requests.pairs().filter(([, request]) => isPromised(request) && request.move === undefined)
+  #moveSlowRequests(bundle: Bundle, sources: readonly Source[], now: number): number {
+    const leastMs = this.#leastExpectedMs(sources)
+    // In most searches no neighbour is fast enough for any request.
+    if (!bundle.requests.some((request) => mayMove(request) && remainingMs(request, now) >= 2 * leastMs)) return NEVER
+    const slow = bundle.requests.pairs().filter(([, request]) => mayMove(request))
     let next = NEVER
     for (const [index, request] of slow.sort(([, a], [, b]) => remainingMs(b, now) - remainingMs(a, now))) {
-      const to = this.#fasterHolder(bundle, index, request, now)
+      const to = this.#fasterHolder(sources, index, request, now)
       if (to === undefined) continue
       request.move = { to }
       request.deadline = now + this.#context.limits.pieceTimeoutMs
       next = request.deadline
       this.#withdraw(bundle, index, request.from)
+      addRoom(sources, request.from, 1)
+      addRoom(sources, to, -1)
     }
     return next
   }
 
   /** A free neighbour that would need at most half of the time that is left; of several the fastest. */
-  #fasterHolder(bundle: Bundle, index: number, request: PieceRequest, now: number): string | undefined {
+  #fasterHolder(sources: readonly Source[], index: number, request: PieceRequest, now: number): string | undefined {
     let fastest: string | undefined
     let leastMs = remainingMs(request, now) / 2
-    bundle.holders.forEach((pieces, peer) => {
-      if (peer === request.from || !pieces.has(index)) return
-      const expectedMs = this.#responses.expectedMs(peer) ?? this.#context.limits.pieceTimeoutMs
-      if (expectedMs > leastMs || (expectedMs === leastMs && fastest !== undefined)) return
-      if (this.#countRequests(peer) >= this.#mostRequests(bundle) || this.#responses.isDoubted(peer, now)) return
-      fastest = peer
+    for (const source of sources) {
+      if (source.peer === request.from || !source.pieces.has(index)) continue
+      const expectedMs = this.#expectedMs(source)
+      if (expectedMs > leastMs || (expectedMs === leastMs && fastest !== undefined)) continue
+      fastest = source.peer
       leastMs = expectedMs
-    })
+    }
     return fastest
+  }
+
+  #leastExpectedMs(sources: readonly Source[]): number {
+    return sources.reduce((leastMs, source) => Math.min(leastMs, this.#expectedMs(source)), NEVER)
+  }
+
+  /** How long a request would take that moves to this neighbour, ms; Infinity if none may. */
+  #expectedMs(source: Source): number {
+    if (!isFree(source) || source.isDoubted) return NEVER
+    return this.#responses.expectedMs(source.peer) ?? this.#context.limits.pieceTimeoutMs
   }
 }
 
@@ -318,6 +332,8 @@ const senderOf = ({ from, move }: PieceRequest): string => (typeof move === 'obj
 
 /** The neighbour has said when it will send the piece. */
 const isPromised = ({ expectedAt }: PieceRequest): boolean => expectedAt !== undefined
+
+const mayMove = (request: PieceRequest): boolean => isPromised(request) && request.move === undefined
 
 /** It has taken twice as long as the neighbour said at first. */
 const isBroken = ({ expectedAt, requestedAt }: PieceRequest, now: number): boolean =>
@@ -331,10 +347,16 @@ const remainingMs = ({ expectedAt = 0, requestedAt }: PieceRequest, now: number)
 export interface Source {
   readonly peer: string
   readonly pieces: PieceSet
-  /** It may be asked for another piece. */
-  readonly isFree: boolean
+  /** For how many more pieces it may be asked. */
+  room: number
   /** It broke a promise lately. */
   readonly isDoubted: boolean
+}
+
+const isFree = ({ room }: Source): boolean => room > 0
+
+function addRoom(sources: readonly Source[], peer: string, by: number): void {
+  for (const source of sources) if (source.peer === peer) source.room += by
 }
 
 /** What only doubted neighbours hold is requested from these, after all else. */
@@ -350,7 +372,7 @@ export function choosePiece(missing: PieceSet, sources: readonly Source[], gener
  * that holds all is mostly the origin, whose upload serves the fleet better with pieces that no other peer holds.
  */
 function pickRarest(missing: PieceSet, sources: readonly Source[], generator: Generator): Choice | undefined {
-  const free = sources.filter(({ isFree }) => isFree)
+  const free = sources.filter(isFree)
   const rarest = missing.inAnyOf(piecesOf(free)).rarestIn(piecesOf(sources))
   if (rarest.size === 0) return undefined
   const index = rarest.at(generator.below(rarest.size))

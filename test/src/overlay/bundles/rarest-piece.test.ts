@@ -29,7 +29,7 @@ describe('the next piece to request (SPEC O7)', () => {
       const rarest = new Set(able.filter((index) => holders(index).length === fewest))
       const chosen = new Set<number>()
       for (let draw = 0; draw < 12 * rarest.size + 1; draw++) {
-        const sources = all.map(([peer, pieces]) => ({ peer, pieces, isFree: !busy.has(peer), isDoubted: false }))
+        const sources = all.map(([peer, pieces]) => ({ peer, pieces, room: busy.has(peer) ? 0 : 1, isDoubted: false }))
         const choice = choosePiece(held.complement(), sources, random)
         if (choice === undefined) break
         chosen.add(choice.index)
