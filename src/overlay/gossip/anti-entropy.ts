@@ -36,6 +36,8 @@ const ROUNDS_UNTIL_REST = 3
 const COUNTS_FANOUT = 2
 /** Part of the longest intervals of a large fleet that a peer takes whose schedule waits for others. */
 const AWAITING = 1 / 6
+/** Requests for all updates are so many times rarer at most while nothing is new: each names the whole view, and so does its answer. */
+const CALM_PULLS = 4
 
 /** Least time between two rate-limited pulls from one peer. */
 const PULL_AGAIN_MS = 500
@@ -77,6 +79,8 @@ export class AntiEntropy {
   #fullExchangeAt = 0
   /** In a fleet larger than the view: no request for all updates before this time, ms. */
   #pullDueAt = 0
+  /** The time after the next such request, as a multiple of the least. */
+  #pullFactor = 1
 
   constructor(
     context: PeerContext,
@@ -112,6 +116,9 @@ export class AntiEntropy {
     this.#intervalMs = Math.min(this.#intervalMs, intervalMs)
     this.#nextRound = Math.min(this.#nextRound, now + this.#jitter())
     this.#patienceMs = 0
+    // Where one update has come others may have been missed.
+    this.#pullDueAt = Math.min(this.#pullDueAt, now + this.#context.limits.roundMaxLargeMs * AWAITING)
+    this.#pullFactor = 1
   }
 
   /**
@@ -236,7 +243,8 @@ export class AntiEntropy {
     if (!this.#context.fleet.comparesSamples) return true
     const now = this.#context.time
     if (now < this.#pullDueAt || !this.#context.awaitsOthers()) return false
-    this.#pullDueAt = now + this.#context.limits.roundMaxLargeMs * AWAITING
+    this.#pullDueAt = now + this.#context.limits.roundMaxLargeMs * AWAITING * this.#pullFactor
+    this.#pullFactor = Math.min(CALM_PULLS, 2 * this.#pullFactor)
     return true
   }
 
