@@ -130,7 +130,8 @@ export class ObjectSupervisor {
   async #execute(hosted: Hosted, command: HostCommand): Promise<void> {
     if (this.#closing) return
     let outcome: Outcome = {}
-    const refusal = this.#refuseStart(hosted, command)
+    // To look at all files of the program takes a millisecond of the pause.
+    const refusal = isPrepared(hosted, command) ? undefined : this.#refuseStart(hosted, command)
     const failure =
       refusal ??
       (await this.#perform(hosted, command).then(
@@ -466,6 +467,13 @@ export class ObjectSupervisor {
     }
     return hosted
   }
+}
+
+/** Whether the process that a step of an upgrade needs has loaded its code already. */
+function isPrepared({ next }: Hosted, command: HostCommand): boolean {
+  if (command.command !== 'transform' && command.command !== 'prove') return false
+  if (next?.number !== command.attempt) return false
+  return command.command === 'transform' ? next.hasTransform : next.process !== undefined
 }
 
 function running({ service }: Hosted): Running {

@@ -95,6 +95,9 @@ export class UpgradeAttempt {
   get process(): ObjectProcess | undefined {
     return this.#process
   }
+  get hasTransform(): boolean {
+    return 'transform' in this.#state
+  }
 
   /** Copies the state, which then follows the object until `warm`. A process that an earlier `warm` has started ends. */
   async copy(old: Running | undefined, future: readonly number[]): Promise<void> {

@@ -27,12 +27,15 @@ export interface Followed {
 
 /** It stays as it is until the object has stopped. */
 export class CopiedAhead {
+  /** Those of a TF, which are opened ahead: to make a store and to open one takes half of the time of a short TF. */
+  readonly stores: TransformStores | undefined
   readonly #directory: string
   readonly #store: ObjectState
 
-  constructor(directory: string) {
+  constructor(directory: string, stores: TransformStores | undefined) {
+    this.stores = stores
     this.#directory = directory
-    this.#store = new ObjectState(directory, { bulk: true })
+    this.#store = stores?.old ?? new ObjectState(directory, { bulk: true })
   }
 
   async follow({ entries, left }: StateChanges): Promise<Followed> {
@@ -52,6 +55,7 @@ export class CopiedAhead {
   }
   drop(): void {
     this.#store.drop()
+    this.stores?.drop()
   }
 }
 

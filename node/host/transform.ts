@@ -88,11 +88,11 @@ export class Transform {
   async convertAhead(reserveBytes: number): Promise<boolean> {
     const make = this.#makeConversion
     if (make === undefined) {
-      this.#ahead = new CopiedAhead(this.#input)
+      this.#ahead = new CopiedAhead(this.#input, this.#code === null ? undefined : this.#openStores())
       return false
     }
     const { size } = statSync(join(this.#input, STATE_FILE))
-    const stores = new TransformStores(this.#plan, this.#input, this.#outward)
+    const stores = this.#openStores()
     await this.#reported(stores, async () => {
       let ahead: ConvertedAhead
       try {
@@ -127,7 +127,8 @@ export class Transform {
     if (this.#code === null) await this.#continue(pass).catch(withoutBlame)
     else {
       checkRoom(newDirectory, this.#copied!.bytes, reserveBytes)
-      await this.#transform(this.#code)
+      const opened = ahead instanceof CopiedAhead && hasStore ? ahead.stores : undefined
+      await this.#transform(this.#code, opened ?? this.#openStores())
       if (hasStore && !pass.hasMovedLinks) this.#setInputAside()
       else await removeTree(this.#input)
       // The transform may have moved links that lead into its input.
@@ -151,7 +152,7 @@ export class Transform {
   async #copyRest(reserveBytes: number, hasStore: boolean): Promise<Pass> {
     const ahead = this.#ahead
     if (ahead instanceof CopiedAhead && hasStore) {
-      ahead.close()
+      if (ahead.stores === undefined) ahead.close()
       return await this.#copyFiles('last')
     }
     if (ahead instanceof ConvertedAhead) await this.#startOver(ahead)
@@ -271,8 +272,11 @@ export class Transform {
     syncNow(newDirectory)
   }
 
-  async #transform(code: TransformFunction): Promise<void> {
-    const stores = new TransformStores(this.#plan, this.#input, this.#outward)
+  #openStores(): TransformStores {
+    return new TransformStores(this.#plan, this.#input, this.#outward)
+  }
+
+  async #transform(code: TransformFunction, stores: TransformStores): Promise<void> {
     try {
       await stores.carryOver()
       await this.#reported(stores, () => code(stores.context()))

@@ -406,6 +406,14 @@ describe('hosting of objects (SPEC D22, D23)', () => {
     assert.deepEqual([stage.processes.length, stage.ends], [1, []])
   })
 
+  it('J14: an upgrade whose processes have loaded their code goes on with replaced files', async () => {
+    await stage.run(start, warm)
+    stage.replaced = 'the files were replaced'
+    const told = await stage.run(drain, transform, prove, serve)
+    assert.ok(told.every((event) => event.type === 'done' && event.ok))
+    assert.deepEqual([stage.hosting.serving(OBJECT)?.version, stage.ends], [2, []])
+  })
+
   it('J14: with replaced files a peer ends when an object has to start', async () => {
     await stage.run(start)
     const told = stage.told.length
