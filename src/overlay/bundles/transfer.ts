@@ -59,7 +59,7 @@ export class PieceTransfer {
   readonly #stored = new SmallMap<string, Stored>()
   /** When `ask` is due, ms. */
   #askAt = NEVER
-  /** Grows when an operator uploads a bundle, which this peer may not need. */
+  /** Grows when pieces come that this peer may not need: from an operator, or for a request that it made while it did. */
   arrivals = 0
 
   constructor(context: PeerContext, view: View, membership: Membership) {
@@ -356,6 +356,10 @@ export class PieceTransfer {
     if (held.isWhole || (bundle.hasProgress && time >= bundle.shownAt + PROGRESS_MS)) {
       bundle.hasProgress = false
       bundle.shownAt = time
+      this.#context.report('bundles')
+    }
+    if (bundle.priority === Number.POSITIVE_INFINITY) {
+      this.arrivals += 1
       this.#context.report('bundles')
     }
     if (search !== undefined) bundle.search = { ...search, at: undefined, backoffMs: limits.pieceTimeoutMs }

@@ -81,6 +81,16 @@ describe('retention of bundles (SPEC B)', () => {
     assert.equal(hand.removed.length, 2)
   })
 
+  it('B3: a piece that is stored when its bundle is no longer needed is removed, too', () => {
+    const hand = new OldHand()
+    hand.meet(200)
+    for (const ms of [60_000, 700_000]) hand.passes(ms)
+    hand.peer.step({ type: 'piece-stored', bundle: hand.bundle(1), index: 0, from: 'peer-n', outcome: 'stored' })
+    assert.equal(hand.holds(1), true)
+    hand.passes(HOUR_MS)
+    assert.equal(hand.holds(1), false)
+  })
+
   it('B8: on a full disk idle bundles are removed at once, one by one, and needed ones never', () => {
     const hand = new OldHand()
     hand.meet(200)

@@ -76,6 +76,7 @@ describe('transfer of pieces (SPEC O7)', () => {
     const names = Array.from({ length: 64 }, (_, index) => `${index}`)
     const table = { ...TABLE, sha256: 'c'.repeat(64), pieces: names }
     pieces.register(table, 2)
+    pieces.setPriority(table.sha256, 2, true)
     const isTold = (index: number, now: number) => {
       context.time = now
       context.changes.clear()
