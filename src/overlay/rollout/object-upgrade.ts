@@ -174,6 +174,8 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     if (this.#preparation.name === 'resuming') next = Math.min(next, this.#resume(now))
     if (!this.#current.isRetiring) next = Math.min(next, this.#futures.advance(now))
     this.#current.considerRetirement()
+    // The copy has the state of the SOs that are removed: the next run gives it up.
+    if (this.#current.isRetiring && this.#copy !== undefined && this.state.phase.name === 'waiting') next = now
     return Math.min(next, this.#current.restartAt, steadyAt)
   }
 

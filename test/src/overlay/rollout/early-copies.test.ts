@@ -80,6 +80,18 @@ describe('copies of states before their permit (SPEC L6)', () => {
     assert.deepEqual([names(member), attempts(member)], [['copy'], [3]])
   })
 
+  it('is given up at once when a past SO is retired', () => {
+    const member = new LonePeer({ group: 'g' })
+    const first = member.installed()
+    member.inject()
+    member.answerAll('warm', 'drain', 'transform', 'prove', 'serve', 'clean')
+    member.state({ what: 'roster', group: 'g', number: 1, members: ['peer-a', 'peer-b'] })
+    member.inject(rolling)
+    member.answer('copy')
+    member.state({ what: 'retire', target: first.hash, callers: false })
+    assert.deepEqual(names(member), ['remove', 'abandon'])
+  })
+
   it('a long copy without a permit gives way to a future SO that a call needs, once', () => {
     const alone = new LonePeer()
     alone.installed()
