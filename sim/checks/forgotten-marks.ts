@@ -43,13 +43,18 @@ const DELAYS: Partial<Record<ComponentName, number>> = {
   // Unneeded bundles are removed when the peer wakes for something else.
   retention: 20 * 60_000,
   // Neighbours that are slow are compared from time to time.
-  pieces: 1_000,
-  // Counts of the census that become due after a round wait for the next one.
-  rounds: Number.POSITIVE_INFINITY
+  pieces: 1_000
 }
 
-/** Components that draw the time of their next run whenever they run. */
-const DRAWN: ReadonlySet<string> = new Set(['membership', 'rounds'])
+/** Whether a later run of a component is by design. */
+function mayWait(peer: Peer, component: ComponentName): boolean {
+  const plannedAt = peer.plannedRuns[component]!
+  if (component !== 'rounds') return plannedAt - peer.now <= (DELAYS[component] ?? 0)
+  // Objects that are due, or whose peer leaves, run with any component, and then the next round may be drawn again.
+  if (peer.plannedRuns['objects']! <= peer.now || peer.statements.leaveOrders(peer.id).length > 0) return true
+  // Counts of the census that become due after a round wait for the next one.
+  return peer.census.dueAt < plannedAt && plannedAt < Number.POSITIVE_INFINITY
+}
 
 /** What a component may do when it runs again, though nothing changed. @param states the objects', by their keys, without progress */
 function isRepeatable(effect: Effect, states: ReadonlyMap<string, string>): boolean {
@@ -129,8 +134,8 @@ function missedBy(replay: () => Peer): string[] {
   return CHECKED.flatMap((component) => {
     const peer = replay()
     const waitsMs = peer.plannedRuns[component]! - peer.now
-    const missed = whatFollows(peer, component)
-    if (missed.length === 0 || waitsMs <= (DELAYS[component] ?? 0)) return []
+    const missed = mayWait(peer, component) ? [] : whatFollows(peer, component)
+    if (missed.length === 0) return []
     const next = waitsMs === Number.POSITIVE_INFINITY ? 'no run is planned' : `its next run is in ${waitsMs} ms`
     return `${component} would ${missed.join(', ')}; ${next}`
   })
@@ -141,12 +146,15 @@ function whatFollows(peer: Peer, component?: ComponentName): string[] {
   const [planned, records] = [peer.plannedRuns, peer.objectRecords]
   const states = new Map([...peer.objects].map(([name, { state }]) => [`object/${name}`, withoutProgress(state)]))
   const firstVersions = firstVersionsOf(peer)
-  const effects = peer.recheck(component === undefined ? CHECKED : [component])
+  const components = component === undefined ? CHECKED : [component]
+  const effects = peer.recheck(components)
   // An object without state installs the newest version that its schedule permits whenever it runs, and does not wake for each of them.
   if (firstVersions.some((before, at) => before > 0 && before !== firstVersionsOf(peer)[at])) return []
   const missed = effects.filter((effect) => !isRepeatable(effect, states)).map(describe)
-  const isEarlier = (name: string): boolean => !DRAWN.has(name) && peer.plannedRuns[name]! < planned[name]!
-  if (Object.keys(planned).some((name) => (component ?? name) === name && isEarlier(name))) missed.push('run earlier')
+  // `membership` draws the time of its next run whenever it runs.
+  const isEarlier = (name: string): boolean => name !== 'membership' && peer.plannedRuns[name]! < planned[name]!
+  if (components.some(isEarlier)) missed.push('run earlier')
+  if (components.includes('rounds') && peer.view.judged.takeChanged().length > 0) missed.push('name judged peers')
   if ((component ?? 'announcer') === 'announcer' && shown(records) !== shown(peer.objectRecords))
     missed.push('show another state')
   return missed

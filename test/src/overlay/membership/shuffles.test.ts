@@ -7,6 +7,7 @@ import { type MessageOf, messageSchema } from '../../../../src/overlay/protocol/
 import type { PeerContext } from '../../../../src/overlay/protocol/peer-context.ts'
 import { type PeerRecord, signedRecord } from '../../../../src/overlay/protocol/record.ts'
 import { gossipOf } from '../context.ts'
+import { LonePeer } from '../lone-peer.ts'
 
 type Shuffle = MessageOf<'shuffle'>
 const HOUR_MS = 3_600_000
@@ -160,5 +161,15 @@ describe('shuffles (SPEC O10)', () => {
       perHour[Math.floor(now / HOUR_MS)]! += fixture.sent().length
     }
     assert.ok(perHour[0]! <= 16 && perHour[2]! >= 1 && perHour[2]! <= 3, `shuffles in each hour: ${perHour}`)
+  })
+})
+
+describe('a peer that lacks neighbours (SPEC O10)', () => {
+  it('O10: dials the contacts of a shuffle at once', () => {
+    const peer = new LonePeer()
+    peer.step({ type: 'connected', peer: 'peer-n' })
+    peer.step({ type: 'message', from: 'peer-n', message: { kind: 'neighbour', what: 'ask', urgent: true } })
+    const effects = peer.step({ type: 'message', from: 'peer-n', message: shuffleOf([7], true) })
+    assert.ok(effects.some((effect) => effect.type === 'connect' && effect.peer === name(7)))
   })
 })
