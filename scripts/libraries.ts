@@ -55,6 +55,7 @@ async function bundle(names: readonly string[], outdir: string): Promise<Librari
     conditions: [],
     // Smaller files, in whose stack traces functions and lines can still be found.
     minifyWhitespace: true,
+    minifySyntax: true,
     lineLimit: 160,
     legalComments: 'inline',
     banner: { js: BANNER },
@@ -66,6 +67,8 @@ async function bundle(names: readonly string[], outdir: string): Promise<Librari
           onResolve({ filter: /^pino$/ }, ({ importer, path }) =>
             importer.includes('/node_modules/fastify/') ? { path, external: true } : null
           )
+          // Zod's messages in other languages are half of it. It imports the English ones by themselves.
+          onLoad({ filter: /\/zod\/v4\/locales\/index\.js$/ }, () => ({ contents: 'export {}' }))
           onResolve({ filter: /.*/ }, ({ kind, path }) =>
             kind === 'entry-point' ? { path: `${path}.mjs`, namespace: 'entries' } : null
           )

@@ -5,7 +5,8 @@ import { join } from 'node:path'
 export const ROOT = join(import.meta.dirname, '../..')
 /** Of a clone, what the package is made of. */
 const SOURCES = [
-  ...['package.json', 'package-lock.json', 'tsconfig.json', 'tsconfig.build.json', '.npmrc', '.gitignore'],
+  ...['package.json', 'package-lock.json', '.npmrc', '.gitignore'],
+  ...['tsconfig.json', 'tsconfig.build.json', 'tsconfig.types.json'],
   ...['README.md', 'CHANGELOG.md', 'LICENSE', 'docs', 'node', 'src', 'sim', 'scripts']
 ]
 /** npm's words for a registry that it cannot reach, and lacks in its cache. */
