@@ -40,7 +40,7 @@ export class PackedNode {
   #calls = 0
   #runtime!: ObjectRuntime
   /** A conversion to the next version that began while the object served. */
-  #ahead: { to: number; directory: string; transform: Transform } | undefined
+  #ahead: { to: number; directory: string; transform: Transform; futures: number } | undefined
   /** How often such a conversion was of use. */
   convertedAhead = 0
 
@@ -137,7 +137,7 @@ export class PackedNode {
     await transform.copyApart(0, true)
     this.#runtime.state.releaseFile()
     await transform.convertAhead(0)
-    this.#ahead = { to, directory, transform }
+    this.#ahead = { to, directory, transform, futures: this.#futures.length }
   }
   get isConverting(): boolean {
     return this.#ahead !== undefined
@@ -159,7 +159,8 @@ export class PackedNode {
   async upgrade(to: number = this.version + 1): Promise<void> {
     await this.#runtime.stop(1000)
     const ahead = this.#ahead
-    const isConverted = ahead?.to === to && (await this.follow())
+    // A peer gives up a copy when a future SO starts, whose state the plan of the TF does not name (SPEC L6).
+    const isConverted = ahead?.to === to && ahead.futures === this.#futures.length && (await this.follow())
     if (isConverted) this.convertedAhead += 1
     const newDirectory = join(
       this.#directory,

@@ -24,11 +24,13 @@ const SMALL = 'web-5'
 const BOUND_MS = 120_000
 
 /** What each call leaves behind is never freed. */
-const LEAKING = `import Former from '../v1/cart.ts'
+const LEAKING = `import { nextForm } from 'upstart-peer/forms'
+import Former from '../v1/cart.ts'
 
 const kept: Uint8Array[] = []
 
 export default class Cart extends Former {
+  static form = nextForm(Former, {})
   static override methods = { ...Former.methods } as const
   override get(name: string): string | null {
     kept.push(new Uint8Array(2 ** 24).fill(1))
