@@ -14,6 +14,7 @@ import { checkWhole, readMark } from '../export/export-files.ts'
 import { type HeldData, readHeld } from '../export/held-objects.ts'
 import { isRunning, takeOut } from '../export/stopped-peer.ts'
 import type { Status } from '../operator/status.ts'
+import { lacksSpace, obstacle } from '../os/system-errors.ts'
 import { withUnfinishedFile } from '../os/temporary-directories.ts'
 import { shortPeer } from '../os/text-layout.ts'
 import { type Answer, printable, type Terminal } from './command-output.ts'
@@ -82,8 +83,12 @@ export async function leaveWithExport(
       }
       await untilObjectsEnded(data)
       answer = await exporting.complete()
-    } catch (error) {
+    } catch (cause) {
       await exporting.drop()
+      const isFull = !(cause instanceof Refusal) && lacksSpace(cause)
+      const error = isFull
+        ? new Refusal('NoSpace', obstacle(cause), { fix: `free some space for ${to}`, cause })
+        : cause
       throw (await readHeld(data)).isAway ? afterLeaving(error as Error, data) : error
     }
   })

@@ -1,4 +1,6 @@
 /** A stopped peer leaves its fleet by its own store (SPEC Z12): no object starts until it is returned. */
+import { statSync } from 'node:fs'
+import { resolve } from 'node:path'
 import { Refusal } from '../../src/errors.ts'
 import { AWAY, isAwayIn } from '../../src/overlay/rollout/departure.ts'
 import { asPeer } from '../adoption/adoption-directory.ts'
@@ -28,12 +30,26 @@ export const isRunning = (data: string): boolean =>
     return store === undefined
   })
 
-/** Undefined if a daemon owns the store. */
+/** Undefined if a daemon owns the store. @throws Refusal */
 export function openStopped(data: string): Store | undefined {
+  checkReached(resolve(data))
   try {
     return openStore(data)
   } catch (error) {
     if (error instanceof Refusal && error.code === 'Locked') return undefined
     throw error
+  }
+}
+
+/** SQLite opens a store by its whole path, and above some volumes of containers only root can go through. */
+function checkReached(data: string): void {
+  try {
+    statSync(data)
+  } catch (cause) {
+    if ((cause as NodeJS.ErrnoException).code !== 'EACCES') throw cause
+    throw new Refusal('Usage', `the user of the peer cannot go through the directories above ${data}`, {
+      fix: 'run the command where the peer runs, such as in a container with this volume',
+      cause
+    })
   }
 }

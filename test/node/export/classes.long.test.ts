@@ -141,9 +141,9 @@ describe('upstart leave --export, of classes', function () {
     await (await fleet.client()).injectUpgrade(await fleet.pack('python/v1'))
     await until('it serves', () => peer.status().objects['Stock']?.serving === true, 120_000)
     await peer.close()
-    // SQLite opens a store by its whole path.
-    execFileSync('chmod', ['go+x', fleet.directory])
     execFileSync('chown', ['-R', 'nobody', at('p')])
+    await assert.rejects(exportOf(peer), /the user of the peer cannot go through the directories above/)
+    execFileSync('chmod', ['go+x', fleet.directory])
     await exportOf(peer)
     assert.match(readFileSync(at('out/stock-exported.service'), 'utf8'), /^User=nobody$/m)
     for (const path of ['', 'state', 'program', 'program/server.py'])

@@ -1,8 +1,8 @@
 /** SPEC Z12: `upstart leave --export` gives back what an object has acknowledged, whatever its peer does at that moment. */
 import assert from 'node:assert/strict'
-import { spawn } from 'node:child_process'
+import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
-import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type Client, createClient } from '../../../node/index.ts'
 import { privateKeyFromSeed } from '../../../src/trust/keys.ts'
@@ -61,8 +61,30 @@ describe('upstart leave --export, in every state of a peer', function () {
     assert.match(again.error, /p1\.out has the data of this peer since/)
   })
 
+  it('finds the disk full: it stays in its fleet, or, if it has left, gives all when there is room', async function () {
+    const disk = at('small')
+    mkdirSync(disk)
+    if (spawnSync('mount', ['-t', 'tmpfs', '-o', 'size=16k', 'tmpfs', disk]).status !== 0) return this.skip() // lacks: the right to mount a small disk
+    const exportOf = (name: string, ...more: string[]) =>
+      upstart('leave', '--root', at('root.json'), '--data', at(name), '--export', join(disk, 'out'), ...more)
+    try {
+      const serving = fleet.daemons[0]!
+      const early = await exportOf('p0', '--peer', serving.addresses[0]!, '--sign', key)
+      assert.match(early.error, /^upstart: NoSpace: /m)
+      await call(serving, 'put', 'x', 0)
+      rmSync(at('p1.out'), { recursive: true })
+      assert.match((await exportOf('p1')).error, /^upstart: NoSpace: /m)
+      assert.deepEqual(readdirSync(disk), [])
+      assert.equal(spawnSync('mount', ['-o', 'remount,size=128m', disk]).status, 0)
+      assert.equal((await exportOf('p1')).code, 0)
+      assert.match(readFileSync(join(disk, 'out/Slow/entries.jsonl'), 'utf8'), /"value\/x".*1/)
+    } finally {
+      spawnSync('umount', ['-l', disk])
+    }
+  })
+
   it('has left, and was started again: it runs idle, and its data is still given back', async () => {
-    rmSync(at('p1.out'), { recursive: true })
+    rmSync(at('p1.out'), { recursive: true, force: true })
     const idle = await fleet.spawn('p1', 'g1')
     await leave(idle)
     assert.equal(entriesOf('p1', 'Slow')['value/x'], 1)
