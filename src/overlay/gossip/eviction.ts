@@ -26,36 +26,42 @@ function rankOfHash(hash: number, salt: number): number {
  * Of strangers a view stores those with the lowest numbers: a random sample, which differs from peer to peer by the salt. Peers on which a
  * version failed come sooner, since guards of schedules look for them.
  */
-export const preferenceOf = ({ record, hasFailed }: SignedRecord, salt: number): number =>
-  rankOf(record.peer, salt) / (hasFailed ? 4 : 1)
+export const preferenceOf = (signed: SignedRecord, salt: number): number =>
+  preferenceBy(rankOf(signed.record.peer, salt), signed)
 
-/** Undefined if the view has only the own record. */
-export function victimOf(
-  records: Records,
-  salt: number,
-  roleOf: (record: PeerRecord) => Role
-): SignedRecord | undefined {
-  // Always the last in the table, so that a record that was refused is not accepted later in place of another one.
-  const last = (role: Role): SignedRecord | undefined =>
-    records.values.findLast(({ record }) => roleOf(record) === role)
-  const stranger = leastPreferred(records, salt, ({ record }) => roleOf(record) === 'stranger')
-  return stranger ?? last('pinned') ?? last('neighbour') ?? last('member')
+const preferenceBy = (rank: number, { hasFailed }: SignedRecord): number => rank / (hasFailed ? 4 : 1)
+
+/** Who is what to a peer. */
+export interface Roles {
+  /** Half of a view may be pinned: these are passed over without a look at their records. */
+  readonly pinned: ReadonlySet<string>
+  of(record: PeerRecord): Role
 }
 
-/** Of the records that fit. */
-export function leastPreferred(
-  { hashes, values }: Records,
+/** Undefined if the view has only the own record. */
+export function victimOf(records: Records, salt: number, roles: Roles): SignedRecord | undefined {
+  // Always the last in the table, so that a record that was refused is not accepted later in place of another one.
+  const last = (role: Role): SignedRecord | undefined =>
+    records.values.findLast(({ record }) => roles.of(record) === role)
+  return lastStranger(records, salt, roles) ?? last('pinned') ?? last('neighbour') ?? last('member')
+}
+
+/** The stranger that is preferred least. @param mayHaveFailed false: of those on which no version failed */
+export function lastStranger(
+  { hashes, peers, values }: Records,
   salt: number,
-  fits: (signed: SignedRecord) => boolean
+  roles: Roles,
+  mayHaveFailed = true
 ): SignedRecord | undefined {
   let last: SignedRecord | undefined
   let most = -1
   for (let at = 0; at < hashes.length; at++) {
     // No preference is above the rank, so most records need not be read.
-    if (rankOfHash(hashes[at]!, salt) <= most) continue
+    const rank = rankOfHash(hashes[at]!, salt)
+    if (rank <= most || roles.pinned.has(peers[at]!)) continue
     const one = values[at]!
-    const preference = preferenceOf(one, salt)
-    if (preference <= most || !fits(one)) continue
+    const preference = preferenceBy(rank, one)
+    if (preference <= most || (one.hasFailed && !mayHaveFailed) || roles.of(one.record) !== 'stranger') continue
     last = one
     most = preference
   }

@@ -428,8 +428,19 @@ export class JudgedPeers {
     const at = firstAbove(ranked, place)
     ranked.splice(at, 0, candidate(record, place, one.judged))
     this.#noteMember(one)
-    if (at < most) this.#onMoved(one)
-    return at < most
+    if (at >= most) return false
+    one.since = undefined
+    // In a large fleet hundreds of peers are pinned in turn, until the lowest are known.
+    this.#pinned?.add(record.peer)
+    const displaced = ranked[most]?.peer
+    if (displaced !== undefined && !this.#rankings.some((other) => this.#pins(other, displaced)))
+      this.#pinned?.delete(displaced)
+    return true
+  }
+
+  #pins(one: Ranking, peer: string): boolean {
+    const at = this.#indexIn(one, peer)
+    return at >= 0 && at < one.most
   }
 
   #noteMember(one: Ranking): void {
@@ -449,7 +460,8 @@ export class JudgedPeers {
       one.isStale = true
     }
     if (at < judged) this.#announceNext(one, judged - 1)
-    this.#onMoved(one)
+    one.since = undefined
+    this.#pinned = undefined
   }
 
   /** A peer is judged in place of another one. What it showed before was no news, so others may not know it. */
@@ -457,12 +469,6 @@ export class JudgedPeers {
     const next = one.ranked[at]
     if (next !== undefined && isJudgedAt(one, at) && isNews('waits', next.state, one.filter))
       this.#announce(one, next.peer)
-  }
-
-  /** The ranking pins other peers than before. */
-  #onMoved(one: Ranking): void {
-    one.since = undefined
-    this.#pinned = undefined
   }
 }
 

@@ -14,7 +14,7 @@ import type { PeerContext } from '../protocol/peer-context.ts'
 import { hasLeft, isNewer, type PeerRecord, type SignedRecord, type Stamp } from '../protocol/record.ts'
 import { Annexes, type AnnexStamp, NO_ANNEXES } from './annexes.ts'
 import type { Census } from './census.ts'
-import { leastPreferred, preferenceOf, type Role, rankOf, victimOf } from './eviction.ts'
+import { lastStranger, preferenceOf, type Role, type Roles, rankOf, victimOf } from './eviction.ts'
 import type { NamedSets } from './judged-peers.ts'
 import { JudgedPeers } from './judged-peers.ts'
 import { hashOf, PeerTable } from './peer-table.ts'
@@ -242,6 +242,10 @@ export class View {
 
   // ---- the bound
 
+  get #roles(): Roles {
+    return { pinned: this.judged.pinned, of: (record) => this.#roleOf(record) }
+  }
+
   #roleOf(record: PeerRecord): Role {
     if (record.peer === this.#context.self) return 'self'
     if (this.#isMember(record)) return 'member'
@@ -302,14 +306,12 @@ export class View {
   }
 
   #evict(): void {
-    const victim = victimOf(this.#records, this.#salt, (record) => this.#roleOf(record))
+    const victim = victimOf(this.#records, this.#salt, this.#roles)
     if (victim !== undefined) this.#remove(victim)
   }
 
   #lastStranger(mayHaveFailed = true): SignedRecord | undefined {
-    const fits = ({ record, hasFailed }: SignedRecord): boolean =>
-      (mayHaveFailed || !hasFailed) && this.#isStranger(record)
-    return leastPreferred(this.#records, this.#salt, fits)
+    return lastStranger(this.#records, this.#salt, this.#roles, mayHaveFailed)
   }
 
   #hasStranger(): boolean {
