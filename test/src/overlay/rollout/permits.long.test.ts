@@ -23,11 +23,7 @@ const DEFECTS: [what: string, text: string, by: string][] = [
   ],
   ['P4: a release is of the attempt asked for', 'state.asking - 1 : state.attempt', 'state.asking : state.attempt'],
   ['P5: grants go on under the old roster', 'state.active !== state.adopted || ', ''],
-  [
-    'P6: a new roster is active at once',
-    'if (adopters.length < quorum(before.members.length, 1)) return undefined',
-    ''
-  ],
+  ['P6: a new roster is active at once', 'if (!isEnough) return undefined', ''],
   ['P6: nothing is taken over', 'if (known || grant.roster >= number) continue', 'continue'],
   ['P6: what is taken over counts for holders', 'one.own && one.holder === view.self', 'one.holder === view.self']
 ]
