@@ -38,5 +38,6 @@ export function hash53(text: string): number {
 export function hash64(text: string): string {
   let hash = ''
   for (let part = 0; part < 5; part++) hash += hash53(`${part}/${text}`).toString(16).padStart(14, '0')
-  return hash.slice(0, 64)
+  // Names of properties are interned, like those of peers above. Each message about a piece is looked up by such a hash.
+  return Object.keys({ [hash.slice(0, 64)]: true })[0]!
 }

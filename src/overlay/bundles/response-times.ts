@@ -12,27 +12,29 @@ const MAX_PATIENCE_MS = 30 * 60_000
 const DOUBT_MS = 10_000
 const MAX_DOUBLINGS = 8
 
-interface Shown {
+interface Times {
   /** From request to arrival, of the latest pieces, ms; 0: none has come. */
   tookMs: number
   /** The same of the next piece, by the neighbour's last word. */
   expectedMs: number
-  /** Pieces in a row that did not come as promised, and until when the neighbour is therefore asked last, ms. */
-  broken: number
-  doubtedUntil: number
+}
+
+interface Doubt {
+  /** Pieces in a row that did not come as promised. */
+  readonly broken: number
+  /** Until when the neighbour is therefore asked last, ms. */
+  readonly until: number
 }
 
 export class ResponseTimes {
-  readonly #shown = new SmallMap<string, Shown>()
-  /** No neighbour is doubted from this time on, ms. */
-  #trustedFrom = 0
+  readonly #times = new SmallMap<string, Times>()
+  readonly #doubts = new SmallMap<string, Doubt>()
 
   onArrival(peer: string, ms: number): void {
-    const shown = this.#of(peer)
-    shown.tookMs = Math.max(ms, (ms + 3 * shown.tookMs) / 4)
-    shown.expectedMs = ms
-    shown.broken = 0
-    shown.doubtedUntil = 0
+    const times = this.#of(peer)
+    times.tookMs = Math.max(ms, (ms + 3 * times.tookMs) / 4)
+    times.expectedMs = ms
+    this.#doubts.delete(peer)
   }
 
   /** The neighbour has said how long the piece will have taken. */
@@ -42,33 +44,32 @@ export class ResponseTimes {
 
   /** A piece did not come in time. */
   onBroken(peer: string, now: number): void {
-    const shown = this.#of(peer)
-    shown.broken = Math.min(shown.broken + 1, MAX_DOUBLINGS)
-    shown.doubtedUntil = now + DOUBT_MS * 2 ** shown.broken
-    this.#trustedFrom = Math.max(this.#trustedFrom, shown.doubtedUntil)
+    const broken = Math.min((this.#doubts.get(peer)?.broken ?? 0) + 1, MAX_DOUBLINGS)
+    this.#doubts.set(peer, { broken, until: now + DOUBT_MS * 2 ** broken })
   }
 
   isDoubted(peer: string, now: number): boolean {
-    return now < this.#trustedFrom && now < (this.#shown.get(peer)?.doubtedUntil ?? 0)
+    return now < (this.#doubts.get(peer)?.until ?? 0)
   }
 
   /** How long the next piece will take, ms; undefined: not known. */
   expectedMs(peer: string): number | undefined {
-    return this.#shown.get(peer)?.expectedMs || undefined
+    return this.#times.get(peer)?.expectedMs || undefined
   }
 
   /** After this time without an answer a request counts as lost, ms. */
   patienceMs(peer: string, leastMs: number): number {
-    return Math.min(MAX_PATIENCE_MS, Math.max(leastMs, TOLERANCE * (this.#shown.get(peer)?.tookMs ?? 0)))
+    return Math.min(MAX_PATIENCE_MS, Math.max(leastMs, TOLERANCE * (this.#times.get(peer)?.tookMs ?? 0)))
   }
 
   forget(peer: string): void {
-    this.#shown.delete(peer)
+    this.#times.delete(peer)
+    this.#doubts.delete(peer)
   }
 
-  #of(peer: string): Shown {
-    const shown = this.#shown.get(peer) ?? { tookMs: 0, expectedMs: 0, broken: 0, doubtedUntil: 0 }
-    this.#shown.set(peer, shown)
-    return shown
+  #of(peer: string): Times {
+    const times = this.#times.get(peer) ?? { tookMs: 0, expectedMs: 0 }
+    this.#times.set(peer, times)
+    return times
   }
 }
