@@ -3,7 +3,7 @@ peers: 50000
 groups: { size: 0 }
 online: 576 minutes a day
 start: formed
-limits: { view: 20, strangers: 8, passive: 8 }
+limits: { view: 20, strangers: 8, passive: 8, census: 12h, epoch: 2d }
 upgrades:
   - { at: 1m, bundle: 1MiB, schedule: immediately }
 calls: { perSecond: 0 }
