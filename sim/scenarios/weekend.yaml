@@ -11,7 +11,7 @@ topology:
 bandwidth: { up: 20Mbit/s, down: 100Mbit/s }
 uploadHours: 22:00-06:00
 start: formed
-limits: { view: 20, strangers: 8, passive: 8 }
+limits: { view: 20, strangers: 8, passive: 8, census: 12h, epoch: 2d }
 upgrades:
   - at: 1m
     bundle: 400MB

@@ -144,10 +144,10 @@ export class PieceRequests {
 
   /** Whether a search may find a piece of this bundle to request from a neighbour that has announced or sent one. */
   #mayRequestFrom(peer: string, bundle: Bundle): boolean {
-    if (this.#awaited !== 'holder' || !isWanted(bundle)) return this.#awaited === 'anything'
+    if (this.#awaited === 'nothing' || this.#awaited === 'room' || !isWanted(bundle)) return false
     const theirs = bundle.holders.get(peer)
     if (theirs === undefined || this.#countRequests(peer) >= this.#mostRequests(bundle)) return false
-    return !unrequested(bundle).isDisjointFrom(theirs)
+    return this.#awaited === 'anything' || !unrequested(bundle).isDisjointFrom(theirs)
   }
 
   /** Pieces that a neighbour is to send. */
