@@ -62,6 +62,8 @@ export class Census {
   #digest: string | undefined
   /** Grows with whatever may change a reading. */
   #changes = 0
+  /** `read` or `changes` was used since this was reset: what was decided by them has to be decided again when the counts change. */
+  wasRead = false
   /** What lines count, for the log and the statements of these sizes. */
   #counted = NOT_COUNTED
   #knownLog = -1
@@ -78,6 +80,7 @@ export class Census {
     this.#context.report('counts')
   }
   get changes(): number {
+    this.wasRead = true
     return this.#changes
   }
 
@@ -209,6 +212,7 @@ export class Census {
 
   /** The estimated numbers of peers; undefined while the census is incomplete. */
   read(entry: Entry, object: string, now: number): CensusReading | undefined {
+    this.wasRead = true
     const key = keyOf(object, shortHash(entry.hash))
     if (!this.#isComplete || this.#enteredAt === undefined || !this.#refresh().byKey.has(key)) return undefined
     const sketches = this.#sketchesOf(object)

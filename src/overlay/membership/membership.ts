@@ -152,7 +152,8 @@ export class Membership {
   }
 
   onShuffle(from: string, message: MessageOf<'shuffle'>, now: number): void {
-    if (this.neighbours.missingCount > 0) this.#context.report('shuffles')
+    const isSought = ({ peer }: { peer: string }): boolean => this.isGroupMember(peer) && !this.neighbours.has(peer)
+    if (this.neighbours.missingCount > 0 || message.contacts.some(isSought)) this.#context.report('shuffles')
     if (this.neighbours.has(from)) this.#shuffles.onMessage(from, message, now)
     else this.neighbours.sendLeave(from)
   }

@@ -25,7 +25,7 @@ export type Change =
   | 'contacts'
   /** The first neighbour has come, or the last one is gone. */
   | 'isolation'
-  /** More contacts are needed, or have come while neighbours are missing. */
+  /** More contacts are needed, or have come while neighbours or members of the group are missing. */
   | 'shuffles'
   /** A record or an annex was stored or dropped. */
   | 'view'

@@ -15,7 +15,7 @@ export class HostedObjects {
   readonly #host: ObjectHost
   readonly byName: SmallMap<string, HostedObject>
   all: readonly HostedObject[] = []
-  /** Some object waited for what the census shows when they ran last. */
+  /** When they ran last some object waited for what the census shows, or read it: a guard or the code of a schedule may halt one that waits for its permit. */
   readsCensus = false
 
   /** @param byName is empty; lower layers read it as `context.objects` */
@@ -40,6 +40,7 @@ export class HostedObjects {
     for (let time = 0; time < MAX_ADVANCES; time++) {
       next = Number.POSITIVE_INFINITY
       this.#host.observesPeers = false
+      this.#host.census.wasRead = false
       const busy = this.#countBusy()
       let haveOtherFutures = false
       for (const object of this.all) {
@@ -52,7 +53,7 @@ export class HostedObjects {
       // After the last time there is more to settle, in a step of its own.
       next = now
     }
-    this.readsCensus = this.all.some((object) => object.readsCensus)
+    this.readsCensus = this.#host.census.wasRead || this.all.some((object) => object.readsCensus)
     return next
   }
 

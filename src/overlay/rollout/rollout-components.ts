@@ -6,6 +6,7 @@ import type { UpgradeLog } from '../../upgrade/log.ts'
 import type { Entry } from '../../upgrade/manifest.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
 import type { PieceTransfer } from '../bundles/transfer.ts'
+import type { Census } from '../gossip/census.ts'
 import type { ClockSkew } from '../gossip/clock-skew.ts'
 import type { Gossip } from '../gossip/gossip-components.ts'
 import type { PeerHistory } from '../gossip/peer-history.ts'
@@ -58,6 +59,9 @@ export class ObjectHost {
     this.adopted = new AdoptedClasses(context.outbox, context.log, context.init.adopt, snapshot)
   }
 
+  get census(): Census {
+    return this.#gossip.census
+  }
   get self(): string {
     return this.#context.self
   }

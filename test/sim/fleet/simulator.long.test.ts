@@ -5,6 +5,12 @@ import { drawScenario } from '../../../sim/random/scenario.ts'
 import { immediateSchedule, scenario } from '../../../sim/scenario.ts'
 
 describe('sim/fleet/simulator, many seeds', () => {
+  it('M76: seeds that showed forgotten marks hold', function () {
+    this.timeout(300_000)
+    for (const seed of [20_261_656, 20_261_665, 20_261_859, 20_261_879])
+      assert.deepEqual(run(drawScenario(seed).scenario, { rechecks: 3 }).violations, [], `seed ${seed}`)
+  })
+
   it('M11: safe at every event, and everything converges once faults stop', () => {
     // 128, 171: a lost announcement was never repeated. 184: pieces later than their time-out were thrown away.
     // 239, 255: a small view dropped a member of the own group. 51: two dials at once.
