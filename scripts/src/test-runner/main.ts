@@ -11,10 +11,10 @@ import { allBatches } from './batches.ts'
 import { Pool } from './pool.ts'
 import type { Outcome, Time, Totals } from './reporter.ts'
 
-/** Several times what the longest file of tests needs on a busy machine. */
+/** Several times what the longest file of quick tests needs on a busy machine. */
 const BATCH_MS = 480_000
-/** What a user chose may take longer than any one file. */
-const CHOSEN_MS = 3_600_000
+/** For a long file, and for what a user chose. */
+const LONG_MS = 3_600_000
 
 interface Sources {
   types: Errors[]
@@ -67,7 +67,7 @@ async function runTests(chosen: string[], isLong: boolean): Promise<Outcome[]> {
   const all = chosen.length === 0
   const pool = new Pool({
     lanes: all ? availableParallelism() + 2 : 1,
-    boundMs: all ? BATCH_MS : CHOSEN_MS,
+    boundMs: all && !isLong ? BATCH_MS : LONG_MS,
     print: (text) => process.stdout.write(text)
   })
   for (const [signal, number] of [
