@@ -35,8 +35,10 @@ const EVENTS = {
   /** For a piece of a bundle; the first few are part of an upgrade. There are twice as many, which cost less than others. */
   piece: 3,
   /** The same where lines are limited: requests wait, are told for how long, and move. */
-  queuedPiece: 13
+  queuedPiece: 10
 }
+/** On limited lines all peers fetch at once. Above so many, whose transfers are not in a cache, a piece costs more by this power of their number, up to a factor. */
+const [CACHED_TRANSFERS, MISSING_TRANSFERS, MOST_FACTOR] = [400, 0.25, 1.7]
 /** Processor time of a call, and of a client's write, µs. */
 const [CALL_US, WRITE_US] = [4, 3]
 /** Processor time of an event, µs. Above so many peers, which no longer fit into the caches, it grows with this power of their number. */
@@ -98,7 +100,8 @@ export function estimateOf(scenario: Scenario): Estimate {
   const started = isFormed ? 0 : EVENTS.join + groups * EVENTS.roster
   const pieces = made.reduce((sum, one) => sum + Math.max(0, one.pieces - USUAL_PIECES), 0)
   const isLimited = bandwidth.length > 0 || scenario.inventory?.rows.some((one) => one.upBytesPerMs !== null) === true
-  const fetched = pieces * (isLimited ? EVENTS.queuedPiece : EVENTS.piece)
+  const queued = EVENTS.queuedPiece * Math.min(MOST_FACTOR, Math.max(1, peers / CACHED_TRANSFERS) ** MISSING_TRANSFERS)
+  const fetched = pieces * (isLimited ? queued : EVENTS.piece)
   const upgraded = made.length * (EVENTS.upgrade + (groups > 0 ? EVENTS.permit : 0)) + fetched
   const viewed = Math.min(limits.view ?? DEFAULT_LIMITS.view, peers)
   const judged = panels * (EVENTS.panel + (onMs / HOUR_MS) * EVENTS.panelHour)

@@ -49,16 +49,17 @@ describe('sim/runs/estimate', () => {
   })
 
   it('M35: the time of ready scenarios, with waves, large bundles and sessions, within a factor of 1.5', async () => {
-    // The formula was fitted to these: processor time beside other programs; of the large `waves` from its first 118 of 182 minutes.
+    // Processor time beside other programs. The formula was fitted to all but the last three.
     for (const [name, peers, seconds] of [
       ['global-1000000', 30_000, 73],
       ['bad-version', 20_000, 144],
       ['schedules', 20_000, 82],
       ['shops-at-night', 6000, 210],
-      ['weekend', 400, 28],
-      ['part-time', 2200, 27],
-      ['waves', 600, 26],
-      ['waves', 10_000, 830]
+      ['weekend', 400, 23],
+      ['weekend', 5000, 626],
+      ['part-time', 3000, 25],
+      ['part-time', 50_000, 549],
+      ['waves', 10_000, 583]
     ] as const) {
       const { document, enclosed } = await loadScenario(name, [overrideOf('--peers', 'peers', `${peers}`)])
       const estimate = estimateOf(compile(document, enclosed, 1)).seconds
