@@ -1,6 +1,6 @@
 /** SPEC C31: `init` makes version 1 of a service that runs already. */
 import assert from 'node:assert/strict'
-import { spawn, spawnSync } from 'node:child_process'
+import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import {
   chmod,
@@ -30,7 +30,7 @@ require('node:http').createServer((request, response) => {
 `
 
 /** Linux fills in the command line a moment after node has reported the start. */
-const untilStarted = ({ pid }) =>
+const untilStarted = ({ pid }: ChildProcess) =>
   until('it has its command line', async () => (await readFile(`/proc/${pid}/cmdline`, 'utf8')).includes('server.js'))
 
 describe('upstart init of a service that runs already', function () {
