@@ -164,7 +164,10 @@ describe('a night, played through with the page and the commands alone', functio
         /Health by version[\s\S]+\n2\s+6\s+2\s+0\s+/
       )
       await alerts('UpstartVersionUnwell')
-      await upstart(`${await offered(/undo/)} --sign alice`)
+      const undo = await offered(/undo/)
+      // After the rollback the class of version 2 still serves its own callers, with its leak (SPEC V16).
+      isOver = true
+      await upstart(`${undo} --sign alice`)
       await shows(/^All 6 peers run version 3\s+Nothing needs you/)
     } finally {
       isOver = true
