@@ -123,6 +123,13 @@ describe('layers', () => {
     )
   })
 
+  it('each entry point of the package gets its types', () => {
+    const read = (file: string) => JSON.parse(readFileSync(join(ROOT, file), 'utf8'))
+    const declared = read('tsconfig.types.json').files.map((file: string) => `./dist/${file.replace(/ts$/, 'd.ts')}`)
+    const exported = Object.values<{ types: string }>(read('package.json').exports).map(({ types }) => types)
+    assert.deepEqual(declared.sort(), exported.sort())
+  })
+
   it('no files import each other in a circle', () => {
     const imported = new Map(
       globSync('{src,node,sim}/**/*.{ts,tsx}', { cwd: ROOT }).map((file) => [file, imports(file)])

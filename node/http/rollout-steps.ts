@@ -32,7 +32,7 @@ interface Waiting {
   isDecided: boolean
 }
 
-interface Standing {
+interface CohortCounts {
   known: number
   run: number
   isMet: boolean
@@ -102,7 +102,7 @@ function placed(
   })
 }
 
-function cohortOf({ filter, membersOf, success }: Cohort, fitting: readonly Candidate[]): Standing {
+function cohortOf({ filter, membersOf, success }: Cohort, fitting: readonly Candidate[]): CohortCounts {
   const members = membersOf(fitting)
   const needed = Math.ceil((members.length * success) / MILLION)
   const count = (...states: Candidate['state'][]): number =>

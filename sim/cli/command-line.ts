@@ -242,22 +242,22 @@ async function runAll(
   if (warning !== undefined) streams.error(`upstart: ${warning}\n`)
   for (const note of plan.notes) streams.error(`upstart: ${note}\n`)
   if (options.out !== undefined) await prepareReport(options.out)
-  const progress = progressOn(streams.screen, tasks.length)
+  const display = progressOn(streams.screen, tasks.length)
   const runs: Run[] = []
   await performAll(tasks, options.jobs, {
-    standing: progress.standing,
+    progress: display.progress,
     run: (run, index) => {
-      progress.ended(index)
+      display.ended(index)
       // Curves take much memory, and only a report draws them.
       runs.push(options.out === undefined ? { outcome: run.outcome, curves: NO_CURVES } : run)
       if (options.json) streams.out(`${JSON.stringify(run.outcome)}\n`)
       else if (tasks.length <= MAX_SUMMARIES || run.outcome.violations.length > 0) {
-        progress.done()
+        display.done()
         streams.out(options.brief ? `${briefingOf(run.outcome).join('\n')}\n` : summaryOf(run.outcome))
       }
     }
   })
-  progress.done()
+  display.done()
   if (tasks.length === 0)
     throw new Refusal('Usage', 'this shard has no runs: there are more shards than runs', { fix: 'start fewer shards' })
   return conclude(runs, options, { description: plan.description, command }, streams)

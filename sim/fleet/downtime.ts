@@ -11,7 +11,7 @@ import type { Scenario } from '../scenario.ts'
 const [ENROLLED, CUT, GONE, LOST, OFF] = [1, 2, 4, 8, 16]
 
 /** A peer that has never served, left the fleet by a statement, or is off at this time of the day is absent. Any other serves or is down. */
-type Standing = 'absent' | 'serving' | 'down'
+type Service = 'absent' | 'serving' | 'down'
 
 type Fleet = Pick<Scenario, 'peers' | 'groupSize' | 'lineages' | 'inventory'>
 
@@ -94,10 +94,10 @@ export class Downtime {
   }
   /** Whether the peer has ever served, and has not left the fleet. */
   isMember(node: number): boolean {
-    return this.#standing(node) !== 'absent'
+    return this.#serviceOf(node) !== 'absent'
   }
   serves(node: number): boolean {
-    return this.#standing(node) === 'serving'
+    return this.#serviceOf(node) === 'serving'
   }
   isReachable(node: number): boolean {
     return (this.#flags[node]! & CUT) === 0
@@ -161,21 +161,21 @@ export class Downtime {
     }
   }
 
-  #standing(node: number): Standing {
+  #serviceOf(node: number): Service {
     const flags = this.#flags[node]!
     if ((flags & ENROLLED) === 0 || (flags & (GONE | OFF)) !== 0) return 'absent'
     return this.#objects[node] === this.#allBits && (flags & CUT) === 0 ? 'serving' : 'down'
   }
 
   #set(node: number, objects: number, flags: number): void {
-    const before = this.#standing(node)
+    const before = this.#serviceOf(node)
     const isNewlyLost = (flags & LOST) > (this.#flags[node]! & LOST)
     const isNew = (flags & ENROLLED) > (this.#flags[node]! & ENROLLED)
     const service = this.serviceOf(node)
     const hadOutage = this.#hasOutage(service)
     this.#objects[node] = objects
     this.#flags[node] = flags
-    const after = this.#standing(node)
+    const after = this.#serviceOf(node)
     if (isNewlyLost && after === 'down') this.#peersLost += 1
     if (before === after) return
     this.#count()

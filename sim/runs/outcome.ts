@@ -102,8 +102,7 @@ export interface Run {
   curves: Curves
 }
 
-/** Progress of a run. */
-export interface Standing {
+export interface RunProgress {
   atMs: number
   /** Expected end, virtual ms. */
   endMs: number
@@ -117,7 +116,7 @@ export interface Standing {
 
 const MAX_STUCK = 8
 
-export function perform(task: Task, watch?: (standing: Standing) => void): Run {
+export function perform(task: Task, watch?: (progress: RunProgress) => void): Run {
   const { commit, seed, variant } = task
   const plan = 'faults' in task ? drawScenario(seed, task.peers) : undefined
   const scenario = 'document' in task ? compile(task.document, task.enclosed, seed) : plan!.scenario
@@ -129,7 +128,7 @@ export function perform(task: Task, watch?: (standing: Standing) => void): Run {
     ...('faults' in task && task.rechecks !== undefined ? { rechecks: task.rechecks } : {}),
     ...(watch === undefined
       ? {}
-      : { watch: (one: Simulator) => watch({ ...standingOf(one), endMs, tookMs: performance.now() - begunMs }) })
+      : { watch: (one: Simulator) => watch({ ...progressOf(one), endMs, tookMs: performance.now() - begunMs }) })
   })
   const begun = process.hrtime.bigint()
   const result = simulator.run()
@@ -152,7 +151,7 @@ export function perform(task: Task, watch?: (standing: Standing) => void): Run {
   return { outcome: { ...outcome, ...found }, curves: curvesOf(simulator) }
 }
 
-function standingOf({ kernel, measures, scenario }: Simulator): Omit<Standing, 'endMs' | 'tookMs'> {
+function progressOf({ kernel, measures, scenario }: Simulator): Omit<RunProgress, 'endMs' | 'tookMs'> {
   const { versions } = measures.now()
   const { now: atMs, events } = kernel
   return { atMs, events, upgraded: measures.upgraded.count, peers: scenario.peers, versions }

@@ -2,19 +2,19 @@
 import { extname } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
 import { Worker } from 'node:worker_threads'
-import { perform, type Run, type Standing, type Task } from './outcome.ts'
+import { perform, type Run, type RunProgress, type Task } from './outcome.ts'
 
 export interface Watching {
   /** A run has ended; called in the order of the tasks. */
   run(run: Run, index: number): void
-  standing(index: number, standing: Standing): void
+  progress(index: number, progress: RunProgress): void
 }
 
 export async function performAll(tasks: readonly Task[], jobs: number, watching: Watching): Promise<void> {
   if (jobs <= 1 || tasks.length <= 1) {
     for (const [index, task] of tasks.entries()) {
       watching.run(
-        perform(task, (standing) => watching.standing(index, standing)),
+        perform(task, (progress) => watching.progress(index, progress)),
         index
       )
       // Lets the process handle events, for example that the reader of its output has closed the pipe.
@@ -29,7 +29,7 @@ export async function performAll(tasks: readonly Task[], jobs: number, watching:
     await Promise.all(
       workers.map(async (worker) => {
         for (let index = next++; index < tasks.length; index = next++)
-          inOrder(await performIn(worker, tasks[index]!, (standing) => watching.standing(index, standing)), index)
+          inOrder(await performIn(worker, tasks[index]!, (progress) => watching.progress(index, progress)), index)
       })
     )
   } finally {
@@ -40,14 +40,14 @@ export async function performAll(tasks: readonly Task[], jobs: number, watching:
 /** TypeScript in a checkout, JavaScript in a build. */
 const workerFile = new URL(`./worker${extname(import.meta.url)}`, import.meta.url)
 
-export type FromWorker = { run: Run } | { standing: Standing }
+export type FromWorker = { run: Run } | { progress: RunProgress }
 
-function performIn(worker: Worker, task: Task, watch: (standing: Standing) => void): Promise<Run> {
+function performIn(worker: Worker, task: Task, watch: (progress: RunProgress) => void): Promise<Run> {
   return new Promise((resolve, reject) => {
     const ended = (code: number) => reject(new Error(`the worker thread of seed ${task.seed} ended with ${code}`))
     const settle = () => worker.off('message', onMessage).off('error', onError).off('exit', ended)
     const onMessage = (message: FromWorker) => {
-      if ('standing' in message) return watch(message.standing)
+      if ('progress' in message) return watch(message.progress)
       settle()
       resolve(message.run)
     }

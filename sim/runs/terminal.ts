@@ -3,38 +3,38 @@ import { createLogUpdate } from 'log-update'
 import { formatDuration } from '../../src/schedule/duration.ts'
 import type { Peak } from '../network/traffic-meter.ts'
 import { bytesOf, rateOf, spanOf } from '../span.ts'
-import type { Outcome, Standing } from './outcome.ts'
+import type { Outcome, RunProgress } from './outcome.ts'
 
 const BAR_WIDTH = 24
 const REDRAW_MS = 100
 
-export interface Progress {
-  standing(index: number, standing: Standing): void
+export interface ProgressDisplay {
+  progress(index: number, progress: RunProgress): void
   ended(index: number): void
   done(): void
 }
 
-const silent: Progress = { standing: () => {}, ended: () => {}, done: () => {} }
+const silent: ProgressDisplay = { progress: () => {}, ended: () => {}, done: () => {} }
 
-export function progressOn(stream: NodeJS.WriteStream, runs: number): Progress {
+export function progressOn(stream: NodeJS.WriteStream, runs: number): ProgressDisplay {
   if (!stream.isTTY) return silent
   // Hiding the cursor would install signal handlers, and a run that never yields would then ignore Ctrl-C until its end.
   const draw = createLogUpdate(stream, { showCursor: true })
-  const running = new Map<number, { standing: Standing; first: Standing; firstMs: number }>()
+  const running = new Map<number, { progress: RunProgress; first: RunProgress; firstMs: number }>()
   let ended = 0
   let drawnMs = 0
   const redraw = () => {
     drawnMs = Date.now()
-    const lines = [...running.values()].map(({ standing, first, firstMs }) => {
+    const lines = [...running.values()].map(({ progress, first, firstMs }) => {
       const passedMs = drawnMs - firstMs
-      return lineOf(standing, passedMs > 0 ? ((standing.events - first.events) / passedMs) * 1000 : undefined)
+      return lineOf(progress, passedMs > 0 ? ((progress.events - first.events) / passedMs) * 1000 : undefined)
     })
     draw([...lines, ...(runs > 1 ? [`${bar(ended / runs)} ${ended} of ${runs} runs`] : [])].join('\n'))
   }
   return {
-    standing: (index, standing) => {
-      const { first, firstMs } = running.get(index) ?? { first: standing, firstMs: Date.now() }
-      running.set(index, { standing, first, firstMs })
+    progress: (index, progress) => {
+      const { first, firstMs } = running.get(index) ?? { first: progress, firstMs: Date.now() }
+      running.set(index, { progress, first, firstMs })
       if (Date.now() - drawnMs >= REDRAW_MS) redraw()
     },
     ended: (index) => {
@@ -49,17 +49,17 @@ export function progressOn(stream: NodeJS.WriteStream, runs: number): Progress {
 const [MIN_LEFT_MS, MIN_PASSED] = [10_000, 0.05]
 
 /** Assumes that simulated time passes evenly. */
-function timeLeft({ atMs, endMs, tookMs }: Standing): string {
+function timeLeft({ atMs, endMs, tookMs }: RunProgress): string {
   const leftMs = (tookMs * (endMs - atMs)) / atMs
   return atMs < endMs * MIN_PASSED || leftMs < MIN_LEFT_MS ? '' : ` · about ${formatDuration(leftMs)} left`
 }
 
-export function lineOf(standing: Standing, eventsPerSecond: number | undefined): string {
-  const { atMs, upgraded, peers, versions } = standing
+export function lineOf(progress: RunProgress, eventsPerSecond: number | undefined): string {
+  const { atMs, upgraded, peers, versions } = progress
   const speed = eventsPerSecond === undefined ? '' : ` · ${Math.round(eventsPerSecond).toLocaleString('en')} events/s`
   const held = Object.entries(versions).map(([version, count]) => `v${version}: ${count.toLocaleString('en')}`)
   const simulated = `${(atMs / 1000).toFixed(1)} s simulated`
-  return `${bar(upgraded / peers)} ${simulated}${speed}${timeLeft(standing)} · ${held.join('  ') || 'starting'}`
+  return `${bar(upgraded / peers)} ${simulated}${speed}${timeLeft(progress)} · ${held.join('  ') || 'starting'}`
 }
 
 const bar = (share: number): string => {

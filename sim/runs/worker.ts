@@ -5,4 +5,4 @@ import type { FromWorker } from './parallel-runs.ts'
 
 const say = (message: FromWorker) => parentPort!.postMessage(message)
 
-parentPort!.on('message', (task: Task) => say({ run: perform(task, (standing) => say({ standing })) }))
+parentPort!.on('message', (task: Task) => say({ run: perform(task, (progress) => say({ progress })) }))

@@ -91,24 +91,24 @@ async function sweep(options: Options): Promise<boolean> {
   const task = { variant: {}, commit, scenario: 'faults', faults: true as const, peers, rechecks: RECHECKS }
   const tasks = Array.from({ length: seeds }, (_, index) => ({ ...task, seed: seed + index }))
   console.log(`seeds ${seed} to ${seed + seeds - 1}, commit ${commit}`)
-  const progress = progressOn(process.stderr, tasks.length)
+  const display = progressOn(process.stderr, tasks.length)
   const failed: Outcome[] = []
   let events = 0
   const before = process.cpuUsage()
   const begunMs = performance.now()
   await performAll(tasks, jobs, {
-    standing: progress.standing,
+    progress: display.progress,
     run: ({ outcome }, index) => {
-      progress.ended(index)
+      display.ended(index)
       events += outcome.events
       if (outcome.violations.length === 0) return
       failed.push(outcome)
-      progress.done()
+      display.done()
       const { violations, stuck } = outcome
       report(`seed ${outcome.seed}`, commit, { violations, stuck: stuck.first })
     }
   })
-  progress.done()
+  display.done()
   const { user, system } = process.cpuUsage(before)
   const seconds = (ms: number) => `${(ms / 1000).toFixed(1)} s`
   const took = `${events} events in ${seconds(performance.now() - begunMs)}, ${seconds((user + system) / 1000)} of processor`

@@ -516,7 +516,7 @@ export class Peer {
     const learned = this.#gossip.ingest.receiveRecord(bytes, heardAt)
     if (!this.#isAcceptable(from, learned)) return false
     const record = learned.signed?.record
-    if (record?.peer === this.id) this.#onOwnRecord(record, learned.what === 'new')
+    if (record?.peer === this.id) this.#onRecordWithOwnKey(record, learned.what === 'new')
     else if (record !== undefined && learned.what === 'new') this.#onRecord(record)
     if (isReport && record?.peer === from) this.#onReport(record)
     return true
@@ -537,7 +537,7 @@ export class Peer {
   }
 
   /** Several records of an earlier process may arrive, in any order, since their senders may be behind. */
-  #onOwnRecord({ incarnation, permit, addresses }: PeerRecord, isNew: boolean): void {
+  #onRecordWithOwnKey({ incarnation, permit, addresses }: PeerRecord, isNew: boolean): void {
     if (isNew || incarnation < (this.view.get(this.id)?.incarnation ?? 0)) this.#host.permit.recall(permit)
     if (!isNew) return
     this.#gossip.ownRecord.onForeignRecord(incarnation, this.now)

@@ -168,13 +168,13 @@ export class Reconciler {
     if (isLeaving) this.#wake(COMPONENT_NAMES.indexOf('objects'), now)
     for (let turn = 0; this.#nextAt <= now; turn++) {
       if (turn === MAX_TURNS) return now
-      this.#turn(now)
+      this.#tickDue(now)
       if (isLeaving && this.#peer.obstacleToLeaving() === undefined) return this.#leave(now)
     }
     return this.#nextAt
   }
 
-  #turn(now: number): void {
+  #tickDue(now: number): void {
     for (let place = 0; place < COMPONENTS.length; place++) {
       if (this.#dueAt[place]! > now) continue
       this.#dueAt[place] = COMPONENTS[place]!.tick(this.#peer, now) ?? NEVER

@@ -52,7 +52,7 @@ export interface Bundle {
   held: PieceSet
 
   // ---- fetching
-  readonly holders: Holders
+  readonly holders: PiecesByHolder
   /** By piece, the oldest first. */
   readonly requests: SmallMap<number, PieceRequest>
   /** Pieces that were given up at a neighbour, which may still send them: the last request of each. */
@@ -161,21 +161,23 @@ export function superSeed(
 }
 
 /** By neighbour, in the order of their first announcements. */
-export type Holders = SmallMap<string, PieceSet>
+export type PiecesByHolder = SmallMap<string, PieceSet>
 
-export const holds = (holders: Holders, peer: string, index: number): boolean => holders.get(peer)?.has(index) === true
+export const holds = (holders: PiecesByHolder, peer: string, index: number): boolean =>
+  holders.get(peer)?.has(index) === true
 
-export const countHoldersOf = (holders: Holders, index: number): number => holders.count((pieces) => pieces.has(index))
+export const countHoldersOf = (holders: PiecesByHolder, index: number): number =>
+  holders.count((pieces) => pieces.has(index))
 
 /**
  * The neighbour sent a piece. If it had not announced it an announcement was lost, so it is assumed to hold all; its `lack`
  * messages correct that.
  */
-export function noteSent(holders: Holders, peer: string, index: number, count: number): void {
+export function noteSent(holders: PiecesByHolder, peer: string, index: number, count: number): void {
   if (!holds(holders, peer, index)) holders.set(peer, PieceSet.all(count))
 }
 
-export function noteMissing(holders: Holders, peer: string, index: number): void {
+export function noteMissing(holders: PiecesByHolder, peer: string, index: number): void {
   const pieces = holders.get(peer)
   if (pieces !== undefined) holders.set(peer, pieces.without(index))
 }

@@ -265,20 +265,21 @@ export class AntiEntropy {
     // In a fleet larger than the view no two views agree, so full exchanges are limited in rate.
     const last = this.#exchanges.get(from)
     const isFirst = last === 'greeted'
-    const isBetween = agreesOnLog && comparesSamples && now < this.#fullExchangeAt
-    const isLimited = agreesOnLog && comparesSamples && summary.news !== true && (isFirst || isBetween)
+    const isBetweenFullExchanges = agreesOnLog && comparesSamples && now < this.#fullExchangeAt
+    const skipsFullExchange =
+      agreesOnLog && comparesSamples && summary.news !== true && (isFirst || isBetweenFullExchanges)
     // Here views are compared. An own record of long ago would make them look like those of the last exchange.
-    if (!isLimited) this.#ownRecord.seal()
+    if (!skipsFullExchange) this.#ownRecord.seal()
     const fresh = summary.fresh ?? NO_PEERS
     // Nothing to answer, as in most rounds of a large fleet. To compare digests would cost more than all else here.
-    if (isLimited && !isFirst && fresh.length === 0 && this.#updates === undefined) return
+    if (skipsFullExchange && !isFirst && fresh.length === 0 && this.#updates === undefined) return
     // Without the field the sender has no annexes, or its release does not know them. In the first case it starts a round itself.
     const agreesOnAnnexes = summary.annexes === undefined || summary.annexes === this.#view.annexes.digest
     if (agreesOnLog && agreesOnAnnexes && summary.records === this.#view.digest) {
       if (isFirst && !comparesSamples) this.#exchanges.set(from, 'met')
       return
     }
-    if (isLimited) {
+    if (skipsFullExchange) {
       if (isFirst) this.#exchanges.set(from, 'met')
       return this.#exchangeUpdates(from, fresh)
     }
@@ -287,7 +288,7 @@ export class AntiEntropy {
     const repeated = typeof last === 'object' && last.states === states ? last.repeated + 1 : 0
     this.#exchanges.set(from, { states, repeated })
     if (repeated >= MAX_REPEATED * this.#slices) return
-    this.#sendDigest(from, true, summary.statements === this.#context.statements.digest, isBetween)
+    this.#sendDigest(from, true, summary.statements === this.#context.statements.digest, isBetweenFullExchanges)
   }
 
   /** A new neighbour has another view, as after a partition: in a small fleet the peers on both sides wait for what the others know. */
@@ -301,8 +302,8 @@ export class AntiEntropy {
       this.#exchanges.set(from, 'met')
       this.#onNewSide(now)
     }
-    const isBetween = digest.room === 0
-    if (!isBetween) this.#fullExchangeAt = now + this.#jittered(this.#context.limits.recordsMs)
+    const isBetweenFullExchanges = digest.room === 0
+    if (!isBetweenFullExchanges) this.#fullExchangeAt = now + this.#jittered(this.#context.limits.recordsMs)
     const slice = digest.slice ?? [0, 1]
     const isSame = slice[0] >= slice[1]
     const theirStatements = new Set(digest.statements)
@@ -324,13 +325,13 @@ export class AntiEntropy {
     const isBehind =
       !canVerify ||
       // The sender's fleet is larger than its view, and this peer still has room for records.
-      (isBetween && this.#context.fleet.keepsEveryRecord) ||
+      (isBetweenFullExchanges && this.#context.fleet.keepsEveryRecord) ||
       digest.tips.some((tip) => tip.version > 0 && !this.#context.log.has(tip.hash)) ||
       digest.statements.some((hash) => !this.#context.statements.has(hash)) ||
       this.#view.lacks(digest.records) ||
       this.#view.lacksAnnex(digest.records, digest.annexes ?? NO_PEERS)
     if (digest.answer && isBehind)
-      this.#sendDigest(from, false, isSame, isBetween && this.#context.fleet.comparesSamples)
+      this.#sendDigest(from, false, isSame, isBetweenFullExchanges && this.#context.fleet.comparesSamples)
   }
 
   onRequest(from: string, { records }: MessageOf<'request'>, now: number): void {
@@ -408,9 +409,9 @@ export class AntiEntropy {
 
   /**
    * @param isSame Both sides have the same statements, so none is named.
-   * @param isBetween Between two full exchanges: only newer records are requested, and none of peers that are unknown here.
+   * @param isBetweenFullExchanges Only newer records are requested, and none of peers that are unknown here.
    */
-  #sendDigest(to: string, answer: boolean, isSame = false, isBetween = false): void {
+  #sendDigest(to: string, answer: boolean, isSame = false, isBetweenFullExchanges = false): void {
     this.#ownRecord.seal()
     const records = this.#view.vector()
     this.#send(to, {
@@ -420,7 +421,7 @@ export class AntiEntropy {
       ...this.#statementFields(isSame && this.#context.statements.size > 0),
       records,
       annexes: this.#view.annexes.vector(records),
-      room: isBetween ? 0 : Math.min(1024, this.#view.room),
+      room: isBetweenFullExchanges ? 0 : Math.min(1024, this.#view.room),
       answer
     })
   }

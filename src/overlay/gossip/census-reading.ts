@@ -1,6 +1,6 @@
 /**
  * From sketches to numbers of peers (SPEC O21). Within an epoch a sketch forgets no peer, so one that has moved on to a later version is
- * still in the sketch of the earlier one: a reading takes it out again.
+ * still in the sketch of the earlier one: a reading takes it out again. `Census.read` decides when there is a reading, and how old it may be.
  */
 import { EMPTY, estimate, REGISTERS, type Sketch, union } from '../protocol/hyperloglog.ts'
 import type { Counted } from './census-line.ts'

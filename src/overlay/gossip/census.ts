@@ -62,8 +62,7 @@ export class Census {
   #digest: string | undefined
   /** Grows with whatever may change a reading. */
   #changes = 0
-  /** `read` or `changes` was used since this was reset: what was decided by them has to be decided again when the counts change. */
-  wasRead = false
+  #reads = 0
   /** What lines count, for the log and the statements of these sizes. */
   #counted = NOT_COUNTED
   #knownLog = -1
@@ -79,9 +78,14 @@ export class Census {
     this.#changes += 1
     this.#context.report('counts')
   }
-  get changes(): number {
-    this.wasRead = true
+  /** For one that keeps what it made of earlier readings until this grows. */
+  readChanges(): number {
+    this.#reads += 1
     return this.#changes
+  }
+  /** Calls of `read` and `readChanges`. What was decided while this grew has to be decided again when the counts change. */
+  get reads(): number {
+    return this.#reads
   }
 
   /** Equal on peers with equal lines. */
@@ -212,7 +216,7 @@ export class Census {
 
   /** The estimated numbers of peers; undefined while the census is incomplete. */
   read(entry: Entry, object: string, now: number): CensusReading | undefined {
-    this.wasRead = true
+    this.#reads += 1
     const key = keyOf(object, shortHash(entry.hash))
     if (!this.#isComplete || this.#enteredAt === undefined || !this.#refresh().byKey.has(key)) return undefined
     const sketches = this.#sketchesOf(object)

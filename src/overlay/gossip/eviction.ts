@@ -1,5 +1,5 @@
 /**
- * Which record a full view drops (SPEC O3): that of the stranger that it prefers least. Where no stranger is left a pinned one goes first,
+ * Which record a full view drops (SPEC O3): that of the stranger with the highest rank. Where no stranger is left a pinned one goes first,
  * then a neighbour's, then one of the own group, without whose records no permit can be obtained. The own record stays.
  */
 import type { PeerRecord, SignedRecord } from '../protocol/record.ts'
@@ -23,13 +23,13 @@ function rankOfHash(hash: number, salt: number): number {
 }
 
 /**
- * Of strangers a view stores those with the lowest numbers: a random sample, which differs from peer to peer by the salt. Peers on which a
+ * Of strangers a view stores those that rank lowest here: a random sample, which differs from peer to peer by the salt. Peers on which a
  * version failed come sooner, since guards of schedules look for them.
  */
-export const preferenceOf = (signed: SignedRecord, salt: number): number =>
-  preferenceBy(rankOf(signed.record.peer, salt), signed)
+export const evictionRankOf = (signed: SignedRecord, salt: number): number =>
+  evictionRank(rankOf(signed.record.peer, salt), signed)
 
-const preferenceBy = (rank: number, { hasFailed }: SignedRecord): number => rank / (hasFailed ? 4 : 1)
+const evictionRank = (rank: number, { hasFailed }: SignedRecord): number => rank / (hasFailed ? 4 : 1)
 
 /** Who is what to a peer. */
 export interface Roles {
@@ -43,27 +43,27 @@ export function victimOf(records: Records, salt: number, roles: Roles): SignedRe
   // Always the last in the table, so that a record that was refused is not accepted later in place of another one.
   const last = (role: Role): SignedRecord | undefined =>
     records.values.findLast(({ record }) => roles.of(record) === role)
-  return lastStranger(records, salt, roles) ?? last('pinned') ?? last('neighbour') ?? last('member')
+  return worstStranger(records, salt, roles) ?? last('pinned') ?? last('neighbour') ?? last('member')
 }
 
-/** The stranger that is preferred least. @param mayHaveFailed false: of those on which no version failed */
-export function lastStranger(
+/** The stranger that is dropped first. @param mayHaveFailed false: of those on which no version failed */
+export function worstStranger(
   { hashes, peers, values }: Records,
   salt: number,
   roles: Roles,
   mayHaveFailed = true
 ): SignedRecord | undefined {
-  let last: SignedRecord | undefined
+  let worst: SignedRecord | undefined
   let most = -1
   for (let at = 0; at < hashes.length; at++) {
-    // No preference is above the rank, so most records need not be read.
+    // A failure only lowers the rank, so most records need not be read.
     const rank = rankOfHash(hashes[at]!, salt)
     if (rank <= most || roles.pinned.has(peers[at]!)) continue
     const one = values[at]!
-    const preference = preferenceBy(rank, one)
-    if (preference <= most || (one.hasFailed && !mayHaveFailed) || roles.of(one.record) !== 'stranger') continue
-    last = one
-    most = preference
+    const effective = evictionRank(rank, one)
+    if (effective <= most || (one.hasFailed && !mayHaveFailed) || roles.of(one.record) !== 'stranger') continue
+    worst = one
+    most = effective
   }
-  return last
+  return worst
 }

@@ -1,6 +1,7 @@
 /**
  * This peer's own record (SPEC O3, O5). Changes are collected, and signed only when the record is sent. If another process signs with
- * this peer's key, the peer refutes that with a higher incarnation, as in SWIM.
+ * this peer's key, the peer refutes that with a higher incarnation, as in SWIM. It also tells its host (`contested`), which asks that
+ * process for a proof of life: if both run, `duplicate-election.ts` decides which one stays.
  */
 import { Refusal } from '../../errors.ts'
 import { type AnnexFields, NO_FIELDS } from '../protocol/annex.ts'

@@ -14,7 +14,7 @@ import type { PeerContext } from '../protocol/peer-context.ts'
 import { hasLeft, isNewer, type PeerRecord, type SignedRecord, type Stamp } from '../protocol/record.ts'
 import { Annexes, type AnnexStamp, NO_ANNEXES } from './annexes.ts'
 import type { Census } from './census.ts'
-import { lastStranger, preferenceOf, type Role, type Roles, rankOf, victimOf } from './eviction.ts'
+import { evictionRankOf, type Role, type Roles, rankOf, victimOf, worstStranger } from './eviction.ts'
 import type { NamedSets } from './judged-peers.ts'
 import { JudgedPeers } from './judged-peers.ts'
 import { hashOf, PeerTable } from './peer-table.ts'
@@ -116,9 +116,9 @@ export class View {
    */
   knownAsFailed(): ReadonlySet<string> {
     const found = new Set(this.#knownAsFailed)
-    const last = found.size === 0 ? undefined : this.#lastStranger(false)
-    if (last === undefined) return found
-    const most = preferenceOf(last, this.#salt)
+    const worst = found.size === 0 ? undefined : this.#worstStranger(false)
+    if (worst === undefined) return found
+    const most = evictionRankOf(worst, this.#salt)
     for (const { record, hasFailed } of this.all())
       if (hasFailed && rankOf(record.peer, this.#salt) > most && this.#isStranger(record)) found.add(record.peer)
     return found
@@ -182,7 +182,7 @@ export class View {
   fill(neighbours: readonly SignedRecord[], strangers: readonly SignedRecord[], seenAt: number): void {
     const { limits } = this.#context
     const room = Math.max(0, Math.min(limits.strangers, limits.view - 1 - neighbours.length))
-    const ranked = strangers.toSorted((a, b) => preferenceOf(a, this.#salt) - preferenceOf(b, this.#salt))
+    const ranked = strangers.toSorted((a, b) => evictionRankOf(a, this.#salt) - evictionRankOf(b, this.#salt))
     const preferred = ranked.slice(0, room)
     for (const one of [...neighbours, ...preferred]) {
       this.#records.set(one.record.peer, one, seenAt)
@@ -283,8 +283,8 @@ export class View {
     if (!isFull && (!this.#isLarge || this.#strangers < limits.strangers)) return true
     // Only strangers are evicted for a pinned record, not neighbours or members of the group.
     if (this.judged.wants(record)) return !isFull || this.#hasStranger() || this.#makesStranger(record)
-    const last = this.#lastStranger()
-    return last !== undefined && preferenceOf(signed, this.#salt) < preferenceOf(last, this.#salt)
+    const worst = this.#worstStranger()
+    return worst !== undefined && evictionRankOf(signed, this.#salt) < evictionRankOf(worst, this.#salt)
   }
 
   /** Whether this record would be pinned in place of one that may be evicted then. */
@@ -302,7 +302,7 @@ export class View {
     } else if (this.size < strangers / 2) this.#isLarge = false
     this.#noteSize()
     if (!this.#isLarge || this.#strangers <= strangers) return
-    for (let excess = this.#countStrangers() - strangers; excess > 0; excess--) this.#remove(this.#lastStranger()!)
+    for (let excess = this.#countStrangers() - strangers; excess > 0; excess--) this.#remove(this.#worstStranger()!)
   }
 
   #evict(): void {
@@ -310,8 +310,8 @@ export class View {
     if (victim !== undefined) this.#remove(victim)
   }
 
-  #lastStranger(mayHaveFailed = true): SignedRecord | undefined {
-    return lastStranger(this.#records, this.#salt, this.#roles, mayHaveFailed)
+  #worstStranger(mayHaveFailed = true): SignedRecord | undefined {
+    return worstStranger(this.#records, this.#salt, this.#roles, mayHaveFailed)
   }
 
   #hasStranger(): boolean {

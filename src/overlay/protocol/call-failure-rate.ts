@@ -38,8 +38,7 @@ function differ(a: CallCounts, b: CallCounts): boolean {
 }
 
 export class CallFailureRate {
-  /** The last reported counts. */
-  #told: CallCounts = NONE
+  #reported: CallCounts = NONE
   /** Whole chunks since. */
   #since: CallCounts = NONE
   #calls = 0
@@ -60,22 +59,22 @@ export class CallFailureRate {
 
   /** All counts when the object stops; undefined if they are too few to be significant. */
   last(): CallCounts | undefined {
-    const all = sum(sum(this.#told, this.#since), { calls: this.#calls, failed: this.#failed })
+    const all = sum(sum(this.#reported, this.#since), { calls: this.#calls, failed: this.#failed })
     return all.calls < LEAST_CALLS ? undefined : all
   }
 
   #close(chunk: CallCounts): CallCounts | undefined {
-    if (this.#told.calls > 0 && differ(this.#told, chunk)) return this.#tell(chunk)
+    if (this.#reported.calls > 0 && differ(this.#reported, chunk)) return this.#report(chunk)
     this.#since = sum(this.#since, chunk)
-    const enough = this.#told.calls >= MOST_CALLS
-    return enough || this.#since.calls < (GROWTH - 1) * this.#told.calls
+    const enough = this.#reported.calls >= MOST_CALLS
+    return enough || this.#since.calls < (GROWTH - 1) * this.#reported.calls
       ? undefined
-      : this.#tell(sum(this.#told, this.#since))
+      : this.#report(sum(this.#reported, this.#since))
   }
 
-  #tell(calls: CallCounts): CallCounts {
+  #report(calls: CallCounts): CallCounts {
     this.#since = NONE
-    this.#told = calls
+    this.#reported = calls
     return calls
   }
 }

@@ -124,7 +124,7 @@ export class CustomSchedules {
   #look(): string {
     const { statements, log, fleet } = this.#context
     const { view, census } = this.#gossip
-    return `${view.changes} ${fleet.estimatesByCensus ? census.changes : ''} ${statements.size} ${log.size}`
+    return `${view.changes} ${fleet.estimatesByCensus ? census.readChanges() : ''} ${statements.size} ${log.size}`
   }
 
   /** S61: time and chance are no news, nor that the peer itself came to wait. */

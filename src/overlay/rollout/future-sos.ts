@@ -24,9 +24,8 @@ export interface FutureSosOwner {
   readonly state: ObjectState
   readonly host: ObjectHost
   readonly isServing: boolean
-  keep(state: ObjectState): void
-  /** In memory only. */
-  remember(state: ObjectState): void
+  persistState(state: ObjectState): void
+  setStateInMemory(state: ObjectState): void
   run(command: HostCommand): void
   /** Why the object waits, or its last failure. */
   reason: string
@@ -131,7 +130,7 @@ export class FutureSos {
     if (!host.pieces.isReady(next.entry.manifest.bundle.sha256)) return
     this.#simulating = next.version
     const simulated = { ...state.simulated, [next.version]: next.entry.hash }
-    this.#owner.keep({ ...state, futures: [...state.futures, next.version], simulated })
+    this.#owner.persistState({ ...state, futures: [...state.futures, next.version], simulated })
     this.#owner.run({ command: 'simulate', object: state.object, version: next.version })
   }
 
@@ -243,7 +242,7 @@ export class FutureSos {
     }
     // The operator's retry did not mean SOs that were quarantined since: these need another one.
     const rest = (list: readonly number[]) => list.filter((version) => !discarded.includes(version))
-    this.#owner.keep({ ...state, futures: rest(state.futures), withheld: rest(state.withheld) })
+    this.#owner.persistState({ ...state, futures: rest(state.futures), withheld: rest(state.withheld) })
     for (const version of discarded) this.#unsimulable.delete(version)
     this.#owner.reason = ''
   }
@@ -251,7 +250,7 @@ export class FutureSos {
   #keepWithheld(versions: readonly number[]): void {
     const { state, host } = this.#owner
     const withheld = [...new Set([...state.withheld, ...versions])].sort((a, b) => a - b)
-    this.#owner.keep({ ...state, withheld, discards: host.statements.discardRetries(host.self) })
+    this.#owner.persistState({ ...state, withheld, discards: host.statements.discardRetries(host.self) })
   }
 
   /** @param again they did not cause the failure (L20): the next call may start them */
@@ -259,7 +258,7 @@ export class FutureSos {
     const { state } = this.#owner
     const rest = (list: readonly number[]) => list.filter((version) => !versions.includes(version))
     for (const version of again ? [] : versions) this.#unsimulable.add(version)
-    this.#owner.keep({ ...state, futures: rest(state.futures), withheld: rest(state.withheld) })
+    this.#owner.persistState({ ...state, futures: rest(state.futures), withheld: rest(state.withheld) })
   }
 
   #alarm(name: AlarmName, text: string): void {
@@ -323,7 +322,7 @@ class FutureSoSchedule {
       ([hash]) => (host.log.get(hash)?.version ?? 0) > (state.current?.version ?? 0)
     )
     const next = { ...state, simulations: { ...Object.fromEntries(ahead), [entry.hash]: progress } }
-    if (durable) this.#owner.keep(next)
-    else this.#owner.remember(next)
+    if (durable) this.#owner.persistState(next)
+    else this.#owner.setStateInMemory(next)
   }
 }

@@ -36,11 +36,13 @@ export class HostedObjects {
    */
   tick(now: number): number {
     this.#context.report('objectStates')
+    const { census } = this.#host
     let next = now
+    let reads = census.reads
     for (let time = 0; time < MAX_ADVANCES; time++) {
       next = Number.POSITIVE_INFINITY
       this.#host.observesPeers = false
-      this.#host.census.wasRead = false
+      reads = census.reads
       const busy = this.#countBusy()
       let haveOtherFutures = false
       for (const object of this.all) {
@@ -53,7 +55,7 @@ export class HostedObjects {
       // After the last time there is more to settle, in a step of its own.
       next = now
     }
-    this.readsCensus = this.#host.census.wasRead || this.all.some((object) => object.readsCensus)
+    this.readsCensus = census.reads > reads || this.all.some((object) => object.readsCensus)
     return next
   }
 

@@ -1,6 +1,7 @@
 /**
  * Drives one object through its upgrades (SPEC L): decides by log, bundles, schedule and permit, sends commands to the host,
- * and receives their completions. The step that changes `state` persists it.
+ * and receives their completions. The step that changes `state` persists it. The phases, and what a crash leads to in each, are the table in
+ * `lifecycle.ts`. TF: transform function; SO: simulation object.
  */
 import { shortHash } from '../../names.ts'
 import type { Reason } from '../../schedule/verdict.ts'
@@ -144,12 +145,12 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   /** After construction from durable state. */
   boot(): void {
     const resumption = resume(this.state, this.#retries())
-    if (resumption.state !== this.state) this.keep(resumption.state)
+    if (resumption.state !== this.state) this.persistState(resumption.state)
     if (resumption.serve) {
       if (this.state.phase.name === 'returning') this.#endAdoption(this.state.phase.reason)
       this.run({ command: 'clean', object: this.state.object, keep: this.state.current?.attempt ?? 0 })
       if (this.state.current === null && this.state.phase.name === 'returning')
-        this.keep(enter(this.state, { name: 'idle' }))
+        this.persistState(enter(this.state, { name: 'idle' }))
       const obstacle = this.host.adopted.obstacle(this.state.object)
       if (obstacle === undefined) this.#current.start()
       else if (this.state.current !== null) this.#suspend(obstacle)
@@ -206,13 +207,13 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
       case 'drain':
         return this.#onStep(event, 'draining', now, () => {
           const next = enter(this.state, { ...this.#attempt(), name: 'transforming' })
-          this.keep({ ...next, before: this.#current.rate ?? null })
+          this.persistState({ ...next, before: this.#current.rate ?? null })
           this.#transform()
         })
       case 'transform':
         return this.#onStep(event, 'transforming', now, () => {
           const { target, attempt } = this.#attempt()
-          this.keep(enter(this.state, { ...this.#attempt(), name: 'proving' }))
+          this.persistState(enter(this.state, { ...this.#attempt(), name: 'proving' }))
           const past = this.pastOf(target)
           const future = this.#rebased(target)
           this.run({ command: 'prove', object: this.state.object, attempt, version: target, past, future })
@@ -221,7 +222,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
         return this.#onStep(event, 'proving', now, () => {
           const { target, attempt } = this.#attempt()
           this.#current.onCommitted([...new Set([...this.#warmPast, ...this.pastOf(target)])])
-          this.keep(commit(this.state))
+          this.persistState(commit(this.state))
           this.run({ command: 'serve', object: this.state.object, attempt, version: target })
         })
       case 'serve':
@@ -295,7 +296,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     const { target } = choice
     this.#checkCopy(target)
     if (target === undefined) {
-      if (this.state.phase.name !== 'idle') this.keep(enter(this.state, { name: 'idle' }))
+      if (this.state.phase.name !== 'idle') this.persistState(enter(this.state, { name: 'idle' }))
       if (this.service === 'serving' || this.service === 'none') this.reason = choice.reason
       return Number.POSITIVE_INFINITY
     }
@@ -310,7 +311,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
       const failures = this.state.failures.filter((one) => one.entry !== entry.hash)
       const next = enter(this.state, { name: 'fetching', target: version, entry: entry.hash })
       const progress = this.state.progressOf === entry.hash ? this.state.progress : {}
-      this.keep({ ...next, failures, interruptions: 0, progress, progressOf: entry.hash })
+      this.persistState({ ...next, failures, interruptions: 0, progress, progressOf: entry.hash })
       this.#decision.begin(now)
     }
     const missing = missingBundle(this, target, this.host) ?? refusedPermission(target, this.host.allowed)
@@ -319,7 +320,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
       return Number.POSITIVE_INFINITY
     }
     if (this.state.phase.name === 'fetching')
-      this.keep(enter(this.state, { name: 'waiting', target: version, entry: entry.hash }))
+      this.persistState(enter(this.state, { name: 'waiting', target: version, entry: entry.hash }))
     return this.#decide(target, now)
   }
 
@@ -336,7 +337,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     const attempt = copy?.attempt ?? this.state.attempts + 1
     this.#preparation = { name: 'warming', copy, since: now }
     this.reason = ''
-    this.keep(enter(this.state, { name: 'warming', target: target.version, entry: target.entry.hash, attempt }))
+    this.persistState(enter(this.state, { name: 'warming', target: target.version, entry: target.entry.hash, attempt }))
     const past = this.pastOf(target.version)
     const future = this.#futures.loaded()
     this.#warmPast = past
@@ -357,7 +358,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     if (this.#copy === undefined) {
       const copy = this.#newCopy(target)
       // The number is never used again, by later processes neither.
-      this.keep({ ...this.state, attempts: copy.attempt })
+      this.persistState({ ...this.state, attempts: copy.attempt })
       this.#orderCopy(copy, target)
     }
     return this.#preparation.name === 'copied'
@@ -409,7 +410,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     if (now < since + SHORT_WARMING_MS) return since + SHORT_WARMING_MS
     this.#yieldedTo = next.version
     const { target, entry, attempt } = this.#attempt()
-    this.keep(enter(this.state, { name: 'waiting', target, entry }))
+    this.persistState(enter(this.state, { name: 'waiting', target, entry }))
     this.#abandon(attempt)
     return never
   }
@@ -435,7 +436,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     const lapsed = wanted?.entry.hash !== entry || !this.#decision.mayBegin(wanted, now)
     if (lapsed) {
       const copy = this.#copy
-      this.keep(enter(this.state, { name: 'waiting', target, entry }))
+      this.persistState(enter(this.state, { name: 'waiting', target, entry }))
       if (copy === undefined) return this.#abandon(attempt)
       // It is of use when the conditions hold again.
       this.#preparation = { name: 'due', copy }
@@ -447,7 +448,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     if (isServing) {
       // How long the pause will be, if the host expects a long one.
       if (event.reason !== '') this.reason = event.reason
-      this.keep({ ...enter(this.state, { name: 'draining', target, entry, attempt }), before: null })
+      this.persistState({ ...enter(this.state, { name: 'draining', target, entry, attempt }), before: null })
       this.run({ command: 'drain', object: this.state.object, boundMs: this.host.drainMs })
       return
     }
@@ -457,7 +458,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
 
   #beginTransform(): void {
     this.#preparation = UNPREPARED
-    this.keep({ ...enter(this.state, { name: 'transforming', ...this.#attempt() }), before: null })
+    this.persistState({ ...enter(this.state, { name: 'transforming', ...this.#attempt() }), before: null })
     this.#transform()
   }
 
@@ -500,7 +501,9 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     this.#endAdoption(event.reason)
     const { target, entry, attempt } = this.#attempt()
     const warming = this.state.phase.name === 'warming'
-    this.keep(warming ? enter(this.state, { name: 'waiting', target, entry }) : goBack(this.state, event.reason))
+    this.persistState(
+      warming ? enter(this.state, { name: 'waiting', target, entry }) : goBack(this.state, event.reason)
+    )
     this.#postpone(event.reason, now)
     this.#abandon(attempt)
   }
@@ -516,7 +519,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     if (again === undefined) return this.#fail(reason)
     const { attempt } = this.#attempt()
     this.reason = `${this.state.phase.name} was interrupted: ${reason}`
-    this.keep(again)
+    this.persistState(again)
     this.host.outbox.send({ type: 'alarm', name: 'UpgradeInterrupted', text: `${again.object}: ${this.reason}` })
     this.#abandon(attempt)
     if (again.phase.name === 'transforming') this.#transform()
@@ -537,7 +540,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     const { target, attempt } = this.#attempt()
     this.reason = `rolled back from version ${target}: ${reason}`
     this.#endAdoption(reason)
-    this.keep(goBack(this.state, reason.slice(0, 300)))
+    this.persistState(goBack(this.state, reason.slice(0, 300)))
     this.#abandon(attempt)
   }
 
@@ -545,7 +548,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   #fail(reason: string, attempt = this.#attempt().attempt): void {
     this.reason = `rolled back from version ${targetOf(this.state.phase)}: ${reason}`
     this.#endAdoption(reason)
-    this.keep(fail(this.state, reason.slice(0, 300), this.#retries()))
+    this.persistState(fail(this.state, reason.slice(0, 300), this.#retries()))
     this.host.outbox.send({ type: 'alarm', name: 'UpgradeFailed', text: `${this.state.object}: ${this.reason}` })
     this.#abandon(attempt)
   }
@@ -554,7 +557,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   #returned(): void {
     if (this.state.current === null || this.service === 'serving') {
       this.#permitWish = null
-      this.keep(enter(this.state, { name: 'idle' }))
+      this.persistState(enter(this.state, { name: 'idle' }))
       // An object that died while the new code was imported may be starting already.
     } else if (this.service !== 'starting') this.#current.start()
   }
@@ -597,7 +600,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   }
   empty(): void {
     const { object, attempts, current } = this.state
-    this.keep({ ...emptyObject(object), attempts })
+    this.persistState({ ...emptyObject(object), attempts })
     this.#current.stop()
     this.#abandon(current!.attempt)
   }
@@ -620,7 +623,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     }
     if (name === 'activating') this.reason = ''
     this.#permitWish = null
-    this.keep(enter(this.state, { name: 'idle' }))
+    this.persistState(enter(this.state, { name: 'idle' }))
     this.run({ command: 'clean', object: this.state.object, keep: this.state.current!.attempt })
   }
 
@@ -629,12 +632,11 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   get isServing(): boolean {
     return this.service === 'serving'
   }
-  /** In memory only. */
-  remember(state: ObjectState): void {
+  setStateInMemory(state: ObjectState): void {
     this.state = state
   }
   progress(progress: ObjectState['progress'], durable: boolean): void {
-    if (durable) this.keep({ ...this.state, progress })
+    if (durable) this.persistState({ ...this.state, progress })
     else this.state = { ...this.state, progress }
   }
 
@@ -662,7 +664,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     return this.#futures.loaded().filter((version) => version > target)
   }
 
-  keep(state: ObjectState): void {
+  persistState(state: ObjectState): void {
     this.host.history.onTransition(this.state, state)
     this.state = state
     this.host.outbox.persist(`object/${state.object}`, state)

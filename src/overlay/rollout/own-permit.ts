@@ -72,7 +72,7 @@ export class OwnPermit {
   /** The process starts (P12). `begun`: an object is down for its upgrade. */
   start(begun: boolean, now: number): void {
     if (this.#permitView === undefined) return
-    this.#keep(startPermits(this.state, this.#permitView.self, begun, now))
+    this.#persist(startPermits(this.state, this.#permitView.self, begun, now))
     if (this.state.holding) this.#provedBy = now + PROOF_MS
   }
 
@@ -82,7 +82,7 @@ export class OwnPermit {
     const said = permit?.group === group ? permit : undefined
     const isFirst = !this.#reports.has(peer)
     if (!this.#reports.receive(peer, said)) return
-    if (said !== undefined) this.#keep(noteReport(this.state, peer, said, isFirst))
+    if (said !== undefined) this.#persist(noteReport(this.state, peer, said, isFirst))
     this.#context.report('grants')
   }
 
@@ -122,11 +122,11 @@ export class OwnPermit {
   /** Takes over what an earlier process of this peer signed, which its disk may not know of. */
   recall(said: PermitRecord | null): void {
     if (this.#permitView === undefined || said?.group !== this.#permitView.group) return
-    this.#keep(recallPermits(this.state, said, this.#permitView.self))
+    this.#persist(recallPermits(this.state, said, this.#permitView.self))
     this.#context.report('grants')
   }
 
-  #keep(state: PermitState): void {
+  #persist(state: PermitState): void {
     if (state === this.state) return
     this.state = state
     this.#context.outbox.persist('permit', state)
@@ -180,7 +180,7 @@ export class OwnPermit {
     // A permit that members did not confirm cannot be used for the next upgrade.
     if (this.#provedBy !== undefined && !wish.begun) {
       this.#provedBy = undefined
-      this.#keep(endAttempt(this.state, this.#permitView.self))
+      this.#persist(endAttempt(this.state, this.#permitView.self))
     }
     if (this.#isSettled(wish)) return moved && this.state.holding
     const next = decidePermits(this.state, this.#permitView, wish)

@@ -70,9 +70,9 @@ export function startPermits(state: PermitState, self: string, begun: boolean, n
 }
 
 /**
- * P12: a member reports since the start what it asks for or holds: that may rest on a grant that was given here, and that
- * this disk does not know of. It counts as a burden until its release, and for no holder; so does what the member took over
- * from rosters before the one under which it grants.
+ * P12: another member has reported an attempt that it asks for or holds. The attempt may rest on a grant that was given here and that
+ * this disk does not know of. So it is a burden until its release: it takes the room of a grant, but its holder cannot count it as
+ * one. The same holds for the grants which that member inherited from earlier rosters.
  * @param isFirst since the start: what it asks for later cannot rest on a grant of an earlier life
  */
 export function noteReport(state: PermitState, holder: string, said: PermitRecord, isFirst: boolean): PermitState {
@@ -280,7 +280,7 @@ function grant(state: PermitState, view: PermitView): PermitState {
     if (view.excluded(holder, state.active)) continue
     if (attempt <= (state.released[holder] ?? 0)) continue
     const known = grants.find((one) => one.holder === holder)
-    // P12: what it reported is granted in earnest where there is room for it.
+    // P12: an attempt that is only known from its holder's report becomes a grant of this member if there is room for it.
     if (known !== undefined && (known.own || known.attempt !== attempt || known.roster !== state.active)) continue
     const others = otherHolders({ ...state, grants }, view, holder)
     const sameK = grants.every((one) => one.unavailable === unavailable)

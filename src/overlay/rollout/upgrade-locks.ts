@@ -28,7 +28,7 @@ export class UpgradeLocks {
 
   /** The clock by which they end was set. */
   move(byMs: number): void {
-    if (this.#locks.length > 0) this.#keep(this.#locks.map((one) => ({ ...one, until: one.until + byMs })))
+    if (this.#locks.length > 0) this.#persist(this.#locks.map((one) => ({ ...one, until: one.until + byMs })))
   }
 
   /** @param time Unix ms, as in all that follows */
@@ -54,7 +54,7 @@ export class UpgradeLocks {
       })
     }
     const until = Math.round(time + Math.min(MAX_LOCK_MS, forMs))
-    this.#keep([...others, { name, reason, until }])
+    this.#persist([...others, { name, reason, until }])
     return `lock ${name} is held until ${new Date(until).toISOString()}`
   }
 
@@ -65,11 +65,11 @@ export class UpgradeLocks {
       const names = held.map((one) => one.name).join(', ') || 'none'
       return new Refusal('Usage', `no lock ${name} is held; held: ${names}`)
     }
-    this.#keep(others)
+    this.#persist(others)
     return `lock ${name} is released`
   }
 
-  #keep(locks: readonly Lock[]): void {
+  #persist(locks: readonly Lock[]): void {
     this.#locks = locks
     this.#outbox.persist('locks', locks)
   }

@@ -377,9 +377,9 @@ describe('sim/cli/command-line', () => {
     Object.assign(stderr, { isTTY: true, write: (text: string) => written.push(text) > 0 })
     try {
       const screen = { isTTY: true, columns: 100, rows: 30, write: () => true } as unknown as NodeJS.WriteStream
-      const progress = progressOn(screen, 1)
-      progress.standing(0, { atMs: 1, endMs: 2, tookMs: 1, events: 1, upgraded: 0, peers: 1, versions: {} })
-      progress.done()
+      const display = progressOn(screen, 1)
+      display.progress(0, { atMs: 1, endMs: 2, tookMs: 1, events: 1, upgraded: 0, peers: 1, versions: {} })
+      display.done()
     } finally {
       Object.assign(stderr, { isTTY: before, write })
     }

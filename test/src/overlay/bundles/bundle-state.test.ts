@@ -1,10 +1,15 @@
 import assert from 'node:assert/strict'
-import { countHoldersOf, type Holders, noteMissing, noteSent } from '../../../../src/overlay/bundles/bundle-state.ts'
+import {
+  countHoldersOf,
+  noteMissing,
+  noteSent,
+  type PiecesByHolder
+} from '../../../../src/overlay/bundles/bundle-state.ts'
 import { PieceSet } from '../../../../src/overlay/bundles/piece-set.ts'
 import { SmallMap } from '../../../../src/small-map.ts'
 
 const COUNT = 40
-const holding = (): Holders =>
+const holding = (): PiecesByHolder =>
   new SmallMap([
     ['seeder', PieceSet.all(COUNT)],
     ['other', PieceSet.none(COUNT).with(3)]
