@@ -29,6 +29,8 @@ const EMPTY: State = { entries: 0, files: 0, fileMib: 0 }
 const TENTH: State = { ...EMPTY, entries: Math.round(100_000 * scale) }
 const LARGE: State = { ...EMPTY, entries: Math.round(1_000_000 * scale) }
 const FILES: State = { entries: 0, files: Math.max(10, Math.round(1000 * scale)), fileMib: 1 }
+const EMPTY_PROGRAM: State = { ...EMPTY, isOfProgram: true }
+const PROGRAM: State = { ...FILES, isOfProgram: true }
 const FILE: State = { entries: 0, files: 1, fileMib: Math.ceil(10_000 * scale) }
 
 interface Case {
@@ -48,6 +50,8 @@ const CASES = {
   empty: { state: EMPTY, step: 'same' },
   same: { state: LARGE, step: 'same', times: 3 },
   files: { state: FILES, step: 'same', changedFiles: 10 },
+  'empty-program': { state: EMPTY_PROGRAM, step: 'program-same' },
+  program: { state: PROGRAM, step: 'program-same', changedFiles: 10 },
   'empty-backup': { state: EMPTY, step: 'backup' },
   backup: { state: LARGE, step: 'backup' },
   file: { state: FILE, step: 'same', times: 1 },
@@ -136,6 +140,7 @@ const rows = [
   ...callsMeanwhile(),
   ...compared('form', 'tenth-form', 'peakMib', 1.1),
   ...compared('files', 'empty', 'awayMs', 2),
+  ...compared('program', 'empty-program', 'awayMs', 2),
   ...compared('file', 'empty', 'awayMs'),
   ...compared('changed-file', 'empty', 'awayMs'),
   ...compared('backup', 'empty-backup', 'awayMs', 2),

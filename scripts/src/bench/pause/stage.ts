@@ -31,10 +31,17 @@ export interface State {
   entries: number
   files: number
   fileMib: number
+  /** Whether a program has it, and no class. */
+  isOfProgram?: boolean
 }
 
-/** `same`: a version without a TF. `form`, `hand`: each entry gets a field, by a form or by a TF written by hand. `undo` follows `form`. */
-export type Step = 'same' | 'form' | 'hand' | 'undo' | 'backup'
+/**
+ * `same`, `program-same`: a version without a TF. `form`, `hand`: each entry gets a field, by a form or by a TF written by hand. `undo`
+ * follows `form`.
+ */
+export type Step = 'same' | 'program-same' | 'form' | 'hand' | 'undo' | 'backup'
+/** The versions 1, of the class and of the program. */
+type First = 'v1' | 'program'
 
 export interface Measured {
   awayMs: number
@@ -52,7 +59,7 @@ export interface Measured {
 export class Stage {
   readonly #fleet: LiveFleet
   readonly #data: string
-  readonly #upgrades = new Map<Step | 'v1', UpgradeFile>()
+  readonly #upgrades = new Map<Step | First, UpgradeFile>()
   readonly #filled = new Map<State, string>()
 
   private constructor(fleet: LiveFleet) {
@@ -62,7 +69,9 @@ export class Stage {
 
   static async in(directory: string): Promise<Stage> {
     const stage = new Stage(await LiveFleet.create(0, false, directory))
-    for (const name of ['v1', 'same', 'form', 'hand'] as const) await stage.#pack(name)
+    for (const name of ['v1', 'program'] as const) await stage.#pack(name)
+    for (const name of ['same', 'form', 'hand'] as const) await stage.#pack(name, 'v1')
+    await stage.#pack('program-same', 'program')
     const [form, out] = [stage.#upgrades.get('form')!, stage.#pathOf('undo')]
     const signers = async () => stage.#fleet.keys.release.slice(0, 2)
     await writeWayBack({ upgrade: form.envelope, bundle: form.bundle(), out, expiresMs: FAR, signers })
@@ -74,13 +83,14 @@ export class Stage {
     return join(this.#fleet.directory, `${name}.upgrade`)
   }
 
-  async #pack(name: Step | 'v1'): Promise<void> {
+  async #pack(name: Step | First, parent?: First): Promise<void> {
     const { trust, release } = this.#fleet.keys
-    const first = this.#upgrades.get('v1')
     const out = this.#pathOf(name)
     await packWithWayBack({
       ...{ source: join(import.meta.dirname, name), fleet: trust.fleet, expiresMs: FAR, out },
-      ...(first === undefined ? { parents: [] } : { parents: [first.envelope], files: [this.#pathOf('v1')] }),
+      ...(parent === undefined
+        ? { parents: [] }
+        : { parents: [this.#upgrades.get(parent)!.envelope], files: [this.#pathOf(parent)] }),
       signers: release.slice(0, 2)
     })
     this.#upgrades.set(name, await openUpgradeFile(out))
@@ -140,9 +150,10 @@ export class Stage {
   }
 
   async #fill(state: State): Promise<string> {
-    const { entries, files, fileMib } = state
+    const { entries, files, fileMib, isOfProgram = false } = state
+    const first = isOfProgram ? 'program' : 'v1'
     await this.#withPeer(async ({ client, call }) => {
-      await client.injectUpgrade(this.#upgrades.get('v1')!)
+      await client.injectUpgrade(this.#upgrades.get(first)!)
       await until('version 1 serves', async () => allAt(await client.status(), 'Heap', 1, 1), LONGEST_MS)
       for (let at = 0; at < entries; at += ENTRIES_AT_ONCE)
         await call('store', at, Math.min(entries, at + ENTRIES_AT_ONCE))
@@ -150,7 +161,7 @@ export class Stage {
         for (let at = 0; at < fileMib; at += MIB_AT_ONCE)
           await call('append', `${file}`, Math.min(MIB_AT_ONCE, fileMib - at))
     })
-    const filled = `${this.#data}-${entries}-${files}-${fileMib}`
+    const filled = `${this.#data}-${first}-${entries}-${files}-${fileMib}`
     renameSync(this.#data, filled)
     this.#filled.set(state, filled)
     return filled
