@@ -243,6 +243,8 @@ export class AntiEntropy {
     if (!this.#context.fleet.comparesSamples) return true
     const now = this.#context.time
     if (now < this.#pullDueAt || !this.#context.awaitsOthers()) return false
+    // For such a peer these requests are no safeguard, but the way by which it learns.
+    if (this.#context.hosted.some((object) => object.countsReadyPeers)) this.#pullFactor = 1
     this.#pullDueAt = now + this.#context.limits.roundMaxLargeMs * AWAITING * this.#pullFactor
     this.#pullFactor = Math.min(CALM_PULLS, 2 * this.#pullFactor)
     return true

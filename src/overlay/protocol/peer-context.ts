@@ -26,6 +26,8 @@ export interface ObjectView {
   readonly busy: boolean
   /** Its schedule waits for what the records of other peers show. */
   readonly awaitsOthers: boolean
+  /** Its schedule may count the peers of the view that are ready. Only their neighbours are told of that. */
+  readonly countsReadyPeers: boolean
   /** Versions below one that past SOs are hosted for, retired ones left out. */
   pastOf(version: number): readonly number[]
   /** Its part of the own record, as it is now. */

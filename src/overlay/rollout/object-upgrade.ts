@@ -124,6 +124,9 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   get awaitsOthers(): boolean {
     return AWAIT_OTHERS.has(this.#why?.kind ?? '')
   }
+  get countsReadyPeers(): boolean {
+    return this.#why?.kind === 'signalled' || this.#why?.kind === 'any'
+  }
   /** Its schedule gives the class to other peers, by label: this one has no state of it, and never will. */
   get isElsewhere(): boolean {
     return this.state.current === null && (this.#why?.kind === 'where' || this.#why?.kind === 'never')

@@ -242,18 +242,25 @@ describe('anti-entropy (SPEC O4)', () => {
     assert.ok(longest(calm) > (roundMaxLargeMs / 6) * 1.25)
   })
 
+  const minutesOfPulls = (end: End, from: number, to: number): number[] =>
+    Array.from({ length: to - from }, (_, at) => from + at).filter((minute) => {
+      end.context.time = minute * 60_000
+      end.core.sendSummary('peer-b')
+      return end.messages().some((one) => one.kind === 'summary' && one.news === true)
+    })
+
+  it('O4: a peer that counts who is ready asks every five minutes', () => {
+    const end = End.full({ failed: true })
+    end.objects.set('Set', { awaitsOthers: true, countsReadyPeers: true } as ObjectView)
+    assert.deepEqual(minutesOfPulls(end, 0, 21), [0, 5, 10, 15, 20])
+  })
+
   it('O4: while nothing is new it asks for everything ever more rarely, and soon again after an update', () => {
     const end = End.full({ failed: true })
     end.awaitsOthers = true
-    const minutesOfPulls = (from: number, to: number): number[] =>
-      Array.from({ length: to - from }, (_, at) => from + at).filter((minute) => {
-        end.context.time = minute * 60_000
-        end.core.sendSummary('peer-b')
-        return end.messages().some((one) => one.kind === 'summary' && one.news === true)
-      })
-    assert.deepEqual(minutesOfPulls(0, 60), [0, 5, 15, 35, 55])
+    assert.deepEqual(minutesOfPulls(end, 0, 60), [0, 5, 15, 35, 55])
     end.core.wake(60 * 60_000, ['peer0001'])
-    assert.deepEqual(minutesOfPulls(60, 90), [65, 70, 80])
+    assert.deepEqual(minutesOfPulls(end, 60, 90), [65, 70, 80])
   })
 
   it('O9: a change of a judged peer is followed by at least three rounds before they become rare, and each neighbour gets it once', () => {
