@@ -86,8 +86,10 @@ export async function leaveWithExport(
     } catch (cause) {
       await exporting.drop()
       const isFull = !(cause instanceof Refusal) && lacksSpace(cause)
+      // It may be a temporary file.
+      const { path = to } = cause as NodeJS.ErrnoException
       const error = isFull
-        ? new Refusal('NoSpace', obstacle(cause), { fix: `free some space for ${to}`, cause })
+        ? new Refusal('NoSpace', obstacle(cause), { fix: `free some space for ${path}`, cause })
         : cause
       throw (await readHeld(data)).isAway ? afterLeaving(error as Error, data) : error
     }

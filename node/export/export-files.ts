@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { z } from 'zod'
 import { Refusal } from '../../src/errors.ts'
 import { asPeer, readJson, writeJson } from '../adoption/adoption-directory.ts'
+import { lacksSpace, obstacle } from '../os/system-errors.ts'
 
 const ABOUT = 'export.json'
 /** In the data directory of the peer. Earlier releases do not look at it. */
@@ -55,7 +56,18 @@ export function readAbout(directory: string): About {
   })
 }
 
-export const mark = (data: string, services: Mark): void => asPeer(data, (at) => writeJson(join(at, MARK), services))
+/** @throws Refusal NoSpace, which names the disk of the peer: that of an export is often another one */
+export function mark(data: string, services: Mark): void {
+  try {
+    asPeer(data, (at) => writeJson(join(at, MARK), services))
+  } catch (cause) {
+    if (!lacksSpace(cause)) throw cause
+    throw new Refusal('NoSpace', `${join(data, MARK)}: ${obstacle(cause)}`, {
+      fix: `free some space in ${data}`,
+      cause
+    })
+  }
+}
 
 export const readMark = (data: string): Mark | undefined => asPeer(data, (at) => readJson<Mark>(join(at, MARK)))
 

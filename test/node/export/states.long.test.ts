@@ -4,6 +4,7 @@ import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { mark } from '../../../node/export/export-files.ts'
 import { type Client, createClient } from '../../../node/index.ts'
 import { privateKeyFromSeed } from '../../../src/trust/keys.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
@@ -80,6 +81,19 @@ describe('upstart leave --export, in every state of a peer', function () {
       assert.match(readFileSync(join(disk, 'out/Slow/entries.jsonl'), 'utf8'), /"value\/x".*1/)
     } finally {
       spawnSync('umount', ['-l', disk])
+    }
+  })
+
+  it('names the disk of the peer if that is the full one', function () {
+    const data = at('full')
+    mkdirSync(data)
+    if (spawnSync('mount', ['-t', 'tmpfs', '-o', 'size=4k', 'tmpfs', data]).status !== 0) return this.skip() // lacks: the right to mount a small disk
+    try {
+      writeFileSync(join(data, 'filler'), Buffer.alloc(4096))
+      const marked = () => mark(data, { format: 1, at: '', to: '/elsewhere', services: [] })
+      assert.throws(marked, { code: 'NoSpace', fix: `free some space in ${data}` })
+    } finally {
+      spawnSync('umount', ['-l', data])
     }
   })
 
