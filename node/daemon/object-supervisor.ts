@@ -303,6 +303,9 @@ export class ObjectSupervisor {
     const { version, past, future } = command
     const versions = { past, current: version, future: future.filter((one) => one > version) }
     const leftMs = await this.#attempt(hosted, command).warm(hosted.service.running, versions, future)
+    // This may have taken minutes, and the steps in the pause do not look again.
+    const refusal = this.#refuseStart(hosted, command)
+    if (refusal !== undefined) throw refusal
     if (leftMs < NOTABLE_MS) return {}
     const left = exactDuration(1000 * Math.round(leftMs / 1000))
     const reason = `its state changes as fast as it is copied, so the object stops for about ${left}`

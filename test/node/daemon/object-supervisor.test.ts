@@ -406,6 +406,17 @@ describe('hosting of objects (SPEC D22, D23)', () => {
     assert.deepEqual([stage.processes.length, stage.ends], [1, []])
   })
 
+  it('J14: files that are replaced during the copy keep the upgrade from beginning', async () => {
+    await stage.run(start)
+    const copied = Promise.withResolvers<void>()
+    stage.filesCopied = copied.promise
+    const told = stage.run(warm)
+    while (!stage.isCopying) await new Promise(setImmediate)
+    stage.replaced = 'the files were replaced'
+    copied.resolve()
+    assert.partialDeepStrictEqual((await told)[0], { ok: false, again: true, reason: 'the files were replaced' })
+  })
+
   it('J14: an upgrade whose processes have loaded their code goes on with replaced files', async () => {
     await stage.run(start, warm)
     stage.replaced = 'the files were replaced'
