@@ -62,7 +62,7 @@ let guest: CallerSideLinks | null = null
 /** SOs of other objects that this one calls. */
 let callerSide: CallerSideObjects | null = null
 const modules: Pick<LinkPlan, 'module'>[] = []
-let errors: Promise<ThrownErrors> | undefined
+let errors: ThrownErrors | undefined
 
 const conversation = new IpcChannel(new Socket({ fd: PIPE, readable: true, writable: true }), {
   maxFrameBytes,
@@ -203,11 +203,11 @@ const outward: RuntimeOutward = {
 /** Logs an error of hosted code with its stack. What does that is loaded with the first error. */
 async function threw(what: string, error: unknown, call?: FailedCall): Promise<void> {
   try {
-    errors ??= import('./thrown-errors.ts').then(
-      ({ ThrownErrors }) =>
-        new ThrownErrors(outward.log, () => modules.flatMap(({ module }) => module ?? []), showsValues)
-    )
-    ;(await errors).report(what, error, call)
+    if (errors === undefined) {
+      const { ThrownErrors } = await import('./thrown-errors.ts')
+      errors ??= new ThrownErrors(outward.log, () => modules.flatMap(({ module }) => module ?? []), showsValues)
+    }
+    errors.report(what, error, call)
   } catch (cause) {
     outward.log(what, { error: String(error), 'no stack': String(cause) })
   }

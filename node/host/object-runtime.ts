@@ -185,6 +185,8 @@ export class ObjectRuntime {
       // Objects without such clients do not load it.
       service = import('./request-service.ts').then((module) => new module.RequestService(call))
       this.#services.set(version, service)
+      // This client gets the error. At the limit on open files the next one may succeed.
+      service.catch(() => this.#services.delete(version))
     }
     return service
   }

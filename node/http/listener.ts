@@ -34,6 +34,8 @@ export async function listen(
       (error: unknown) => {
         log.error({ error }, 'the HTTP server could not be loaded')
         socket.destroy()
+        // At the limit on open files. The next connection tries again.
+        loading = undefined
       }
     )
   })
@@ -45,7 +47,7 @@ export async function listen(
     async close() {
       // A connection accepted while the server closes would keep it open.
       for (const one of [listener, ...others]) one.close()
-      // A failure to load was logged with the first connection.
+      // A failure to load is logged with its connection.
       await loading?.then(
         (server) => server.close(),
         () => undefined

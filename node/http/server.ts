@@ -78,7 +78,7 @@ function addRoutes(app: FastifyInstance, peer: ObservedPeer): void {
   const { core } = peer
   const events = new Events(peer)
   const upload = uploadHandler(peer)
-  let metrics: Promise<Metrics> | undefined
+  let metrics: Metrics | undefined
   let files: Promise<ReadonlyMap<string, PageFile>> | undefined
   app.addHook('onRequest', async (_, reply) => void reply.headers(SECURITY_HEADERS))
   app.addHook('preClose', async () => events.close())
@@ -99,8 +99,9 @@ function addRoutes(app: FastifyInstance, peer: ObservedPeer): void {
   get('/api/events', (request, reply) => events.add(request.raw, reply.hijack().raw))
   route(app, 'POST', '/api/inject', async ({ raw }) => ({ accepted: await upload(raw) }))
   get('/metrics', async (_, reply) => {
-    metrics ??= import('./metrics.ts').then((module) => new module.Metrics())
-    const { type, text } = await (await metrics).text(peer.status())
+    const { Metrics } = await import('./metrics.ts')
+    metrics ??= new Metrics()
+    const { type, text } = await metrics.text(peer.status())
     reply.type(type)
     const ofClasses = (await peer.counters?.()?.text()) ?? ''
     return text + ofClasses + ((await peer.metering?.text()) ?? '')

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { execFileSync } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { createServer, type IncomingMessage, request } from 'node:http'
@@ -44,6 +45,12 @@ describe('the HTTP listener of a peer', () => {
   afterEach(async () => {
     for (const listener of opened.splice(0)) await listener.close()
   })
+
+  it('serves again after its first client came at the limit on open files', () => {
+    const fixture = join(import.meta.dirname, '../../fixtures/http/at-limit.ts')
+    const args = ['-c', 'ulimit -n 256 && exec "$0" "$@"', process.execPath, fixture]
+    assert.deepEqual(JSON.parse(execFileSync('sh', args, { encoding: 'utf8' })), ['ECONNRESET', 404])
+  }).timeout(60_000)
 
   it('W1: knows a place by host and port, or by the path of a socket', () => {
     assert.deepEqual(placeOf('127.0.0.1:7070'), { host: '127.0.0.1', port: 7070 })
