@@ -56,7 +56,7 @@ describe('sim/runs/estimate', () => {
       ['schedules', 20_000, 82],
       ['shops-at-night', 6000, 210],
       ['weekend', 400, 23],
-      ['weekend', 5000, 626],
+      ['weekend', 5000, 589],
       ['part-time', 3000, 25],
       ['part-time', 50_000, 549],
       ['waves', 10_000, 583]
