@@ -15,6 +15,15 @@ const LEAST_MS = 0.002
 /** With these a program runs with the rights of the file's owner or group. */
 const SETUID = 0o6000
 
+/**
+ * Root makes files and directories with the sticky bit and no rights of others, which nothing else has. So the next copy tells one that
+ * was interrupted before it got its owner from one that is meant to be root's.
+ */
+export const UNFINISHED = 0o1000
+export const isUnfinished = ({ uid, mode }: Stats): boolean => uid === 0 && (mode & 0o1077) === UNFINISHED
+
+export const hasSameTime = (a: Stats, b: Stats): boolean => Math.abs(a.mtimeMs - b.mtimeMs) <= LEAST_MS
+
 export interface Wanted {
   status: Stats
   /** Undefined: the one that it has. */
@@ -54,7 +63,7 @@ export function copyAttributes(
   if (calls !== undefined) copyUserAttributes(calls, original, copy, attempt)
   const mode = status.mode & (keepsSetuid || status.isDirectory() ? 0o7777 : ~SETUID & 0o7777)
   if (isChanged || (now.mode & 0o7777) !== mode) attempt('the mode', () => fchmodSync(copy, mode))
-  if (isChanged || Math.abs(now.mtimeMs - status.mtimeMs) > LEAST_MS)
+  if (isChanged || !hasSameTime(now, status))
     attempt('the time', () => futimesSync(copy, secondsOf(status.atimeMs), secondsOf(status.mtimeMs)))
   return isChanged
 }

@@ -32,7 +32,7 @@ import { HeldDirectory, openReadable, withPlace } from '../os/held-directory.ts'
 import type { Owner } from '../os/owner-rights.ts'
 import { lacksSpace, obstacle } from '../os/system-errors.ts'
 import type { CopiedFiles } from './copied-files.ts'
-import { copyAttributes, secondsOf } from './file-attributes.ts'
+import { copyAttributes, hasSameTime, isUnfinished, secondsOf, UNFINISHED } from './file-attributes.ts'
 import { type ContentsInit, copyContents, copyDifferences, hasSameContents, isReplacedFaster } from './file-contents.ts'
 import { syncAll } from './file-sync.ts'
 
@@ -150,12 +150,16 @@ export class Pass {
   /** The copies of files that have several names. */
   readonly #linked = new Map<string, LinkedCopy>()
   readonly #linkedCopies = new Set<number>()
+  /** A directory gets its owner after its entries, which may need to know it. */
+  readonly #ownersToBe = new WeakMap<HeldDirectory, Owner>()
   readonly #roots: string[] = []
   /** Whether links with a whole path were changed, since what they lead to has moved. */
   hasMovedLinks = false
   readonly #moves: readonly Move[]
   readonly #except: string | undefined
   readonly #isRoot = process.geteuid?.() === 0
+  /** Part of the mode of what is made. */
+  readonly #unfinished = this.#isRoot ? UNFINISHED : 0
   readonly #init: PassInit
   /** Of what is copied at present. */
   #owner: CopyInit['owner']
@@ -294,15 +298,17 @@ export class Pass {
   }
 
   async #copyDirectory(from: Place, to: Place, source: Stats, target: Stats | undefined): Promise<void> {
-    if (target === undefined) mkdirSync(to.directory.at(to.name), { mode: 0o700 })
+    if (target === undefined) mkdirSync(to.directory.at(to.name), { mode: 0o700 | this.#unfinished })
+    const owner = this.#ownerOf(to, source, target)
     const inner = from.directory.openChild(from.name)
     try {
       const copy = to.directory.openChild(to.name)
       try {
         // What a program closed to its owner is closed again at the end.
         if (target !== undefined && (target.mode & 0o700) !== 0o700) copy.unlock()
+        if (owner !== undefined) this.#ownersToBe.set(copy, owner)
         await this.#copyEntries(inner, copy)
-        this.#finishDirectory(inner, copy, { from, to, source, owner: this.#ownerOf(to, source, target) }, target)
+        this.#finishDirectory(inner, copy, { from, to, source, owner }, target)
       } finally {
         copy.close()
       }
@@ -399,7 +405,7 @@ export class Pass {
         target = undefined
       }
     }
-    const copy = target === undefined ? openEntry(to, NEW_FILE) : openWritable(to)
+    const copy = target === undefined ? openEntry(to, NEW_FILE, 0o600 | this.#unfinished) : openWritable(to)
     try {
       if (target === undefined) await copyContents(file, copy, this.#init)
       const changed = target === undefined ? source.size : await copyDifferences(file, copy, source.size, target.size)
@@ -447,14 +453,18 @@ export class Pass {
     if (followed === undefined && this.#leadsOut(from, text)) this.result.links.push(shownPath(pathOf(from)))
     const wanted = followed ?? text
     if (wanted !== text) this.hasMovedLinks = true
-    if (target !== undefined && readLink(to) === wanted) return
-    const owner = this.#ownerOf(to, source, target)
-    this.#remove(to, target)
+    const isEqual = target !== undefined && readLink(to) === wanted
+    if (isEqual && hasSameTime(source, target)) return
+    // A link has no mode. Its time is set last, so an equal one of root with another time is unfinished.
+    const owner = this.#ownerOf(to, source, isEqual && target.uid === 0 ? undefined : target)
     const path = to.directory.at(to.name)
-    symlinkSync(systemPath(wanted), path)
+    if (!isEqual) {
+      this.#remove(to, target)
+      symlinkSync(systemPath(wanted), path)
+      this.#changed(0)
+    }
     if (this.#isRoot && owner !== undefined) lchownSync(path, owner.uid, owner.gid)
     lutimesSync(path, secondsOf(source.atimeMs), secondsOf(source.mtimeMs))
-    this.#changed(0)
     this.#written.set(to.directory.path, to.directory.status.dev)
   }
 
@@ -476,7 +486,8 @@ export class Pass {
     const owner = this.#owner ?? 'directory'
     if (owner === 'original') return source
     if (!this.#isRoot) return undefined
-    return present ?? (owner === 'directory' ? to.directory.status : owner)
+    if (present !== undefined && !isUnfinished(present)) return present
+    return owner === 'directory' ? (this.#ownersToBe.get(to.directory) ?? to.directory.status) : owner
   }
 
   /** Each kind once, since a file system that lacks something lacks it for all files. */
@@ -548,8 +559,8 @@ function moved(path: string, moves: readonly Move[]): string | undefined {
 const NEW_FILE = constants.O_WRONLY | constants.O_CREAT | constants.O_EXCL | constants.O_TRUNC
 
 /** Opens a file itself, no link that has taken its name, and does not wait for the other end of a FIFO. */
-export const openEntry = ({ directory, name }: Place, flags: number): number =>
-  openSync(directory.at(name), flags | constants.O_NOFOLLOW | constants.O_NONBLOCK, 0o600)
+export const openEntry = ({ directory, name }: Place, flags: number, mode = 0o600): number =>
+  openSync(directory.at(name), flags | constants.O_NOFOLLOW | constants.O_NONBLOCK, mode)
 
 /** A copy has the mode of its original, which may forbid writing. */
 function openWritable(place: Place): number {

@@ -5,6 +5,8 @@ import {
   chmodSync,
   chownSync,
   existsSync,
+  lstatSync,
+  lutimesSync,
   mkdirSync,
   mkdtempSync,
   readFileSync,
@@ -163,6 +165,42 @@ describe('Z4: mirror', () => {
     await mirror([{ from: join(link, 'notes'), to }], { copied })
     syncNow(link)
     assert.equal(readFileSync(join(to, 'b'), 'utf8'), 'b')
+  })
+
+  it('a link gets its time again, though its text is the same', async () => {
+    await mirror([{ from, to }])
+    lutimesSync(join(from, 'link'), 1000, 1000)
+    assert.equal((await mirror([{ from, to }])).changedBytes, 0)
+    assert.equal(lstatSync(join(to, 'link')).mtimeMs, 1_000_000)
+  })
+
+  describe('by root', () => {
+    before(function () {
+      if (process.getuid?.() !== 0) this.skip() // lacks: root, who alone can give files away
+    })
+    const owners = () => ['', 'link', 'notes', 'notes/a', 'notes/b'].map((name) => lstatSync(join(to, name)).uid)
+
+    it('what lies in new directories belongs to the owner of the one above them', async () => {
+      chownSync(place, 1234, 1234)
+      await mirror([{ from, to }])
+      assert.deepEqual(owners(), Array(5).fill(1234))
+    })
+
+    it('what an interrupted copy has begun gets its owner from the next one', async () => {
+      const pairs = [{ from, to, owner: { uid: 1234, gid: 1234 } }]
+      await assert.rejects(mirror(pairs, { onCopied: () => assert.fail('interrupted') }), /interrupted/)
+      await mirror(pairs)
+      assert.deepEqual(owners(), Array(5).fill(1234))
+    })
+
+    it('a file of root in the copy stays that of root', async () => {
+      const pairs = [{ from, to, owner: { uid: 1234, gid: 1234 } }]
+      await mirror(pairs)
+      chownSync(join(to, 'notes/b'), 0, 0)
+      chmodSync(join(to, 'notes/b'), 0o600)
+      await mirror(pairs)
+      assert.deepEqual(owners(), [1234, 1234, 1234, 1234, 0])
+    })
   })
 
   it('files that their own user may not read', async function () {
