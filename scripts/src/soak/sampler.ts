@@ -10,7 +10,8 @@ setFlagsFromString('--expose-gc')
 const collect = runInNewContext('gc') as () => void
 
 // Worker threads of the daemon load this module, too.
-if (isMainThread) setInterval(sample, everyMs).unref()
+// Counted from the end of a sample: on a busy machine a collection may take the whole interval.
+const timer = isMainThread ? setTimeout(sample, everyMs).unref() : undefined
 
 function sample(): void {
   // Garbage that is not collected yet does not count.
@@ -25,4 +26,5 @@ function sample(): void {
     descriptors
   }
   appendFileSync(path, `${JSON.stringify(line)}\n`)
+  timer?.refresh()
 }
