@@ -141,10 +141,9 @@ const conversation = new IpcChannel(new Socket({ fd: PIPE, readable: true, writa
     changes: () => Encoded.of(runtime().state.changes()),
     'copy-apart': ([reserveBytes, hasStore]: [number, boolean]) =>
       warmed().copyApart(reserveBytes, hasStore).catch(withoutBlame),
-    'convert-ahead': ([reserveBytes]: [number]) => {
-      // V8 would enlarge its young generation for as long as the conversion runs, though no entry outlives its turn.
-      if (warmed().convertsAhead) process.getBuiltinModule('node:v8').setFlagsFromString('--semi-space-growth-factor=1')
-      return warmed().convertAhead(reserveBytes).catch(withoutBlame)
+    'convert-ahead': async ([reserveBytes]: [number]) => {
+      if (warmed().convertsAhead) (await import('./small-heap.ts')).keepHeapSmall()
+      return await warmed().convertAhead(reserveBytes).catch(withoutBlame)
     },
     follow: ([changes]: [Encoded]) =>
       warmed()

@@ -22,6 +22,8 @@ const FORMAT = 1
 /** A process that is being killed may hold the file for a moment. */
 const BUSY_TIMEOUT_MS = 2000
 const PAGE_ROWS = 256
+/** The same for a transform. Rows that outlive two minor collections stay until a major one, and their values with them. */
+const BULK_PAGE_ROWS = 32
 /** Writes of a transform between two commits, which bound SQLite's log file. The output is not read before it is complete. */
 const BULK_WRITES = 10_000
 const SQLITE_BUSY = 5
@@ -336,15 +338,16 @@ export class ObjectState implements ChainStore {
       yield { key: prefix, value: (this.#get.get(space, prefix) as Row).value }
     }
     let last = after > prefix ? after : prefix
+    const most = this.#bulk ? BULK_PAGE_ROWS : PAGE_ROWS
     for (;;) {
-      const rows = this.#page.all(space, last, PAGE_ROWS) as PageRow[]
+      const rows = this.#page.all(space, last, most) as PageRow[]
       for (const { key: cut, value, whole } of rows) {
         const key = whole === null ? cut : new TextDecoder().decode(whole)
         if (!key.startsWith(prefix)) return
         yield { key, value }
         last = key
       }
-      if (rows.length < PAGE_ROWS) return
+      if (rows.length < most) return
     }
   }
 
