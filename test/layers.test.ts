@@ -125,7 +125,7 @@ describe('layers', () => {
 
   it('each entry point of the package gets its types', () => {
     const read = (file: string) => JSON.parse(readFileSync(join(ROOT, file), 'utf8'))
-    const declared = read('tsconfig.types.json').files.map((file: string) => `./dist/${file.replace(/ts$/, 'd.ts')}`)
+    const declared = read('tsconfig.types.json').files.map((file: string) => `./dist/${file}`.replace(/\.ts$/, '.d$&'))
     const exported = Object.values<{ types: string }>(read('package.json').exports).map(({ types }) => types)
     assert.deepEqual(declared.sort(), exported.sort())
   })
