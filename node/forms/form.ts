@@ -6,6 +6,8 @@ import { isDeepStrictEqual } from 'node:util'
 import { Refusal } from '../../src/errors.ts'
 import type { Value } from '../../src/versions/author-api.ts'
 import { MAX_KEY_LENGTH } from '../../src/versions/state-store.ts'
+import { checkedConversion } from './author-functions.ts'
+import { checkUnreserved, RESERVED } from './side-rows.ts'
 
 /** The entries whose keys begin alike. Without `from` and `to` only the beginning of their keys changes. */
 export interface EntryForm<Older = any, Newer = any> {
@@ -75,6 +77,10 @@ export function nextForm(
     ['the version before', names.map((name) => entries[name]!.was ?? name)]
   ] as const)
     for (const [at, one] of all.entries()) {
+      if (one.startsWith(RESERVED))
+        throw new Refusal('Malformed', 'nextForm: keys that begin with U+10FFFF are reserved', {
+          fix: 'choose another prefix'
+        })
       const other = all.find((name, index) => index !== at && name.startsWith(one))
       if (other !== undefined)
         throw new Refusal('Malformed', `nextForm: in ${side} the keys of '${other}' also begin with '${one}'`, {
@@ -102,11 +108,14 @@ export class Conversion {
   readonly isRenaming: boolean
 
   constructor({ entries }: StateForm, to: 'newer' | 'older') {
-    this.rules = Object.entries(entries).map(([newer, { was: older = newer, from, to: back }]) =>
-      to === 'newer'
+    this.rules = Object.entries(entries).map(([newer, entry]) => {
+      const older = entry.was ?? newer
+      const from = entry.from && checkedConversion(entry.from, 'from')
+      const back = entry.to && checkedConversion(entry.to, 'to')
+      return to === 'newer'
         ? { source: older, target: newer, convert: from, revert: back }
         : { source: newer, target: older, convert: back, revert: from }
-    )
+    })
     this.isRenaming = this.rules.some(({ source, target }) => source !== target)
   }
 
@@ -127,7 +136,7 @@ export class Conversion {
   /** @throws Error if it has the place of another one, or is too long */
   targetKey(key: string): string {
     const place = this.placeOf(key)
-    if (place !== undefined) return checkedLength(place, key)
+    if (place !== undefined) return checkedPlace(place, key)
     throw misplaced(key, this.rules.find(({ target }) => key.startsWith(target))!)
   }
 
@@ -139,6 +148,14 @@ export class Conversion {
   /** @param key in the target @param last what the source had there @param before what the target had, if that is known */
   revert(key: string, value: Value, last?: Value, before?: Value): Value {
     return updated('revert', this.#rule(key), { key, value, last, before })
+  }
+
+  /**
+   * A value that was kept under an earlier edition of this form, which may have had a mistake. It stays if it agrees with the source.
+   * Otherwise the source counts, and the kept value supplies what the source cannot express.
+   */
+  reconciled(key: string, value: Value, kept: Value): Value {
+    return this.convert(key, value, kept, this.revert(key, kept, value))
   }
 
   #rule(key: string): Rule | undefined {
@@ -163,8 +180,9 @@ function updated(which: 'convert' | 'revert', rule: Rule | undefined, { key, val
   return last !== undefined && before !== undefined && isDeepStrictEqual(next, made(before)) ? last : next
 }
 
-/** @param other the key of the same entry in the other version @throws Error */
-export function checkedLength(key: string, other: string): string {
+/** @param other the key of the same entry in the other version @throws Error if the key is reserved or too long */
+export function checkedPlace(key: string, other: string): string {
+  checkUnreserved(key)
   if (key.length <= MAX_KEY_LENGTH) return key
   throw new Error(
     `the entry ${other.slice(0, 80)}… has a key of ${other.length} characters, and its new beginning would make that ${key.length}, where ${MAX_KEY_LENGTH} are allowed; choose a shorter beginning in the form`

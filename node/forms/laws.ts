@@ -3,9 +3,10 @@
  * different answers before and after an upgrade.
  */
 import { isDeepStrictEqual } from 'node:util'
-import { frozen } from '../../src/spec/frozen.ts'
 import type { Value } from '../../src/versions/author-api.ts'
+import { asynchronous, isAsync } from './author-functions.ts'
 import { Conversion, type StateForm } from './form.ts'
+import { textOf } from './plain-value.ts'
 
 export interface FormReport {
   /** Values tried. */
@@ -25,12 +26,6 @@ export type KnownEntries = Iterable<readonly [key: string, value: Value]>
 const MAX_REPORTED = 3
 /** Pairs are tried, too. */
 const MAX_VALUES = 30
-const MAX_TEXT = 200
-
-const textOf = (value: unknown): string => {
-  const text = JSON.stringify(value, (_, one) => (typeof one === 'bigint' ? `${one}n` : one)) ?? String(value)
-  return text.length > MAX_TEXT ? `${text.slice(0, MAX_TEXT)}…` : text
-}
 
 /** A conversion that threw, and so made nothing, is reported already. */
 const differs = (found: Value, wanted: Value): boolean =>
@@ -80,21 +75,20 @@ class Laws {
   }
 
   #from(key: string, value: Value, last?: Value): Value {
-    return this.#repeated('from', () => this.#newer.convert(key, frozen(structuredClone(value)), frozen(last)), value)
+    return this.#tried('from', () => this.#newer.convert(key, value, last), value)
   }
   #to(key: string, value: Value): Value {
     const place = this.#older.targetKey(key)
-    return this.#repeated('to', () => this.#older.convert(place, frozen(structuredClone(value))), value)
+    return this.#tried('to', () => this.#older.convert(place, value), value)
   }
 
-  #repeated(which: string, run: () => Value, value: Value): Value {
+  #tried(which: string, run: () => Value, value: Value): Value {
     try {
-      const [first, second] = [run(), run()]
-      if (!isDeepStrictEqual(first, second))
-        this.#broken(`"${which}" answers ${textOf(first)}, then ${textOf(second)}, for ${textOf(value)}`)
-      return first
+      return run()
     } catch (error) {
-      this.#broken(`"${which}" throws for ${textOf(value)}: ${error instanceof Error ? error.message : String(error)}`)
+      const message = error instanceof Error ? error.message : String(error)
+      const isBad = error instanceof Error && error.name === 'BadConversion'
+      this.#broken(isBad ? message : `"${which}" throws for ${textOf(value)}: ${message}`)
       return undefined
     }
   }
@@ -110,8 +104,12 @@ class Laws {
 export function tryForm(form: StateForm, older: KnownEntries = [], newer: KnownEntries = []): FormReport {
   const report: FormReport = { tried: 0, broken: [], changed: [], untried: [] }
   const [oldEntries, newEntries] = [[...older], [...newer]]
-  for (const [name, { was = name, from, examples }] of Object.entries(form.entries)) {
+  for (const [name, { was = name, from, to, examples }] of Object.entries(form.entries)) {
     if (from === undefined) continue
+    if (isAsync(from) || isAsync(to)) {
+      report.broken.push(`'${name}': ${asynchronous(isAsync(from) ? 'from' : 'to')}`)
+      continue
+    }
     const given = (values: readonly Value[] = []) => values.map((value) => [`${name}example`, value] as const)
     const known = [
       ...given(examples?.older),

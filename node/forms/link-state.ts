@@ -4,10 +4,20 @@
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { KeyValueStore, Value } from '../../src/versions/author-api.ts'
-import { type Conversion, checkedLength, misplaced } from './form.ts'
+import { type Conversion, checkedPlace, misplaced } from './form.ts'
 import { renamedEntries } from './renamed-keys.ts'
 import { isSame } from './same-value.ts'
-import { baselineOf, outdated, ownEntries, RESERVED, type Side, SideRows, storedBaseline } from './side-rows.ts'
+import {
+  baselineOf,
+  checkUnreserved,
+  outdated,
+  ownEntries,
+  RESERVED,
+  reachesRows,
+  type Side,
+  SideRows,
+  storedBaseline
+} from './side-rows.ts'
 
 /** Why a class refuses an entry; undefined if it accepts it. */
 export type Validator = (key: string, value: Value) => string | undefined
@@ -49,6 +59,13 @@ export interface LinkState extends KeyValueStore {
   detach(view: Dependent): void
   /** The state that callers of a version see, of any link. @param asking a view in which it is not */
   of(version: number, asking?: Dependent): LinkState | undefined
+  /**
+   * A version that brings this one again shares this state, and has it converted by its own form, which may be corrected.
+   *
+   * @param below the state on which the form of that version rests
+   * @returns a function that restores the conversion; undefined if this state rests on another one
+   */
+  correct?(conversion: Conversion, below: LinkState): (() => void) | undefined
   /** It is in use by one link more, or less. */
   hold(): void
   release(): void
@@ -103,11 +120,8 @@ export class StoredState implements LinkState {
   // Fields, since the code of classes may take them out of their object.
   readonly get = (key: string): Value => (String(key).startsWith(RESERVED) ? undefined : this.#store.get(key))
   readonly entries = (options?: Parameters<KeyValueStore['entries']>[0]): Iterable<[string, Value]> =>
-    options?.prefix === undefined || options.prefix === ''
-      ? ownEntries(this.#store, options)
-      : this.#store.entries(options)
+    reachesRows(options?.prefix) ? ownEntries(this.#store, options) : this.#store.entries(options)
   readonly put = (key: string, value: Value): void => {
-    if (String(key).startsWith(RESERVED)) throw new TypeError('no key begins with U+10FFFF; choose another one')
     this.#change(key, value, null, () => this.#store.put(key, value))
   }
   readonly delete = (key: string): void => this.write(key, undefined, null)
@@ -118,6 +132,7 @@ export class StoredState implements LinkState {
   }
 
   #change(key: string, value: Value, writer: Dependent | null, write: () => void): void {
+    checkUnreserved(key)
     const { rows } = this
     if (rows.isEmpty && !this.#dependents.isWatching(writer)) return write()
     const before = this.#store.get(key)
@@ -168,6 +183,8 @@ export interface StateViewInit {
   side: Side
   /** Side rows of an earlier time with the same form, for entries that have not changed since. */
   earlier: string | undefined
+  /** Whether its rows may have been made by an earlier edition of the form. @default false */
+  isCorrected?: boolean
   /** Told of conversions that throw while another version writes, which they must not disturb. */
   failed(key: string, error: unknown): void
 }
@@ -179,7 +196,8 @@ export class StateView implements LinkState, Dependent {
   /** Entries of the neighbour that were written, as they were before, if they are noted. */
   written: Map<string, Value> | undefined
   readonly #below: LinkState
-  readonly #conversion: Conversion
+  #conversion: Conversion
+  #isCorrected: boolean
   readonly #space: string
   readonly #side: Side
   readonly #earlier: string | undefined
@@ -189,7 +207,8 @@ export class StateView implements LinkState, Dependent {
   readonly #dependents = new Dependents()
   #users = 1
 
-  constructor(below: LinkState, { versions, conversion, space, side, earlier, failed }: StateViewInit) {
+  constructor(below: LinkState, { versions, conversion, space, side, earlier, isCorrected, failed }: StateViewInit) {
+    this.#isCorrected = isCorrected === true
     this.#below = below
     this.versions = new Set(versions)
     this.#conversion = conversion
@@ -200,6 +219,16 @@ export class StateView implements LinkState, Dependent {
     this.#failed = failed
     below.attach(this)
     below.rows.use(space)
+  }
+
+  correct(conversion: Conversion, below: LinkState): (() => void) | undefined {
+    if (below !== this.#below) return undefined
+    const before = this.#conversion
+    this.#conversion = conversion
+    this.#isCorrected = true
+    return () => {
+      this.#conversion = before
+    }
   }
 
   hold(): void {
@@ -236,11 +265,14 @@ export class StateView implements LinkState, Dependent {
     this.#conversion.isRenaming ? this.#renamed(options) : this.#converted(options)
 
   write(key: string, value: Value, writer: Dependent | null): void {
+    // Both keys are checked here, since the neighbour may have been packed by a release that does not check them.
+    checkUnreserved(key)
     const source = this.#conversion.sourceKey(key)
     if (source === undefined) {
       if (value === undefined) return
       throw misplaced(key, this.#conversion.rules.find((rule) => key.startsWith(rule.source))!)
     }
+    checkUnreserved(source)
     this.settle(key)
     const last = this.#below.get(source)
     const before = this.seen(key, source, last)
@@ -251,7 +283,7 @@ export class StateView implements LinkState, Dependent {
     const converted = hasChanged ? this.#conversion.revert(key, value, last, before) : last
     if (hasChanged) {
       if (this.written?.has(source) === false) this.written.set(source, last)
-      this.#below.write(checkedLength(source, key), converted, this)
+      this.#below.write(checkedPlace(source, key), converted, this)
     }
     this.#keep(stored, value, value === undefined || isSame(this.#conversion.convert(key, converted), value))
     if (hasChanged) this.#dependents.tell(key, value, before, writer)
@@ -303,7 +335,8 @@ export class StateView implements LinkState, Dependent {
   #rowOf(key: string, source: string, stored: string, value: Value): Value {
     const [earlier, { rows }] = [this.#earlier, this]
     const row = rows.get(this.#space, stored) ?? (earlier === undefined ? undefined : rows.get(earlier, stored))
-    if (row !== undefined) return row
+    if (row !== undefined)
+      return this.#isCorrected && value !== undefined ? this.#conversion.reconciled(key, value, row) : row
     return (
       this.#fromOutdated(this.#space, this.#side, key, source, stored, value) ??
       (earlier === undefined ? undefined : this.#fromOutdated(earlier, 'older', key, source, stored, value))

@@ -5,6 +5,7 @@
 import type { MethodDeclarationInput, ObjectContext, Value } from '../../src/versions/author-api.ts'
 import { completed, withContext } from '../../src/versions/completed-context.ts'
 import { FORM_METHODS, SAME_AS, versionsLike } from '../../src/versions/form-methods.ts'
+import { refusalBy } from './author-functions.ts'
 import { isStateForm, type StateForm } from './form.ts'
 import { type LinkState, StoredState, type Validator } from './link-state.ts'
 import { acceptRequests, carriersOf } from './requests.ts'
@@ -23,8 +24,13 @@ const CLASS = Symbol.for('upstart-peer/forms/class')
 
 type Linked = AnyClass & { [CLASS]?: AnyClass }
 
-/** The class as its author wrote it. */
-export const authored = (Class: AnyClass): AnyClass => (Class as Linked)[CLASS] ?? Class
+/** The class as its author wrote it. One that extends the packed class of an earlier version is the author's own. */
+export const authored = (Class: AnyClass): AnyClass => (Object.hasOwn(Class, CLASS) ? (Class as Linked)[CLASS]! : Class)
+
+/** Earlier versions that are the same release as this class, and not merely as a class that it extends. */
+export const ownVersionsLike = (Class: AnyClass): readonly number[] =>
+  Object.hasOwn(Class, SAME_AS) ? versionsLike(Class) : []
+
 export function formOf(Class: AnyClass): StateForm {
   const { form } = authored(Class)
   if (isStateForm(form)) return form
@@ -57,15 +63,7 @@ export function contextWith(
 export function validatorOf(Class: AnyClass, instance: object): Validator | undefined {
   const { valid } = instance as { valid?: (key: string, value: Value) => unknown }
   if (typeof valid !== 'function' || Object.hasOwn(Class.methods ?? {}, 'valid')) return undefined
-  return (key, value) => {
-    try {
-      const answer = valid.call(instance, key, value)
-      if (answer === false) return 'this version does not accept it'
-      return typeof answer === 'string' ? answer : undefined
-    } catch (error) {
-      return error instanceof Error ? error.message : String(error)
-    }
-  }
+  return (key, value) => refusalBy(valid.bind(instance), key, value)
 }
 
 /** Methods that hosts call on every link, and in which its state can change. */
@@ -81,12 +79,12 @@ const canBeLinked = ({ methods }: AnyClass): boolean => {
 }
 
 /**
- * @param sameAs an earlier version with this very class, which a rollback brings back: callers of both share one state
+ * @param sameAs earlier versions that this class brings back or again: their callers share its state
  */
-export function linkedClass(Class: AnyClass, sameAs?: number): AnyClass {
+export function linkedClass(Class: AnyClass, ...sameAs: number[]): AnyClass {
   if (typeof Class !== 'function' || !canBeLinked(Class)) return withContext(Class)
   const own = authored(Class)
-  const like = sameAs === undefined ? versionsLike(Class) : [sameAs, ...versionsLike(Class)]
+  const like = [...sameAs, ...ownVersionsLike(Class)]
   const carriers = carriersOf(own.methods ?? {})
   const Linked = class extends own {
     static override methods = { ...own.methods, ...FORM_METHODS }

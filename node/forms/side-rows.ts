@@ -8,6 +8,13 @@ import { MAX_KEY_LENGTH } from '../../src/versions/state-store.ts'
 
 /** The last character there is. Nothing else begins with it. */
 export const RESERVED = '\u{10FFFF}'
+/** @throws TypeError for a key that belongs to side rows */
+export function checkUnreserved(key: string): void {
+  if (String(key).startsWith(RESERVED))
+    throw new TypeError('keys that begin with U+10FFFF are reserved; choose another key')
+}
+/** Whether side rows can have this prefix. The reserved character has two code units, and a prefix may end between them. */
+export const reachesRows = (prefix = ''): boolean => prefix === '' || String(prefix)[0] === RESERVED[0]
 /** Behind every key that begins with the text before it. */
 export const LAST = '\u{10FFFF}'.repeat(500)
 

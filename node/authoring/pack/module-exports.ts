@@ -6,6 +6,8 @@ import { type ChildProcess, fork } from 'node:child_process'
 import { serialize } from 'node:v8'
 import { Refusal, receivedRefusal } from '../../../src/errors.ts'
 import { metricsFault } from '../../../src/versions/class-metrics.ts'
+import { versionsLike } from '../../../src/versions/form-methods.ts'
+import { ASYNCHRONOUS_VALID, isAsync } from '../../forms/author-functions.ts'
 import { DERIVED, isStateForm, type StateForm } from '../../forms/form.ts'
 import { type FormReport, tryForm } from '../../forms/laws.ts'
 import { ended } from '../../os/process-exit.ts'
@@ -24,8 +26,10 @@ export interface Statics {
   metricsFault?: string | undefined
   /** Methods that the prototype has. */
   implemented: string[]
-  /** Whether its code writes to `context.state`. */
+  /** Whether its code seems to write to `context.state`. This is a guess, and only good for a hint to the author. */
   writesState?: boolean
+  /** Earlier versions that are the same release. */
+  sameAs?: readonly number[]
   /** How its state differs from that of the version before (`upstart-peer/forms`); absent if it has no form. */
   form?: Pick<StateForm, 'number' | 'through'> & { laws: FormReport }
 }
@@ -180,8 +184,15 @@ export function staticsOf(exported: any): Statics {
     metricsFault: metricsFault(metrics),
     implemented,
     writesState: writesState(exported),
-    ...(isStateForm(form) ? { form: { number: form.number, through: form.through, laws: tryForm(form) } } : {})
+    sameAs: versionsLike(exported),
+    ...(isStateForm(form) ? { form: { number: form.number, through: form.through, laws: lawsOf(exported, form) } } : {})
   }
+}
+
+function lawsOf({ prototype, methods }: any, form: StateForm): FormReport {
+  const report = tryForm(form)
+  if (isAsync(prototype.valid) && !Object.hasOwn(Object(methods), 'valid')) report.broken.push(ASYNCHRONOUS_VALID)
+  return report
 }
 
 async function answerAll(questions: Question[]): Promise<Outcome> {

@@ -34,13 +34,13 @@ describe('laws of forms', () => {
       /from\(to\(n\), n\) must be n/
     ],
     ['takes a default for knowledge', { from: (n, last) => last ?? n, to: (n) => n }, /from\(v, from\(u\)\) must be/],
-    ['answers differently each time', { from: (n) => n + calls++ / 1e9, to: (n) => n }, /"from" answers/],
-    ['throws', { from: (n) => n.price.value, to: (n) => n }, /"from" throws for 1/],
     [
-      'changes what it is given',
-      { from: (n) => n, to: (n) => Object.assign(n, { a: 1 }), examples: { newer: [{}] } },
-      /"to" throws/
-    ]
+      'answers differently each time',
+      { from: (n) => n + calls++ / 1e9, to: (n) => n },
+      /"from" returns different values/
+    ],
+    ['throws', { from: (n) => n.price.value, to: (n) => n }, /"from" throws for 1/],
+    ['is asynchronous, even without examples,', { from: (n) => n, to: async (n) => n, examples: {} }, /"to" .* promise/]
   ] as [string, EntryForm, RegExp][])
     it(`one that ${what} is named`, () => {
       assert.match(tried({ examples, ...entry }).broken.join('\n'), text)
