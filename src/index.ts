@@ -36,10 +36,13 @@ export {
   type FirstUpgrade,
   type LaterUpgrade,
   type NewClass,
+  type NewServer,
   type ObjectCommand,
   type ReplacingClass,
+  type ReplacingServer,
   type TransformCommand,
   type UpgradeDefinition
 } from './upgrade/define.ts'
 export type { Interface, Manifest, MethodDeclaration } from './upgrade/manifest.ts'
+export type { ServerCommand, ServerRecipe, StopSignal } from './upgrade/server.ts'
 export type * from './versions/author-api.ts'

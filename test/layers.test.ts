@@ -33,6 +33,7 @@ const LAYERS = {
     'node/http1',
     'node/host',
     'node/program',
+    'node/server',
     'node/replicated',
     'node/forms',
     'node/config',

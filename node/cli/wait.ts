@@ -6,7 +6,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal } from '../../src/errors.ts'
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
-import { isGone, namer } from '../operator/peer-status.ts'
+import { isCatchingUp, isDown, isGone, namer } from '../operator/peer-status.ts'
 import type { LoggedUpgrade, PeerStatus, Status } from '../operator/status.ts'
 import { endOf } from '../operator/upgrade-end.ts'
 import { shortPeer } from '../os/text-layout.ts'
@@ -43,7 +43,10 @@ interface Reading {
 const SETTLED_MS = 15_000
 
 /** What an object waits for that only a person ends. */
-const FOR_A_PERSON = new Set(['manual', 'pause', 'adoption', 'guard', 'never', 'where', 'unknown', 'label'])
+const FOR_A_PERSON = new Set([
+  ...['manual', 'pause', 'adoption', 'guard', 'never', 'where', 'unknown', 'label'],
+  ...['hook', 'unfinished', 'downgrade']
+])
 
 /** An object of a peer. */
 interface Hosted {
@@ -137,6 +140,8 @@ function stateOf({ peer, record }: Hosted): string {
   const { phase, reason, crashes } = record
   if (peer.missed) return unreachedText(peer)
   if (crashes !== undefined) return `has crashed ${crashes} times in a row${reason === '' ? '' : `: ${reason}`}`
+  if (isCatchingUp(record)) return reason
+  if (isDown(record) && reason !== '') return `does not serve: ${reason}`
   return `${phase === 'idle' ? 'has yet to begin' : `is ${phase}`}${reason === '' ? '' : `: ${reason}`}`
 }
 
@@ -163,10 +168,11 @@ function failureOf({ log }: Status, { record }: Hosted, wanted: number): ObjectR
  * Code that dies again and again after its commit can only be replaced, as one of an older version is about to be. A permit for which
  * no member is waited for needs a group, or a roster of it.
  */
-const isForPerson = ({ record: { version, why, crashes }, wanted }: Hosted): boolean =>
-  (crashes !== undefined && version >= wanted) ||
-  FOR_A_PERSON.has(why?.kind ?? '') ||
-  (why?.kind === 'permit' && why.peers.length === 0)
+function isForPerson({ record, wanted }: Hosted): boolean {
+  const { version, why, crashes, reason } = record
+  if (version >= wanted && (crashes !== undefined || (isDown(record) && reason !== ''))) return true
+  return FOR_A_PERSON.has(why?.kind ?? '') || (why?.kind === 'permit' && why.peers.length === 0)
+}
 
 /** Whether it waits for a person, or only for peers that do. */
 function needsPerson(one: Hosted, behind: readonly Hosted[], asked: ReadonlySet<Hosted> = new Set()): boolean {

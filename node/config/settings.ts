@@ -193,7 +193,34 @@ export const configurationSchema = z.strictObject({
     .min(32)
     .max(1024 * 1024)
     .default(1024)
-    .register(fieldHelp, { value: 'MIB', about: 'resident memory at which a hosted process is killed' }),
+    .register(fieldHelp, {
+      value: 'MIB',
+      about: 'resident memory at which a hosted process is killed; it does not apply to servers'
+    }),
+  serverMemoryLimitMib: z
+    .int('a number of MiB, 32 or more')
+    .min(32)
+    .max(64 * 1024 * 1024)
+    .nullable()
+    .default(null)
+    .register(fieldHelp, {
+      value: 'MIB',
+      about: 'resident memory at which a server or its migration is killed',
+      otherwise: 'no limit'
+    }),
+  portsAddresses: z
+    .array(
+      z.string().refine((text) => isIP(text) !== 0, 'write an IP address of this host, or 0.0.0.0 for all of them')
+    )
+    .max(8)
+    .default([])
+    .register(fieldHelp, {
+      flag: 'ports-address',
+      value: 'IP',
+      about:
+        'address at which the peer listens on the "ports" of servers; a server sees all these clients as local, so it must not trust localhost',
+      otherwise: 'loopback'
+    }),
   cpuLimit: z
     .number('a number of processors, such as 0.5')
     .min(0.1, 'a number of processors, 0.1 or more')
@@ -290,7 +317,8 @@ export const configurationSchema = z.strictObject({
     }),
   proxyWaitMs: duration(0, 3_600_000).default(null).register(fieldHelp, {
     value: 'DURATION',
-    about: 'time for which requests to a --proxy wait while their object changes version, such as 30s',
+    about:
+      'time for which requests to a --proxy and connections to the ports of a server wait while their object changes version, such as 30s',
     otherwise: '5m'
   }),
   recordRequests: path('name a file').nullable().default(null).register(fieldHelp, {
@@ -364,6 +392,7 @@ export const TASKS: Readonly<Record<string, readonly FieldName[]>> = {
   'Name and label the peer': ['name', 'group', 'labels'],
   'Be reached by other peers': ['listen', 'announce', 'relay', 'relayLimitKib'],
   'Host objects': ['classes', 'adopt', 'sandbox', 'allow', 'memoryLimitMib', 'cpuLimit', 'drainMs'],
+  'Host servers': ['portsAddresses', 'serverMemoryLimitMib'],
   'Store and send bundles': ['bundleQuotaMib', 'keepMs', 'uploadLimitKib', 'uploadHours'],
   'Serve programs and clients by HTTP': ['gateway', 'proxy', 'proxyNames', 'proxyWaitMs', 'recordRequests'],
   'Monitor the peer': ['http', 'libp2pMetrics', 'logLevel', 'logArguments']

@@ -1,12 +1,18 @@
 /** Builds a host's plans from the schema: which module serves which version of an object (SPEC V1). */
 import { join } from 'node:path'
+import { findServer } from '../../src/upgrade/server.ts'
 import type { Schema } from '../../src/upgrade/version-schema.ts'
 import type { LinkPlan, TransformPlan } from '../host/host.ts'
 
 /** The directory of an unpacked bundle, verified before its code runs (D10). */
 export type BundlePath = (sha256: string) => Promise<string>
 
-async function currentLink(schema: Schema, object: string, version: number, path: BundlePath): Promise<LinkPlan> {
+export async function currentLink(
+  schema: Schema,
+  object: string,
+  version: number,
+  path: BundlePath
+): Promise<LinkPlan> {
   const { upgrade, className, entry } = known(schema, object, version)
   const module = join(await path(entry.manifest.bundle.sha256), upgrade.object)
   return { version, className, role: 'current', module, interface: upgrade.interface, intercepts: [] }
@@ -54,7 +60,9 @@ export async function transformPlan(
   object: string,
   { version, to, future }: { version: number; to: number; future: readonly number[] },
   path: BundlePath
-): Promise<Pick<TransformPlan, 'module' | 'from' | 'to' | 'skipped' | 'carried' | 'futures' | 'needs'>> {
+): Promise<
+  Pick<TransformPlan, 'module' | 'from' | 'to' | 'skipped' | 'carried' | 'futures' | 'needs' | 'isForServer'>
+> {
   const target = known(schemas.new, object, to)
   const way = schemas.new.wayTo(object, target, known(schemas.old, object, version).entry.hash)
   if (way === undefined) throw new Error(`${object}: version ${to} brings no transform from version ${version}`)
@@ -64,8 +72,14 @@ export async function transformPlan(
   const isSame = (past: number) => schemas.old.next(object, past)?.entry === schemas.new.next(object, past)?.entry
   const carried = [...schemas.old.past(object, version).filter(isSame), ...future.filter((one) => one > to)]
   const skipped = schemas.new.between(object, version, to)
-  const { needs } = target.upgrade
-  return { module, from: version, to, skipped, carried, futures: future.filter((one) => one <= to), needs }
+  const isForServer = [target, known(schemas.old, object, version)].some(
+    ({ upgrade }) => findServer(upgrade) !== undefined
+  )
+  // A migration may start the server on data that can still be discarded, so no client and no other member may reach it (X2).
+  const { network: _, ...files } = target.upgrade.needs ?? {}
+  const needs = isForServer ? files : target.upgrade.needs
+  const futures = future.filter((one) => one <= to)
+  return { module, from: version, to, skipped, carried, futures, needs, ...(isForServer ? { isForServer } : {}) }
 }
 
 function known(schema: Schema, object: string, version: number) {

@@ -48,6 +48,8 @@ export interface RunningPeer {
 export interface StartedPeer extends RunningPeer {
   /** Resolves when the peer has joined its fleet; rejects with NotJoined after `--join-timeout`, and then must be closed. */
   readonly joined: Promise<void>
+  /** How much longer `close` may take because servers have to stop, ms. */
+  readonly stopMs: number
 }
 
 /** Starts a peer from the configuration of `upstart-peer`, which names files. @throws Refusal */
@@ -131,6 +133,10 @@ class Daemon implements StartedPeer {
 
   get http(): string | null {
     return this.#parts.endpoints.pageUrl
+  }
+
+  get stopMs(): number {
+    return this.#parts.objects.stopMs
   }
 
   addresses(): string[] {

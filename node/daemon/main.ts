@@ -11,8 +11,15 @@ import { LogOutput } from '../os/log-output.ts'
 import { obstacle } from '../os/system-errors.ts'
 import { RELEASE } from '../startup/package.ts'
 import { ownDirectory } from '../store/data-directory.ts'
-import type { RunningPeer } from './daemon.ts'
-import { logProblems, notifySystemd, type StartupStage, startupErrorOf, tolerateStreamRejections } from './process.ts'
+import type { StartedPeer } from './daemon.ts'
+import {
+  extendStop,
+  logProblems,
+  notifySystemd,
+  type StartupStage,
+  startupErrorOf,
+  tolerateStreamRejections
+} from './process.ts'
 
 /** Bound on a clean end; what is unfinished then is cut (SPEC D26). */
 const END_MS = 4_500
@@ -110,7 +117,7 @@ async function run(configuration: Configuration, sources: Sources, source?: Conf
   const { rest: level } = levelsOf(configuration.logLevel)!
   const log = pino({ level, base: undefined }, output)
   tolerateStreamRejections(process, (event) => log.warn({ event }, 'a stream ended while it was being closed'))
-  let peer: RunningPeer | undefined
+  let peer: StartedPeer | undefined
   let isEnding = false
   const exit = async (code: number): Promise<void> => {
     // While a stuck reader is waited for, nothing else may keep the process going.
@@ -121,7 +128,9 @@ async function run(configuration: Configuration, sources: Sources, source?: Conf
   const end = (code: number): void => {
     if (isEnding) return
     isEnding = true
-    setTimeout(() => process.exit(1), END_MS).unref()
+    const stopMs = peer?.stopMs ?? 0
+    if (stopMs > 0) extendStop(process.env, stopMs + 2 * END_MS, log)
+    setTimeout(() => process.exit(1), END_MS + stopMs).unref()
     const closed = peer?.close() ?? Promise.resolve()
     closed.then(
       () => exit(code),

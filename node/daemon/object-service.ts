@@ -181,6 +181,11 @@ export class ObjectService {
     return this.#state.name === 'serving' && this.#gate.isOpen ? this.#state.running : undefined
   }
 
+  /** How long its server may take to stop, ms; 0 for other objects. */
+  get stopMs(): number {
+    return ('running' in this.#state ? this.#state.running.process.stopMs : undefined) ?? 0
+  }
+
   get unavailability(): Unavailability {
     return { unavailableMs: this.#unavailableMs, unavailableAt: this.#unavailableAt, cutCalls: this.#cutCalls }
   }
@@ -232,6 +237,8 @@ export class ObjectService {
   /** Stops the object, and refuses all calls from now on. */
   async close(boundMs: number): Promise<void> {
     this.#gate.shut(new CallError('Unavailable', 'this node is stopping', { retryAfterMs: 1000 }))
+    // A server that is already stopping for an upgrade keeps the time that its author has given it.
+    if (this.#state.name === 'stopping' && this.stopMs > 0) await this.#state.running.process.ended
     await this.stop(boundMs)
   }
 

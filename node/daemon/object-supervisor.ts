@@ -10,6 +10,7 @@ import { CallError, Refusal } from '../../src/errors.ts'
 import type { Event, HostCommand } from '../../src/overlay/protocol/events.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
 import { listNeeds, type Needs } from '../../src/upgrade/permissions.ts'
+import { findServer } from '../../src/upgrade/server.ts'
 import type { Schema } from '../../src/upgrade/version-schema.ts'
 import { spaceOf } from '../../src/versions/state-store.ts'
 import type { Encoded } from '../encoding/encoded-value.ts'
@@ -29,10 +30,13 @@ import { HOST_DEFAULTS } from '../host/options.ts'
 import { INPUT, removeTree } from '../host/state-files.ts'
 import { makeDirectories } from '../os/directories.ts'
 import { repeat } from '../os/repeating.ts'
+import type { HeldPortsInit } from '../server/held-ports.ts'
 import { type BundlePath, chainLinks, futureLink, transformPlan } from './chain-plan.ts'
+import type { HookCommand, HostedServer } from './hosted-server.ts'
+import type { KeptStates } from './kept-states.ts'
 import { ObjectService, type ObjectServiceInit, type Running, type Unavailability } from './object-service.ts'
 import { PassedRequests } from './passed-requests.ts'
-import { asError, isPassing, type OldState, UpgradeAttempt, type Versions } from './upgrade-attempt.ts'
+import { type Attempt, asError, isPassing, type OldState, UpgradeAttempt, type Versions } from './upgrade-attempt.ts'
 
 export type { Running } from './object-service.ts'
 
@@ -52,10 +56,16 @@ const STARTING: ReadonlySet<HostCommand['command']> = new Set([
   'simulate'
 ])
 
+/** Commands that may take minutes while the object serves. Later commands do not wait for them. */
+const CONCURRENT: ReadonlySet<HostCommand['command']> = new Set(['copy', 'leader', 'hand-over', 'finish'])
+
+/** How long a connection to the `ports` of a server waits by default, ms. */
+const PORT_WAIT_MS = 300_000
+
 type CommandOf<N extends HostCommand['command']> = Extract<HostCommand, { command: N }>
 
-/** What the event of a command that succeeded has beside that. */
-type Outcome = Partial<Started & { reason: string }>
+/** Fields of the event of a command that has not thrown. */
+type Outcome = Partial<Started & { ok: boolean; declined: boolean; reason: string }>
 
 export interface ObjectSupervisorInit extends ObjectServiceInit {
   host: Host
@@ -74,7 +84,15 @@ export interface ObjectSupervisorInit extends ObjectServiceInit {
   reserveBytes?: number
   outward(object: string): Outward
   /** Passes results of commands, and ends of processes and copies, to the core. */
-  post(event: Extract<Event, { type: 'done' | 'died' | 'copy-lost' }>): void
+  post(event: Extract<Event, { type: 'done' | 'died' | 'copy-lost' | 'readiness' }>): void
+  /** Where the states of failed attempts go if clients may have seen them. @default they are deleted */
+  kept?: KeptStates
+  /** Whether code gets the network only if its upgrade declares that. @default true */
+  isConfined?: boolean
+  /** Where and how long the peer holds connections for servers. @default on loopback, for five minutes */
+  ports?(object: string): Partial<HeldPortsInit>
+  /** Whether a member of the object's cluster is upgrading. @default none is */
+  isRollingOut?(object: string): boolean
   progress?(object: string, fraction: number): void
   /** The process of an attempt stops for an upgrade. */
   stops?(object: string, attempt: number): void
@@ -90,7 +108,9 @@ interface Hosted {
   readonly name: string
   readonly service: ObjectService
   /** The attempt under way, until it serves or is abandoned. */
-  next: UpgradeAttempt | undefined
+  next: Attempt | undefined
+  /** Undefined until a version of the object is a server. */
+  server?: HostedServer
   /** Attempts whose `abandon` is still queued, perhaps behind other commands for them. */
   readonly abandoned: Set<number>
   /** Commands of one object run one after another. */
@@ -120,18 +140,40 @@ export class ObjectSupervisor {
       if (hosted.next?.number === command.attempt) hosted.next.interrupt()
     }
     hosted.commands += 1
-    hosted.queue = hosted.queue.then(() => {
-      const ended = this.#execute(hosted, command)
-      // A copy may take minutes, in which the object serves.
-      return command.command === 'copy' ? undefined : ended
+    hosted.queue = hosted.queue.then(async () => {
+      // The attempt that a command begins has to exist before the next command runs, so this is not part of a concurrent command.
+      const needsServer =
+        hosted.server === undefined && 'version' in command && this.#isServer(hosted.name, command.version)
+      const failure = needsServer ? await this.#loadServer(hosted).then(() => undefined, asError) : undefined
+      const ended = this.#execute(hosted, command, failure && new NotStarted(failure.message))
+      if (!CONCURRENT.has(command.command)) await ended
     })
   }
 
-  async #execute(hosted: Hosted, command: HostCommand): Promise<void> {
+  #isServer(object: string, version: number): boolean {
+    return findServer(this.#init.schema(object, version).at(object, version)?.upgrade) !== undefined
+  }
+
+  async #loadServer(hosted: Hosted): Promise<HostedServer> {
+    const { HostedServer } = await import('./hosted-server.ts')
+    const { name: object } = hosted
+    const { host, peer, group, schema, bundlePath, outward, ports, isRollingOut, post } = this.#init
+    hosted.server ??= new HostedServer({
+      ...{ object, host, peer, group, bundlePath, post },
+      ports: { addresses: [], waitMs: PORT_WAIT_MS, ...ports?.(object) },
+      schema: (version) => schema(object, version),
+      directoryOf: (attempt) => this.#directory(object, attempt),
+      isRollingOut: () => isRollingOut?.(object) ?? false,
+      log: (message, fields) => outward(object).log(message, fields)
+    })
+    return hosted.server
+  }
+
+  async #execute(hosted: Hosted, command: HostCommand, obstacle: NotStarted | undefined): Promise<void> {
     if (this.#closing) return
     let outcome: Outcome = {}
     // To look at all files of the program takes a millisecond of the pause.
-    const refusal = isPrepared(hosted, command) ? undefined : this.#refuseStart(hosted, command)
+    const refusal = (isPrepared(hosted, command) ? undefined : this.#refuseStart(hosted, command)) ?? obstacle
     const failure =
       refusal ??
       (await this.#perform(hosted, command).then(
@@ -204,8 +246,18 @@ export class ObjectSupervisor {
     return this.#hosted(object).service.unavailability
   }
 
-  /** Starts a process of a version with a state of its own, whatever the object does. It cannot call other objects. */
+  /** How long the servers of this peer may take to stop, ms. */
+  get stopMs(): number {
+    return Math.max(0, ...[...this.#objects.values()].map(({ service }) => service.stopMs))
+  }
+
+  /**
+   * Starts a process of a version with a state of its own, whatever the object does. It cannot call other objects. For a server `start`
+   * only runs its check, because a second copy of a member must never meet the others.
+   */
   async warmTrial(object: string, version: number, directory: string, hasNetwork: boolean): Promise<ObjectProcess> {
+    if (this.#isServer(object, version))
+      return await (await this.#loadServer(this.#hosted(object))).warm(version, directory, false)
     const { host, peer, group, schema, bundlePath, outward } = this.#init
     const known = schema(object, version)
     const versions = { past: [], current: version, future: [] }
@@ -233,6 +285,7 @@ export class ObjectSupervisor {
     const objects = [...this.#objects.values()]
     const ended = objects.map(({ next }) => next?.end())
     await Promise.all(objects.map(({ service }) => service.close(boundMs)))
+    await Promise.all(objects.map(({ server }) => server?.ports.close()))
     // Running commands end with their processes, so that nothing writes to the data directory afterwards.
     await this.#init.host.close()
     await Promise.allSettled([...ended, ...objects.map(({ queue }) => queue)])
@@ -241,11 +294,16 @@ export class ObjectSupervisor {
   async #perform(hosted: Hosted, command: HostCommand): Promise<Outcome> {
     if (command.command === 'start') return await this.#start(hosted, command)
     if (command.command === 'warm') return await this.#warm(hosted, command)
+    if (command.command === 'leader' || command.command === 'hand-over' || command.command === 'finish')
+      return await hosted.server!.runHook(command, hosted.service.running, hosted.next)
     await this.#change(hosted, command)
     return {}
   }
 
-  async #change(hosted: Hosted, command: Exclude<HostCommand, { command: 'start' | 'warm' }>): Promise<void> {
+  async #change(
+    hosted: Hosted,
+    command: Exclude<HostCommand, CommandOf<'start' | 'warm'> | HookCommand>
+  ): Promise<void> {
     switch (command.command) {
       case 'copy':
         return await this.#attempt(hosted, command).copy(hosted.service.running, command.future)
@@ -271,32 +329,47 @@ export class ObjectSupervisor {
   async #start(hosted: Hosted, { attempt, version, past, future }: CommandOf<'start'>): Promise<Started> {
     await hosted.service.running?.process.kill()
     checkState(this.#directory(hosted.name, attempt))
-    const process = await this.#warmProcess(hosted.name, attempt, { past, current: version, future }, false)
+    const process = await this.#warmProcess(hosted, attempt, { past, current: version, future }, 'committed')
     const started = await startOrKill(process)
     this.#activate(hosted, { attempt, version, process, requests: new PassedRequests() })
     return started
   }
 
   /** The attempt that a command names, which begins with the first such command. */
-  #attempt(hosted: Hosted, { attempt, version }: { attempt: number; version: number }): UpgradeAttempt {
+  #attempt(hosted: Hosted, { attempt, version, inPlace }: CommandOf<'copy' | 'warm' | 'transform' | 'prove'>): Attempt {
     if (hosted.abandoned.has(attempt)) throw new Error('the attempt was abandoned')
     if (hosted.next?.number === attempt) return hosted.next
+    hosted.next = this.#isServer(hosted.name, version)
+      ? hosted.server!.beginAttempt(attempt, version, inPlace ?? this.#beginAttempt(hosted, attempt, version))
+      : this.#beginAttempt(hosted, attempt, version)
+    return hosted.next
+  }
+
+  #beginAttempt(hosted: Hosted, attempt: number, version: number): UpgradeAttempt {
     const { name: object } = hosted
     const { reserveBytes = HOST_DEFAULTS.reserveBytes, outward, progress, post } = this.#init
     if (hosted.losses.version !== version) hosted.losses = { version, count: 0 }
     progress?.(object, 0)
-    hosted.next = new UpgradeAttempt({
+    return new UpgradeAttempt({
       number: attempt,
       losses: hosted.losses,
       reserveBytes,
       directoryOf: (one) => this.#directory(object, one),
-      warmProcess: (versions, ahead) => this.#warmProcess(object, attempt, versions, ahead),
+      warmProcess: (versions, ahead) => this.#warmProcess(hosted, attempt, versions, ahead ? 'ahead' : 'proving'),
       warmTransform: (from) => this.#warmTransform(object, attempt, version, from),
       log: (message, fields) => outward(object).log(message, fields),
       progress: (fraction) => progress?.(object, fraction),
-      copyLost: () => post({ type: 'copy-lost', object, attempt })
+      copyLost: () => post({ type: 'copy-lost', object, attempt }),
+      beforeStart: () =>
+        this.#isExposed(object, version) ? this.#init.kept?.mark(this.#directory(object, attempt), version) : undefined
     })
-    return hosted.next
+  }
+
+  /** Whether clients could connect to a version directly while it proves its health (SPEC L22). A server does not run then. */
+  #isExposed(object: string, version: number): boolean {
+    const { schema, isConfined = true } = this.#init
+    const { needs } = schema(object, version).at(object, version)?.upgrade ?? {}
+    return (!isConfined || needs?.network === true) && !this.#isServer(object, version)
   }
 
   async #warm(hosted: Hosted, command: CommandOf<'warm'>): Promise<Outcome> {
@@ -313,12 +386,14 @@ export class ObjectSupervisor {
     return { reason }
   }
 
-  async #drain({ name, service, next }: Hosted, { boundMs }: CommandOf<'drain'>): Promise<void> {
+  async #drain({ name, service, next, server }: Hosted, { boundMs }: CommandOf<'drain'>): Promise<void> {
     const attempt = service.running?.attempt
     const stopped = service.stop(boundMs, async () => await next?.copyLast())
     if (attempt !== undefined) this.#init.stops?.(name, attempt)
     const cut = await stopped
     if (cut > 0) this.#init.cut?.(name, cut)
+    // Without an attempt the object stops for good, and the service that takes its data back needs the ports.
+    if (next === undefined) await server?.ports.close()
   }
 
   async #transform(hosted: Hosted, command: CommandOf<'transform'>): Promise<void> {
@@ -329,10 +404,16 @@ export class ObjectSupervisor {
   }
 
   async #serve(hosted: Hosted, { attempt, version }: CommandOf<'serve'>): Promise<void> {
-    const process = hosted.next?.number === attempt ? hosted.next.process : undefined
-    if (process === undefined) throw new Error('the proven object is gone')
-    hosted.next = undefined
-    this.#activate(hosted, { attempt, version, process, requests: new PassedRequests() })
+    const next = hosted.next?.number === attempt ? hosted.next : undefined
+    if (next !== undefined) hosted.next = undefined
+    void next?.endHooks?.()
+    if (next?.process === undefined) throw new Error('the proven object is gone')
+    this.#activate(hosted, {
+      attempt: next.stateNumber,
+      version,
+      process: next.process,
+      requests: new PassedRequests()
+    })
     await hosted.service.catchUp()
   }
 
@@ -344,6 +425,7 @@ export class ObjectSupervisor {
       await next.end()
     }
     if (hosted.service.running?.attempt === attempt) throw new Error(`attempt ${attempt} is the current one`)
+    await this.#init.kept?.keepIfChanged(hosted.name, this.#directory(hosted.name, attempt), attempt, adopted)
     // The next attempt begins with the same data.
     if (adopted !== undefined) {
       const { copy, moveDirectory } = await this.#adoption(hosted.name)
@@ -368,14 +450,19 @@ export class ObjectSupervisor {
   async #clean(hosted: Hosted, keep: number): Promise<void> {
     const directory = join(this.#init.directory, hosted.name)
     makeDirectories(directory)
+    // A later attempt has failed, and the peer was killed before it could abandon that attempt.
+    for (const attempt of (await readdir(directory)).map(Number))
+      if (attempt > keep && attempt !== hosted.next?.number)
+        await this.#init.kept?.keepIfChanged(hosted.name, this.#directory(hosted.name, attempt), attempt)
     const names = await readdir(directory)
-    const old = names.filter((name) => name !== String(keep) && name !== String(hosted.next?.number))
+    const old = names.filter((name) => name !== String(keep) && Number.parseInt(name, 10) !== hosted.next?.number)
     const paths = [...old, join(String(keep), INPUT)]
     await Promise.all(paths.map((path) => removeTree(join(directory, path))))
   }
 
   /** Makes a process the current one, which accepts calls from now on, the waiting ones first. */
   #activate(hosted: Hosted, running: Running): void {
+    if (running.process.stopMs === undefined) void hosted.server?.ports.close()
     hosted.service.serve(running)
     const endWatch = this.#watchHealth(running)
     void running.process.ended.then((reason) => {
@@ -417,13 +504,22 @@ export class ObjectSupervisor {
     })
   }
 
-  async #warmProcess(object: string, attempt: number, versions: Versions, ahead: boolean): Promise<ObjectProcess> {
+  /** @param stage `ahead`: the old object still serves */
+  async #warmProcess(
+    { name: object, server }: Hosted,
+    attempt: number,
+    versions: Versions,
+    stage: 'ahead' | 'proving' | 'committed'
+  ): Promise<ObjectProcess> {
     const { host, peer, group, schema, futureSchema, bundlePath, outward } = this.#init
     const attemptDirectory = this.#directory(object, attempt)
+    if (this.#isServer(object, versions.current))
+      return await server!.warm(versions.current, attemptDirectory, stage === 'committed')
+    const isExposed = stage !== 'committed' && this.#isExposed(object, versions.current)
     const later = (version: number) => futureSchema(object, version)
     const links = await chainLinks(schema(object, versions.current), later, object, versions, bundlePath)
     const needs = schema(object, versions.current).at(object, versions.current)?.upgrade.needs
-    const plan = { object, peer, group, attemptDirectory, links, ahead, needs }
+    const plan = { object, peer, group, attemptDirectory, links, ahead: stage === 'ahead', isExposed, needs }
     return await host.warm(plan, outward(object))
   }
 

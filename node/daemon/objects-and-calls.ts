@@ -6,10 +6,12 @@ import { type Calls, createCalls } from '../calls/connections.ts'
 import { Router } from '../calls/router.ts'
 import type { Serve } from '../calls/server.ts'
 import type { Outward } from '../host/host.ts'
+import { throttled } from '../host/log-throttle.ts'
 import type { ClassCounters } from '../http/class-counters.ts'
 import { CallMetrics } from './call-metrics.ts'
 import { CallerSideCalls } from './caller-side-calls.ts'
 import { CallerAuthorization, IncomingCalls } from './incoming-calls.ts'
+import { KeptStates } from './kept-states.ts'
 import type { Monitors } from './monitors.ts'
 import { ObjectSupervisor, type ObjectSupervisorInit } from './object-supervisor.ts'
 import type { Resources } from './resources.ts'
@@ -105,12 +107,25 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
 }
 
 function createSupervisor(
-  { options, host, release, network, core, loop, upcalls, logs }: Below,
+  { options, host, sandbox, release, network, core, loop, upcalls, logs, settings, annex }: Below,
   handlers: Pick<ObjectSupervisorInit, 'post' | 'progress' | 'ended' | 'stops' | 'outward'>
 ): ObjectSupervisor {
+  const kept = new KeptStates(join(options.data, 'kept'), (object, text) => {
+    loop.alarm('StateKept', `${object}: ${text}`)
+    annex.publishChanges()
+  })
+  settings.add(() => kept.problems())
   return new ObjectSupervisor({
     ...handlers,
     host,
+    kept,
+    isConfined: sandbox.bwrap !== null,
+    ports: (object) => ({
+      addresses: options.portsAddresses,
+      ...(options.proxyWaitMs === null ? {} : { waitMs: options.proxyWaitMs }),
+      failed: warnRarely(logs.objects, object)
+    }),
+    isRollingOut: (object) => isRollingOut(core, object),
     directory: join(options.data, 'objects'),
     peer: core.id,
     group: options.group,
@@ -123,6 +138,18 @@ function createSupervisor(
     cut: (object, calls) =>
       logs.objects.warn({ object, calls }, 'calls that ran longer than the drain allows were cut (OutcomeUnknown)')
   })
+}
+
+/** Whether this peer or a member of its group has yet to take a version of the object, or is not ready. */
+function isRollingOut(core: Below['core'], object: string): boolean {
+  const others = core.members().flatMap(({ peer, self }) => (self ? [] : (core.view.get(peer)?.objects[object] ?? [])))
+  return [core.objectRecords[object], ...others].some((one) => one !== undefined && (one.target > 0 || !one.serving))
+}
+
+/** Every connection to a port may fail for the same reason. */
+function warnRarely(log: Logger, object: string): (reason: string) => void {
+  const warn = throttled((message) => log.warn({ object }, message))
+  return (reason) => warn(reason, {})
 }
 
 function createPeerCalls({ network, core, post }: Below): Calls {

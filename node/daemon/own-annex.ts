@@ -20,6 +20,7 @@ import { causeOf, type SettingProblem } from '../config/setting-problems.ts'
 import { repeat } from '../os/repeating.ts'
 import { obstacle } from '../os/system-errors.ts'
 import type { Store } from '../store/store.ts'
+import { KEPT_STATE } from './kept-states.ts'
 
 /** Keys of the store. */
 const NAME = 'name'
@@ -223,6 +224,13 @@ export class OwnAnnex {
     const found: Fault[] = [
       ...this.#diskFaults(),
       ...(clock === undefined ? [] : [{ kind: 'clock', grade: 'bad' as const, text: clock }]),
+      ...problems()
+        .filter(({ source }) => source === KEPT_STATE)
+        .map(({ value }) => ({
+          kind: 'kept',
+          grade: 'poor' as const,
+          text: `it has kept the state ${value} from a failed version, which may hold acknowledged writes`
+        })),
       ...lasting.map((one) => ({ kind: 'setting', grade: one.grade, text: causeOf(one) }))
     ].map((one) => ({ ...one, text: cutText(one.text) }))
     return found.length === 0 ? undefined : found.slice(0, MAX_FAULTS).map((one) => this.#keepUnchanged(one))

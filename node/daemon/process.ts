@@ -57,25 +57,29 @@ const NOTIFY_TIMEOUT_MS = 10_000
  * systemd listens on, so each notice is sent by `systemd-notify`, which every host with systemd has.
  */
 export function notifySystemd(environment: NodeJS.ProcessEnv, status: string, log: Logger): void {
-  const { NOTIFY_SOCKET, WATCHDOG_USEC, PATH } = environment
-  if (!NOTIFY_SOCKET) return
-  const env = { NOTIFY_SOCKET, PATH }
-  const notify = (...notice: string[]): void => {
-    const failed = (error: unknown): void =>
-      log.error({ error }, `systemd did not receive ${notice[0]}; it may restart the peer`)
-    try {
-      execFile(NOTIFIER, notice, { env, timeout: NOTIFY_TIMEOUT_MS }, (error) => {
-        if (error !== null) failed(error)
-      })
-    } catch (error) {
-      // A lack of memory is thrown; other failures to start the program are passed to the callback.
-      failed(error)
-    }
-  }
-  notify('--ready', `--status=${status}`)
+  if (!environment['NOTIFY_SOCKET']) return
+  notify(environment, log, '--ready', `--status=${status}`)
   // Two notices per watchdog period, so that one may be late.
-  const everyMs = Number(WATCHDOG_USEC ?? 0) / 1000 / 2
-  if (everyMs > 0) setInterval(() => notify('WATCHDOG=1'), everyMs).unref()
+  const everyMs = Number(environment['WATCHDOG_USEC'] ?? 0) / 1000 / 2
+  if (everyMs > 0) setInterval(() => notify(environment, log, 'WATCHDOG=1'), everyMs).unref()
+}
+
+/** Asks systemd for more time than the unit's `TimeoutStopSec`, because the author of a server decides how long its stop may take. */
+export function extendStop(environment: NodeJS.ProcessEnv, ms: number, log: Logger): void {
+  if (environment['NOTIFY_SOCKET']) notify(environment, log, `EXTEND_TIMEOUT_USEC=${1000 * ms}`)
+}
+
+function notify({ NOTIFY_SOCKET, PATH }: NodeJS.ProcessEnv, log: Logger, ...notice: string[]): void {
+  const failed = (error: unknown): void =>
+    log.error({ error }, `systemd did not receive ${notice[0]}; it may restart the peer`)
+  try {
+    execFile(NOTIFIER, notice, { env: { NOTIFY_SOCKET, PATH }, timeout: NOTIFY_TIMEOUT_MS }, (error) => {
+      if (error !== null) failed(error)
+    })
+  } catch (error) {
+    // A lack of memory is thrown; other failures to start the program are passed to the callback.
+    failed(error)
+  }
 }
 
 /** The part of `process` that is used here. */

@@ -172,6 +172,7 @@ async function openProcessHost(options: PeerOptions): Promise<Host> {
     stateDirectory: join(options.data, 'objects'),
     outputDirectory: join(options.data, 'logs'),
     maxResidentBytes: options.memoryLimitMib * MIB,
+    maxServerResidentBytes: (options.serverMemoryLimitMib ?? Number.POSITIVE_INFINITY) * MIB,
     maxProcessors: options.cpuLimit ?? Number.POSITIVE_INFINITY,
     logArguments: options.logArguments
   })

@@ -74,10 +74,20 @@ export interface UpgradeAttemptInit {
   progress(fraction: number): void
   /** A copy that waited for its upgrade does not follow the object any more. */
   copyLost(): void
+  /** The new state is complete, and the object is about to start on it. The commit waits for the promise. */
+  beforeStart?(): Promise<unknown> | undefined
+}
+
+/** What the supervisor does with an attempt. `server-attempt.ts` has the other implementation. */
+export type Attempt = Pick<UpgradeAttempt, keyof UpgradeAttempt> & {
+  /** Ends the processes that the attempt needed only before its commit. */
+  endHooks?(): Promise<void>
 }
 
 export class UpgradeAttempt {
   readonly number: number
+  /** The attempt whose directory has the state after the commit. */
+  readonly stateNumber: number
   readonly #init: UpgradeAttemptInit
   readonly #directory: string
   #state: NewState = { name: 'empty' }
@@ -88,6 +98,7 @@ export class UpgradeAttempt {
 
   constructor(init: UpgradeAttemptInit) {
     this.number = init.number
+    this.stateNumber = init.number
     this.#init = init
     this.#directory = init.directoryOf(init.number)
   }
@@ -261,7 +272,7 @@ export class UpgradeAttempt {
 
   async prove(versions: Versions): Promise<void> {
     const process = await this.#warmProcess(versions, false)
-    await process.start()
+    await Promise.all([this.#init.beforeStart?.(), process.start()])
     await process.health()
   }
 

@@ -19,7 +19,7 @@ import { type LentClient, LOG_ARGUMENTS, NotStarted } from './host.ts'
 import { type Handlers, IpcChannel, MAX_ERROR_LENGTH } from './ipc.ts'
 import { ASIDE, eachLine, type Log } from './log-throttle.ts'
 import type { HOST_DEFAULTS, HostOptions } from './options.ts'
-import { endProcesses, type ProcessRecords } from './orphans.ts'
+import { endProcesses, type ProcessRecords, processesOf } from './orphans.ts'
 import { connectNetwork, NETWORK_PIPES } from './outside-network.ts'
 import { takeTurn } from './pause-turn.ts'
 import { markOfProcess, type ProcessMark, START_FAILED, WORK_PREFIX, withMark } from './process-mark.ts'
@@ -138,7 +138,7 @@ export class HostedProcess {
       for (const { reject } of this.#connecting.values()) reject(new Error(reason))
     })
     const processes = new ProcessFamily(this.pid, launched.mark, launched.before)
-    this.#watchMemory(processes, settings.maxResidentBytes)
+    if (Number.isFinite(settings.maxResidentBytes)) this.#watchMemory(processes, settings.maxResidentBytes)
     this.#throttle(processes, settings)
   }
 
@@ -179,6 +179,11 @@ export class HostedProcess {
     // A connection that was given up is no reason.
     if (socket === undefined || typeof id !== 'number' || id > this.#lastConnection)
       this.#end('it sent something other than the connections that it was asked for')
+  }
+
+  /** The ids of this process and of all that it has started. Linux only. */
+  pids(): Promise<number[]> {
+    return processesOf(this.#launched.mark, [this.pid], this.#launched.before)
   }
 
   /** Kills the process; resolves when it has ended. */

@@ -4,8 +4,9 @@
  */
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
-import { existsSync, readdirSync } from 'node:fs'
+import { existsSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import type { Socket } from 'node:net'
+import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { CallError, Refusal } from '../../src/errors.ts'
 import { HTTP_METHOD, PROGRAM_ADDRESS, START_EARLY } from '../../src/http-method.ts'
@@ -37,7 +38,7 @@ import { countdown, within } from './deadlines.ts'
 import { syncNow } from './file-sync.ts'
 import type { GuestPlan, LinkPlan, ObjectPlan, Started } from './host.ts'
 import { encoded, type Handlers } from './ipc.ts'
-import { filesOf, ObjectState } from './object-state.ts'
+import { filesOf, ObjectState, STORE_CHANGED } from './object-state.ts'
 import type { RequestService } from './request-service.ts'
 
 /** What the object's code can use outside of its process. */
@@ -101,6 +102,7 @@ export class ObjectRuntime {
     const { attemptDirectory, links, peer, group } = this.#plan
     const state = new ObjectState(attemptDirectory, { isBackedUp: this.#outward.isBackedUp })
     this.#state = state
+    if (this.#plan.isExposed === true) this.#watchWrites(state)
     this.#quarantineMissing(state)
     const inits: LinkInit[] = []
     for (const link of links) inits.push(this.#linkInit(link, this.#code.get(link)!))
@@ -137,7 +139,24 @@ export class ObjectRuntime {
   }
 
   serve(): void {
+    if (this.#plan.isExposed === true) {
+      this.state.watch = undefined
+      rmSync(join(this.#plan.attemptDirectory, STORE_CHANGED), { force: true })
+    }
     this.#started.serve()
+  }
+
+  /** The times of the store's files do not show who has written: the chain and SQLite itself write at every start. */
+  #watchWrites(state: ObjectState): void {
+    const { attemptDirectory } = this.#plan
+    const marker = join(attemptDirectory, STORE_CHANGED)
+    // After a crash at the commit the marker may have been copied with the state.
+    rmSync(marker, { force: true })
+    const onWrite = (): void => {
+      writeFileSync(marker, '')
+      syncNow(attemptDirectory)
+    }
+    state.watch = { space: spaceOf('current', 0), onWrite }
   }
 
   /** Whether clients of some version can have connections. */

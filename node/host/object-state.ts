@@ -15,6 +15,8 @@ import { foundNoRoom, openDatabase } from '../store/sqlite.ts'
 import type { ChangedKeys } from './changed-keys.ts'
 
 export const STATE_FILE = 'state.sqlite'
+/** An empty file next to the store. It says that the object has written to the store before its commit (SPEC L22). */
+export const STORE_CHANGED = 'store-changed'
 /** "UPST": identifies a file of this program, so that it never writes to a foreign one. */
 const APPLICATION_ID = 0x55505354
 /** Format of the file; all released formats stay readable. */
@@ -97,6 +99,8 @@ export class ObjectState implements ChainStore {
   /** The last failure of a write. */
   #failure: Error | undefined
   #writes = 0
+  /** Called once, before the first write to this space. */
+  watch: { space: string; onWrite(): void } | undefined
 
   /** Opens or creates the store. */
   constructor(directory: string, options: ObjectStateInit = {}) {
@@ -306,6 +310,10 @@ export class ObjectState implements ChainStore {
   }
 
   #write(statement: StatementSync, ...values: (string | Uint8Array)[]): void {
+    if (this.watch !== undefined && this.watch.space === values[0]) {
+      this.watch.onWrite()
+      this.watch = undefined
+    }
     try {
       statement.run(...values)
     } catch (error) {

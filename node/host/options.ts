@@ -25,6 +25,8 @@ export interface HostOptions {
   maxQueuedBytes?: number
   /** Resident memory at which a process is killed, bytes; it must hold an object's working set. @default 1 GiB */
   maxResidentBytes?: number
+  /** The same for a server and its migration. A database usually sizes its own memory. @default no limit */
+  maxServerResidentBytes?: number
   /** Processors that a process may use on average, 0.1 or more; beyond it, it is stopped for a while. Linux only. @default no limit */
   maxProcessors?: number
   /** Bound on starting a process and importing its code. @default 30 000 */
@@ -53,6 +55,7 @@ export const HOST_DEFAULTS: Required<
   maxFrameBytes: 8 * MIB,
   maxQueuedBytes: 32 * MIB,
   maxResidentBytes: 1024 * MIB,
+  maxServerResidentBytes: Number.POSITIVE_INFINITY,
   maxProcessors: Number.POSITIVE_INFINITY,
   warmTimeoutMs: 60_000,
   startTimeoutMs: 60_000,

@@ -26,6 +26,7 @@ import type {
   ObjectPlan,
   ObjectProcess,
   Outward,
+  ServerLaunch,
   Started,
   TransformPlan,
   TransformProcess
@@ -119,7 +120,7 @@ export class ProcessHost implements Host {
    * Resolves when the compiled code of this program is in the cache. Confined processes may only read the cache, since one could
    * otherwise change the code of another.
    */
-  #compiled: Promise<void> | null = null
+  readonly #compiled = new Map<string, Promise<void>>()
   #output: Promise<OutputLog> | undefined
 
   constructor(options: HostOptions) {
@@ -161,10 +162,12 @@ export class ProcessHost implements Host {
     // The parent directory is synced at the end, so it must be readable.
     const readable = [dirname(newDirectory), oldDirectory, ...(module === null ? [] : [dirname(module)])]
     const role = ['transform', plan.object, String(plan.to)]
-    const hosted = await this.#start(role, { writable: [newDirectory], readable, needs }, said, {
+    const handlers: Handlers = {
       progress: ([fraction]) => report?.(Number(fraction)),
       log: ([message, fields]) => said(String(message), fields)
-    })
+    }
+    const settings = plan.isForServer === true ? this.#serverSettings : this.#settings
+    const hosted = await this.#start(role, { writable: [newDirectory], readable, needs }, said, handlers, settings)
     await this.#ready(hosted, 'warm-transform', plan)
     const { conversation } = hosted
     const { reserveBytes } = this.#settings
@@ -211,6 +214,23 @@ export class ProcessHost implements Host {
     // What a transform wrote has the rights that it gave.
     const left = module === null ? await copyForeignRights(from, to) : unkept
     if (left.length > 0) log('files of the state have lost something in the copy', { unkept: left })
+  }
+
+  async startServer(launch: ServerLaunch): Promise<[HostedProcess, unknown]> {
+    const { object, title, plan, isWriting, needs } = launch
+    if (isWriting) await makeDurableDirectory(plan.attemptDirectory)
+    const log = this.#logOf(object, title, launch.log)
+    const [data, code] = [[plan.attemptDirectory], [dirname(plan.module)]]
+    const places = isWriting ? { writable: data, readable: code } : { writable: [], readable: [...code, ...data] }
+    const handlers: Handlers = { ...launch.handlers, log: ([message, fields]) => log(String(message), fields) }
+    const role = ['server', object, String(plan.version)]
+    const hosted = await this.#start(role, { ...places, needs }, log, handlers, this.#serverSettings)
+    if (isWriting) void hosted.ended.then((reason) => this.#note(object, `${title} has ended: ${reason}`))
+    return [hosted, await this.#ready(hosted, 'load', plan)]
+  }
+
+  get #serverSettings(): Settings {
+    return { ...this.#settings, maxResidentBytes: this.#settings.maxServerResidentBytes }
   }
 
   async warmGuest(plan: GuestPlan, outward: GuestOutward): Promise<GuestProcess> {
@@ -309,11 +329,17 @@ export class ProcessHost implements Host {
   async #start(role: string[], places: Places, log: Log, handlers: Handlers, settings = this.#settings) {
     const confined = (await sandboxOf(settings.sandbox)).bwrap !== null
     if (confined) {
-      this.#compiled ??= this.#compile().catch((error) => {
-        this.#compiled = null
-        throw error
-      })
-      await this.#compiled
+      // The first word of the role selects the program of the process.
+      const program = role[0] === 'server' ? 'server' : 'compile'
+      if (!this.#compiled.has(program))
+        this.#compiled.set(
+          program,
+          this.#compile(program).catch((error) => {
+            this.#compiled.delete(program)
+            throw error
+          })
+        )
+      await this.#compiled.get(program)
     }
     const { network, files } = grantedNeeds(places.needs, settings.allowed)
     const own = [...(confined ? [settings.compiledDirectory] : []), ...settings.codeDirectories]
@@ -321,8 +347,8 @@ export class ProcessHost implements Host {
     return this.#track(role, settings, { writable: places.writable, readable, network }, log, handlers)
   }
 
-  async #compile(): Promise<void> {
-    const hosted = await this.#track(['compile'], { ...this.#settings, sandbox: 'none' }, NOTHING, () => undefined, {})
+  async #compile(program: string): Promise<void> {
+    const hosted = await this.#track([program], { ...this.#settings, sandbox: 'none' }, NOTHING, () => undefined, {})
     try {
       await this.#ready(hosted, 'compile', null)
     } finally {
@@ -414,6 +440,10 @@ class ChildObject implements ObjectProcess {
   }
   get lackedSpace(): boolean {
     return this.#hosted.lackedSpace
+  }
+
+  pids(): Promise<number[]> {
+    return this.#hosted.pids()
   }
 
   async start(): Promise<Started> {

@@ -7,7 +7,8 @@ import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
 import { endOfPause } from '../../src/statements/describe.ts'
 import { SYMPTOMS } from './fleet-health.ts'
-import { exclusionOf, isGone, nameOf } from './peer-status.ts'
+import { exclusionOf, isCatchingUp, isGone, nameOf } from './peer-status.ts'
+import { fixForServer } from './remedies.ts'
 import type { ObjectTally } from './rollout-timeline.ts'
 import type {
   Concern,
@@ -73,7 +74,8 @@ export function concernsOf(status: Known): Concern[] {
     ...settingsOf(status),
     ...hostsOf(status),
     ...alarmsOf(status),
-    ...decisionsOf(status)
+    ...decisionsOf(status),
+    ...findServerWaits(status)
   ].map(concern)
   const rank = ({ grade, kind }: Concern): number => GRADES.indexOf(grade) * KINDS.length + KINDS.indexOf(kind)
   return found.sort((a, b) => rank(a) - rank(b))
@@ -260,7 +262,7 @@ function hostsOf(status: Known): Found[] {
     .filter((one) => !isGone(one))
     .flatMap(({ peer, self, faults }) => (faults ?? []).map((fault) => ({ peer, self, fault })))
   // The settings of the peer that was asked are listed with all their values.
-  const others = told.filter(({ self, fault }) => !self || fault.kind !== 'setting')
+  const others = told.filter(({ self, fault }) => !self || (fault.kind !== 'setting' && fault.kind !== 'kept'))
   // One cause may be on every host, such as an address that all of them are given.
   const alike = Map.groupBy(others, ({ fault: { kind, grade, text } }) => `${kind} ${grade} ${text}`)
   return [...alike.values()].map((some) => {
@@ -401,6 +403,28 @@ function decisionsOf(status: Known): Found[] {
   return found
 }
 
+/** Members of clusters that wait for an operator: a hook fails, a rollback is refused, or an upgrade is not finished. */
+function findServerWaits(status: Known): Found[] {
+  const waits = status.peers
+    .filter((peer) => !isGone(peer))
+    .flatMap(({ peer, objects }) => Object.entries(objects).map(([object, record]) => ({ peer, object, record })))
+    .filter(({ record }) => fixForServer(record) !== undefined)
+  return [...Map.groupBy(waits, ({ object, record }) => `${object} ${record.why?.kind}`).values()].map((some) => {
+    const { object, record } = some[0]!
+    const peers = some.map(({ peer }) => peer)
+    return {
+      kind: 'held',
+      grade: record.why?.kind === 'unfinished' ? 'asks' : 'poor',
+      text: `the upgrade of ${object} does not go on at ${namesIn(status, peers)}`,
+      cause: record.reason,
+      fix: fixForServer(record)![0],
+      peers,
+      object,
+      version: record.target || record.version
+    }
+  })
+}
+
 export function headlineOf(status: Omit<Known, 'health'>, [worst]: readonly Concern[]): Headline {
   if (worst !== undefined) {
     const { grade: state, text, cause, fix } = worst
@@ -420,6 +444,12 @@ export function headlineOf(status: Omit<Known, 'health'>, [worst]: readonly Conc
     return { ...calm, state: 'done', text }
   }
   const name = tally.objects.length > 1 ? `${behind.className} ${newest.version}` : `version ${newest.version}`
+  const unready = peers.filter((peer) => !isGone(peer) && Object.values(peer.objects).some(isCatchingUp))
+  if (newest.run >= behind.peers && unready.length > 0) {
+    const cause = Object.values(unready[0]!.objects).find(isCatchingUp)!.reason
+    const names = namesIn(status, unready.map(({ peer }) => peer))
+    return { ...calm, state: 'moving', text: `${name} is installed everywhere, but not ready yet at ${names}`, cause }
+  }
   if (newest.run >= behind.peers)
     return {
       ...calm,
@@ -428,7 +458,7 @@ export function headlineOf(status: Omit<Known, 'health'>, [worst]: readonly Conc
     }
   const text = `${newest.run.toLocaleString('en')} of ${peersText(behind.peers)} run ${name}`
   const records = peers.filter((peer) => !isGone(peer)).flatMap(({ objects }) => objects[behind.object] ?? [])
-  if (records.some(({ phase }) => MOVING.has(phase))) return { ...calm, state: 'moving', text, leftMs: behind.leftMs }
+  if (records.some((record) => MOVING.has(record.phase) || isCatchingUp(record))) return { ...calm, state: 'moving', text, leftMs: behind.leftMs }
   const waiting = records.find(({ phase, reason }) => phase === 'waiting' && reason !== '')
   return { ...calm, state: 'waiting', text, cause: waiting?.reason ?? null }
 }

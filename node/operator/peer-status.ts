@@ -14,9 +14,15 @@ export const isGone = ({
   // Earlier releases do not tell it.
   gone ?? (left || (excluded && !connected))
 
-/** Whether an object does not serve although no upgrade is under way. */
-export const isDown = ({ version, phase, serving }: Pick<ObjectRecord, 'version' | 'phase' | 'serving'>): boolean =>
-  phase === 'idle' && version > 0 && !serving
+/** Whether a server runs, and is not ready yet within the time that its author allows. */
+export const isCatchingUp = ({ why }: Pick<ObjectRecord, 'why'>): boolean => why?.kind === 'ready'
+
+/** Whether an object does not serve although no upgrade has stopped it. A reason of its schedule does not say why. */
+export const isDown = (record: Pick<ObjectRecord, 'version' | 'phase' | 'serving' | 'why'>): boolean => {
+  const { version, phase, serving, why } = record
+  const isInPlace = phase === 'idle' || (phase === 'waiting' && (why === undefined || why.kind === 'downgrade'))
+  return isInPlace && version > 0 && !serving && !isCatchingUp(record)
+}
 
 /** The command that ends the wait for a peer that will not return: only members of a roster can be excluded from it. */
 export function exclusionOf(peer: string, rosters: Status['rosters']): string {
@@ -30,7 +36,8 @@ export const ROOM_FIX = 'free some: an upgrade needs space for a second copy of 
 export const CLOCK_FIX = 'synchronize the clock of its host (chrony, systemd-timesyncd)'
 const FAULT_FIXES: ReadonlyMap<string, string> = new Map([
   ['disk', ROOM_FIX],
-  ['clock', CLOCK_FIX]
+  ['clock', CLOCK_FIX],
+  ['kept', 'see on its host where the state is, and how to delete it: upstart doctor --data DIR']
 ])
 
 /** What to do about a fault that a peer tells of its host. */

@@ -5,8 +5,11 @@ import { faultOf } from './fleet-health.ts'
 import { isDown } from './peer-status.ts'
 import type { PauseStatus, PeerStatus, Status } from './status.ts'
 
-/** Conditions that `hasten` lets nodes ignore. */
-const CONSTRAINTS = new Set(['pause', 'permit', 'turn', 'guard', 'notWhile', 'rolling', 'bundle'])
+/** What `hasten` does not let nodes ignore. */
+const CONSTRAINTS = new Set([
+  ...['pause', 'permit', 'turn', 'guard', 'notWhile', 'rolling', 'bundle'],
+  ...['ready', 'leader', 'beforeStop', 'finish', 'hook', 'unfinished', 'downgrade']
+])
 
 /** A peer that others cannot reach, with cause and fix. */
 export interface Unreachable {
@@ -44,6 +47,15 @@ function fixForFaultyNext({ version, fault, newest }: FaultyNext): string {
   return `version ${version} is faulty (${fault})${behind}: upstart abort ${version}; then make an upgrade that \`replaces\` ${all}: upstart init --running`
 }
 
+/** What ends a wait of a server that does not end by itself; undefined for all other waits. */
+export function fixForServer({ why, version }: Pick<ObjectRecord, 'why' | 'version'>): [string] | undefined {
+  const replace = 'inject a version that replaces it: upstart init --running'
+  if (why?.kind === 'unfinished') return [`give up the rollback and finish the upgrade: upstart finish ${version}`]
+  if (why?.kind === 'downgrade') return [`keep the newer server, and ${replace}`]
+  if (why?.kind !== 'hook') return undefined
+  return [`the peer retries the hook every 30 s, and "upstart logs" has its output; if the hook is wrong, ${replace}`]
+}
+
 /** @param unreachable the unreached peers according to several peers; undefined: only one was asked */
 export function remediesOf(
   { peer, group, missed }: PeerStatus,
@@ -76,6 +88,8 @@ export function remediesOf(
   if (statement !== null)
     remedies.push(`${isHold(statement) ? 'end the hold' : 'lift the pause'}: ${endOfPause(statement)}`)
   if (kind === 'manual' && faulty === undefined) remedies.push(`approve it: upstart approve ${target}`)
+  if (kind === 'leader') remedies.push('to let the leader go before a member that cannot upgrade: upstart hold MEMBER')
+  remedies.push(...(fixForServer(about) ?? []))
   if (kind === 'permit') {
     if (unreachable === undefined) remedies.push(`see why the other member is down: ${why}`)
     if (group !== null) remedies.push(`if the roster does not match the group: upstart roster --group ${group}`)

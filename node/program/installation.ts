@@ -18,7 +18,7 @@ import {
   symlinkSync,
   writeSync
 } from 'node:fs'
-import { copyFile, cp, lstat, mkdir, open, readdir, rename, rm, symlink, writeFile } from 'node:fs/promises'
+import { copyFile, cp, link, lstat, mkdir, open, readdir, rename, rm, symlink, writeFile } from 'node:fs/promises'
 import { dirname, join, relative } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { extract as tarExtract } from 'tar-stream'
@@ -62,16 +62,32 @@ interface InstalledFiles {
  * Unpacks the archive to `place`, unless that was done. The files are made durable while the program runs already. Until then
  * `complete` is missing, so the next start after a crash unpacks them again.
  */
-async function unpackOnce(bundle: string, { archive, sha256 }: PackedFiles, place: string): Promise<string> {
-  const [directory, complete] = [join(place, 'files'), join(place, 'complete')]
-  if (existsSync(complete) && readFileSync(complete, 'latin1') === sha256) return directory
-  await rm(place, { recursive: true, force: true })
-  await mkdir(directory, { recursive: true })
-  await unpack(join(bundle, archive), directory)
-  const synced = syncFiles(directory).then(() => writeFile(complete, sha256))
+async function unpackOnce(bundle: string, packed: PackedFiles, place: string): Promise<string> {
+  const { directory, synced } = await beginUnpacking(bundle, packed, place)
   // A failure is reported by the next start, which has to unpack the archive again.
   synced.catch(() => undefined)
   return directory
+}
+
+/** The same, but the files are durable on return. */
+export async function unpackDurably(bundle: string, packed: PackedFiles, place: string): Promise<string> {
+  const { directory, synced } = await beginUnpacking(bundle, packed, place)
+  await synced
+  return directory
+}
+
+async function beginUnpacking(
+  bundle: string,
+  { archive, sha256 }: PackedFiles,
+  place: string
+): Promise<{ directory: string; synced: Promise<void> }> {
+  const [directory, complete] = [join(place, 'files'), join(place, 'complete')]
+  if (existsSync(complete) && readFileSync(complete, 'latin1') === sha256)
+    return { directory, synced: Promise.resolve() }
+  await rm(place, { recursive: true, force: true })
+  await mkdir(directory, { recursive: true })
+  await unpack(join(bundle, archive), directory)
+  return { directory, synced: syncFiles(directory).then(() => writeFile(complete, sha256)) }
 }
 
 async function unpack(archive: string, directory: string): Promise<void> {
@@ -130,15 +146,61 @@ async function copyFiles(unpacked: string, { trees }: PackedFiles, directory: st
 }
 
 async function linkTree(unpacked: string, tree: string, directory: string): Promise<void> {
-  const link = join(directory, tree)
-  await mkdir(dirname(link), { recursive: true })
-  await rm(link, { recursive: true, force: true })
-  await symlink(targetOf(unpacked, tree, directory), link)
+  const path = join(directory, tree)
+  await mkdir(dirname(path), { recursive: true })
+  await rm(path, { recursive: true, force: true })
+  await symlink(targetOf(unpacked, tree, directory), path)
 }
 
 /** Relative, since the state moves with each upgrade. */
 const targetOf = (unpacked: string, tree: string, directory: string): string =>
   relative(dirname(join(directory, tree)), join(unpacked, tree))
+
+/** What the installation of one archive changes in a directory. Paths are relative to that directory. */
+export interface Installation {
+  directories: string[]
+  replaced: string[]
+  /** Files of the archive that are not installed, because the service has a different file of its own there. */
+  kept: string[]
+  /** Files that an earlier version installed, and that the service has not changed. */
+  removed: string[]
+  record: InstalledFiles
+}
+
+/** The hash of the archive whose files are installed in a directory; empty if there is none. */
+export function installedArchive(directory: string): string {
+  return readRecord(directory).sha256
+}
+
+/** The symlinks among the installed files. */
+export function installedLinks(directory: string): string[] {
+  return Object.entries(readRecord(directory).files).flatMap(([path, what]) => (what.startsWith('link ') ? [path] : []))
+}
+
+/** Changes nothing. @throws Error if both the service and the new version changed a file */
+export function planInstallation(unpacked: string, { sha256, trees }: PackedFiles, directory: string): Installation {
+  const before = readRecord(directory)
+  if (before.sha256 === sha256) return { directories: [], replaced: [], kept: [], removed: [], record: before }
+  const found = below(unpacked, new Set(trees))
+  const files = found.filter((one) => !one.isDirectory).map(({ path }) => path)
+  const wanted = Object.fromEntries(files.map((path) => [path, fingerprint(join(unpacked, path))!]))
+  for (const tree of trees) wanted[tree] = `link ${targetOf(unpacked, tree, directory)}`
+  const differing = files.flatMap((path) => {
+    const present = fingerprint(join(directory, path))
+    return present === wanted[path]
+      ? []
+      : [{ path, isNew: isReplaced(path, present, wanted[path]!, before.files[path]) }]
+  })
+  const isLeft = (path: string): boolean =>
+    wanted[path] === undefined && fingerprint(join(directory, path)) === before.files[path]
+  return {
+    directories: found.filter((one) => one.isDirectory).map(({ path }) => path),
+    replaced: differing.filter(({ isNew }) => isNew).map(({ path }) => path),
+    kept: differing.filter(({ isNew }) => !isNew).map(({ path }) => path),
+    removed: Object.keys(before.files).filter(isLeft),
+    record: { sha256, files: wanted }
+  }
+}
 
 /**
  * Installs the unpacked files in the directory where the service runs and writes its data. What the service has changed stays, and
@@ -147,29 +209,41 @@ const targetOf = (unpacked: string, tree: string, directory: string): string =>
  * @throws Error if both the service and the new version changed a file
  */
 async function installService(unpacked: string, packed: PackedFiles, directory: string): Promise<void> {
-  const { sha256, trees } = packed
-  const before = readRecord(directory)
-  if (before.sha256 !== sha256) {
-    const found = below(unpacked, new Set(trees))
-    const files = found.filter((one) => !one.isDirectory).map(({ path }) => path)
-    const wanted = Object.fromEntries(files.map((path) => [path, fingerprint(join(unpacked, path))!]))
-    for (const tree of trees) wanted[tree] = `link ${targetOf(unpacked, tree, directory)}`
-    const replaced = files.filter((path) => isReplaced(path, directory, wanted[path]!, before.files[path]))
-    for (const { path, isDirectory } of found) if (isDirectory) mkdirSync(join(directory, path), { recursive: true })
-    await inParallel(replaced, (path) => install(join(unpacked, path), join(directory, path)))
-    for (const [path, installed] of Object.entries(before.files))
-      if (wanted[path] === undefined && fingerprint(join(directory, path)) === installed)
-        await rm(join(directory, path))
-    await writeRecord(directory, { sha256, files: wanted })
+  if (installedArchive(directory) !== packed.sha256) {
+    const plan = planInstallation(unpacked, packed, directory)
+    await replaceFiles(plan, unpacked, directory, copyDurably)
+    await writeRecord(directory, plan.record)
   }
+  for (const tree of packed.trees) await linkTree(unpacked, tree, directory)
+}
+
+/** The same for a server, whose unpacked files are durable already and are used for nothing else. */
+export async function installByLinks(
+  plan: Installation,
+  unpacked: string,
+  { trees }: PackedFiles,
+  directory: string
+): Promise<void> {
+  await replaceFiles(plan, unpacked, directory, (from, to) => link(from, to).catch(() => copyDurably(from, to)))
+  // The commit is behind, so the record must not become durable before the names that it describes.
+  const changed = [...plan.directories, ...plan.replaced, ...plan.removed].map((path) => dirname(join(directory, path)))
+  await inParallel([...new Set(changed)], syncFile)
+  await writeRecord(directory, plan.record)
   for (const tree of trees) await linkTree(unpacked, tree, directory)
 }
 
+type Place = (from: string, to: string) => Promise<void>
+
+async function replaceFiles(plan: Installation, unpacked: string, directory: string, place: Place): Promise<void> {
+  for (const path of plan.directories) mkdirSync(join(directory, path), { recursive: true })
+  await inParallel(plan.replaced, (path) => install(join(unpacked, path), join(directory, path), place))
+  for (const path of plan.removed) await rm(join(directory, path))
+}
+
 /** @param installed fingerprint of the file that the version before installed there */
-function isReplaced(path: string, directory: string, wanted: string, installed: string | undefined): boolean {
-  const found = fingerprint(join(directory, path))
+function isReplaced(path: string, found: string | null, wanted: string, installed: string | undefined): boolean {
   if (found === null || isCopiedLink(path, found, installed)) return true
-  if (found === wanted || installed === wanted || installed === undefined) return false
+  if (installed === wanted || installed === undefined) return false
   if (found === installed) return true
   throw new Error(
     `${path} was changed by the service, and its new version brings another one; make the file in the transform, or name it in "exclude" of upgrade.ts`
@@ -197,16 +271,18 @@ async function writeRecord(directory: string, record: InstalledFiles): Promise<v
 }
 
 /** Replaces a file at once, and only when its contents are durable. */
-async function install(from: string, to: string): Promise<void> {
+async function install(from: string, to: string, place: Place): Promise<void> {
   const draft = `${to}.upstart-new`
   await rm(draft, { force: true })
   const status = await lstat(from)
   if (status.isSymbolicLink()) await symlink(readlinkSync(from), draft)
-  else {
-    await copyFile(from, draft, constants.COPYFILE_FICLONE)
-    await syncFile(draft)
-  }
+  else await place(from, draft)
   await rename(draft, to)
+}
+
+async function copyDurably(from: string, to: string): Promise<void> {
+  await copyFile(from, to, constants.COPYFILE_FICLONE)
+  await syncFile(to)
 }
 
 /** Identifies the contents of a file or link, and whether it is executable; null if there is none. */

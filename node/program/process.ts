@@ -21,6 +21,11 @@ export const PATH = [dirname(process.execPath), '/usr/local/bin', '/usr/bin', '/
 /** Time to read the rest of the output after the process has ended. */
 const OUTPUT_MS = 1000
 
+/** The variables that every program gets. */
+export function basicEnvironment(home: string, temporary: string): Record<string, string> {
+  return { PATH, HOME: home, TMPDIR: temporary, LANG: 'C.UTF-8' }
+}
+
 export interface Launch {
   command: readonly string[]
   /** Files that it gets, as paths below `bundle`. */
@@ -40,6 +45,9 @@ export interface Ending {
   code: number | null
   /** The signal by which an operator, or a system without memory, killed it. Null if it ended by itself or was stopped from here. */
   killer: NodeJS.Signals | null
+  signal: NodeJS.Signals | null
+  /** "exited with code 1", or "was killed by SIGKILL". */
+  how: string
   /** With the last line that the program wrote to stderr. */
   reason: string
 }
@@ -79,7 +87,7 @@ export class ProgramProcess {
     const { installer, service, unpackedIn = join(directory, '.packed') } = launch
     const cwd = service ?? directory
     const [name, ...args] = launch.command
-    const env = { PATH, HOME: cwd, TMPDIR: directory, LANG: 'C.UTF-8', ...launch.environment }
+    const env = { ...basicEnvironment(cwd, directory), ...launch.environment }
     try {
       for (const file of launch.files) {
         const copy = join(directory, file)
@@ -134,7 +142,7 @@ export class ProgramProcess {
     await Promise.race([closed, delay(OUTPUT_MS, undefined, { ref: false })])
     await rm(this.directory, { recursive: true, force: true })
     const killer = this.#isStopped ? null : killerOf(code, signal)
-    return { code, killer, reason: `${name} ${how}${lastLine() === '' ? '' : `: ${lastLine()}`}` }
+    return { code, killer, signal, how, reason: `${name} ${how}${lastLine() === '' ? '' : `: ${lastLine()}`}` }
   }
 
   /**
@@ -171,13 +179,12 @@ export class ProgramProcess {
     return this.isOver || (await untilIdle(this.#process.pid!, boundMs))
   }
 
-  /** Sends SIGTERM, and SIGKILL after `graceMs`. */
-  async stop(graceMs: number): Promise<void> {
+  /** Sends the signal, and SIGKILL after `graceMs`. */
+  async stop(graceMs: number, signal: NodeJS.Signals = 'SIGTERM'): Promise<Ending> {
     this.#isStopped = true
-    this.#process.kill('SIGTERM')
+    this.#process.kill(signal)
     const timer = setTimeout(() => this.#process.kill('SIGKILL'), graceMs)
-    await this.ended
-    clearTimeout(timer)
+    return await this.ended.finally(() => clearTimeout(timer))
   }
 }
 
@@ -194,7 +201,7 @@ export const hasOwnNetwork = (): boolean =>
     .every((one) => one!.internal)
 
 /** Without network a sandbox has no names of hosts, and services that listen on "localhost" would not start. */
-function nameLoopback(): void {
+export function nameLoopback(): void {
   // The root directory of the sandbox belongs to this process.
   if (isConfined() && !existsSync(HOSTS)) writeFileSync(HOSTS, '127.0.0.1 localhost\n')
 }

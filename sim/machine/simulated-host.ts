@@ -384,6 +384,9 @@ export class SimulatedHost {
         return this.#remove(hosted, hosted.open, command)
       case 'copy':
       case 'warm':
+      case 'leader':
+      case 'hand-over':
+      case 'finish':
       case 'abandon':
       case 'clean':
         return ''

@@ -37,7 +37,10 @@ import type { ObjectHost } from './rollout/rollout-components.ts'
 import type { Lock } from './rollout/upgrade-locks.ts'
 import { Submissions } from './submissions.ts'
 
-type ObjectEvent = Extract<Event, { type: 'wanted' | 'done' | 'measured' | 'died' | 'copy-lost' | 'quarantined' }>
+type ObjectEvent = Extract<
+  Event,
+  { type: 'wanted' | 'done' | 'measured' | 'died' | 'copy-lost' | 'quarantined' | 'readiness' }
+>
 
 export class Peer {
   readonly #components: Components
@@ -292,6 +295,7 @@ export class Peer {
       case 'died':
       case 'copy-lost':
       case 'quarantined':
+      case 'readiness':
         return this.#onObjectEvent(event)
       case 'schedule-answer':
         this.#context.report('objectEvent')
@@ -337,6 +341,8 @@ export class Peer {
         return object?.onCopyLost(event)
       case 'quarantined':
         return object?.onQuarantined(event.version, event.reason)
+      case 'readiness':
+        return object?.onReadiness(event, this.now)
       default:
         event satisfies never
     }
@@ -396,7 +402,7 @@ export class Peer {
       objects.some((object) => object.begun),
       this.now
     )
-    for (const object of objects) object.boot()
+    for (const object of objects) object.boot(this.now)
   }
 
   #onPublished({ from, topic, bytes }: Extract<Event, { type: 'published' }>): void {

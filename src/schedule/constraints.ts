@@ -85,6 +85,10 @@ function evaluateConstraint(
       return evaluateNotWhile(constraint.condition, evaluation, facts)
     case 'guard':
       return evaluateGuard(constraint, progress, facts)
+    // These depend on the state of the server, so the overlay enforces them (`rollout/server-member.ts`).
+    case 'server':
+    case 'downgrade':
+      return { go: true, progress }
     case 'unknown':
       return wait('unknown', progress, describeUnknown([constraint])!)
   }

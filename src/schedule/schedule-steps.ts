@@ -173,6 +173,10 @@ function constraintText(constraint: Constraint): string {
       return 'none while it goes badly elsewhere'
     case 'notWhile':
       return `not while: ${conditionText(constraint.condition, [])}`
+    case 'server':
+      return `each member until it is ready${constraint.leader === true ? ', the leader last' : ''}`
+    case 'downgrade':
+      return 'only where the server allows the downgrade'
     case 'unknown':
       return `a constraint of a later release: ${constraint.strategy}`
   }

@@ -9,12 +9,16 @@ import { windowError } from './window.ts'
 /** Nesting and width of conditions are bounded, so that a schedule costs little to parse and to evaluate. */
 export const MAX_CONDITION_DEPTH = 8
 export const MAX_CONDITIONS = 64
+export const MAX_CONSTRAINTS = 8
 /** Sets of other peers that one schedule judges: each takes room in the view of every peer. */
 export const MAX_PANELS = 16
 /** Shares are whole millionths: canonical JSON has no fractions. */
 export const MILLION = 1_000_000
 /** A year. */
 export const MAX_DELAY_MS = 366 * 24 * 3600 * 1000
+export const MAX_PORT = 65_535
+/** Ports that a peer holds for one server. */
+export const MAX_PORTS = 16
 
 export type Condition =
   | { kind: 'immediately' }
@@ -54,7 +58,23 @@ export type Constraint =
   | { kind: 'notWhile'; condition: Condition }
   /** Limits on shares of the known peers; at least one is given. */
   | { kind: 'guard'; failedPerMillion?: number; unhealthyPerMillion?: number; worse?: Worse }
+  | ServerConstraint
+  /** Marks the rollback of a server, which brings back the code of version `to`. Each member checks that its version allows that (SPEC X8). */
+  | { kind: 'downgrade'; to: number }
   | Unknown
+
+/** Marks a class as a server (SPEC X1). `pack` adds it. Earlier releases do not know the kind, so they wait instead of running the class. */
+export interface ServerConstraint {
+  kind: 'server'
+  /** Each port of the peer, with the port of the server that it leads to. */
+  ports?: [outer: number, inner: number][]
+  /** Which hooks the recipe has. */
+  leader?: true
+  beforeStop?: true
+  finish?: true
+  /** How the author has restricted the rollback from this version. */
+  undo?: 'never' | 'while-mixed'
+}
 
 /** When the share of failed calls counts as worse than before the upgrade: it exceeds both limits. */
 export interface Worse {
@@ -217,6 +237,7 @@ const conditionAt = (depth: number): z.ZodType<Condition> => {
 export const conditionSchema: z.ZodType<Condition> = conditionAt(MAX_CONDITION_DEPTH)
 
 const perMillion = z.int().min(0).max(1_000_000)
+const portSchema = z.int().min(1).max(MAX_PORT)
 
 export const constraintSchema: z.ZodType<Constraint> = z.discriminatedUnion(
   'kind',
@@ -241,7 +262,19 @@ export const constraintSchema: z.ZodType<Constraint> = z.discriminatedUnion(
           })
           .optional()
       })
-      .refine((guard) => Object.keys(guard).length > 1, 'a guard names at least one share that halts')
+      .refine((guard) => Object.keys(guard).length > 1, 'a guard names at least one share that halts'),
+    z.strictObject({
+      kind: z.literal('server'),
+      ports: z
+        .array(z.tuple([portSchema, portSchema]))
+        .max(MAX_PORTS)
+        .optional(),
+      leader: z.literal(true).optional(),
+      beforeStop: z.literal(true).optional(),
+      finish: z.literal(true).optional(),
+      undo: z.enum(['never', 'while-mixed']).optional()
+    }),
+    z.strictObject({ kind: z.literal('downgrade'), to: versionSchema })
   ],
   unknownKind('constraint')
 )
@@ -254,7 +287,7 @@ export const whenSchema: z.ZodType<Condition> = conditionSchema.refine(
 )
 
 export const scheduleSchema: z.ZodType<Schedule> = z
-  .strictObject({ when: whenSchema, constraints: z.array(constraintSchema).max(8) })
+  .strictObject({ when: whenSchema, constraints: z.array(constraintSchema).max(MAX_CONSTRAINTS) })
   .refine((schedule) => panelsOf(combinedCondition(schedule)).length <= MAX_PANELS, TOO_MANY_PANELS)
 
 /** The conditions that one is made of. `classes`: names of one class, of which `byClass` has a single branch. */

@@ -10,10 +10,18 @@ import type { Condition, Constraint } from './schedule.ts'
  */
 export type Progress = Readonly<Record<string, number>>
 
+/** `label`: a label that a schedule names, and that no peer has. */
+type PeerWait = 'clock' | 'pause' | 'permit' | 'bundle' | 'turn' | 'adoption' | 'label'
+
+/**
+ * What a member of a cluster waits for (SPEC X). `beforeStop` and `finish`: that hook has answered "not yet", or is about to run.
+ * `hook`: one of the two has failed. `unfinished`: an operator has yet to give `upstart finish`.
+ */
+type ServerWait = 'ready' | 'leader' | 'beforeStop' | 'finish' | 'hook' | 'unfinished'
+
 /** What a node waits for, as data and as one sentence. */
 export interface Reason {
-  /** `label`: a label that a schedule names, and that no peer has. */
-  kind: Condition['kind'] | Constraint['kind'] | 'clock' | 'pause' | 'permit' | 'bundle' | 'turn' | 'adoption' | 'label'
+  kind: Condition['kind'] | Constraint['kind'] | PeerWait | ServerWait
   sentence: string
   /** Peers that it waits for, the first few. */
   peers?: readonly string[]

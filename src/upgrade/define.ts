@@ -8,9 +8,9 @@ import { didYouMean } from '../did-you-mean.ts'
 import { Refusal } from '../errors.ts'
 import { nameSchema, versionSchema } from '../names.ts'
 import { defaultSchedule, immediately } from '../schedule/dsl.ts'
-import { type Condition, type Schedule, scheduleSchema, whenSchema } from '../schedule/schedule.ts'
+import { type Condition, MAX_CONSTRAINTS, type Schedule, scheduleSchema, whenSchema } from '../schedule/schedule.ts'
 import { type Access, accessSchema } from './access-control.ts'
-import { MAX_CLASSES, MAX_REPLACED, type MethodDeclaration } from './manifest.ts'
+import { MAX_CLASSES, MAX_METHODS, MAX_REPLACED, type MethodDeclaration } from './manifest.ts'
 import { type Needs, needsSchema } from './permissions.ts'
 import {
   needsWith,
@@ -21,6 +21,7 @@ import {
   transformProgramSchema
 } from './program.ts'
 import { moduleOfRelease } from './same-release.ts'
+import { describeServer, type ServerProgram, type ServerRecipe, serverProgramSchema } from './server.ts'
 
 /** A module beside `upgrade.ts`: './color-set.ts'. It may be TypeScript and import packages; `pack` bundles it. */
 export type ModulePath = `./${string}`
@@ -113,6 +114,11 @@ export interface ReplacingClass {
   access?: Access
   /** Specification for `upstart check`; not part of the bundle. */
   spec?: ModulePath
+  /**
+   * Methods that behave differently after this upgrade on purpose, such as a bug fix. `pack` and `check` then accept that callers can tell
+   * the versions apart by these methods (docs/check.md). Not part of the bundle. @default none
+   */
+  changes?: string[]
   new?: never
 }
 
@@ -128,7 +134,27 @@ export interface NewClass {
   spec?: ModulePath
 }
 
-export type FirstClass = Omit<NewClass, 'new'> & { new?: true }
+/** A new version of a server: a program whose clients and fellow nodes connect to it directly (docs/clusters.md). */
+export interface ReplacingServer extends Pick<ReplacingClass, 'becomes' | 'ways' | 'needs' | 'new'> {
+  server: ServerRecipe
+  /** The migration, which runs without network while the server is stopped. @default the data stays in place, and is not copied */
+  transform?: ModulePath | TransformCommand
+  /**
+   * Whether `upstart undo` may start the previous version on this version's data: `'never'`, or `'while-mixed'`, which means only while
+   * some member still runs the previous version. A version with a migration names the migration back here.
+   * @default a version without a migration can be undone until it is finished
+   */
+  undo?: 'never' | 'while-mixed' | ModulePath | TransformCommand
+  /** @default one member of each group at a time, and a failure halts the roll-out */
+  schedule?: Schedule
+}
+
+/** A server that no earlier version has. */
+export interface NewServer extends Pick<NewClass, 'new' | 'schedule' | 'needs'> {
+  server: ServerRecipe
+}
+
+export type FirstClass = (Omit<NewClass, 'new'> | Omit<NewServer, 'new'>) & { new?: true }
 
 interface Described<Class> {
   description: string
@@ -143,7 +169,7 @@ interface Described<Class> {
 export interface FirstUpgrade extends Described<FirstClass> {
   version: 1
 }
-export interface LaterUpgrade extends Described<ReplacingClass | NewClass> {
+export interface LaterUpgrade extends Described<ReplacingClass | NewClass | ReplacingServer | NewServer> {
   version: number
   /** Upgrades that this one replaces, by version or by the beginning of their entry's hash. They are aborted by it. */
   replaces?: (number | string)[]
@@ -170,6 +196,8 @@ export interface ClassDefinition {
   needs: Needs | null
   access: Access | null
   spec: string | null
+  /** Methods that behave differently on purpose. */
+  changes?: readonly string[]
 }
 
 /** The result of `defineUpgrade`, for `pack`. */
@@ -202,11 +230,14 @@ const entryNameSchema = z
 const PROGRAM_OR_MODULE = 'a module beside upgrade.ts, "./name.ts", or a program, { command: ["python3", "./name.py"] }'
 const transformSchema = z.union([moduleSchema, transformProgramSchema], PROGRAM_OR_MODULE)
 
+const UNDO = `${PROGRAM_OR_MODULE}; for a server also "never" or "while-mixed"`
+
 const classSchema = z.strictObject({
   becomes: nameSchema.optional(),
-  object: z.union([moduleSchema, objectProgramSchema], PROGRAM_OR_MODULE),
+  object: z.union([moduleSchema, objectProgramSchema], PROGRAM_OR_MODULE).optional(),
+  server: serverProgramSchema.optional(),
   transform: transformSchema.optional(),
-  undo: transformSchema.optional(),
+  undo: z.union([...transformSchema.options, z.enum(['never', 'while-mixed'])], UNDO).optional(),
   ways: z.record(entryNameSchema, transformSchema.nullable()).optional(),
   future: moduleSchema.optional(),
   past: z.union([z.enum(['subtype', 'form']), moduleSchema]).optional(),
@@ -215,6 +246,7 @@ const classSchema = z.strictObject({
   needs: needsSchema.optional(),
   access: accessSchema.optional(),
   spec: moduleSchema.optional(),
+  changes: z.array(nameSchema).max(2 * MAX_METHODS).optional(),
   new: z.literal(true).optional()
 })
 
@@ -245,19 +277,54 @@ const upgradeSchema = z.strictObject({
 
 type ClassInput = z.infer<typeof classSchema>
 
+const isUndoRule = (undo: ClassInput['undo']): undo is 'never' | 'while-mixed' =>
+  undo === 'never' || undo === 'while-mixed'
+
+/** @throws Refusal Malformed if a class mixes the fields of servers with those of other objects */
+function checkKind(name: string, input: ClassInput): void {
+  const refuse = (problem: string, fix: string): never => {
+    throw new Refusal('Malformed', `class ${name}: ${problem}`, { fix })
+  }
+  const { object, server, undo, transform, schedule } = input
+  if ((object === undefined) === (server === undefined))
+    refuse('it needs exactly one of "object" and "server"', 'write "server" if clients connect to the program directly')
+  const marker = schedule?.constraints.find(({ kind }) => kind === 'server' || kind === 'downgrade')
+  if (marker !== undefined) refuse(`only "pack" writes the constraint "${marker.kind}"`, 'remove it from the schedule')
+  if (server === undefined) {
+    if (isUndoRule(undo)) refuse(`"undo: '${undo}'" is for servers only`, 'remove it, or name the migration back')
+    return
+  }
+  const misplaced = (['future', 'past', 'simulate', 'access', 'spec', 'changes'] as const).find((one) => input[one] !== undefined)
+  if (misplaced !== undefined)
+    refuse(`the peer does not see the requests of a server, so a server cannot have "${misplaced}"`, 'remove it')
+  if (undo === 'while-mixed' && transform !== undefined)
+    refuse('the previous version cannot open migrated data', `name the migration back as "undo", or write 'never'`)
+  if (schedule?.constraints.length === MAX_CONSTRAINTS)
+    refuse(`a server can have at most ${MAX_CONSTRAINTS - 1} constraints`, 'remove one')
+}
+
+function scheduleFor({ schedule, server, undo }: ClassInput, isNew: boolean, repairs: boolean): Schedule {
+  // A canary is chosen by a hash, and could be the leader. The first member that has to become ready serves the same purpose.
+  const usual = defaultSchedule(repairs || server !== undefined)
+  const { when, constraints } = schedule ?? (isNew ? { when: immediately(), constraints: [] } : usual)
+  if (server === undefined) return { when, constraints }
+  return { when, constraints: [...constraints, describeServer(server, isUndoRule(undo) ? undo : undefined)] }
+}
+
 /** Names the module that `pack` will make of each program, and adds the program to `programs`. */
 function withModules(name: string, input: ClassInput, again: number | undefined, programs: Record<string, Program>) {
-  const named = (given: string | TransformProgram | ObjectProgram, role: Program['role'], suffix: string = role) => {
+  type Given = string | TransformProgram | ObjectProgram | ServerProgram
+  const named = (given: Given, role: Program['role'], suffix: string = role) => {
     if (typeof given === 'string') return given
     const module = moduleOfRelease(input.becomes ?? name, role === 'object' ? again : undefined, suffix)
     programs[module] = { role, ...given } as Program
     return module
   }
-  const { object, transform, undo, ways = {} } = input
+  const { object, server, transform, undo, ways = {} } = input
   return {
-    object: named(object, 'object'),
+    object: server === undefined ? named(object!, 'object') : named(server, 'server'),
     transform: transform === undefined ? null : named(transform, 'transform'),
-    ...(undo === undefined ? {} : { undo: named(undo, 'transform', 'undo') }),
+    ...(undo === undefined || isUndoRule(undo) ? {} : { undo: named(undo, 'transform', 'undo') }),
     ways: Object.entries(ways).map(([from, way]) => ({
       from,
       transform: way === null ? null : named(way, 'transform', `from-${from}`)
@@ -271,8 +338,9 @@ function classDefinition(
   { version, replaces = [], again }: Pick<z.infer<typeof upgradeSchema>, 'version' | 'replaces' | 'again'>,
   programs: Record<string, Program>
 ): ClassDefinition {
+  checkKind(name, input)
   const isNew = version === 1 || input.new === true
-  const misplaced = (['becomes', 'transform', 'undo', 'ways', 'future', 'past', 'simulate'] as const).find(
+  const misplaced = (['becomes', 'transform', 'undo', 'ways', 'future', 'past', 'simulate', 'changes'] as const).find(
     (field) => input[field] !== undefined
   )
   if (isNew && misplaced !== undefined) {
@@ -287,18 +355,19 @@ function classDefinition(
     throw new Refusal('Malformed', `class ${name}: "simulate" needs a future SO`, {
       fix: 'name one as "future", or remove it'
     })
+  const needs: Needs | undefined = input.server === undefined ? input.needs : { ...input.needs, network: true }
   return {
     from: isNew ? null : name,
     to: input.becomes ?? name,
     ...withModules(name, input, isNew ? undefined : again, programs),
     future: input.future ?? null,
     past: input.past ?? null,
-    schedule:
-      input.schedule ?? (isNew ? { when: immediately(), constraints: [] } : defaultSchedule(replaces.length > 0)),
+    schedule: scheduleFor(input, isNew, replaces.length > 0),
     simulate: input.simulate ?? null,
-    needs: needsWith(input.needs, [input.object, input.transform, ...Object.values(input.ways ?? {})]),
+    needs: needsWith(needs, [input.object, input.server, input.transform, ...Object.values(input.ways ?? {})]),
     access: input.access ?? null,
-    spec: input.spec ?? null
+    spec: input.spec ?? null,
+    ...(input.changes === undefined ? {} : { changes: input.changes })
   }
 }
 
@@ -306,7 +375,8 @@ function classDefinition(
 function suggestField(error: z.ZodError): string {
   const unknown = error.issues.find((issue) => issue.code === 'unrecognized_keys')
   if (unknown === undefined) return ''
-  const { shape } = unknown.path.length === 0 ? upgradeSchema : classSchema
+  const isOfServer = unknown.path.length === 3 && unknown.path[2] === 'server'
+  const { shape } = unknown.path.length === 0 ? upgradeSchema : isOfServer ? serverProgramSchema : classSchema
   return didYouMean(unknown.keys[0]!, Object.keys(shape))
 }
 

@@ -3,12 +3,13 @@ import { z } from 'zod'
 import { HTTP_METHOD } from '../http-method.ts'
 import { nameSchema, versionSchema } from '../names.ts'
 import { parseDuration } from '../schedule/duration.ts'
+import { MAX_PORT } from '../schedule/schedule.ts'
 import { methodSchema } from './manifest.ts'
 import { filePathSchema, type Needs } from './permissions.ts'
+import type { ServerProgram } from './server.ts'
 
 const MAX_ARGUMENTS = 64
 const MAX_NAMED = 64
-const MAX_PORT = 65_535
 const MAX_VARIABLES = 256
 
 export const filesSchema = z
@@ -20,7 +21,7 @@ export const filesSchema = z
   )
   .max(MAX_NAMED)
 
-const commandSchema = z
+export const commandSchema = z
   .array(
     z
       .string()
@@ -95,13 +96,20 @@ export type ObjectProgram = z.infer<typeof objectProgramSchema>
  * The files that a program names: those listed, its directory, and the words of its commands that begin with "./". A command that
  * runs in a directory of its own names files there.
  */
-export function filesOf(program: TransformProgram & Pick<Partial<ObjectProgram>, 'health' | 'directory'>): string[] {
-  const { command, files, health = [], directory } = program
+export function filesOf(
+  program: (TransformProgram & Pick<Partial<ObjectProgram>, 'health' | 'directory'>) | ServerProgram
+): string[] {
+  const { files, directory } = program
   if (directory !== undefined) return [...files, directory]
+  if ('ready' in program) return []
+  const { command, health = [] } = program
   return [...files, ...[...command, ...health].filter((word) => word.startsWith('./'))]
 }
 
-export type Program = ({ role: 'object' } & ObjectProgram) | ({ role: 'transform' } & TransformProgram)
+export type Program =
+  | ({ role: 'object' } & ObjectProgram)
+  | ({ role: 'transform' } & TransformProgram)
+  | ({ role: 'server' } & ServerProgram)
 
 /** What a class needs, with the files of variables that its programs read. */
 export function needsWith(needs: Needs | undefined, programs: readonly unknown[]): Needs | null {

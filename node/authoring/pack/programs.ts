@@ -64,7 +64,7 @@ export async function packPrograms(directory: string, programs: Programs): Promi
   }
   const changed: Record<string, PackedProgram> = {}
   for (const [module, program] of Object.entries(programs)) {
-    const service = program.role === 'object' ? program.directory : undefined
+    const service = program.role === 'transform' ? undefined : program.directory
     const [single, packed]: [string[], FoundFile[]] = [[], []]
     for (const one of found.get(module)!) {
       const isSingle = service === undefined && isPlain(one) && (!areMany || isSource(one.path))
@@ -99,6 +99,7 @@ function secretNotes(left: ReadonlyMap<string, string>): string[] {
 
 /** The program with the paths that its files have in the bundle. */
 function withBundledNames({ exclude: _, ...program }: Program, single: ReadonlySet<string>): Program {
+  if (program.role === 'server') return { ...program, files: [] }
   const shippedWords = (words: readonly string[]) =>
     words.map((word) => (isSource(word) && single.has(word) ? `./${bundledFile(word)}` : word))
   const command = withSourceMaps(program.command, shippedWords(program.command))
@@ -158,8 +159,19 @@ function bytesByPackage(files: readonly FoundFile[]): Record<string, number> {
   return packages
 }
 
+/** A server's module has no code of its own, because the peer runs the recipe (`node/server`). Only a peer that was downgraded constructs it. */
+const serverText = (recipe: object): string => `export default class Server {
+  static methods = {}
+  static server = { recipe: ${JSON.stringify(recipe)}, bundle: import.meta.dirname }
+  constructor() {
+    throw new Error('this release of upstart-peer cannot run servers; install a newer one')
+  }
+}
+`
+
 /** The source of the module that stands for a program. @param module its name */
 export function moduleOf({ role, packed, ...program }: PackedProgram, module: string): string {
+  if (role === 'server') return serverText({ ...program, packed })
   const make = `${role}Of`
   const bundle = 'import.meta.dirname'
   const values = [JSON.stringify(program), bundle]

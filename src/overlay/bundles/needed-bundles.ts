@@ -5,7 +5,8 @@
 import { formatTime } from '../../schedule/duration.ts'
 import type { UpgradeLog } from '../../upgrade/log.ts'
 import type { Entry } from '../../upgrade/manifest.ts'
-import { missingPermissions, NETWORK } from '../../upgrade/permissions.ts'
+import { missingPermissions, NETWORK, OUTSIDE_NETWORK } from '../../upgrade/permissions.ts'
+import { findServer } from '../../upgrade/server.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
 import type { ObjectState } from '../protocol/lifecycle.ts'
 import type { ObjectView } from '../protocol/peer-context.ts'
@@ -106,6 +107,8 @@ export function missingBundle(
 export function refusedPermission(target: LineageVersion, allowed: readonly string[] | undefined): string | undefined {
   const { needs } = target.upgrade
   if (needs === undefined || allowed === undefined) return undefined
+  if (findServer(target.upgrade) !== undefined && allowed.includes(OUTSIDE_NETWORK))
+    return `version ${target.version} is a server and needs the network of the host, which this peer does not allow; replace "${OUTSIDE_NETWORK}" with "${NETWORK}" in its --allow`
   const refused = missingPermissions(needs, allowed)
   if (refused.length === 0) return undefined
   const what = refused.map((one) => (one === NETWORK ? 'the network' : one)).join(', ')

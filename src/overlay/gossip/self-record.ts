@@ -224,7 +224,7 @@ function changeBetween(last: RecordContent, next: RecordContent): RecordChange |
 
 /** Not serving, for another cause than an upgrade. */
 const isDown = (one: ObjectRecord | undefined): boolean =>
-  one !== undefined && one.version > 0 && !one.serving && !BEGUN.has(one.phase)
+  one !== undefined && one.version > 0 && !one.serving && !BEGUN.has(one.phase) && one.why?.kind !== 'ready'
 
 /**
  * Ignores numbers in reasons, and the peers that some reasons name in turn: with every piece they would make a new record. Moments stay the

@@ -16,6 +16,11 @@ const OWN_ALARMS = {
     meaning: 'Another program killed a step of an upgrade. The peer repeats the step from its unchanged inputs.',
     fix: 'Nothing. If it repeats, find what kills processes on the host, such as a memory limit.'
   },
+  StateKept: {
+    meaning:
+      'A version failed after it had run with network access and changed its state. If clients connect to it directly, that state may hold acknowledged writes, so the peer keeps it.',
+    fix: 'Recover those writes from the directory that the alarm names, and then delete it. Make such a program a server.'
+  },
   ObjectFailing: {
     meaning: 'An object crashed or did not start, so it does not serve. The peer restarts it, with growing delays.',
     fix: '`upstart logs CLASS --data DIR` shows its last output. If the version is faulty: `upstart abort VERSION`, and replace it.'

@@ -33,13 +33,17 @@ const objectHealthSchema = z.object({
 
 /** Something on the peer's host that its operator has to put right. How is not for a peer to say: operators run what they read. */
 const faultSchema = z.object({
-  /** `disk`, `clock` or `setting`; later releases may have more. */
+  /** `disk`, `clock`, `setting` or `kept`; later releases may have more. */
   kind: z.string().max(32),
   /** `bad`: it does not work; `poor`: it will soon not work, or the peer works without it. */
   grade: z.enum(['poor', 'bad']),
   text: z.string().max(MAX_FAULT_TEXT)
 })
 
+/** How far a server is with `upstart finish` (SPEC X9). `agreed`: it has durably given up the rollback. `done`: its hook has succeeded. */
+const finishStepSchema = z.object({ version: versionSchema, step: z.enum(['agreed', 'done']) })
+
+export type FinishStep = Readonly<z.infer<typeof finishStepSchema>>
 export type ObjectHealth = Readonly<z.infer<typeof objectHealthSchema>>
 export type Fault = Readonly<z.infer<typeof faultSchema>>
 
@@ -60,7 +64,12 @@ const fields = {
     .refine((objects) => Object.keys(objects).length <= MAX_CLASSES)
     .optional()
     .catch(undefined),
-  faults: z.array(faultSchema).max(MAX_FAULTS).optional().catch(undefined)
+  faults: z.array(faultSchema).max(MAX_FAULTS).optional().catch(undefined),
+  finish: z
+    .record(nameSchema, finishStepSchema)
+    .refine((objects) => Object.keys(objects).length <= MAX_CLASSES)
+    .optional()
+    .catch(undefined)
 }
 
 export const annexSchema = z.object({ peer: peerIdSchema, incarnation: count, counter: count, ...fields })
@@ -72,6 +81,7 @@ export interface AnnexFields {
   readonly formerName?: string | undefined
   readonly health?: Readonly<Record<string, ObjectHealth>> | undefined
   readonly faults?: readonly Fault[] | undefined
+  readonly finish?: Readonly<Record<string, FinishStep>> | undefined
 }
 
 /** ⟨incarnation, counter⟩ are those of the record that the annex was first sent with: both only grow. */

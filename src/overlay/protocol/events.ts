@@ -75,6 +75,11 @@ export interface Authority {
   hash53(text: string): number
 }
 
+/** For a server without a migration: the earlier attempt whose directory the new version keeps. Nothing is copied then (SPEC X3). */
+interface InPlace {
+  inPlace?: number
+}
+
 /** A command to the host of one object. `attempt` names a state directory; it increases and is never reused. */
 export type HostCommand =
   /** Open the state of `attempt` and serve it with the links named (boot, return, restart after a crash). */
@@ -83,16 +88,29 @@ export type HostCommand =
    * Copy the state of the object that serves into `attempt`, and convert it if the TF can do that in parts. Done when little is left; from
    * then on the copy follows the object, until a later command names or abandons the attempt. Other commands do not wait for it.
    */
-  | { command: 'copy'; object: string; attempt: number; version: number; future: number[] }
+  | ({ command: 'copy'; object: string; attempt: number; version: number; future: number[] } & InPlace)
   /**
    * Start the new child and the TF's child and import their code, and copy the state if that was not ordered before; the old object goes on
    * serving. `past`: the new one's past SOs; `future`: the old one's future SOs, of which those above `version` go on above the new one.
    */
-  | { command: 'warm'; object: string; attempt: number; version: number; past: readonly number[]; future: number[] }
+  | ({
+      command: 'warm'
+      object: string
+      attempt: number
+      version: number
+      past: readonly number[]
+      future: number[]
+    } & InPlace)
+  /** Run the `leader` hook of the server that `attempt` prepares, while the old version serves. Other commands do not wait for it. */
+  | { command: 'leader'; object: string; attempt: number; version: number }
+  /** The same for its `beforeStop` hook. */
+  | { command: 'hand-over'; object: string; attempt: number; version: number }
+  /** Run the `finish` hook of the server that runs. Other commands do not wait for it. */
+  | { command: 'finish'; object: string; attempt: number; version: number }
   /** Stop taking calls (they wait), let running ones end within the bound, then stop the old object and close its state. */
   | { command: 'drain'; object: string; boundMs: number }
   /** Copy the state of `from`, run the TF into `attempt`, fsync all. With `from` null: an empty state. */
-  | {
+  | ({
       command: 'transform'
       object: string
       attempt: number
@@ -100,10 +118,20 @@ export type HostCommand =
       from: { attempt: number; version: number; future: number[] } | null
       /** It begins with the data of a service, which was copied beside the objects. */
       adopted?: true
-    }
-  /** Start the new object, its past SOs and the future SOs that go on, on `attempt`, without serving, and probe their health. */
-  | { command: 'prove'; object: string; attempt: number; version: number; past: readonly number[]; future: number[] }
-  /** The commit is durable: let the proven object serve, and answer calls that waited. */
+    } & InPlace)
+  /**
+   * Start the new object, its past SOs and the future SOs that go on, on `attempt`, without serving, and probe their health. A server is not
+   * started: only its `check` runs, unless that has run in this attempt already.
+   */
+  | ({
+      command: 'prove'
+      object: string
+      attempt: number
+      version: number
+      past: readonly number[]
+      future: number[]
+    } & InPlace)
+  /** The commit is durable: let the proven object serve, and answer calls that waited. A server is installed and started now. */
   | { command: 'serve'; object: string; attempt: number; version: number }
   /** End what belongs to `attempt` and delete its directory. The current object is not touched. */
   | { command: 'abandon'; object: string; attempt: number; adopted?: true }
@@ -180,6 +208,8 @@ export type Event =
       again?: boolean
       /** Not ok, since a process was killed from outside (L20). */
       interrupted?: boolean
+      /** Not ok, because a hook has answered "not the leader" or "not yet". */
+      declined?: boolean
       reason: string
       /** Of `start`: versions whose future SO missed calls and still has state. */
       stale?: number[]
@@ -190,6 +220,8 @@ export type Event =
   | { type: 'quarantined'; object: string; version: number; reason: string }
   /** The object's process ended without a command; `interrupted`: it was killed from outside; `again`: its disk was full. */
   | { type: 'died'; object: string; attempt: number; interrupted?: boolean; again?: boolean; reason: string }
+  /** The result of a server's `ready` hook has changed. `overdue`: it has failed for longer than expected, which is a fault. */
+  | { type: 'readiness'; object: string; version: number; ready: boolean; overdue: boolean; reason: string }
   /** The copy of the state in `attempt` follows the object no more, since one of their processes ended, or it could not keep up. */
   | { type: 'copy-lost'; object: string; attempt: number }
   /** Of the calls that an attempt's process answered, so many failed through its fault (SPEC S24). `fault`: how one of them failed. */

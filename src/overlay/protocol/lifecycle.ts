@@ -76,6 +76,10 @@ export interface ObjectState {
   progress: Progress
   /** Hash of the entry that `progress` is of: after a rollback that was not the version's fault, the time counted so far is not lost (L12). */
   progressOf?: string
+  /** A server was stopped for an upgrade and has not been ready since, so the permit stays taken (X4). */
+  awaitsReady?: true
+  /** Hash of the entry whose `finish` hook has succeeded here (X9). */
+  finished?: string
 }
 
 export const emptyObject = (object: string): ObjectState => ({
@@ -104,14 +108,17 @@ export function enter(state: ObjectState, phase: Phase): ObjectState {
 
 export const targetOf = (phase: Phase): number => ('target' in phase ? phase.target : 0)
 
-/** L2: the commit, one durable write. */
-export function commit(state: ObjectState): ObjectState {
+/**
+ * L2: the commit, one durable write.
+ * @param inPlace the earlier attempt whose directory a server keeps (X3). @default the state is in the directory of this attempt
+ */
+export function commit(state: ObjectState, inPlace?: number): ObjectState {
   if (state.phase.name !== 'proving') throw new Error(`commit of ${state.object} while ${state.phase.name}`)
   const { target, entry, attempt } = state.phase
   const next = enter(state, { name: 'activating', target, entry, attempt })
   return {
     ...next,
-    current: { version: target, entry, attempt },
+    current: { version: target, entry, attempt: inPlace ?? attempt },
     futures: state.futures.filter((one) => one > target),
     withheld: state.withheld.filter((one) => one > target),
     ...(state.simulated === undefined ? {} : { simulated: above(state.simulated, target) }),

@@ -23,7 +23,8 @@ export function statusIn(
     return { state: 'sick', reason: `crashed ${found.crashes} times in a row${found.reason && `: ${found.reason}`}` }
   const goesOn = BEGUN.has(found.phase) && found.target > found.version
   if (found.serving || goesOn) return { state: 'runs', reason: '' }
-  return found.reason === '' ? { state: heard, reason: '' } : { state: 'sick', reason: found.reason }
+  const isStarting = found.reason === '' || found.why?.kind === 'ready'
+  return { state: isStarting ? heard : 'sick', reason: found.reason }
 }
 
 /** Whether the bundle is verified there and the object waits to begin, has begun, or is past it. */

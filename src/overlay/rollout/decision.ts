@@ -5,11 +5,12 @@
 
 import { evaluate } from '../../schedule/conditions.ts'
 import { evaluateConstraints } from '../../schedule/constraints.ts'
-import { earlier, type Verdict } from '../../schedule/verdict.ts'
+import { earlier, type Reason, type Verdict } from '../../schedule/verdict.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
 import { describeDuplicates } from '../membership/duplicate-election.ts'
 import type { ObjectState } from '../protocol/lifecycle.ts'
 import type { ObjectHost } from './rollout-components.ts'
+import type { ServerMember } from './server-member.ts'
 import { SoakTimer } from './soak-timer.ts'
 import { pauseOf } from './target.ts'
 
@@ -20,6 +21,8 @@ const TRY_AGAIN_MS = 30_000
 export interface DecisionOwner {
   readonly state: ObjectState
   readonly host: ObjectHost
+  /** Undefined unless the object is a server, or is about to become one. */
+  readonly server: ServerMember | undefined
   /** Why the object must not stop now, whatever the schedule says; undefined if it may. */
   obstacle(target: number): string | undefined
   /** Stores the time that the schedule has counted; in memory only unless `durable`. */
@@ -49,7 +52,8 @@ export class Decision {
   }
 
   /** How many of its group may be down while this upgrade is: the k of the permit it needs; null if it needs none. */
-  permitFor(target: LineageVersion): number | null {
+  permitFor(target: LineageVersion, now: number): number | null {
+    if (this.#owner.server?.isStranded(target, now) === true) return null
     const { constraints } = target.upgrade.schedule
     const most = constraints.flatMap((one) => (one.kind === 'rolling' ? [one.unavailable] : []))
     const { state, host } = this.#owner
@@ -58,14 +62,14 @@ export class Decision {
 
   /** Checked again after the new code was imported, before the object stops: the permit may have been released (S5). */
   mayBegin(target: LineageVersion, now: number): boolean {
-    return this.judge(target, now).go && (this.permitFor(target) === null || this.#holdsPermit())
+    return this.judge(target, now).go && (this.permitFor(target, now) === null || this.#holdsPermit())
   }
 
   /** The verdict with the permit that it needs. A permit is requested only when all else holds. */
   consider(target: LineageVersion, now: number): Verdict & { permit: number | null } {
     const verdict = this.judge(target, now)
     if (!verdict.go) return { ...verdict, inMs: this.#timer.nextEvaluation(verdict, now), permit: null }
-    const permit = this.permitFor(target)
+    const permit = this.permitFor(target, now)
     if (permit === null || this.#holdsPermit()) return { ...verdict, permit }
     const reason = { kind: 'permit', ...this.#owner.host.permit.explain(permit) } as const
     return { go: false, progress: verdict.progress, reason, inMs: verdict.forMs, permit }
@@ -73,7 +77,8 @@ export class Decision {
 
   /** All but the permit. */
   judge(target: LineageVersion, now: number): Verdict {
-    const { host, state } = this.#owner
+    const { host, state, server } = this.#owner
+    const isStranded = server?.isStranded(target, now) === true
     const facts = host.facts(target.entry, state.object)
     const { when, constraints } = target.upgrade.schedule
     const isHastened = host.statements.hastened(target.entry.hash)
@@ -81,8 +86,9 @@ export class Decision {
     const judged = (passedMs: number): Verdict => {
       verdict = evaluate(when, state.progress, passedMs, facts)
       // A guard counts no time, so it is not asked before its answer matters: it reads every record of the view.
-      const asked = verdict.go || isHastened ? facts : { ...facts, evidence: () => [] }
-      return evaluateConstraints(constraints, verdict.progress, passedMs, asked, state.current !== null)
+      // Members that have taken a rollback stay unhealthy until a quorum has, so guards must not stop a stranded member.
+      const asked = (verdict.go || isHastened) && !isStranded ? facts : { ...facts, evidence: () => [] }
+      return evaluateConstraints(constraints, verdict.progress, passedMs, asked, state.current !== null && !isStranded)
     }
     const isHeld = this.#timer.evaluate(state.progress, now, judged, (next, durable) =>
       this.#owner.progress(next, durable)
@@ -90,7 +96,7 @@ export class Decision {
     const { progress } = this.#owner.state
     // The time of the schedule goes on meanwhile, from step to step (S3).
     const dueMs = verdict.go ? undefined : verdict.inMs
-    const wait = (kind: 'pause' | 'turn' | 'adoption', sentence: string, inMs?: number): Verdict & { go: false } => ({
+    const wait = (kind: Reason['kind'], sentence: string, inMs?: number): Verdict & { go: false } => ({
       go: false,
       progress,
       reason: { kind, sentence },
@@ -112,6 +118,8 @@ export class Decision {
     if (now < this.#notBefore) return wait('turn', this.#obstacle, this.#notBefore - now)
     const obstacle = this.#owner.obstacle(target.version)
     if (obstacle !== undefined) return wait('turn', obstacle)
+    const ofServer = server?.obstacle(target, now)
+    if (ofServer !== undefined) return { go: false, progress, reason: ofServer, inMs: dueMs }
     if (!isHeld.go) return isHeld
     const callee = state.current === null ? undefined : host.awaitedCallee(target, state.object)
     if (callee !== undefined) return { go: false, progress, reason: callee, inMs: dueMs }

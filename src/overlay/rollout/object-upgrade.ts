@@ -4,7 +4,8 @@
  * `lifecycle.ts`. TF: transform function; SO: simulation object.
  */
 import { shortHash } from '../../names.ts'
-import type { Reason } from '../../schedule/verdict.ts'
+import { earlier, type Reason, type Wait } from '../../schedule/verdict.ts'
+import { findServer } from '../../upgrade/server.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
 import { missingBundle, refusedPermission } from '../bundles/needed-bundles.ts'
 import type { Event, HostCommand } from '../protocol/events.ts'
@@ -27,6 +28,8 @@ import { Decision, type DecisionOwner } from './decision.ts'
 import { FutureSos, type FutureSosOwner } from './future-sos.ts'
 import type { PermitWish } from './permits.ts'
 import type { ObjectHost } from './rollout-components.ts'
+import { ServerMember } from './server-member.ts'
+import type { ReadinessEvent } from './server-readiness.ts'
 import { chooseTarget, forbidden } from './target.ts'
 
 /** Kinds of reasons that depend on records of other peers, and those that may depend on the census. */
@@ -62,6 +65,8 @@ type Preparation =
   | { readonly name: 'due' | 'copying' | 'copied'; readonly copy: StateCopy }
   /** In `warming`. An object without state has no copy. */
   | { readonly name: 'warming'; readonly copy: StateCopy | undefined; readonly since: number }
+  /** In `warming`: hooks of a server have to agree before the old version stops (SPEC X7). */
+  | { readonly name: 'handing over'; readonly copy: StateCopy | undefined }
   /** In `warming`: its process is started, and waits for the data of a service (SPEC Z3). */
   | { readonly name: 'awaiting data' }
   /** In `transforming`: this process started while the object was down for its upgrade, and the TF has to run again. */
@@ -71,6 +76,7 @@ const UNPREPARED: Preparation = { name: 'none' }
 
 /** Members of its group need not wait for that, which may take minutes. */
 const COPYING: Reason = { kind: 'turn', sentence: 'its state is copied before its group is asked for a permit' }
+const CHECKING: Reason = { kind: 'turn', sentence: 'the new version is unpacked and checked while the old one runs' }
 
 /** Shared by most records, and never changed. */
 const NO_FAILURES: ObjectRecord['failed'] = []
@@ -82,6 +88,8 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   readonly #decision: Decision
   readonly #futures: FutureSos
   readonly #current: CurrentObject
+  /** Few objects are servers, and a simulated fleet has a million objects. */
+  server: ServerMember | undefined
   #preparation = UNPREPARED
   /** As data where a schedule gives it. */
   #reason: string | Reason = ''
@@ -135,7 +143,8 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     return { unavailable: this.#permitWish, begun: this.begun }
   }
   get begun(): boolean {
-    return this.state.current !== null && BEGUN.has(this.state.phase.name)
+    const { current, phase, awaitsReady } = this.state
+    return current !== null && (BEGUN.has(phase.name) || awaitsReady === true)
   }
   /** Why the next future SO that a schedule starts is not started yet; empty if there is none. */
   get futureReason(): string {
@@ -146,7 +155,8 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   }
 
   /** After construction from durable state. */
-  boot(): void {
+  boot(now: number): void {
+    this.#onVersion(now)
     const resumption = resume(this.state, this.#retries())
     if (resumption.state !== this.state) this.persistState(resumption.state)
     if (resumption.serve) {
@@ -169,8 +179,8 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     const steadyAt = this.#current.tick(now)
     this.#futures.withholdStrays()
     const { name } = this.state.phase
-    let next = Number.POSITIVE_INFINITY
-    if (name === 'idle' || name === 'fetching' || name === 'waiting') next = this.#considerUpgrade(now)
+    let next = this.server?.advance(now) ?? Number.POSITIVE_INFINITY
+    if (name === 'idle' || name === 'fetching' || name === 'waiting') next = Math.min(next, this.#considerUpgrade(now))
     if (this.isPrepared && this.host.adopted.all.get(this.state.object)?.step === 'given') this.#beginTransform()
     // A drain is not interrupted: it is short, and the old object cannot start again before its end.
     if (name === 'transforming' || name === 'proving' || this.#isConverting) this.#considerAbort()
@@ -192,11 +202,21 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   }
 
   onDied(event: Extract<Event, { type: 'died' }>, now: number): void {
-    const { phase } = this.state
+    const { phase, current } = this.state
     // The host may report the end of a process before it reports that the process serves.
-    const activating = phase.name === 'activating' && phase.attempt === event.attempt
-    if (this.service !== 'serving' && this.service !== 'starting' && !activating) return
+    const activating = phase.name === 'activating' && current?.attempt === event.attempt
+    if (this.service === 'serving' || this.service === 'starting' || activating) this.#onFailed(event, now)
+  }
+
+  #onFailed(event: Pick<Done, 'reason' | 'interrupted' | 'again'>, now: number): void {
     this.#current.onFailed(event, now)
+    this.server?.onStopped(event.reason, now)
+  }
+
+  onReadiness(event: ReadinessEvent, now: number): void {
+    // The probe may have ended just before the server was told to stop.
+    const isStale = event.ready && this.service === 'stopped' && this.state.phase.name !== 'activating'
+    if (!isStale) this.server?.onProbed(event, now)
   }
 
   onDone(event: Done, now: number): void {
@@ -207,6 +227,10 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
         return this.#onCopied(event, now)
       case 'warm':
         return this.#onWarm(event, now)
+      case 'leader':
+      case 'hand-over':
+      case 'finish':
+        return this.#onHook(event, now)
       case 'drain':
         return this.#onStep(event, 'draining', now, () => {
           const next = enter(this.state, { ...this.#attempt(), name: 'transforming' })
@@ -214,25 +238,14 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
           this.#transform()
         })
       case 'transform':
-        return this.#onStep(event, 'transforming', now, () => {
-          const { target, attempt } = this.#attempt()
-          this.persistState(enter(this.state, { ...this.#attempt(), name: 'proving' }))
-          const past = this.pastOf(target)
-          const future = this.#rebased(target)
-          this.run({ command: 'prove', object: this.state.object, attempt, version: target, past, future })
-        })
+        return this.#onStep(event, 'transforming', now, () => this.#prove())
       case 'prove':
-        return this.#onStep(event, 'proving', now, () => {
-          const { target, attempt } = this.#attempt()
-          this.#current.onCommitted([...new Set([...this.#warmPast, ...this.pastOf(target)])])
-          this.persistState(commit(this.state))
-          this.run({ command: 'serve', object: this.state.object, attempt, version: target })
-        })
+        return this.#onStep(event, 'proving', now, () => this.#commit(now))
       case 'serve':
         if (this.state.phase.name !== 'activating' || event.attempt !== this.state.phase.attempt) return
         if (this.service === 'failing' || this.service === 'starting') return
         if (event.ok) this.#serving(now)
-        else this.#current.onFailed(event, now)
+        else this.#onFailed(event, now)
         return
       case 'abandon':
         if (this.state.phase.name === 'returning' && event.attempt === this.state.phase.attempt) this.#returned()
@@ -256,6 +269,8 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   record(): ObjectRecord {
     const { current, phase, failures, object } = this.state
     const version = current?.version ?? 0
+    const said = this.#publishedReason
+    const reason = typeof said === 'string' ? said : said.sentence
     const record: ObjectRecord = {
       version,
       entry: current === null ? '' : shortHash(current.entry),
@@ -263,16 +278,16 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
       highest: this.#futures.highest(version),
       phase: phase.name,
       target: targetOf(phase),
-      serving: this.service === 'serving',
-      reason: (this.reason === '' && this.isServing ? this.#current.callFailures : this.reason).slice(0, 300),
+      serving: this.server?.isReady ?? this.isServing,
+      reason: (reason === '' && this.isServing ? this.#current.callFailures : reason).slice(0, 300),
       since: 0,
       failed:
         failures.length === 0
           ? NO_FAILURES
           : failures.map(({ version, reason }) => ({ version, reason: `${object}: ${reason}`.slice(0, 300) }))
     }
-    if (typeof this.#reason !== 'string') {
-      const { kind, peers, statement } = this.#reason
+    if (typeof said !== 'string') {
+      const { kind, peers, statement } = said
       record.why = { kind, peers: peers === undefined ? NO_PEERS : [...peers] }
       if (statement !== undefined) record.why.statement = statement
     }
@@ -281,6 +296,23 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     const before = this.state.before ?? undefined
     if (now !== undefined && before !== undefined && this.#isCompared()) record.calls = { now, before }
     return record
+  }
+
+  /** That a server is not ready matters more than what its next upgrade waits for, unless only an operator can end that wait. */
+  get #publishedReason(): string | Reason {
+    const ofServer = this.busy || this.service === 'stopped' ? undefined : this.server?.reason
+    if (ofServer === undefined) return this.#reason
+    if (this.server!.isReady) return this.reason === '' ? ofServer : this.#reason
+    return this.#why?.kind === 'downgrade' || this.#why?.kind === 'pause' ? this.#reason : ofServer
+  }
+
+  /** The current version has changed, or is read from the disk. */
+  #onVersion(now: number): void {
+    const { current, object } = this.state
+    const found = current === null ? undefined : this.host.log.schemaOf(current.entry).at(object, current.version)
+    if (findServer(found?.upgrade) !== undefined || this.state.awaitsReady === true)
+      this.server ??= new ServerMember(this)
+    this.server?.onVersion(found, now)
   }
 
   /** Failure rates are in the record only if a guard of the upgrade to this version reads them. */
@@ -309,6 +341,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   /** Fetches what the version needs, and then begins when its schedule says so. */
   #approach(target: LineageVersion, now: number): number {
     const { version, entry } = target
+    if (findServer(target.upgrade) !== undefined) this.server ??= new ServerMember(this)
     if (!('entry' in this.state.phase) || this.state.phase.entry !== entry.hash) {
       // A retry has lifted an earlier failure: only the new attempt counts.
       const failures = this.state.failures.filter((one) => one.entry !== entry.hash)
@@ -330,11 +363,13 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   /** By scheduling function, constraints and permit. */
   #decide(target: LineageVersion, now: number): number {
     const verdict = this.#decision.consider(target, now)
-    const isCopying = verdict.permit !== null && !this.#isCopied(target)
-    this.#permitWish = isCopying ? null : verdict.permit
-    if (isCopying || !verdict.go) {
-      this.#reason = isCopying || verdict.go ? COPYING : verdict.reason
-      return now + ((verdict.go ? undefined : verdict.inMs) ?? Number.POSITIVE_INFINITY)
+    const isDue = verdict.permit !== null || (verdict.go && this.server?.isReady === true)
+    const unprepared = isDue ? this.#prepare(target, now) : undefined
+    this.#permitWish = unprepared === undefined ? verdict.permit : null
+    const waits = unprepared ?? (verdict.go ? undefined : verdict)
+    if (waits !== undefined) {
+      this.#reason = waits.reason
+      return now + (earlier(waits.inMs, verdict.go ? undefined : verdict.inMs) ?? Number.POSITIVE_INFINITY)
     }
     const copy = this.#copy ?? (this.state.current === null ? undefined : this.#newCopy(target))
     const attempt = copy?.attempt ?? this.state.attempts + 1
@@ -344,8 +379,27 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     const past = this.pastOf(target.version)
     const future = this.#futures.loaded()
     this.#warmPast = past
-    this.run({ command: 'warm', object: this.state.object, attempt, version: target.version, past, future })
+    const { object } = this.state
+    this.run({ command: 'warm', object, attempt, version: target.version, past, future, ...this.#inPlace })
     return Number.POSITIVE_INFINITY
+  }
+
+  /** Takes the steps that come before the request for a permit. Returns what it waits for; undefined if all of them are done. */
+  #prepare(target: LineageVersion, now: number): Pick<Wait, 'reason' | 'inMs'> | undefined {
+    if (!this.#isCopied(target))
+      return { reason: this.#inPlace.inPlace === undefined ? COPYING : CHECKING, inMs: undefined }
+    const copy = this.#copy
+    return copy === undefined ? undefined : this.server?.awaitTurn(target, copy.attempt, now)
+  }
+
+  /** A server without a migration keeps the directory that it has (X3). */
+  get #inPlace(): { inPlace?: number } {
+    const { current, object, phase } = this.state
+    if (this.server === undefined || current === null || !('entry' in phase)) return {}
+    const schema = this.host.log.schemaOf(phase.entry)
+    const target = schema.at(object, phase.target)
+    if (target === undefined || findServer(target.upgrade) === undefined) return {}
+    return schema.wayTo(object, target, current.entry)?.transform === null ? { inPlace: current.attempt } : {}
   }
 
   // ---- the copy of its state
@@ -372,7 +426,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   #orderCopy(copy: StateCopy, { version }: LineageVersion): void {
     const [{ object }, { attempt }] = [this.state, copy]
     this.#preparation = { name: 'copying', copy }
-    this.run({ command: 'copy', object, attempt, version, future: this.#futures.loaded() })
+    this.run({ command: 'copy', object, attempt, version, future: this.#futures.loaded(), ...this.#inPlace })
   }
 
   /** Drops a copy that cannot become the state of the next version, and has one go on that was made for an attempt which did not begin. */
@@ -434,23 +488,47 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   #onWarm(event: Done, now: number): void {
     if (this.state.phase.name !== 'warming' || event.attempt !== this.state.phase.attempt) return
     if (!event.ok) return this.#unsuccessful(event, now)
+    const target = this.#confirmTarget(now)
+    if (target === undefined) return this.#waitAgain()
+    // How long the pause will be, if the host expects a long one.
+    if (event.reason !== '' && this.isServing) this.reason = event.reason
+    if (this.server?.askHooks(target, event.attempt, now) !== true) return this.#stopCurrent(now)
+    this.#preparation = { name: 'handing over', copy: this.#copy }
+  }
+
+  #onHook(event: Done, now: number): void {
+    const isStopping = this.#preparation.name === 'handing over' && this.#attempt().attempt === event.attempt
+    const outcome = this.server?.onHook(event, isStopping, now)
+    if (!isStopping || outcome === 'pending') return
+    // A hook may take a while, and a hand-over may leave another member not ready.
+    if (outcome === 'stop' && this.#confirmTarget(now) !== undefined) this.#stopCurrent(now)
+    else this.#waitAgain()
+  }
+
+  /** The version of this attempt, if the object may still stop for it. */
+  #confirmTarget(now: number): LineageVersion | undefined {
+    const { target } = chooseTarget(this.state, this.host, now)
+    return target?.entry.hash === this.#attempt().entry && this.#decision.mayBegin(target, now) ? target : undefined
+  }
+
+  #waitAgain(): void {
     const { target, entry, attempt } = this.#attempt()
-    const wanted = chooseTarget(this.state, this.host, now).target
-    const lapsed = wanted?.entry.hash !== entry || !this.#decision.mayBegin(wanted, now)
-    if (lapsed) {
-      const copy = this.#copy
-      this.persistState(enter(this.state, { name: 'waiting', target, entry }))
-      if (copy === undefined) return this.#abandon(attempt)
-      // It is of use when the conditions hold again.
-      this.#preparation = { name: 'due', copy }
-      return
-    }
+    const copy = this.#copy
+    this.persistState(enter(this.state, { name: 'waiting', target, entry }))
+    if (copy === undefined) return this.#abandon(attempt)
+    // It is of use when the conditions hold again. A server's attempt without a migration is still complete.
+    this.#preparation = { name: this.#inPlace.inPlace === undefined ? 'due' : 'copied', copy }
+  }
+
+  #stopCurrent(now: number): void {
+    const { target, entry, attempt } = this.#attempt()
     const { isServing } = this
     this.#preparation = UNPREPARED
     this.#current.stop()
+    this.server?.onStopped('', now)
+    // The next transition makes this durable.
+    if (this.server !== undefined && this.state.current !== null) this.state = { ...this.state, awaitsReady: true }
     if (isServing) {
-      // How long the pause will be, if the host expects a long one.
-      if (event.reason !== '') this.reason = event.reason
       this.persistState({ ...enter(this.state, { name: 'draining', target, entry, attempt }), before: null })
       this.run({ command: 'drain', object: this.state.object, boundMs: this.host.drainMs })
       return
@@ -494,7 +572,22 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     const { target, attempt } = this.#attempt()
     const { current, futures, object } = this.state
     const from = current === null ? null : { attempt: current.attempt, version: current.version, future: futures }
-    this.run({ command: 'transform', object, attempt, version: target, from, ...this.#adopted })
+    this.run({ command: 'transform', object, attempt, version: target, from, ...this.#adopted, ...this.#inPlace })
+  }
+
+  #prove(): void {
+    const { target: version, attempt } = this.#attempt()
+    this.persistState(enter(this.state, { ...this.#attempt(), name: 'proving' }))
+    const [past, future] = [this.pastOf(version), this.#rebased(version)]
+    this.run({ command: 'prove', object: this.state.object, attempt, version, past, future, ...this.#inPlace })
+  }
+
+  #commit(now: number): void {
+    const { target, attempt } = this.#attempt()
+    this.#current.onCommitted([...new Set([...this.#warmPast, ...this.pastOf(target)])])
+    this.persistState(commit(this.state, this.#inPlace.inPlace))
+    this.#onVersion(now)
+    this.run({ command: 'serve', object: this.state.object, attempt, version: target })
   }
 
   /** A step failed: through the version, which is then remembered, or through the node, which retries later (L12). */
@@ -603,6 +696,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   }
   empty(): void {
     const { object, attempts, current } = this.state
+    this.server = undefined
     this.persistState({ ...emptyObject(object), attempts })
     this.#current.stop()
     this.#abandon(current!.attempt)
@@ -612,7 +706,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
 
   #onStarted(event: Done, now: number): void {
     if (this.service !== 'starting' || event.attempt !== this.state.current?.attempt) return
-    if (!event.ok) return this.#current.onFailed(event, now)
+    if (!event.ok) return this.#onFailed(event, now)
     this.#futures.onStarted(event.stale ?? [])
     this.#serving(now)
   }

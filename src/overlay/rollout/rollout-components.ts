@@ -11,8 +11,10 @@ import type { ClockSkew } from '../gossip/clock-skew.ts'
 import type { Gossip } from '../gossip/gossip-components.ts'
 import type { PeerHistory } from '../gossip/peer-history.ts'
 import type { Membership } from '../membership/membership.ts'
+import { type AnnexFields, changedFields, type FinishStep, NO_FIELDS } from '../protocol/annex.ts'
 import type { Outbox } from '../protocol/outbox.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
+import { isWrittenOff, type PeerRecord } from '../protocol/record.ts'
 import { AdoptedClasses } from './adoptions.ts'
 import { Callees } from './callees.ts'
 import { CustomSchedules } from './custom-schedules.ts'
@@ -20,6 +22,15 @@ import { Departure } from './departure.ts'
 import { Guards } from './guard-evidence.ts'
 import { LocalConditions } from './local-conditions.ts'
 import { OwnPermit } from './own-permit.ts'
+
+/** Another member of the cluster that a server of this peer belongs to. */
+export interface FellowMember {
+  readonly peer: string
+  /** Undefined if it has sent none. */
+  readonly record: PeerRecord | undefined
+  readonly annex: AnnexFields
+  readonly isConnected: boolean
+}
 
 export class ObjectHost {
   readonly guards: Guards
@@ -118,6 +129,37 @@ export class ObjectHost {
   /** Whether an upgrade needs no permit though its schedule names one: there is no member to ask. */
   get isPermitNeedless(): boolean {
     return this.#observing().permit.isNeedless
+  }
+
+  /** Whether this peer knows other peers, but belongs to no group. */
+  get lacksGroup(): boolean {
+    return this.#context.group === null && !this.#observing().#membership.isAlone
+  }
+
+  /** The other members of the newest roster that are not excluded. Without a roster: the known peers of the same group that host the object. */
+  fellowMembers(object: string): FellowMember[] {
+    const { self, group, statements } = this.#context
+    const { view } = this.#observing().#gossip
+    const roster = group === null ? undefined : statements.roster(group, statements.newestRoster(group))
+    const isFellow = (record: PeerRecord): boolean =>
+      record.group === group && object in record.objects && !isWrittenOff(record, statements)
+    const peers =
+      roster?.members.filter((peer) => !statements.excluded(roster.group, peer, roster.number)) ??
+      view.all().flatMap(({ record }) => (isFellow(record) ? [record.peer] : []))
+    return peers
+      .filter((peer) => peer !== self)
+      .map((peer) => ({
+        peer,
+        record: view.get(peer),
+        annex: view.annexes.get(peer)?.annex ?? NO_FIELDS,
+        isConnected: this.#context.isConnected(peer)
+      }))
+  }
+
+  /** Says in this peer's annex how far a server is with `upstart finish`. */
+  publishFinish(object: string, step: FinishStep): void {
+    const { annex } = this.#context
+    this.#context.annex = changedFields(annex, { finish: { ...annex.finish, [object]: step } })
   }
 
   /** Why an object does not begin a version before another class has upgraded (S49); undefined: it need not wait. */

@@ -14,7 +14,7 @@ import { UpgradeLog } from '../../../src/upgrade/log.ts'
 
 const OBJECT = 'Av1'
 const NULL = Encoded.of(null)
-type Told = Extract<Event, { type: 'done' | 'died' | 'copy-lost' }>
+type Told = Extract<Event, { type: 'done' | 'died' | 'copy-lost' | 'readiness' }>
 
 /** A process that does what it is told at once, and dies when a test says so. */
 class Process implements ObjectProcess {

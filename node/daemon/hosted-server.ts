@@ -1,0 +1,109 @@
+/**
+ * What the supervisor needs in order to run one object as a server (SPEC X): its processes, its attempts, its hooks, and the ports that the
+ * peer holds for it across all versions. Peers without servers do not load this module.
+ */
+import type { Event, HostCommand } from '../../src/overlay/protocol/events.ts'
+import { findServer, type HookName } from '../../src/upgrade/server.ts'
+import type { Schema } from '../../src/upgrade/version-schema.ts'
+import type { Host } from '../host/host.ts'
+import type { Log } from '../host/log-throttle.ts'
+import { HeldPorts, type HeldPortsInit } from '../server/held-ports.ts'
+import { openInspection, type ServerVersion } from '../server/server-channel.ts'
+import { ServerProcess } from '../server/server-process.ts'
+import { type BundlePath, currentLink } from './chain-plan.ts'
+import type { Running } from './object-service.ts'
+import { ServerAttempt } from './server-attempt.ts'
+import type { Attempt, UpgradeAttempt } from './upgrade-attempt.ts'
+
+export interface HostedServerInit {
+  object: string
+  host: Host
+  peer: string
+  group: string | null
+  ports: HeldPortsInit
+  schema(version: number): Schema
+  bundlePath: BundlePath
+  directoryOf(attempt: number): string
+  isRollingOut(): boolean
+  log: Log
+  post(event: Extract<Event, { type: 'readiness' }>): void
+}
+
+export type HookCommand = Extract<HostCommand, { command: 'leader' | 'hand-over' | 'finish' }>
+
+/** Each command's hook, and the exit code with which the hook answers "no". 75 is EX_TEMPFAIL of sysexits.h. */
+const HOOK_OF: Readonly<Record<HookCommand['command'], [name: HookName, no: number]>> = {
+  leader: ['leader', 1],
+  'hand-over': ['beforeStop', 75],
+  finish: ['finish', 75]
+}
+
+export class HostedServer {
+  readonly ports: HeldPorts
+  readonly #init: HostedServerInit
+
+  constructor(init: HostedServerInit) {
+    this.#init = init
+    this.ports = new HeldPorts(init.ports)
+  }
+
+  /** @param isCommitted false while the version may still be discarded */
+  async warm(version: number, attemptDirectory: string, isCommitted: boolean): Promise<ServerProcess> {
+    const { object, isRollingOut, post } = this.#init
+    return await ServerProcess.warm({
+      ...(await this.#describe(version, attemptDirectory)),
+      server: this.#constraint(version),
+      isCommitted,
+      ports: this.ports,
+      isRollingOut,
+      onReadiness: (readiness) => post({ type: 'readiness', object, version, ...readiness })
+    })
+  }
+
+  /** @param state the attempt that migrates the data, or the number of the attempt whose directory is kept */
+  beginAttempt(number: number, version: number, state: UpgradeAttempt | number): ServerAttempt {
+    const { directoryOf } = this.#init
+    const { ports = [], leader, beforeStop } = this.#constraint(version)
+    return new ServerAttempt({
+      number,
+      state:
+        typeof state === 'number'
+          ? { inPlace: state, warm: () => this.warm(version, directoryOf(state), false) }
+          : { migration: state },
+      checkPorts: ({ process }) => this.ports.check(ports, async () => (await process.pids?.()) ?? []),
+      openHooks:
+        leader === true || beforeStop === true
+          ? async (old, staged) =>
+              openInspection(await this.#describe(version, directoryOf(old.attempt)), 'hooks', staged)
+          : undefined
+    })
+  }
+
+  /** @returns the fields of the command's `done` event */
+  async runHook(
+    { command, attempt }: HookCommand,
+    running: Running | undefined,
+    next: Attempt | undefined
+  ): Promise<{ ok: boolean; declined: boolean; reason: string }> {
+    const [name, no] = HOOK_OF[command]
+    const run = () => {
+      if (running === undefined) throw new Error('the server is not running')
+      if (command === 'finish' && running.process instanceof ServerProcess) return running.process.finish()
+      if (next instanceof ServerAttempt && next.number === attempt) return next.runHook(running, name)
+      throw new Error('the attempt was abandoned')
+    }
+    const { code, text } = await run()
+    return { ok: code === 0, declined: code === no, reason: code === 0 ? '' : text }
+  }
+
+  #constraint(version: number) {
+    return findServer(this.#init.schema(version).at(this.#init.object, version)?.upgrade)!
+  }
+
+  async #describe(version: number, attemptDirectory: string): Promise<ServerVersion> {
+    const { object, host, peer, group, schema, bundlePath, log } = this.#init
+    const { module, className } = await currentLink(schema(version), object, version, bundlePath)
+    const needs = schema(version).at(object, version)?.upgrade.needs
+    return { host, object, className, peer, group, version, module: module!, attemptDirectory, needs, log }
+  }
+}

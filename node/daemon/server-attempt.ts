@@ -1,0 +1,135 @@
+/**
+ * One attempt to upgrade to a version of a server, until its commit (SPEC X3, X7). Everything that can be found out while the old version
+ * runs is found out then: whether the ports are free, and, if the data stays in place, whether `check` passes.
+ *
+ * An attempt with a migration makes its new state like any other attempt. One without a migration has no directory of its own.
+ */
+import type { HookName } from '../../src/upgrade/server.ts'
+import { NotStarted, type ObjectProcess } from '../host/host.ts'
+import type { HookResult } from '../server/hook.ts'
+import type { ServerChannel } from '../server/server-channel.ts'
+import type { StagedFiles } from '../server/server-files.ts'
+import type { ServerProcess } from '../server/server-process.ts'
+import type { Running } from './object-service.ts'
+import type { Attempt, OldState, UpgradeAttempt, Versions } from './upgrade-attempt.ts'
+
+export interface ServerAttemptInit {
+  number: number
+  /** How the new state is made: by an ordinary attempt, or not at all, because the directory of an earlier attempt is kept. */
+  state: { migration: UpgradeAttempt } | { inPlace: number; warm(): Promise<ServerProcess> }
+  /** Why the ports of the new version could not be used; undefined if they can. */
+  checkPorts(old: Running): Promise<string | undefined>
+  /** Starts the process for `leader` and `beforeStop`; undefined if the version has neither. */
+  openHooks: ((old: Running, staged: StagedFiles | undefined) => Promise<ServerChannel>) | undefined
+}
+
+export class ServerAttempt implements Attempt {
+  readonly number: number
+  readonly stateNumber: number
+  readonly #init: ServerAttemptInit
+  readonly #migration: UpgradeAttempt | undefined
+  #warming: Promise<ServerProcess> | undefined
+  #process: ServerProcess | undefined
+  #hooks: Promise<ServerChannel> | undefined
+  #isAbandoned = false
+
+  constructor(init: ServerAttemptInit) {
+    const { number, state } = init
+    this.number = number
+    this.stateNumber = 'inPlace' in state ? state.inPlace : number
+    this.#init = init
+    this.#migration = 'migration' in state ? state.migration : undefined
+  }
+
+  get process(): ObjectProcess | undefined {
+    return this.#migration?.process ?? this.#process
+  }
+  get hasTransform(): boolean {
+    return this.#migration?.hasTransform ?? true
+  }
+
+  async copy(old: Running | undefined, future: readonly number[]): Promise<void> {
+    await this.#prepare(old)
+    await this.#migration?.copy(old, future)
+  }
+
+  async warm(old: Running | undefined, versions: Versions, future: readonly number[]): Promise<number> {
+    await this.#prepare(old)
+    return (await this.#migration?.warm(old, versions, future)) ?? 0
+  }
+
+  async #prepare(old: Running | undefined): Promise<void> {
+    const obstacle = old === undefined ? undefined : await this.#init.checkPorts(old)
+    // The host is at fault, not the version, so the core tries again later.
+    if (obstacle !== undefined) throw new NotStarted(obstacle)
+    const staged = await this.#stageInPlace()
+    if (old !== undefined && this.#init.openHooks !== undefined) await this.#openHooks(old, staged)
+  }
+
+  async #stageInPlace(): Promise<StagedFiles | undefined> {
+    const { state } = this.#init
+    if ('migration' in state) return undefined
+    this.#checkWanted()
+    this.#warming ??= state.warm()
+    const process = await this.#warming
+    if (this.#process === undefined)
+      // A process that was killed while it waited for its turn must not be committed to.
+      void process.ended.then(() => {
+        this.#warming = this.#process = undefined
+      })
+    this.#process = process
+    this.#checkWanted()
+    return await process.prepare()
+  }
+
+  #openHooks(old: Running, staged: StagedFiles | undefined): Promise<ServerChannel> {
+    this.#checkWanted()
+    if (this.#hooks !== undefined) return this.#hooks
+    const forget = (): void => {
+      this.#hooks = undefined
+    }
+    this.#hooks = this.#init.openHooks!(old, staged)
+    this.#hooks.then(({ hosted }) => hosted.ended).then(forget, forget)
+    return this.#hooks
+  }
+
+  /** Runs a hook of the new version against the old one. */
+  async runHook(old: Running, name: HookName): Promise<HookResult> {
+    const channel = await this.#openHooks(old, await this.#stageInPlace())
+    return await channel.run(name)
+  }
+
+  async copyLast(): Promise<void> {
+    await this.#migration?.copyLast()
+  }
+
+  async transform(from: OldState): Promise<void> {
+    await this.#migration?.transform(from)
+  }
+
+  async prove(versions: Versions): Promise<void> {
+    await this.#stageInPlace()
+    await this.#migration?.prove(versions)
+  }
+
+  interrupt(): void {
+    this.#isAbandoned = true
+    this.#migration?.interrupt()
+    // A check may hang, and the command that waits for it has to end.
+    void this.process?.kill('the attempt was abandoned')
+  }
+
+  async end(): Promise<void> {
+    this.interrupt()
+    const ended = this.#warming?.then((process) => process.kill('the attempt was abandoned'))
+    await Promise.allSettled([ended, this.#migration?.end(), this.endHooks()])
+  }
+
+  async endHooks(): Promise<void> {
+    await Promise.allSettled([this.#hooks?.then(({ hosted }) => hosted.kill('its attempt is over'))])
+  }
+
+  #checkWanted(): void {
+    if (this.#isAbandoned) throw new Error('the attempt was abandoned')
+  }
+}

@@ -1,0 +1,211 @@
+/**
+ * The `ports` of a server (SPEC X10): TCP listeners of the peer, whose connections are passed on to the server byte for byte.
+ *
+ * The listeners outlive the server's processes. From the moment when one process is told to stop until the next one is ready, new
+ * connections are accepted and wait. Nothing is read from a connection that waits, so no request is ever sent twice.
+ */
+import { createServer, type Server, type Socket } from 'node:net'
+import { holdersOf, isPortTaken } from '../os/listening-ports.ts'
+import { obstacle } from '../os/system-errors.ts'
+import { forward } from './forwarding.ts'
+
+export type PortPairs = readonly (readonly [outer: number, inner: number])[]
+
+export interface HeldPortsInit {
+  /** Where to listen; empty means loopback. */
+  addresses: readonly string[]
+  /** The longest wait of a connection, ms. */
+  waitMs: number
+  /** A connection that waited too long was closed, or the server did not accept one. */
+  failed?(reason: string): void
+}
+
+/** A server that runs but is not ready gets its connections after this long, ms. It may lack a quorum, and an operator must reach it. */
+const UNREADY_MS = 10_000
+/** Connections younger than this when the server is about to stop probably carry a single request, so they get this long to finish, ms. */
+const SHORT_MS = 500
+/** Each waiting connection takes a file descriptor, which the peer also needs for its own work. */
+const MAX_WAITING = 4096
+const LOOPBACK = ['127.0.0.1', '::1']
+/** Error codes of a host without IPv6. */
+const NO_IPV6: ReadonlySet<unknown> = new Set(['EADDRNOTAVAIL', 'EAFNOSUPPORT'])
+
+export class HeldPorts {
+  readonly #init: HeldPortsInit
+  /** Port of the peer → port of the server. */
+  #wanted = new Map<number, number>()
+  /** By "address port". */
+  readonly #listeners = new Map<string, { port: number; server: Server }>()
+  /** Each with the port that it came to, and the timer that closes it. */
+  readonly #waiting = new Map<Socket, { port: number; timer: NodeJS.Timeout }>()
+  /** Connections that are passed on, with the time at which that began. */
+  readonly #passed = new Map<Socket, number>()
+  #isHolding = true
+  #unreadyTimer: NodeJS.Timeout | undefined
+  #onClosed: (() => void) | undefined
+
+  constructor(init: HeldPortsInit) {
+    this.#init = init
+  }
+
+  /**
+   * Why a version with these ports could not serve; undefined if it can. Called while the old version runs.
+   * @param ownPids lists the processes of the old version, whose ports will be free
+   */
+  async check(pairs: PortPairs, ownPids: () => Promise<number[]>): Promise<string | undefined> {
+    const isOwn = async (port: number): Promise<boolean> => {
+      const [holders, own] = [holdersOf(port), await ownPids()]
+      return holders.length > 0 && holders.every(({ pid }) => own.includes(pid))
+    }
+    const held = new Set([...this.#listeners.values()].map(({ port }) => port))
+    for (const [outer, inner] of pairs) {
+      if (!held.has(inner) && (await isPortTaken(inner)) && !(await isOwn(inner)))
+        return `port ${inner}, which the server needs, is in use${describeHolder(inner)}; free that port`
+      for (const address of held.has(outer) ? [] : this.#addresses) {
+        const server = createServer()
+        const error = await this.#listen(server, address, outer)
+        if (server.listening) await new Promise((resolve) => server.close(resolve))
+        if (error !== undefined && !(error.code === 'EADDRINUSE' && (await isOwn(outer))))
+          return describeFailure(error, address, outer)
+      }
+    }
+    return undefined
+  }
+
+  /** Listens on exactly these ports. A port that cannot be opened is reported by `reopen`. */
+  async open(pairs: PortPairs): Promise<void> {
+    this.#wanted = new Map(pairs)
+    for (const [key, { port, server }] of this.#listeners) {
+      if (this.#wanted.has(port)) continue
+      server.close()
+      this.#listeners.delete(key)
+    }
+    for (const [client, { port }] of this.#waiting) if (!this.#wanted.has(port)) client.destroy()
+    await this.reopen()
+  }
+
+  /** Opens the listeners that are missing. Returns why one of them cannot be opened; undefined if all are open. */
+  async reopen(): Promise<string | undefined> {
+    for (const port of this.#wanted.keys())
+      for (const address of this.#addresses) {
+        const key = `${address} ${port}`
+        if (this.#listeners.has(key)) continue
+        const options = { pauseOnConnect: true, allowHalfOpen: true, noDelay: true }
+        const server = createServer(options, (client) => this.#accept(client, port))
+        this.#listeners.set(key, { port, server })
+        const error = await this.#listen(server, address, port)
+        if (error === undefined) continue
+        this.#listeners.delete(key)
+        return describeFailure(error, address, port)
+      }
+    return undefined
+  }
+
+  get #addresses(): readonly string[] {
+    return this.#init.addresses.length === 0 ? LOOPBACK : this.#init.addresses
+  }
+
+  #listen(server: Server, host: string, port: number): Promise<NodeJS.ErrnoException | undefined> {
+    return new Promise((resolve) => {
+      server.on('error', (error: NodeJS.ErrnoException) => {
+        // At the limit on open files `accept` fails, and the listener goes on.
+        if (server.listening) this.#init.failed?.(`port ${port} did not accept a connection: ${obstacle(error)}`)
+        const isOptional = this.#init.addresses.length === 0 && host === '::1' && NO_IPV6.has(error.code)
+        resolve(isOptional ? undefined : error)
+      })
+      server.listen({ host, port, ipv6Only: true, backlog: MAX_WAITING }, () => resolve(undefined))
+    })
+  }
+
+  #accept(client: Socket, port: number): void {
+    client.on('error', () => client.destroy())
+    if (!this.#isHolding) return this.#pass(client, port)
+    const refuse = (why: string): void => {
+      this.#init.failed?.(`a connection to port ${port} was closed, because ${why}`)
+      client.resetAndDestroy()
+    }
+    if (this.#waiting.size >= MAX_WAITING) return refuse('too many connections wait for the server')
+    const timer = setTimeout(refuse, this.#init.waitMs, 'the server did not start in time')
+    this.#waiting.set(client, { port, timer })
+    client.once('close', () => {
+      clearTimeout(timer)
+      this.#waiting.delete(client)
+    })
+  }
+
+  #pass(client: Socket, port: number): void {
+    const inner = this.#wanted.get(port)!
+    const passed = forward(client, inner, (error) =>
+      this.#init.failed?.(`the server did not accept a connection on port ${inner}: ${obstacle(error)}`)
+    )
+    this.#passed.set(passed, performance.now())
+    passed.once('close', () => {
+      this.#passed.delete(passed)
+      this.#onClosed?.()
+    })
+  }
+
+  /** New connections wait from now on. */
+  hold(): void {
+    clearTimeout(this.#unreadyTimer)
+    this.#unreadyTimer = undefined
+    this.#isHolding = true
+  }
+
+  /** Gives connections that have just been opened a moment to finish. Connections of a pool stay open, and the server closes them. */
+  async settle(): Promise<void> {
+    const since = performance.now() - SHORT_MS
+    const young = [...this.#passed].flatMap(([client, openedAt]) => (openedAt > since ? [client] : []))
+    if (young.length === 0) return
+    const settled = Promise.withResolvers<void>()
+    const timer = setTimeout(settled.resolve, SHORT_MS)
+    this.#onClosed = () => {
+      if (!young.some((client) => this.#passed.has(client))) settled.resolve()
+    }
+    await settled.promise
+    clearTimeout(timer)
+    this.#onClosed = undefined
+  }
+
+  /** A new process of the server runs, and is not ready yet. */
+  onStarted(): void {
+    const releaseIfListening = async (): Promise<void> => {
+      const listens = await Promise.all([...this.#wanted.values()].map(isPortTaken))
+      if (this.#unreadyTimer !== timer || !this.#isHolding) return
+      if (listens.includes(true)) this.release()
+      else timer.refresh()
+    }
+    const timer = setTimeout(() => void releaseIfListening().catch(() => timer.refresh()), UNREADY_MS).unref()
+    this.#unreadyTimer = timer
+  }
+
+  /** Passes the waiting connections on, in the order of their arrival, and new ones at once. */
+  release(): void {
+    clearTimeout(this.#unreadyTimer)
+    this.#isHolding = false
+    for (const [client, { port, timer }] of this.#waiting) {
+      clearTimeout(timer)
+      if (!client.destroyed) this.#pass(client, port)
+    }
+    this.#waiting.clear()
+  }
+
+  /** Closes all listeners and connections. `open` may follow. */
+  async close(): Promise<void> {
+    this.hold()
+    for (const client of this.#passed.keys()) client.destroy()
+    await this.open([])
+  }
+}
+
+function describeHolder(port: number): string {
+  const [holder] = holdersOf(port)
+  return holder === undefined ? '' : ` by ${holder.name} (process ${holder.pid})`
+}
+
+function describeFailure(error: NodeJS.ErrnoException, address: string, port: number): string {
+  const problem = `the peer cannot listen on port ${port} of ${address}`
+  if (error.code === 'EADDRINUSE') return `${problem}, because it is in use${describeHolder(port)}; free that port`
+  if (error.code === 'EACCES') return `${problem}; allow it with: sysctl -w net.ipv4.ip_unprivileged_port_start=${port}`
+  return `${problem}: ${obstacle(error)}; correct its --ports-address`
+}

@@ -1,0 +1,63 @@
+/** Runs the `ready` hook of a server for as long as the server runs, and reports changes (SPEC X4). A failure never restarts the server. */
+import { setTimeout as delay } from 'node:timers/promises'
+import type { HookResult } from './hook.ts'
+
+export interface Readiness {
+  ready: boolean
+  /** The server has not been ready for longer than expected, or the hook cannot run. */
+  overdue: boolean
+  reason: string
+}
+
+export interface ReadinessWatchInit {
+  probe(): Promise<HookResult>
+  report(readiness: Readiness): void
+  isRollingOut(): boolean
+  /** How long the author allows the server to become ready after its start, ms. */
+  startMs: number
+  signal: AbortSignal
+}
+
+/** While the server is not ready, the pause between probes is this share of the time that it has taken so far. */
+const PAUSE_SHARE = 0.1
+const [SHORTEST_PAUSE_MS, LONGEST_PAUSE_MS] = [20, 1_000]
+/** The interval between probes of a ready server outside of roll-outs, ms. */
+const QUIET_MS = 5_000
+/** A server that was ready may be not ready for this long before that is a fault, ms. Elections take less. */
+const LAPSE_MS = 10_000
+/** A mere change of the hook's output is reported at most this often, because it is sent to other peers, ms. */
+const OUTPUT_MS = 2_000
+
+/** Resolves when `signal` is aborted. */
+export async function watchReadiness({
+  probe,
+  report,
+  isRollingOut,
+  startMs,
+  signal
+}: ReadinessWatchInit): Promise<void> {
+  let last: Readiness = { ready: false, overdue: false, reason: '' }
+  let [unreadySince, allowedMs, reportedAt] = [performance.now(), startMs, performance.now()]
+  const pause = (ms: number): Promise<void> => delay(ms, undefined, { ref: false })
+  while (!signal.aborted) {
+    const { code, hasRun, text } = await probe().catch((error: Error) => ({
+      code: null,
+      hasRun: true,
+      text: error.message
+    }))
+    if (signal.aborted) return
+    const [now, ready] = [performance.now(), code === 0]
+    if (last.ready) [unreadySince, allowedMs] = [now, LAPSE_MS]
+    const overdue = !ready && (!hasRun || now - unreadySince >= allowedMs)
+    const reason = ready ? '' : text
+    if (ready !== last.ready || overdue !== last.overdue || (reason !== last.reason && now - reportedAt >= OUTPUT_MS)) {
+      last = { ready, overdue, reason }
+      reportedAt = now
+      report(last)
+    }
+    if (!ready) await pause(Math.min(LONGEST_PAUSE_MS, Math.max(SHORTEST_PAUSE_MS, PAUSE_SHARE * (now - unreadySince))))
+    else
+      do await pause(LONGEST_PAUSE_MS)
+      while (!isRollingOut() && performance.now() - now < QUIET_MS)
+  }
+}

@@ -1,0 +1,106 @@
+/** The daemon's side of a hosted process that runs `server-main.ts`. Its responses are validated, like those of all hosted code. */
+import { z } from 'zod'
+import type { Needs } from '../../src/upgrade/permissions.ts'
+import { HOOKS, type HookName } from '../../src/upgrade/server.ts'
+import { within } from '../host/deadlines.ts'
+import type { Host } from '../host/host.ts'
+import type { HostedProcess } from '../host/hosted-process.ts'
+import { MAX_ERROR_LENGTH } from '../host/ipc.ts'
+import type { Log } from '../host/log-throttle.ts'
+import type { HookResult } from './hook.ts'
+import type { StagedFiles } from './server-files.ts'
+import type { ServerFacts, ServerPlan } from './server-runtime.ts'
+
+/** One version of a server on this peer, with the directory of its data. */
+export interface ServerVersion extends ServerPlan {
+  host: Host
+  object: string
+  className: string
+  needs: Needs | undefined
+  log: Log
+}
+
+/** Time for hooks whose limit does not follow from the recipe, ms. */
+const PROBE_MS = 10_000
+const HAND_OVER_MS = 60_000
+const FINISH_MS = 24 * 3_600_000
+/** Time for the hosted process itself, in addition to the time of what it runs, ms. */
+export const MARGIN_MS = 10_000
+
+const factsSchema = z.strictObject({ hooks: z.array(z.enum(HOOKS)), startMs: z.int().min(0), stopMs: z.int().min(0) })
+const stagedSchema = z.strictObject({
+  unpacked: z.string().nullable(),
+  kept: z.array(z.string()),
+  removed: z.array(z.string())
+})
+const resultSchema = z.strictObject({ code: z.int().nullable(), hasRun: z.boolean(), text: z.string().max(1000) })
+
+export class ServerChannel {
+  readonly hosted: HostedProcess
+  readonly facts: ServerFacts
+
+  private constructor(hosted: HostedProcess, facts: ServerFacts) {
+    this.hosted = hosted
+    this.facts = facts
+  }
+
+  /**
+   * @param access `server` can write to the data. `hooks` can only read it, and `check` has no network either.
+   * @param exited the server has exited without being asked to
+   */
+  static async open(
+    { host, object, className, needs, log, peer, group, version, module, attemptDirectory }: ServerVersion,
+    access: 'server' | 'hooks' | 'check',
+    exited: (reason: string, isKilled: boolean) => void = () => undefined
+  ): Promise<ServerChannel> {
+    if (host.startServer === undefined) throw new Error('this host cannot run servers')
+    const plan: ServerPlan = { peer, group, version, module, attemptDirectory }
+    const { network: _, ...files } = needs ?? {}
+    const [hosted, facts] = await host.startServer({
+      object,
+      title: `${access === 'server' ? '' : `${access} of `}${className}@${plan.version}`,
+      plan,
+      isWriting: access === 'server',
+      needs: access === 'check' ? files : needs,
+      log,
+      handlers: { exited: ([reason, isKilled]) => exited(String(reason).slice(0, MAX_ERROR_LENGTH), isKilled === true) }
+    })
+    return new ServerChannel(hosted, factsSchema.parse(facts))
+  }
+
+  async stage(): Promise<StagedFiles> {
+    return stagedSchema.parse(await this.hosted.conversation.request('stage'))
+  }
+
+  async inspect(staged: StagedFiles | undefined): Promise<void> {
+    await this.hosted.conversation.request('inspect', staged ?? null)
+  }
+
+  async run(name: HookName): Promise<HookResult> {
+    const limits: Partial<Record<HookName, number>> = {
+      check: this.facts.startMs,
+      beforeStop: HAND_OVER_MS,
+      finish: FINISH_MS
+    }
+    const timeoutMs = limits[name] ?? PROBE_MS
+    const late = () => new Error(`the process that runs the "${name}" hook does not respond`)
+    const request = this.hosted.conversation.request('run', name, timeoutMs)
+    return resultSchema.parse(await within(request, timeoutMs + MARGIN_MS, late))
+  }
+}
+
+/** A process that runs hooks before the commit, in a read-only view. @param staged undefined if the files are not unpacked yet */
+export async function openInspection(
+  version: ServerVersion,
+  access: 'hooks' | 'check',
+  staged: StagedFiles | undefined
+): Promise<ServerChannel> {
+  const channel = await ServerChannel.open(version, access)
+  try {
+    await channel.inspect(staged)
+    return channel
+  } catch (error) {
+    await channel.hosted.kill('its view could not be made')
+    throw error
+  }
+}

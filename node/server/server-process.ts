@@ -1,0 +1,192 @@
+/**
+ * A server as the daemon's supervisor sees it (SPEC X2 to X4). It has the life of any object's process, with one difference that the whole
+ * design rests on: `start` does not start the server. It only prepares and checks the version, and may fail back to the old one. The server
+ * itself runs from `serve` on, which follows the commit, so no client and no other member ever sees state that could be discarded.
+ */
+import { CallError } from '../../src/errors.ts'
+import type { ServerConstraint } from '../../src/schedule/schedule.ts'
+import { within } from '../host/deadlines.ts'
+import { NotStarted, type ObjectProcess, type Started } from '../host/host.ts'
+import type { HeldPorts } from './held-ports.ts'
+import type { HookResult } from './hook.ts'
+import { type Readiness, watchReadiness } from './readiness-watch.ts'
+import { MARGIN_MS, openInspection, ServerChannel, type ServerVersion } from './server-channel.ts'
+import type { StagedFiles } from './server-files.ts'
+
+export interface ServerProcessInit extends ServerVersion {
+  server: ServerConstraint
+  /** False while the version may still be discarded. Only then does `start` run its check. */
+  isCommitted: boolean
+  /** They belong to the object, and outlive this process. */
+  ports: HeldPorts
+  /** Whether a member of the cluster is upgrading, so that the others depend on recent probes. */
+  isRollingOut(): boolean
+  onReadiness(readiness: Readiness): void
+}
+
+export class ServerProcess implements ObjectProcess {
+  readonly acceptsConnections = false
+  readonly ended: Promise<string>
+  readonly #init: ServerProcessInit
+  readonly #channel: ServerChannel
+  /** Aborted when the server is told to stop, or has exited. */
+  readonly #over = new AbortController()
+  #prepared: Promise<StagedFiles> | undefined
+  #checking: ServerChannel | undefined
+  /** By `performance.now`; undefined until the server has been started. */
+  #launchedAt: number | undefined
+  #wasAlive = false
+  #wasKilled = false
+
+  private constructor(init: ServerProcessInit, channel: ServerChannel) {
+    this.#init = init
+    this.#channel = channel
+    this.ended = channel.hosted.ended.then(async (reason) => {
+      this.#leave()
+      await this.#checking?.hosted.kill('its attempt has ended')
+      return reason
+    })
+  }
+
+  static async warm(init: ServerProcessInit): Promise<ServerProcess> {
+    const channel = await ServerChannel.open(init, 'server', (reason, isKilled) => {
+      process.#wasKilled = isKilled
+      void process.kill(reason)
+    })
+    const process: ServerProcess = new ServerProcess(init, channel)
+    return process
+  }
+
+  get interrupted(): boolean {
+    return this.#wasKilled || this.#channel.hosted.interrupted
+  }
+  get lackedSpace(): boolean {
+    return this.#channel.hosted.lackedSpace
+  }
+  get stopMs(): number {
+    return this.#channel.facts.stopMs
+  }
+
+  pids(): Promise<number[]> {
+    return this.#channel.hosted.pids()
+  }
+
+  async start(): Promise<Started> {
+    if (!this.#init.isCommitted) await this.prepare()
+    return { stale: [] }
+  }
+
+  /** Unpacks the files next to the data and runs `check`, once. @throws Error with the output of a check that fails */
+  prepare(): Promise<StagedFiles> {
+    this.#prepared ??= this.#stageAndCheck()
+    return this.#prepared
+  }
+
+  async #stageAndCheck(): Promise<StagedFiles> {
+    const staged = await this.#channel.stage()
+    if (!this.#channel.facts.hooks.includes('check')) return staged
+    const checking = await openInspection(this.#init, 'check', staged)
+    this.#checking = checking
+    try {
+      if (this.#over.signal.aborted) throw new Error('the attempt was abandoned')
+      const { code, hasRun, text } = await checking.run('check')
+      if (code === 0) return staged
+      // A check that the host has killed or could not start says nothing about the version.
+      throw code === null && !hasRun ? new NotStarted(text) : new Error(text)
+    } finally {
+      await checking.hosted.halt('the check is over')
+    }
+  }
+
+  /** Runs `alive`. @throws NotStarted if a failure must not count towards a restart */
+  async health(): Promise<void> {
+    const { hooks, startMs } = this.#channel.facts
+    if (this.#launchedAt === undefined || this.#over.signal.aborted || !hooks.includes('alive')) return
+    const { code, hasRun, text } = await this.#channel.run('alive')
+    this.#wasAlive ||= code === 0
+    if (code === 0) return
+    if (!hasRun) this.#init.log('the server is not restarted, because its "alive" hook cannot run', { reason: text })
+    const isStarting = !this.#wasAlive && performance.now() < this.#launchedAt + startMs
+    throw !hasRun || isStarting || this.#over.signal.aborted ? new NotStarted(text) : new Error(text)
+  }
+
+  serve(): void {
+    this.#launch().catch((error: Error) => {
+      const reason = `the server could not be started: ${error.message}`
+      return this.#over.signal.aborted ? undefined : this.#channel.hosted.kill(reason, error.name === 'NoSpace')
+    })
+  }
+
+  async #launch(): Promise<void> {
+    const { ports, server, isRollingOut, onReadiness } = this.#init
+    // The new version may want a port for itself that the peer has held until now.
+    await ports.open(server.ports ?? [])
+    if (this.#over.signal.aborted) return
+    await this.#channel.hosted.conversation.request('launch')
+    if (this.#over.signal.aborted) return
+    this.#launchedAt = performance.now()
+    ports.onStarted()
+    const probe = async (): Promise<HookResult> => {
+      const result = await this.#channel.run('ready')
+      const obstacle = result.code === 0 ? await ports.reopen() : undefined
+      return obstacle === undefined ? result : { code: null, hasRun: false, text: obstacle }
+    }
+    const report = (readiness: Readiness): void => {
+      if (readiness.ready) ports.release()
+      onReadiness(readiness)
+    }
+    const { startMs } = this.#channel.facts
+    void watchReadiness({ probe, report, isRollingOut, startMs, signal: this.#over.signal })
+  }
+
+  finish(): Promise<HookResult> {
+    return this.#channel.run('finish')
+  }
+
+  /** The time is the author's, whatever the bound for calls is. */
+  async stop(_boundMs: number, stopped?: () => Promise<void>): Promise<{ cut: number }> {
+    const { hosted } = this.#channel
+    this.#leave()
+    await this.#init.ports.settle()
+    try {
+      const late = () => new Error('its hosted process does not respond')
+      await within(hosted.conversation.request('stop'), this.stopMs + MARGIN_MS, late)
+      await stopped?.()
+    } catch (error) {
+      this.#init.log('the server is killed, because it could not be stopped', { reason: (error as Error).message })
+    }
+    await hosted.halt('the daemon stopped it')
+    return { cut: 0 }
+  }
+
+  async kill(reason = 'the daemon ended it'): Promise<void> {
+    this.#leave()
+    await this.#channel.hosted.kill(reason)
+    await this.ended
+  }
+
+  /** From now on the member counts as down, and new connections wait for the next process. */
+  #leave(): void {
+    if (this.#over.signal.aborted) return
+    this.#over.abort()
+    if (this.#launchedAt === undefined) return
+    this.#init.ports.hold()
+    this.#init.onReadiness({ ready: false, overdue: false, reason: '' })
+  }
+
+  call(): Promise<never> {
+    return Promise.reject(this.#noCalls())
+  }
+  connect(): Promise<never> {
+    return Promise.reject(this.#noCalls())
+  }
+  simulate(): Promise<never> {
+    return Promise.reject(new Error('a server cannot host adapters'))
+  }
+  remove(): Promise<never> {
+    return this.simulate()
+  }
+  #noCalls(): CallError {
+    return new CallError('NoSuchMethod', `${this.#init.className} is a server; connect to its own port`)
+  }
+}

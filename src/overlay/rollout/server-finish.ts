@@ -1,0 +1,125 @@
+/**
+ * The end of a server's upgrade (SPEC X8, X9): until when a member may be downgraded, and when the `finish` hook runs.
+ *
+ * A member that has stored the operator's `finish` statement says so in its annex, and `finish` runs only when all members have. From then
+ * on such a member is downgraded only if it sees a *witness*: a member that knows the rollback and does not run the new version. A witness
+ * never starts the new version, so it proves that the cluster is still mixed and that `finish` has run nowhere.
+ */
+import type { ServerConstraint } from '../../schedule/schedule.ts'
+import type { Reason } from '../../schedule/verdict.ts'
+import { findDowngrade, finishTarget } from '../../upgrade/server.ts'
+import type { LineageVersion } from '../../upgrade/version-schema.ts'
+import type { FinishStep } from '../protocol/annex.ts'
+import type { Event } from '../protocol/events.ts'
+import type { FutureSosOwner } from './future-sos.ts'
+import { shortPeer } from './permits.ts'
+import type { FellowMember } from './rollout-components.ts'
+
+/** Delays before `finish` runs again after it has answered "not yet", and after it has failed, ms. */
+const [NOT_YET_MS, BROKEN_MS] = [1_000, 30_000]
+
+/** One version of a server on this member. A new instance is made for each version that the member commits. */
+export class ServerFinish {
+  readonly #owner: FutureSosOwner
+  readonly #current: LineageVersion
+  readonly #server: ServerConstraint
+  readonly #statementTarget: string
+  #isRunning = false
+  #retryAt = 0
+  #reason: Reason | undefined
+
+  constructor(owner: FutureSosOwner, current: LineageVersion, server: ServerConstraint) {
+    this.#owner = owner
+    this.#current = current
+    this.#server = server
+    this.#statementTarget = finishTarget(current.entry.hash)
+  }
+
+  /** Why the hook has not succeeded yet, although an operator has asked for it. */
+  get reason(): Reason | undefined {
+    return this.#reason
+  }
+
+  get #isRequested(): boolean {
+    return this.#server.finish === true && this.#owner.host.statements.approved(this.#statementTarget)
+  }
+  get #isFinished(): boolean {
+    return this.#owner.state.finished === this.#current.entry.hash
+  }
+
+  /** Why this member must not leave its version for `target`; undefined if it may. */
+  obstacle(target: LineageVersion): Reason | undefined {
+    const { version, entry, upgrade } = this.#current
+    const older = findDowngrade(target.upgrade)
+    if (older !== undefined && older < version) {
+      const why = this.#forbidDowngrade(older, target.version)
+      return why === undefined ? undefined : { kind: 'downgrade', sentence: `refuses the rollback: ${why}` }
+    }
+    const isPending = this.#server.finish === true && upgrade.from !== null && !this.#isFinished
+    if (!isPending || this.#owner.host.log.schema.replaced.has(entry.hash)) return undefined
+    const sentence = `waits until version ${version} is finished: upstart finish ${version}`
+    return this.#reason ?? { kind: 'unfinished', sentence }
+  }
+
+  #forbidDowngrade(older: number, rollback: number): string | undefined {
+    const { version } = this.#current
+    if (this.#server.undo === 'never') return `the author of version ${version} has ruled out a downgrade`
+    if (this.#isFinished) return `version ${version} is finished`
+    if (this.#server.undo !== 'while-mixed' && !this.#isRequested) return undefined
+    const { host, state } = this.#owner
+    const isWitness = ({ record }: FellowMember): boolean => {
+      const runs = record?.objects[state.object]?.version ?? 0
+      return runs > 0 && record!.head.version >= rollback && (runs <= older || runs >= rollback)
+    }
+    if (host.fellowMembers(state.object).some(isWitness)) return undefined
+    const rule = this.#isRequested
+      ? `"upstart finish ${version}" was given`
+      : `version ${version} can be undone only while the cluster is mixed`
+    return `${rule}, and no member is known to run the older version`
+  }
+
+  /**
+   * Publishes that this member has given up the rollback, and runs the hook when all members have. Returns when to run again, ms.
+   * @param isStaying false while the member is on its way to another version
+   */
+  advance(isReady: boolean, isStaying: boolean, now: number): number {
+    const never = Number.POSITIVE_INFINITY
+    const { host, state } = this.#owner
+    const { version, entry } = this.#current
+    if (!this.#isRequested || !isStaying) return never
+    host.publishFinish(state.object, { version, step: this.#isFinished ? 'done' : 'agreed' })
+    if (this.#isFinished || this.#isRunning) return never
+    if (now < this.#retryAt) return this.#retryAt
+    const isReplaced = host.log.schema.replaced.has(entry.hash)
+    const peers = host.fellowMembers(state.object).flatMap((one) => (this.#hasAgreed(one, isReplaced) ? [] : one.peer))
+    if (peers.length > 0) {
+      const sentence = `runs "finish" once ${peers.map(shortPeer).join(', ')} are ready at version ${version} and have given up the rollback`
+      this.#reason = { kind: 'finish', sentence, peers }
+    } else if (isReady) {
+      this.#isRunning = true
+      this.#reason ??= { kind: 'finish', sentence: 'runs the "finish" hook' }
+      this.#owner.run({ command: 'finish', object: state.object, attempt: state.current!.attempt, version })
+    }
+    return never
+  }
+
+  #hasAgreed({ record, annex }: FellowMember, isReplaced: boolean): boolean {
+    const { object } = this.#owner.state
+    const { version } = this.#current
+    const state = record?.objects[object]
+    if (record === undefined) return false
+    // The class is not installed on that member.
+    if (state === undefined || (state.version === 0 && state.target === 0)) return true
+    const said: FinishStep | undefined = annex.finish?.[object]
+    // A member leaves a version that is not replaced only after it has finished it.
+    return state.serving && (said?.version === version || (state.version > version && !isReplaced))
+  }
+
+  onDone({ ok, declined, reason, version }: Extract<Event, { type: 'done' }>, now: number): void {
+    if (version !== this.#current.version) return
+    this.#isRunning = false
+    this.#retryAt = now + (declined === true ? NOT_YET_MS : BROKEN_MS)
+    this.#reason = ok ? undefined : { kind: declined === true ? 'finish' : 'hook', sentence: reason }
+    if (ok) this.#owner.persistState({ ...this.#owner.state, finished: this.#current.entry.hash })
+  }
+}

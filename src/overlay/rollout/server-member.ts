@@ -1,0 +1,133 @@
+/**
+ * The rules that an object follows when it is a server, or is about to become one (SPEC X). `HostedObject` creates this part only then, and
+ * asks it at each step of an upgrade.
+ *
+ * The invariant is that a member keeps its permit from its stop until it is ready again. `awaitsReady` in the object's state records that
+ * durably, so the phases of the upgrade can end while the server is still catching up.
+ */
+import type { Reason, Wait } from '../../schedule/verdict.ts'
+import { findServer } from '../../upgrade/server.ts'
+import type { LineageVersion } from '../../upgrade/version-schema.ts'
+import type { Event } from '../protocol/events.ts'
+import { BEGUN } from '../protocol/lifecycle.ts'
+import type { FutureSosOwner } from './future-sos.ts'
+import { ServerFinish } from './server-finish.ts'
+import { type ReadinessEvent, ServerReadiness } from './server-readiness.ts'
+import { ServerTurn } from './server-turn.ts'
+
+type Done = Extract<Event, { type: 'done' }>
+
+/** The committed version, if it is a server. */
+interface RunningServer {
+  readonly readiness: ServerReadiness
+  readonly finish: ServerFinish
+}
+
+export class ServerMember {
+  readonly #owner: FutureSosOwner
+  #running: RunningServer | undefined
+  #turn: ServerTurn | undefined
+
+  constructor(owner: FutureSosOwner) {
+    this.#owner = owner
+  }
+
+  /** Called at the start of the peer and after each commit. */
+  onVersion(current: LineageVersion | undefined, now: number): void {
+    const server = findServer(current?.upgrade)
+    this.#turn = undefined
+    this.#running =
+      current === undefined || server === undefined
+        ? undefined
+        : {
+            readiness: new ServerReadiness(now),
+            finish: new ServerFinish(this.#owner, current, server)
+          }
+  }
+
+  /** Whether the object counts as up for the other members. */
+  get isReady(): boolean {
+    return this.#owner.isServing && (this.#running?.readiness.isReady ?? true)
+  }
+
+  /** Why a server is not ready, or has not finished; undefined if there is nothing to say. */
+  get reason(): string | Reason | undefined {
+    return this.isReady ? this.#running?.finish.reason : this.#running?.readiness.reason
+  }
+
+  onProbed(event: ReadinessEvent, now: number): void {
+    if (event.version === this.#owner.state.current?.version) this.#running?.readiness.onProbed(event, now)
+  }
+
+  /** @param fault why the server exited by itself; empty if the peer stopped it */
+  onStopped(fault: string, now: number): void {
+    this.#running?.readiness.onStopped(fault, now)
+  }
+
+  /** Gives up the permit once the member is ready, and takes the steps of `finish`. Returns when to run again, ms. */
+  advance(now: number): number {
+    const { awaitsReady, ...state } = this.#owner.state
+    const isStaying = !BEGUN.has(state.phase.name)
+    if (awaitsReady === true && isStaying && this.isReady) this.#owner.persistState(state)
+    if (this.#running === undefined) return Number.POSITIVE_INFINITY
+    const { readiness, finish } = this.#running
+    const strandedAt = readiness.strandedAt > now ? readiness.strandedAt : Number.POSITIVE_INFINITY
+    return Math.min(strandedAt, finish.advance(this.isReady, isStaying, now))
+  }
+
+  /**
+   * Whether the member takes this version without a new permit, the leader rule and `beforeStop` (X5). A version that has cost the quorum
+   * leaves no member ready, so it could otherwise never be replaced.
+   */
+  isStranded(target: LineageVersion, now: number): boolean {
+    if (this.#running === undefined || this.isReady || target.entry.manifest.replaces === undefined) return false
+    return this.#owner.state.awaitsReady === true || this.#running.readiness.strandedAt <= now
+  }
+
+  /** Why the member must not stop for this version, whatever the schedule says; undefined if it may. */
+  obstacle(target: LineageVersion, now: number): Reason | undefined {
+    const { host, state } = this.#owner
+    if (state.current === null) return undefined
+    const forbidden = this.#running?.finish.obstacle(target)
+    if (forbidden !== undefined || this.isStranded(target, now)) return forbidden
+    if (state.awaitsReady === true) return { kind: 'ready', sentence: 'waits until its last upgrade is complete' }
+    if (findServer(target.upgrade)?.leader !== true || !host.lacksGroup) return undefined
+    const sentence = 'its server has a leader, but this peer has no group; start every member with the same --group'
+    return { kind: 'permit', sentence }
+  }
+
+  /** Why a member whose attempt is prepared does not ask for a permit yet; undefined if it may. */
+  awaitTurn(target: LineageVersion, attempt: number, now: number): Wait | undefined {
+    return this.#turnFor(target, now)?.consider(attempt, now)
+  }
+
+  /** The member is about to stop. Returns whether hooks have to agree first; `onHook` then has their result. */
+  askHooks(target: LineageVersion, attempt: number, now: number): boolean {
+    return this.#turnFor(target, now)?.begin(attempt, now) ?? false
+  }
+
+  /** @param isStopping whether the hook follows `askHooks` */
+  onHook(event: Done, isStopping: boolean, now: number): 'stop' | 'wait' | 'pending' {
+    if (event.command !== 'finish') return this.#turn?.onDone(event, isStopping, now) ?? 'pending'
+    this.#running?.finish.onDone(event, now)
+    return 'pending'
+  }
+
+  /** Undefined where no hook is asked: a server that does not run has nothing to hand over. */
+  #turnFor(target: LineageVersion, now: number): ServerTurn | undefined {
+    const server = findServer(target.upgrade)
+    const owner = this.#owner
+    if (server === undefined || !owner.isServing || this.isStranded(target, now)) return undefined
+    if (this.#turn?.entry !== target.entry.hash)
+      this.#turn = new ServerTurn({
+        host: owner.host,
+        object: owner.state.object,
+        version: target.version,
+        entry: target.entry.hash,
+        server,
+        isReady: () => this.isReady,
+        run: (command) => owner.run(command)
+      })
+    return this.#turn
+  }
+}

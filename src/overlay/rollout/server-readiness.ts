@@ -1,0 +1,59 @@
+/**
+ * Whether the server of an object has caught up with its cluster (SPEC X4), as the host last reported it. The peer's record says that a
+ * server serves only while it is ready, so the other members count a server that is running but not ready as down.
+ */
+import type { Reason } from '../../schedule/verdict.ts'
+import type { Event } from '../protocol/events.ts'
+
+/**
+ * A member counts as down at its first failed probe. It takes a rollback without a permit only after this long, ms, because an election
+ * that another member's restart causes also makes probes fail for a moment.
+ */
+const STRANDED_MS = 10_000
+
+export type ReadinessEvent = Extract<Event, { type: 'readiness' }>
+
+export class ServerReadiness {
+  #isReady = false
+  #unreadySince: number
+  /** Why the server is not ready, if that is a fault. It stays through restarts of the server, until the server is ready. */
+  #fault = ''
+  /** The last output of the `ready` hook. */
+  #output = ''
+
+  constructor(now: number) {
+    this.#unreadySince = now
+  }
+
+  get isReady(): boolean {
+    return this.#isReady
+  }
+
+  /** When the server will have been not ready for so long that waiting for a permit protects nothing, ms. */
+  get strandedAt(): number {
+    return this.#isReady ? Number.POSITIVE_INFINITY : this.#unreadySince + STRANDED_MS
+  }
+
+  /** Why the server is not ready: a string if that is a fault, and a reason of the kind `ready` while it is expected. */
+  get reason(): string | Reason {
+    if (this.#fault !== '') return this.#fault
+    const sentence = `waits until its server is ready${this.#output === '' ? '' : `: ${this.#output}`}`
+    return { kind: 'ready', sentence }
+  }
+
+  onProbed({ ready, overdue, reason }: ReadinessEvent, now: number): void {
+    if (this.#isReady && !ready) this.#unreadySince = now
+    this.#isReady = ready
+    this.#output = reason
+    if (ready) this.#fault = ''
+    else if (overdue) this.#fault = `its server is not ready: ${reason}`
+  }
+
+  /** @param fault why the server exited by itself; empty if the peer stopped it */
+  onStopped(fault: string, now: number): void {
+    if (this.#isReady) this.#unreadySince = now
+    this.#isReady = false
+    this.#output = ''
+    this.#fault = fault
+  }
+}

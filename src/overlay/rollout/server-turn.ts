@@ -1,0 +1,139 @@
+/**
+ * When a member of a cluster may stop for a new version of its server (SPEC X6, X7): the leader goes last, and `beforeStop` has to agree.
+ *
+ * Both hooks come with the new version and may fail or hang, so nothing here holds a permit while it waits. The leader waits only for
+ * members that can go before it. Of two members that both believe they lead, the one with the lower id goes first.
+ */
+import type { ServerConstraint } from '../../schedule/schedule.ts'
+import { type Wait, wait } from '../../schedule/verdict.ts'
+import type { Event, HostCommand } from '../protocol/events.ts'
+import { shortPeer } from './permits.ts'
+import type { FellowMember, ObjectHost } from './rollout-components.ts'
+
+/** How often a leader that waits asks whether it still leads, ms. */
+const LEADER_POLL_MS = 1_000
+/** Delays before `beforeStop` runs again after it has answered "not yet", and after it has failed, ms. */
+const [NOT_YET_MS, BROKEN_MS] = [1_000, 30_000]
+/** How long the leader waits for members whose own wait may depend on the leader or may never end, ms. */
+const PATIENCE_MS = 60_000
+
+/** Kinds of reasons with which a member does not upgrade until an operator acts. */
+const HELD: ReadonlySet<string> = new Set(['pause', 'where', 'never', 'adoption', 'downgrade'])
+/** Kinds of reasons with which a member may be waiting for the leader, such as a canary, or for a hook that is broken. */
+const UNCERTAIN: ReadonlySet<string> = new Set([
+  ...['canary', 'waves', 'domains', 'afterClass', 'signalled', 'label'],
+  ...['any', 'not', 'custom', 'hook']
+])
+
+type Done = Extract<Event, { type: 'done' }>
+type HookCommand = Extract<HostCommand, { command: 'leader' | 'hand-over' }>
+
+export interface ServerTurnInit {
+  host: ObjectHost
+  object: string
+  /** The version that the member is about to take, and its entry's hash. */
+  version: number
+  entry: string
+  server: ServerConstraint
+  isReady(): boolean
+  run(command: HookCommand): void
+}
+
+export class ServerTurn {
+  readonly entry: string
+  readonly #init: ServerTurnInit
+  /** The last result of the `leader` hook. A hook that gives no answer counts as "leads", which only delays this member. */
+  #leads: { is: boolean; at: number; failure: string } | undefined
+  /** The attempt in which the `leader` hook is running. */
+  #asking: number | undefined
+  #deferringSince: number | undefined
+  #refusal: { kind: 'beforeStop' | 'hook'; sentence: string; until: number } | undefined
+
+  constructor(init: ServerTurnInit) {
+    this.entry = init.entry
+    this.#init = init
+  }
+
+  /** Why a member whose attempt is prepared does not ask for a permit yet; undefined if it may. Runs the `leader` hook when that is due. */
+  consider(attempt: number, now: number): Wait | undefined {
+    const refusal = this.#refusal
+    if (refusal !== undefined && now < refusal.until)
+      return wait(refusal.kind, {}, refusal.sentence, refusal.until - now)
+    const peers = this.#findEarlierMembers(now)
+    const leads = this.#leads
+    if (peers.length === 0 || leads?.is === false) return undefined
+    const dueMs = leads === undefined ? 0 : leads.at + LEADER_POLL_MS - now
+    if (dueMs <= 0) this.#askLeader(attempt)
+    if (leads === undefined) return wait('turn', {}, 'runs the "leader" hook to find out whether it is the leader')
+    this.#deferringSince ??= now
+    const role = leads.failure === '' ? 'is the leader' : `may be the leader (${leads.failure})`
+    const sentence = `${role}, so it upgrades after ${peers.map(shortPeer).join(', ')}`
+    const deferred = wait('leader', {}, sentence, dueMs > 0 ? dueMs : undefined)
+    return { ...deferred, reason: { ...deferred.reason, peers } }
+  }
+
+  /** The member holds its permit. Runs the first hook that has to agree to the stop, and returns false if there is none. */
+  begin(attempt: number, now: number): boolean {
+    // Leadership may have moved here while this member waited for its permit.
+    if (this.#findEarlierMembers(now).length === 0) return this.#handOver(attempt)
+    this.#askLeader(attempt)
+    return true
+  }
+
+  /** A hook has exited. @param isStopping whether the hook follows `begin` */
+  onDone(event: Done, isStopping: boolean, now: number): 'stop' | 'wait' | 'pending' {
+    if (event.command === 'hand-over') return this.#onHandedOver(event, now)
+    if (this.#asking !== event.attempt) return 'pending'
+    this.#asking = undefined
+    const isFollower = event.declined === true
+    this.#leads = { is: !isFollower, at: now, failure: event.ok || isFollower ? '' : event.reason }
+    if (!isStopping) return 'pending'
+    if (!isFollower && this.#findEarlierMembers(now).length > 0) return 'wait'
+    return this.#handOver(event.attempt) ? 'pending' : 'stop'
+  }
+
+  #onHandedOver({ ok, declined, reason }: Done, now: number): 'stop' | 'wait' {
+    if (ok) return 'stop'
+    this.#refusal =
+      declined === true
+        ? { kind: 'beforeStop', sentence: `waits until it may stop: ${reason}`, until: now + NOT_YET_MS }
+        : { kind: 'hook', sentence: `cannot stop, and keeps running: ${reason}`, until: now + BROKEN_MS }
+    return 'wait'
+  }
+
+  #askLeader(attempt: number): void {
+    if (this.#asking === attempt) return
+    this.#asking = attempt
+    const { object, version, run } = this.#init
+    run({ command: 'leader', object, attempt, version })
+  }
+
+  #handOver(attempt: number): boolean {
+    const { object, version, server, run } = this.#init
+    if (server.beforeStop === true) run({ command: 'hand-over', object, attempt, version })
+    return server.beforeStop === true
+  }
+
+  /** The members that go before this one if it is the leader. */
+  #findEarlierMembers(now: number): string[] {
+    const { host, object, server, isReady } = this.#init
+    // The others get no permit while this member is down, so it must not wait for them.
+    if (server.leader !== true || !isReady()) return []
+    const isPatient = now < (this.#deferringSince ?? now) + PATIENCE_MS
+    return host.fellowMembers(object).flatMap((member) => (this.#goesEarlier(member, isPatient) ? [member.peer] : []))
+  }
+
+  #goesEarlier({ peer, record, isConnected }: FellowMember, isPatient: boolean): boolean {
+    const { host, object, version } = this.#init
+    const state = record?.objects[object]
+    // The permit protocol counts members that cannot be reached.
+    if (record === undefined || state === undefined || !isConnected) return false
+    if (state.version === 0 || state.version >= version) return false
+    if (record.head.version < version) return true
+    // The version has failed there.
+    if (state.target === 0) return false
+    const kind = state.why?.kind ?? ''
+    if (kind === 'leader') return peer < host.self
+    return !HELD.has(kind) && (isPatient || !UNCERTAIN.has(kind))
+  }
+}
