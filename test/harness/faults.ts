@@ -1,4 +1,4 @@
-/** What may happen to an `upstart-peer` and its processes, and a run of such faults at moments drawn from a seed (SPEC X6, X8). */
+/** What may happen to an `upstart-peer` and its processes, and a run of such faults at moments drawn from a seed (SPEC K36, K38). */
 import { execFileSync } from 'node:child_process'
 import { mkdir, open, rm } from 'node:fs/promises'
 import { join } from 'node:path'

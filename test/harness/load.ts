@@ -1,6 +1,6 @@
 /**
  * Clients that write and read keys at every version that is served, and hold each answer against a ledger: what was
- * acknowledged, and what calls of unknown outcome may have done (SPEC X2, X8).
+ * acknowledged, and what calls of unknown outcome may have done (SPEC K32, K38).
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Client } from '../../node/client.ts'

@@ -1,4 +1,4 @@
-/** Upgrade after upgrade of real peers under load and faults (SPEC X8). */
+/** Upgrade after upgrade of real peers under load and faults (SPEC K38). */
 import { join } from 'node:path'
 import { Generator } from '../../../src/prng.ts'
 import { type Fault, Faults, type Happened, KILLS, smallDisks } from '../../../test/harness/faults.ts'

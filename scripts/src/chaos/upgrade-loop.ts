@@ -1,4 +1,4 @@
-/** A fleet of daemons that goes from version to version of one class under load (SPEC X8, X9). */
+/** A fleet of daemons that goes from version to version of one class under load (SPEC K38, K39). */
 import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Client } from '../../../node/client.ts'

@@ -1,4 +1,4 @@
-/** Loaded before a daemon: appends what it holds to a file at intervals, a line of JSON each time (SPEC X9). */
+/** Loaded before a daemon: appends what it holds to a file at intervals, a line of JSON each time (SPEC K39). */
 import { appendFileSync, readdirSync } from 'node:fs'
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'

@@ -1,4 +1,4 @@
-/** Real peers that upgrade again and again under load, and how fast what their daemons hold grows (SPEC X9). */
+/** Real peers that upgrade again and again under load, and how fast what their daemons hold grows (SPEC K39). */
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { Generator } from '../../../src/prng.ts'

@@ -12,7 +12,7 @@ describe('a cluster of servers (SPEC X; real peers)', function () {
   this.timeout(400_000)
   const fleet = LiveFleet.ofEachTest()
   const cluster = new ToyCluster(fleet)
-  const dataOf = (name) => join(fleet.directory, name, 'objects/Toy/1/files/object/data')
+  const dataOf = (name: string) => join(fleet.directory, name, 'objects/Toy/1/files/object/data')
 
   it('X3, X6, X7: the leader goes last after "not yet", and the data stays in its file', async () => {
     await cluster.start(3)
@@ -20,9 +20,13 @@ describe('a cluster of servers (SPEC X; real peers)', function () {
     cluster.set(`leader-${leader}`)
     const { ino } = statSync(dataOf('p0'))
     const beforeStop = `${LEADER} || exit 0; test -e $C/go || { echo no successor; exit 75; }`
-    await cluster.inject(2, { leader: LEADER, beforeStop, check: 'grep -q "start 2" server.sh && test "$(cat data)" = 1' })
-    await cluster.until('the leader waits', () => cluster.records[0].why?.kind === 'beforeStop')
-    assert.match(cluster.records[0].reason, /no successor/)
+    await cluster.inject(2, {
+      leader: LEADER,
+      beforeStop,
+      check: 'grep -q "start 2" server.sh && test "$(cat data)" = 1'
+    })
+    await cluster.until('the leader waits', () => cluster.records[0]!.why?.kind === 'beforeStop')
+    assert.match(cluster.records[0]!.reason, /no successor/)
     assert.deepEqual(cluster.journal('stop 1').toSorted(), cluster.ids.slice(1).toSorted())
     cluster.set('go')
     await cluster.allRun(2)
@@ -35,8 +39,8 @@ describe('a cluster of servers (SPEC X; real peers)', function () {
     await cluster.start(3)
     cluster.set('unready-2')
     await cluster.inject(2, { start: { within: '1s' } })
-    await cluster.until('the fault is reported', () => fleet.peers[0].status().headline.state === 'bad')
-    await cluster.until('wait gives up', () => readOutcome(fleet.peers[0].status(), '2').outcome === 'waits for you')
+    await cluster.until('the fault is reported', () => fleet.peers[0]!.status().headline.state === 'bad')
+    await cluster.until('wait gives up', () => readOutcome(fleet.peers[0]!.status(), '2').outcome === 'waits for you')
     const [first, ...others] = cluster.journal('stop 1')
     assert.deepEqual(others, [])
     for (const peer of cluster.ids) cluster.set(`unready-${peer}`)
@@ -51,15 +55,20 @@ describe('a cluster of servers (SPEC X; real peers)', function () {
   it('X2: a failing check costs no downtime, and a server that exits after the commit shows its output and stays committed', async () => {
     await cluster.start(1)
     await cluster.inject(2, { check: 'echo wrong build; exit 3' })
-    await cluster.until('it has failed', () => cluster.records[0].failed.length === 1)
-    assert.match(cluster.records[0].failed[0].reason, /"check" hook exited with 3: wrong build/)
+    await cluster.until('it has failed', () => cluster.records[0]!.failed.length === 1)
+    assert.match(cluster.records[0]!.failed[0]!.reason, /"check" hook exited with 3: wrong build/)
     await cluster.inject(3, { ready: ['./redy.sh'] }, 'ways: { 1: null }', 'replaces: [2],')
-    await cluster.until('it has failed', () => cluster.records[0].failed.length === 2)
+    await cluster.until('it has failed', () => cluster.records[0]!.failed.length === 2)
     assert.deepEqual(cluster.journal('stop 1'), [])
-    await cluster.inject(4, { command: 'echo 4 >> data; echo bad flag; exit 1' }, 'ways: { 1: null, 2: null }', 'replaces: [2, 3],')
-    await cluster.until('it crashes', () => cluster.records[0].crashes !== undefined)
-    assert.equal(cluster.records[0].version, 4)
-    assert.match(cluster.records[0].reason, /the server exited with code 1: bad flag/)
+    await cluster.inject(
+      4,
+      { command: 'echo 4 >> data; echo bad flag; exit 1' },
+      'ways: { 1: null, 2: null }',
+      'replaces: [2, 3],'
+    )
+    await cluster.until('it crashes', () => cluster.records[0]!.crashes !== undefined)
+    assert.equal(cluster.records[0]!.version, 4)
+    assert.match(cluster.records[0]!.reason, /the server exited with code 1: bad flag/)
     await cluster.inject(5, {}, 'ways: { 1: null, 2: null, 3: null }', 'replaces: [4],')
     await cluster.allRun(5)
     assert.match(readFileSync(dataOf('p0'), 'utf8'), /^1\n(4\n)+5\n$/)
@@ -68,10 +77,12 @@ describe('a cluster of servers (SPEC X; real peers)', function () {
   it('X6: a held member, two leaders and a broken hook cause no deadlock', async () => {
     await cluster.start(3)
     const [held] = cluster.ids
-    await cluster.state({ what: 'pause', target: null, of: { peer: held } })
+    await cluster.state({ what: 'pause', target: null, of: { peer: held! } })
     await cluster.inject(2, { leader: `test $UPSTART_PEER = ${cluster.ids[1]} || no-such-command` })
-    await cluster.until('the two others run it', () => cluster.records.slice(1).every((one) => one.version === 2 && one.serving))
-    assert.equal(cluster.records[0].version, 1)
+    await cluster.until('the two others run it', () =>
+      cluster.records.slice(1).every((one) => one.version === 2 && one.serving)
+    )
+    assert.equal(cluster.records[0]!.version, 1)
   })
 
   it('X9: finish runs only on request and when all members are ready, and the next version waits for it', async () => {
@@ -81,9 +92,12 @@ describe('a cluster of servers (SPEC X; real peers)', function () {
     await cluster.inject(3)
     await cluster.until('both wait', () => cluster.records.every(({ why }) => why?.kind === 'unfinished'))
     cluster.set(`unready-${cluster.ids[1]}`)
-    await cluster.until('one is not ready', () => !fleet.peers[0].status().peers.every((one) => one.objects['Toy'].serving))
+    await cluster.until(
+      'one is not ready',
+      () => !fleet.peers[0]!.status().peers.every((one) => one.objects['Toy']!.serving)
+    )
     await cluster.state({ what: 'approve', target: finishTarget(hash) })
-    await cluster.until('the other waits for it', () => cluster.records[0].why?.kind === 'finish')
+    await cluster.until('the other waits for it', () => cluster.records[0]!.why?.kind === 'finish')
     assert.deepEqual(cluster.journal('finish'), [])
     cluster.set(`unready-${cluster.ids[1]}`, false)
     await cluster.allRun(3)
@@ -92,23 +106,28 @@ describe('a cluster of servers (SPEC X; real peers)', function () {
 
   it('X2: a migration makes the new data, and a failing one brings the old server back', async () => {
     await cluster.start(1)
-    const migration = (line) => `transform: { command: ['sh', '-c', ${JSON.stringify(line)}] },`
+    const migration = (line: string) => `transform: { command: ['sh', '-c', ${JSON.stringify(line)}] },`
     await cluster.inject(2, {}, migration('exit 1'))
-    await cluster.until('it has failed', () => cluster.records[0].failed.length === 1)
+    await cluster.until('it has failed', () => cluster.records[0]!.failed.length === 1)
     await cluster.allRun(1)
     const copy = 'sed s/1/one/ $UPSTART_OLD_STATE/data > $UPSTART_NEW_STATE/data'
     const ways = `ways: { 1: { command: ['sh', '-c', ${JSON.stringify(copy)}] } }`
-    await cluster.inject(3, { check: 'grep -q one data', beforeStop: 'grep -q 1 data && touch $C/asked' }, migration(copy) + ways, 'replaces: [2],')
+    await cluster.inject(
+      3,
+      { check: 'grep -q one data', beforeStop: 'grep -q 1 data && touch $C/asked' },
+      migration(copy) + ways,
+      'replaces: [2],'
+    )
     await cluster.allRun(3)
     assert.ok(cluster.has('asked'))
     const objects = join(fleet.directory, 'p0/objects/Toy')
     await cluster.until('the old data is removed', () => readdirSync(objects).length === 1)
-    assert.equal(readFileSync(join(objects, readdirSync(objects)[0], 'files/object/data'), 'utf8'), 'one\none\n3\n')
+    assert.equal(readFileSync(join(objects, readdirSync(objects)[0]!, 'files/object/data'), 'utf8'), 'one\none\n3\n')
   })
 
   it('a peer that stops gives its server the signal of its author', async () => {
     await cluster.start(1)
-    await fleet.peers[0].close()
+    await fleet.peers[0]!.close()
     assert.deepEqual(cluster.journal('stop 1'), cluster.ids)
   })
 })

@@ -5,14 +5,14 @@
 import { appendFileSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { allAt, until } from '../../harness/fleet.ts'
-import type { LiveFleet } from '../../harness/fleet.ts'
+import type { Client } from '../../../node/index.ts'
+import { allAt, type LiveFleet, until } from '../../harness/fleet.ts'
 
 const INDEX = fileURLToPath(new URL('../../../src/index.ts', import.meta.url))
 
 export class ToyCluster {
   readonly fleet: LiveFleet
-  client: any
+  client!: Client
 
   constructor(fleet: LiveFleet) {
     this.fleet = fleet
@@ -63,7 +63,7 @@ export default u.defineUpgrade({ version: ${version}, description: '', ${ofUpgra
     return file.envelope.hash
   }
 
-  async state(said) {
+  async state(said: Parameters<LiveFleet['statement']>[0]) {
     await this.client.injectStatement(this.fleet.statement(said))
   }
 
@@ -97,6 +97,8 @@ export default u.defineUpgrade({ version: ${version}, description: '', ${ofUpgra
 
   allRun(version: number) {
     const { peers } = this.fleet
-    return this.until(`all run ${version}`, () => peers.every((one) => allAt(one.status(), 'Toy', version, peers.length)))
+    return this.until(`all run ${version}`, () =>
+      peers.every((one) => allAt(one.status(), 'Toy', version, peers.length))
+    )
   }
 }

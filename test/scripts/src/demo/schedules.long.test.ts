@@ -18,8 +18,8 @@ const PROGRAM = fileURLToPath(new URL('../../../../scripts/src/demo/main.ts', im
 const OTHERS = showsNamed('all').filter((name) => !['window', 'failing'].includes(name))
 const SHOWN = ['window', ...new Generator(freshSeed(Date.now())).sample(OTHERS, 2), 'failing']
 
-describe('demo, schedules (SPEC X7; real processes)', () => {
-  it('X7: each schedule does on four real peers what it says, the failing version stops at its canaries', async () => {
+describe('demo, schedules (SPEC K37; real processes)', () => {
+  it('K37: each schedule does on four real peers what it says, the failing version stops at its canaries', async () => {
     console.log(`      drawn; again: scripts/demo --schedule ${SHOWN} --peers 4`)
     const directory = await mkdtemp(join(tmpdir(), 'upstart-demo-test-'))
     const args = [PROGRAM, '--schedule', SHOWN.join(), '--peers', '4', '--json']
@@ -48,7 +48,7 @@ describe('demo, schedules (SPEC X7; real processes)', () => {
     }
   }).timeout(300_000)
 
-  it('X7: an unknown one, and one after what fails, are refused with what there is', () => {
+  it('K37: an unknown one, and one after what fails, are refused with what there is', () => {
     assert.deepEqual(showsNamed('manual,failing'), ['manual', 'failing'])
     assert.equal(showsNamed('all').at(-1), 'failing')
     assert.throws(() => showsNamed('manual,sometimes'), /--schedule sometimes: give manual, .* or all/)
