@@ -1,9 +1,10 @@
-/** Divides all tests among mocha processes, and orders these. */
+/** Divides the tests of a suite among mocha processes, and puts the longest first. */
 import { globSync, readFileSync } from 'node:fs'
 import { sep } from 'node:path'
+import { durationsOf, type Suite } from './durations.ts'
 import type { Batch } from './pool.ts'
 
-/** Where tests open sockets or start processes without `test/harness`, and have bounds in real time. */
+/** Tests at these paths open sockets or start processes without `test/harness`, and have deadlines in real time. */
 const TIMED = [
   'test/harness/',
   'test/node/adoption/',
@@ -19,56 +20,63 @@ const TIMED = [
   'test/scripts/',
   'test/docs/'
 ]
-const isTimed = (file: string): boolean =>
-  TIMED.some((prefix) => file.startsWith(prefix)) || readFileSync(file, 'utf8').includes('/harness/')
+
+/** The long suite has every test of a file with this ending, and every test with this tag in its title or in that of a `describe`. */
+const [LONG_FILE, LONG_TAG] = ['.long.test.ts', '@long']
 
 /**
- * The longest files, and the folder whose files take longest together. They come first and each to another process: begun last,
- * they would be waited for at the end. The order is no matter of right or wrong.
+ * Quick files that test the same part share a process, because starting it and warming up the code cost more than most files
+ * do. The tests of the core are so short that more of them fit.
  */
-export const LONGEST = [
-  'test/node/daemon/crash-steps.test.ts',
-  'test/node/daemon/releases.test.ts',
-  'test/node/host/process-host.test.ts',
-  'test/node/adoption/adoption.test.ts',
-  'test/node/host/sandbox.test.ts',
-  'test/node/daemon/draining.test.ts',
-  'test/node/daemon/crash.test.ts',
-  'test/node/daemon/',
-  'test/node/cli/check.test.ts',
-  'test/node/cli/init.test.ts',
-  'test/sim/fleet/simulator.test.ts'
-]
+const [FILES_PER_PROCESS, CORE_FILES_PER_PROCESS] = [16, 40]
 
-/**
- * Files that test the same part share a process: its start, and the compiling and warming up of what they test, cost more than
- * most of them. Of those that only compute in memory there may be many, the others are to be divided among processors.
- */
-const [FEW, MANY] = [10, 40]
-const SHORT = /^test\/src\//
-const partOf = (file: string): string => /^test\/(node|sim|src)\//.exec(file)?.[1] ?? 'others'
+/** The default timeout of tests that only compute. They run at a low priority, so their duration depends on the other tests. */
+const COMPUTING_TIMEOUT_MS: Record<Suite, number> = { quick: 200_000, long: 1_200_000 }
 
-/** What takes long, and has a quicker test of the same rules beside it: `scripts/test --long` runs it, and nothing else. */
-const LONG = '.long.test.ts'
+interface TestFile {
+  path: string
+  computes: boolean
+  seconds: number
+}
 
-export function allBatches(isLong: boolean): Batch[] {
-  const files = globSync('test/**/*.test.ts')
-    .map((file) => file.replaceAll(sep, '/'))
-    .filter((file) => file.endsWith(LONG) === isLong)
-  const place = (file: string) => {
-    const found = LONGEST.findIndex((one) => file.startsWith(one))
-    return found < 0 ? LONGEST.length : found
-  }
-  const ordered = files.sort((a, b) => place(a) - place(b) || a.localeCompare(b))
-  const alike = Map.groupBy(ordered, (file) => `${partOf(file)} ${isTimed(file) ? 'waits' : 'computes'}`)
-  return [...alike.values()].flatMap((all) => {
-    // Of long ones each has its own process, and its own bound in time.
-    const most = isLong ? 1 : all.every((file) => SHORT.test(file)) ? MANY : FEW
-    const processes = Math.ceil(all.length / most)
-    // Dealt out one by one: they end about even.
-    return Array.from({ length: processes }, (_, index) => ({
-      args: all.filter((_, at) => at % processes === index),
-      computes: !isTimed(all[0]!)
-    }))
+function filesOf(suite: Suite, durations: Record<string, number>): TestFile[] {
+  return globSync('test/**/*.test.ts').flatMap((found) => {
+    const path = found.replaceAll(sep, '/')
+    const text = readFileSync(path, 'utf8')
+    const isLong = path.endsWith(LONG_FILE)
+    if (suite === 'quick' ? isLong : !isLong && !text.includes(LONG_TAG)) return []
+    const computes = !TIMED.some((prefix) => path.startsWith(prefix)) && !text.includes('/harness/')
+    return [{ path, computes, seconds: durations[path] ?? (suite === 'long' ? estimatedSeconds(text) : 1) }]
   })
+}
+
+/** A long file that has never been recorded is assumed to take half of the largest timeout that it sets. */
+function estimatedSeconds(text: string): number {
+  const timeouts = [...text.matchAll(/\.timeout\(([\d_]+)\)/g)].map(([, ms]) => Number(ms!.replaceAll('_', '')))
+  return Math.max(60_000, ...timeouts) / 2_000
+}
+
+const secondsOf = (files: readonly TestFile[]): number => files.reduce((sum, one) => sum + one.seconds, 0)
+
+/** Divides files of one kind among processes that take about equally long. @param files the longest first */
+function divide(files: readonly TestFile[]): TestFile[][] {
+  const size = files[0]!.path.startsWith('test/src/') ? CORE_FILES_PER_PROCESS : FILES_PER_PROCESS
+  const groups = Array.from({ length: Math.ceil(files.length / size) }, (): TestFile[] => [])
+  for (const file of files) groups.reduce((a, b) => (secondsOf(b) < secondsOf(a) ? b : a)).push(file)
+  return groups
+}
+
+/** @returns the longest first, because a long batch that starts last would run alone at the end */
+export function batchesOf(suite: Suite, durations = durationsOf(suite)): Batch[] {
+  const files = filesOf(suite, durations).sort((a, b) => b.seconds - a.seconds || a.path.localeCompare(b.path))
+  const kindOf = ({ path, computes }: TestFile) => `${/^test\/(node|sim|src)\//.exec(path)?.[1]} ${computes}`
+  const groups = suite === 'long' ? files.map((one) => [one]) : [...Map.groupBy(files, kindOf).values()].flatMap(divide)
+  return groups
+    .sort((a, b) => secondsOf(b) - secondsOf(a))
+    .map((group) => {
+      const { path, computes } = group[0]!
+      const tagged = path.endsWith(LONG_FILE) ? [] : ['--fgrep', LONG_TAG, ...(suite === 'quick' ? ['--invert'] : [])]
+      const timeout = computes ? ['--timeout', String(COMPUTING_TIMEOUT_MS[suite])] : []
+      return { files: group.map((one) => one.path), options: [...tagged, ...timeout], computes }
+    })
 }

@@ -7,14 +7,10 @@ import { existsSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
 import { relative, resolve } from 'node:path'
 import { promisify } from 'node:util'
-import { allBatches } from './batches.ts'
-import { Pool } from './pool.ts'
-import type { Outcome, Time, Totals } from './reporter.ts'
-
-/** Several times what the longest file of quick tests needs on a busy machine. */
-const BATCH_MS = 480_000
-/** For a long file, and for what a user chose. */
-const LONG_MS = 3_600_000
+import { batchesOf } from './batches.ts'
+import { recordDurations, type Suite } from './durations.ts'
+import { Pool, WAITING_LANES } from './pool.ts'
+import type { FileResult } from './reporter.ts'
 
 interface Sources {
   types: Errors[]
@@ -62,14 +58,23 @@ const fromRoot = (given: string, args: string[]): string[] =>
     return isPath ? relative('', resolve(given, arg)) || '.' : arg
   })
 
-/** All tests in batches, more of them at a time than there are cores, for most of them wait; or what the user chose, by itself. */
-async function runTests(chosen: string[], isLong: boolean): Promise<Outcome[]> {
-  const all = chosen.length === 0
-  const pool = new Pool({
-    lanes: all ? availableParallelism() + 2 : 1,
-    boundMs: all && !isLong ? BATCH_MS : LONG_MS,
-    print: (text) => process.stdout.write(text)
-  })
+const seconds = (ms: number): string => `${(ms / 1000).toFixed(1).padStart(7)} s`
+
+function lineOf({ file, passed, failed, skipped, wallMs }: FileResult): string {
+  const counts = [`${passed} passed`]
+  if (failed > 0) counts.push(`${failed} failed`)
+  if (skipped.length > 0) counts.push(`${skipped.length} skipped`)
+  return `${failed > 0 ? 'FAIL' : 'ok  '}${seconds(wallMs)}  ${file}: ${counts.join(', ')}`
+}
+
+/** Runs a whole suite with a line for each file, or the tests that the user chose, in one process and with their titles. */
+async function runTests(chosen: string[], suite: Suite): Promise<{ results: FileResult[]; loadingCpuMs: number }> {
+  const isWhole = chosen.length === 0
+  const pool = new Pool(
+    isWhole
+      ? { lanes: availableParallelism() + WAITING_LANES, onFile: (result) => console.log(lineOf(result)) }
+      : { lanes: 1, onFile: () => undefined, print: (text) => process.stdout.write(text) }
+  )
   for (const [signal, number] of [
     ['SIGINT', 2],
     ['SIGTERM', 15]
@@ -80,45 +85,55 @@ async function runTests(chosen: string[], isLong: boolean): Promise<Outcome[]> {
     })
   }
   try {
-    return await pool.run(all ? allBatches(isLong) : [{ args: chosen, computes: false }])
+    const results = await pool.run(isWhole ? batchesOf(suite) : [{ files: [], options: chosen, computes: false }])
+    return { results, loadingCpuMs: pool.loadingCpuMs }
   } finally {
     pool.close()
   }
 }
 
-/** Files of tests by what they took of the processor, the costliest first. */
-function timesOf(outcomes: readonly Outcome[]): string {
-  const times = outcomes.flatMap((one) => one.times)
-  const loading = times.filter(({ file }) => file === 'loading')
-  const sum = (of: keyof Omit<Time, 'file'>, all: readonly Time[]) => all.reduce((total, one) => total + one[of], 0)
-  const line = (wallMs: number, cpuMs: number, name: string) =>
-    `${(wallMs / 1000).toFixed(1).padStart(8)} s ${(cpuMs / 1000).toFixed(1).padStart(8)} s  ${name}\n`
-  const files = times.filter(({ file }) => file !== 'loading').sort((a, b) => b.cpuMs - a.cpuMs)
+/** A table of the files by their CPU time, the most expensive first. */
+function timesOf(results: readonly FileResult[], loadingCpuMs: number): string {
+  const cpuMs = results.reduce((total, one) => total + one.cpuMs, loadingCpuMs)
   return [
-    '\n    wall  processor\n',
-    ...files.map(({ file, wallMs, cpuMs }) => line(wallMs, cpuMs, file)),
-    line(sum('wallMs', loading), sum('cpuMs', loading), `loading, ${loading.length} processes`),
-    line(sum('wallMs', times), sum('cpuMs', times), 'all')
-  ].join('')
+    '\n      CPU     wall',
+    ...results
+      .toSorted((a, b) => b.cpuMs - a.cpuMs)
+      .map((one) => `${seconds(one.cpuMs)}${seconds(one.wallMs)}  ${one.file}`),
+    `${seconds(loadingCpuMs)}           starting processes and loading files`,
+    `${seconds(cpuMs)}           all tests`
+  ].join('\n')
 }
 
 const [given = process.cwd(), ...words] = process.argv.slice(2)
-const OWN = ['--times', '--long']
-const args = words.filter((word) => !OWN.includes(word))
-const chosen = fromRoot(given, args)
-const [{ types, style }, outcomes] = await Promise.all([
+const OWN = ['--times', '--long', '--record']
+const chosen = fromRoot(
+  given,
+  words.filter((word) => !OWN.includes(word))
+)
+const suite = words.includes('--long') ? 'long' : 'quick'
+if (words.includes('--record') && chosen.length > 0) {
+  console.error('--record stores the durations of a whole suite. Leave out the paths and the options of mocha.')
+  process.exit(2)
+}
+const [{ types, style }, { results, loadingCpuMs }] = await Promise.all([
   chosen.length === 0 ? checkSources() : UNCHECKED,
-  runTests(chosen, words.includes('--long'))
+  runTests(chosen, suite)
 ])
 const typeErrors = types.reduce((total, one) => total + one.count, 0)
-const sum = (of: keyof Totals) => outcomes.reduce((total, one) => total + one[of], 0)
-const failed = sum('failed') + typeErrors + style.count
-const failures = outcomes.map((one) => one.failures).filter((text) => text !== '')
-// Again, for they are far above, between the outputs of others.
-if (failures.length > 0) console.log(`\nFailed:\n${failures.join('')}`)
+const passed = results.reduce((total, one) => total + one.passed, 0)
+const failed = results.reduce((total, one) => total + one.failed, typeErrors + style.count)
+const skipped = results.flatMap((one) => one.skipped)
+if (words.includes('--times')) console.log(timesOf(results, loadingCpuMs))
+if (words.includes('--record'))
+  recordDurations(
+    suite,
+    results.filter((one) => one.failed === 0)
+  )
+if (chosen.length === 0 && skipped.length > 0) console.log(`\nSkipped:\n  ${skipped.join('\n  ')}`)
+for (const { file, failures } of results) if (failures !== '') console.log(`\nFailed: ${file}\n${failures}`)
 for (const { text } of [...types, style]) process.stdout.write(text)
-if (words.includes('--times')) process.stdout.write(timesOf(outcomes))
 if (typeErrors + style.count > 0) console.log(`${typeErrors} type errors, ${style.count} style errors`)
-if (sum('passed') + failed === 0) console.log('no test ran')
-console.log(`${sum('passed')} passed, ${failed} failed, ${sum('skipped')} skipped`)
-process.exitCode = failed > 0 || sum('passed') === 0 ? 1 : 0
+if (passed + failed === 0) console.log('no test ran')
+console.log(`${passed} passed, ${failed} failed, ${skipped.length} skipped`)
+process.exitCode = failed > 0 || passed === 0 ? 1 : 0

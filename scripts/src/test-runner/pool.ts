@@ -1,56 +1,69 @@
-/** Runs tests in mocha processes, several at a time; what each prints is shown whole when it has ended. */
-import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
-import { once } from 'node:events'
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
-import { availableParallelism, cpus, freemem, setPriority, tmpdir } from 'node:os'
-import { join, resolve } from 'node:path'
+/** Runs batches of test files in mocha processes, several at a time. A crash or a hang costs only the file that caused it. */
+import { spawnSync } from 'node:child_process'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { freemem, tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { LOADING } from '../../../node/startup/package.ts'
-import type { Outcome } from './reporter.ts'
+import { type Exit, MochaProcess } from './mocha-process.ts'
+import { emptyResult, type FileResult } from './reporter.ts'
+import { Spare } from './spare.ts'
 
 /** What one mocha process runs. */
 export interface Batch {
-  /** Files, and options of mocha. */
-  args: string[]
-  /** It needs only the processor, and runs at low priority beside tests with bounds in real time. */
+  /** Paths from the root of the repository. */
+  files: string[]
+  /** Further arguments of mocha. */
+  options: string[]
+  /** It needs only the CPU, and runs at a low priority next to tests that have deadlines in real time. */
   computes: boolean
 }
 
 export interface PoolInit {
-  /** How many batches run at a time; more of those that wait, while the processors have time left. */
+  /** How many batches run at a time. More start while the CPUs have spare time. */
   lanes: number
-  /** The longest that a batch may take; then it is ended, and has failed. */
-  boundMs: number
-  /** Takes what a batch printed. */
-  print: (text: string) => void
+  /** Receives each file as soon as it is complete. */
+  onFile: (result: FileResult) => void
+  /** Receives the titles of the tests and all other output as it arrives. @default output is shown only for failures */
+  print?: ((text: string) => void) | undefined
+  /** How long a process may be silent beyond the timeout of its current test, or while it loads. @default 5 minutes */
+  graceMs?: number
   /** @default that of this machine */
   spare?: Pick<Spare, 'share'>
 }
 
-/** Niceness of batches that compute: a third of the processor beside one of normal priority. */
+const GRACE_MS = 300_000
+/** The niceness of batches that compute. They get a third of the CPU time of a batch with normal priority. */
 const LOW_PRIORITY = 5
-/** A batch that was begun has loaded its tests by then, and shows what it takes. */
+/**
+ * Simulations and checks allocate many short-lived objects. A large young generation, collected by one thread, saves about a
+ * fifth of their CPU time.
+ */
+const COMPUTING_FLAGS = ['--min-semi-space-size=64', '--max-semi-space-size=64', '--single-threaded-gc']
+/** These lanes prefer batches that wait. The others, one for each CPU, prefer batches that compute. */
+export const WAITING_LANES = 2
+/** A batch that has started has loaded its tests by then, and its load shows. */
 const POLL_MS = 4_000
-/** Half of one of two processors: what a batch that waits takes on average. */
+/** A batch that waits uses half of one of two CPUs on average. */
 const ENOUGH_SPARE = 0.25
-/** Each has some hundred MiB in memory. */
-const MOST_MORE = 4
+/** Each additional batch needs some hundred MiB of memory. */
+const MAX_ADDITIONAL = 4
 
-/** Runs a command with a private disk in memory at TMPDIR, which ends with its last process. */
+/** Runs a command with a private file system in memory at TMPDIR, which disappears with its last process. */
 const ON_OWN_DISK = ['unshare', '--mount', 'sh', '-c', 'mount -t tmpfs tmpfs "$TMPDIR" && exec "$0" "$@"']
-/** All tests together leave some hundred MiB at a time. */
+/** All tests together keep some hundred MiB of temporary files at a time. */
 const LEAST_MEMORY_BYTES = 4 * 2 ** 30
 
 export class Pool {
+  /** The CPU time that the processes needed to start and to load their files, which belongs to no single file. */
+  loadingCpuMs = 0
   readonly #init: PoolInit
   readonly #directory = mkdtempSync(join(tmpdir(), 'upstart-test-'))
-  /** Temporary files of the tests. Short: paths of sockets have a hundred characters. */
+  /** The temporary files of the tests. The name is short, because the path of a socket has at most about 100 characters. */
   readonly #files = mkdtempSync(join(tmpdir(), 'ut-'))
-  /**
-   * What is durable is synced all the time, and tests would wait for the disk longer than for anything else. Only root may
-   * mount one in memory.
-   */
+  /** The product syncs all the time, so tests would mostly wait for a real disk. Only root may mount one in memory. */
   readonly #before = canMount(this.#files) ? ON_OWN_DISK : []
-  readonly #running = new Set<ChildProcess>()
+  readonly #running = new Set<MochaProcess>()
+  readonly #results: FileResult[] = []
   #started = 0
 
   constructor(init: PoolInit) {
@@ -58,104 +71,103 @@ export class Pool {
   }
 
   /**
-   * Begins them in their order, but every second lane with those that compute, so that waiting and computing go on
-   * beside each other for as long as there are both. One more that waits begins whenever the processors have time for it.
-   * @returns the outcome of each, in the order of their ends
+   * Starts the batches in their order. Batches that wait and batches that compute run concurrently for as long as there are
+   * both kinds, and one more that waits starts whenever the CPUs have time for it.
+   * @returns the result of each file, in the order of completion
    */
-  async run(batches: readonly Batch[]): Promise<Outcome[]> {
+  async run(batches: readonly Batch[]): Promise<FileResult[]> {
     const computing = batches.filter((one) => one.computes)
     const waiting = batches.filter((one) => !one.computes)
-    const outcomes: Outcome[] = []
     const lane = async (first: Batch[], then: Batch[]): Promise<void> => {
       for (let batch = first.shift() ?? then.shift(); batch !== undefined; batch = first.shift() ?? then.shift())
-        outcomes.push(await this.#mocha(batch))
+        await this.#runBatch(batch)
     }
-    const more = new Set<Promise<void>>()
+    const additional = new Set<Promise<void>>()
     const spare = this.#init.spare ?? new Spare()
     const polls = setInterval(() => {
-      if (spare.share() < ENOUGH_SPARE || more.size === MOST_MORE) return
+      if (spare.share() < ENOUGH_SPARE || additional.size === MAX_ADDITIONAL) return
       const batch = waiting.shift()
       if (batch === undefined) return
-      const one = lane([batch], []).finally(() => more.delete(one))
-      more.add(one)
+      const one = this.#runBatch(batch).finally(() => additional.delete(one))
+      additional.add(one)
     }, POLL_MS)
     try {
       await Promise.all(
         Array.from({ length: this.#init.lanes }, (_, index) =>
-          index % 2 === 0 ? lane(waiting, computing) : lane(computing, waiting)
+          index < WAITING_LANES ? lane(waiting, computing) : lane(computing, waiting)
         )
       )
-      await Promise.all(more)
+      await Promise.all(additional)
     } finally {
       clearInterval(polls)
     }
-    return outcomes
+    return this.#results
   }
 
-  /** Ends what runs, with the processes that it started, and clears away. */
+  /** Kills what still runs, and removes the temporary files. */
   close(): void {
-    for (const child of this.#running) endGroup(child)
+    for (const mocha of this.#running) mocha.kill()
     for (const directory of [this.#directory, this.#files])
       rmSync(directory, { recursive: true, force: true, maxRetries: 5 })
   }
 
-  async #mocha({ args, computes }: Batch): Promise<Outcome> {
-    const { boundMs, print } = this.#init
+  async #runBatch(batch: Batch): Promise<void> {
+    const results: FileResult[] = []
+    const exit = await this.#mocha(batch, (result) => {
+      results.push(result)
+      this.#report(result)
+    })
+    this.loadingCpuMs += exit.loadingCpuMs ?? 0
+    const output = exit.output.trim() === '' ? '' : `\nThe output of the process ends with:\n${exit.output}\n`
+    const failed = results.findLast((one) => one.failed > 0)
+    if (exit.isComplete && failed !== undefined) failed.failures += output
+    if (exit.isComplete && (failed !== undefined || exit.problem === undefined)) return
+
+    const left = exit.isComplete ? [] : batch.files.filter((file) => !results.some((one) => one.file === file))
+    const culprit = left.length === 1 ? left[0] : left.find((file) => file === exit.file)
+    if (culprit === undefined && left.length > 1) {
+      // No test is to blame, for example because a file does not load. Running each file alone shows which one it is.
+      for (const file of left) await this.#runBatch({ ...batch, files: [file] })
+      return
+    }
+    const file = culprit ?? ['mocha', ...batch.options, ...batch.files].join(' ')
+    const failures = `\n  The process ${exit.problem ?? 'exited before the end of its tests'}.\n${output}`
+    this.#report({ ...emptyResult(file), failed: 1, failures })
+    if (left.length > 1) await this.#runBatch({ ...batch, files: left.filter((one) => one !== culprit) })
+  }
+
+  #report(result: FileResult): void {
+    this.#results.push(result)
+    this.#init.onFile(result)
+  }
+
+  async #mocha({ files, options, computes }: Batch, onFile: (result: FileResult) => void): Promise<Exit> {
     this.#started += 1
-    const file = join(this.#directory, `${this.#started}.json`)
-    const reporter = [
-      '--reporter',
-      resolve('scripts/src/test-runner/reporter.ts'),
-      '--reporter-option',
-      `outcome=${file}`
-    ]
-    // Half of the start of a process is compiling: what one of them has compiled is there for all.
-    const env = {
-      ...process.env,
-      TMPDIR: this.#files,
-      NODE_COMPILE_CACHE: join(this.#directory, 'compiled'),
-      UPSTART_TEST_PACKED: this.#directory,
-      // Half of the rest is loading libraries, of which there are few files.
-      NODE_OPTIONS: [process.env['NODE_OPTIONS'], ...LOADING].join(' ')
-    }
-    // How long computing takes depends on other load: only tests that wait have bounds of their own.
-    const timeout = computes ? ['--timeout', String(boundMs)] : []
-    // A group of its own, so that no process of its group outlives it.
-    const [command, ...rest] = [...this.#before, 'mocha', ...reporter, ...timeout, ...args]
-    const child = spawn(command!, rest, {
-      env,
-      detached: true,
-      stdio: ['ignore', 'pipe', 'pipe']
+    const mocha = new MochaProcess({
+      before: this.#before,
+      nodeFlags: computes ? COMPUTING_FLAGS : [],
+      args: [...options, ...files],
+      env: {
+        ...process.env,
+        TMPDIR: this.#files,
+        // Compiling is half of the start of a process. What one process has compiled is there for all others.
+        NODE_COMPILE_CACHE: join(this.#directory, 'compiled'),
+        UPSTART_TEST_PACKED: this.#directory,
+        // Loading libraries is half of the rest, unless they are bundled.
+        NODE_OPTIONS: [process.env['NODE_OPTIONS'], ...LOADING].join(' ')
+      },
+      events: join(this.#directory, `${this.#started}.jsonl`),
+      niceness: computes ? LOW_PRIORITY : 0,
+      graceMs: this.#init.graceMs ?? GRACE_MS,
+      onFile,
+      print: this.#init.print
     })
-    this.#running.add(child)
-    let end = ''
-    const bound = setTimeout(() => {
-      end = `was ended after ${boundMs / 1000} s`
-      endGroup(child)
-    }, boundMs)
-    let output = ''
-    for (const stream of [child.stdout, child.stderr])
-      stream.setEncoding('utf8').on('data', (text: string) => {
-        // A single batch is watched: print it as it comes.
-        if (this.#init.lanes === 1) print(text)
-        else output += text
-      })
-    child.once('exit', (code, signal) => {
-      end ||= signal === null ? `ended with exit code ${code}` : `ended by ${signal}`
-      endGroup(child)
-    })
-    child.once('spawn', () => {
-      if (computes) setPriority(child.pid!, LOW_PRIORITY)
-    })
+    this.#running.add(mocha)
     try {
-      await once(child, 'close')
-    } catch (error) {
-      end = `did not start: ${String(error)}`
+      return await mocha.ended()
+    } finally {
+      this.#running.delete(mocha)
     }
-    clearTimeout(bound)
-    this.#running.delete(child)
-    print(output)
-    return outcomeOf(file, `mocha ${args.join(' ')} ${end}`, child.exitCode === 0)
   }
 }
 
@@ -163,63 +175,4 @@ function canMount(directory: string): boolean {
   if (freemem() < LEAST_MEMORY_BYTES) return false
   const [command, ...rest] = [...ON_OWN_DISK, 'true']
   return spawnSync(command!, rest, { env: { ...process.env, TMPDIR: directory }, stdio: 'ignore' }).status === 0
-}
-
-/** A mocha that died, was ended, or failed outside of any test must not pass for its counts. */
-function outcomeOf(file: string, end: string, endedWell: boolean): Outcome {
-  let outcome: Outcome
-  try {
-    outcome = JSON.parse(readFileSync(file, 'utf8')) as Outcome
-  } catch (cause) {
-    return { passed: 0, failed: 1, skipped: 0, failures: `${end}, without its outcome: ${String(cause)}\n`, times: [] }
-  }
-  if (endedWell || outcome.failed > 0) return outcome
-  return { ...outcome, failed: 1, failures: `${end}, after its tests had passed\n` }
-}
-
-function endGroup({ pid }: ChildProcess): void {
-  if (pid === undefined) return
-  try {
-    process.kill(-pid, 'SIGKILL')
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== 'ESRCH') throw error
-  }
-}
-
-interface Times {
-  /** Of all processors, ms. */
-  all: number
-  /** Idle, or used by processes of low priority. */
-  spare: number
-}
-
-/** Spare processor time, by which a run decides whether one more batch of tests fits beside the others. */
-export class Spare {
-  readonly #readTimes: () => Times
-  #last: Times
-
-  /** @param readTimes what processors did since some moment in the past */
-  constructor(readTimes: () => Times = processorTimes) {
-    this.#readTimes = readTimes
-    this.#last = readTimes()
-  }
-
-  /** @returns the share since the last call, from 0 to 1 */
-  share(): number {
-    const [now, last] = [this.#readTimes(), this.#last]
-    this.#last = now
-    return now.all > last.all ? (now.spare - last.spare) / (now.all - last.all) : 0
-  }
-}
-
-function processorTimes(): Times {
-  const found = cpus()
-  // This process may use but some of them, and what the others do says nothing.
-  if (found.length !== availableParallelism()) return { all: 0, spare: 0 }
-  const sum = { all: 0, spare: 0 }
-  for (const { times } of found) {
-    sum.all += times.user + times.nice + times.sys + times.idle + times.irq
-    sum.spare += times.idle + times.nice
-  }
-  return sum
 }

@@ -1,98 +1,176 @@
 /**
- * Mocha's own `spec` report, and as JSON, in the file that the reporter option `outcome` names, the totals, the failures
- * as `spec` prints them, and the time of each file. A run that leaves a resource open would never end: it is
- * killed after a grace, and fails with the names of these resources.
+ * The reporter of each mocha process. It appends one JSON line for each `Progress` event to the file that the reporter option
+ * `events` names. It writes synchronously, so the runner also knows which test has crashed or blocked the process.
  */
-import { readFileSync, writeFileSync } from 'node:fs'
+import { appendFileSync, readFileSync } from 'node:fs'
 import { enableCompileCache, flushCompileCache } from 'node:module'
 import { join, relative } from 'node:path'
 import { format } from 'node:util'
 import Mocha from 'mocha'
 
-export interface Totals {
+export interface FileResult {
+  file: string
   passed: number
   failed: number
-  skipped: number
-}
-
-export interface Outcome extends Totals {
-  /** One text for a person, empty if nothing failed. */
+  /** The titles of the skipped tests. */
+  skipped: string[]
+  /** The details of the failures, or an empty string. */
   failures: string
-  /** What each file took, in their order; before them `loading`, which all files of a process have in common. */
-  times: Time[]
-}
-
-export interface Time {
-  file: string
   wallMs: number
-  /** Of the processor, with that of processes that were started and have ended. */
+  /** User and system time, including that of child processes that have exited. */
   cpuMs: number
 }
 
-const GRACE_MS = 10_000
+export type Progress =
+  /** All files are loaded. */
+  | { type: 'loaded'; cpuMs: number }
+  /** A test or a hook starts. A limit of 0 means that it has none. */
+  | { type: 'step'; file: string; title: string; limitMs: number }
+  | { type: 'file'; result: FileResult }
+  | { type: 'end' }
+
+/** The timeouts in tests are written for an idle machine. A slower or busy machine gets this many times as long. */
+export const SLACK = 3
+/** A process whose tests have left a resource open would never exit. It fails after this time. */
+const EXIT_MS = 30_000
 /** Processes that test the same modules compile them once. Programs of a checkout use this directory, too. */
 const COMPILED = join(import.meta.dirname, '../../../node_modules/.compiled')
+/** The unit in which the kernel reports CPU time. */
+const TICK_MS = 10
 const { Base, Spec } = Mocha.reporters
 
 enableCompileCache(COMPILED)
 
-/** Ticks of the clock that the kernel counts processor time by. */
-const TICK_MS = 10
-
-/** Of this process and of its children that have ended; without /proc of this process alone. */
+/** The CPU time of this process and of its children that have exited. Without /proc, children are not included. */
 function cpuMs(): number {
   if (process.platform !== 'linux') {
     const { user, system } = process.cpuUsage()
     return (user + system) / 1000
   }
-  // The name of the program, in parentheses, may have spaces; times are the 14th to the 17th field.
+  // The name of the program, in parentheses, may contain spaces. The times are fields 14 to 17.
   const fields = readFileSync('/proc/self/stat', 'utf8').split(') ').at(-1)!.split(' ')
   return fields.slice(11, 15).reduce((sum, ticks) => sum + Number(ticks) * TICK_MS, 0)
 }
 
-/** Mocha runs files one after the other: what passes between two tests belongs to the file of the later one. */
-class Stopwatch {
-  readonly times: Time[] = [{ file: 'loading', wallMs: 0, cpuMs: 0 }]
-  #wallMs = performance.timeOrigin
-  #cpuMs = 0
-
-  /** All since the last call was spent on the file that was named then. */
-  lap(next: string | undefined): void {
-    const [wallMs, spentMs] = [performance.timeOrigin + performance.now(), cpuMs()]
-    const last = this.times.at(-1)!
-    last.wallMs += wallMs - this.#wallMs
-    last.cpuMs += spentMs - this.#cpuMs
-    ;[this.#wallMs, this.#cpuMs] = [wallMs, spentMs]
-    const file = next === undefined ? last.file : relative('', next)
-    if (file !== last.file) this.times.push({ file, wallMs: 0, cpuMs: 0 })
-  }
+/** Prints every title, but leaves the failures and the totals to the runner. */
+class Titles extends Spec {
+  override epilogue(): void {}
 }
 
-export default class OutcomeReporter extends Spec {
+/**
+ * Attributes results and time to files. Mocha first runs the top-level tests of all files and then their suites, so a file
+ * is complete only when another file takes over and none of its own suites is left.
+ */
+export default class ProgressReporter {
+  readonly #events: string
+  readonly #open = new Map<string, { result: FileResult; failed: Mocha.Test[] }>()
+  readonly #suitesLeft: Set<Mocha.Suite>
+  #file = ''
+  #step: Mocha.Runnable | undefined
+  #wallMs = performance.now()
+  #cpuMs = cpuMs()
+
   constructor(runner: Mocha.Runner, options: Mocha.MochaOptions) {
-    super(runner, options)
     flushCompileCache()
-    const file = String(options.reporterOptions?.outcome)
-    const stopwatch = new Stopwatch()
-    const { EVENT_SUITE_BEGIN, EVENT_TEST_BEGIN, EVENT_RUN_END } = Mocha.Runner.constants
-    // The outermost suite has no file, and tests beside suites have one of their own.
-    runner.on(EVENT_SUITE_BEGIN, (suite: Mocha.Suite) => stopwatch.lap(suite.file))
-    runner.on(EVENT_TEST_BEGIN, (test: Mocha.Test) => stopwatch.lap(test.file))
-    runner.once(EVENT_RUN_END, () => {
-      stopwatch.lap(undefined)
-      const { passes, failures, pending } = this.stats
-      const totals: Totals = { passed: passes, failed: failures, skipped: pending }
-      const outcome: Outcome = { ...totals, failures: failureText(this.failures), times: stopwatch.times }
-      writeFileSync(file, JSON.stringify(outcome))
+    this.#events = String(options.reporterOptions?.events)
+    // Both reporters attach the error to a test that fails, which `Base.list` needs.
+    ;new (options.reporterOptions?.titles === undefined ? Base : Titles)(runner, options)
+    this.#suitesLeft = new Set(runner.suite.suites.filter((suite) => runner.grepTotal(suite) > 0))
+    this.#stretchTimeouts()
+    this.#send({ type: 'loaded', cpuMs: this.#cpuMs })
+
+    const events = Mocha.Runner.constants
+    runner.on(events.EVENT_SUITE_BEGIN, (suite: Mocha.Suite) => {
+      if (this.#suitesLeft.delete(suite)) this.#enter(suite.file)
+    })
+    runner.on(events.EVENT_TEST_BEGIN, (test: Mocha.Test) => {
+      this.#enter(test.file)
+      this.#begin(test)
+    })
+    runner.on(events.EVENT_HOOK_BEGIN, (hook: Mocha.Hook) => this.#begin(hook))
+    // A test is announced before its `beforeEach` hooks, and runs after them.
+    runner.on(events.EVENT_HOOK_END, (hook: Mocha.Hook) => this.#begin(hook.ctx?.currentTest ?? hook))
+    runner.on(events.EVENT_TEST_PASS, () => {
+      this.#current().result.passed += 1
+    })
+    runner.on(events.EVENT_TEST_PENDING, (test: Mocha.Test) => {
+      this.#enter(test.file)
+      this.#current().result.skipped.push(test.fullTitle())
+    })
+    runner.on(events.EVENT_TEST_FAIL, (test: Mocha.Test) => this.#current().failed.push(test))
+    runner.once(events.EVENT_RUN_END, () => {
+      this.#lap()
+      for (const file of this.#open.keys()) this.#complete(file)
+      this.#send({ type: 'end' })
       setTimeout(() => {
         console.log(`the tests left open: ${process.getActiveResourcesInfo().join(', ')}`)
         process.exit(1)
-      }, GRACE_MS).unref()
+      }, EXIT_MS).unref()
     })
+  }
+
+  /** Mocha has no option that scales timeouts, but it reads all of them through this one method. */
+  #stretchTimeouts(): void {
+    const prototype = Mocha.Runnable.prototype as { timeout(ms?: number | string): unknown }
+    const { timeout } = prototype
+    const changed = (step: unknown): void => {
+      if (step === this.#step) this.#begin(this.#step!)
+    }
+    prototype.timeout = function (ms) {
+      if (ms === undefined) return SLACK * (timeout.call(this) as number)
+      timeout.call(this, ms)
+      changed(this)
+      return this
+    }
+  }
+
+  #begin(step: Mocha.Runnable): void {
+    this.#step = step
+    this.#send({ type: 'step', file: this.#file, title: step.fullTitle(), limitMs: step.timeout() })
+  }
+
+  #enter(path: string | undefined): void {
+    const file = path === undefined ? this.#file : relative('', path)
+    if (file === this.#file) return
+    const last = this.#file
+    this.#lap()
+    this.#file = file
+    const hasMore = [...this.#suitesLeft].some((suite) => relative('', suite.file ?? '') === last)
+    if (this.#open.has(last) && !hasMore) this.#complete(last)
+  }
+
+  /** Charges the time since the last call to the current file. */
+  #lap(): void {
+    if (this.#file === '') return
+    const [wallMs, spentMs] = [performance.now(), cpuMs()]
+    const { result } = this.#current()
+    result.wallMs += wallMs - this.#wallMs
+    result.cpuMs += spentMs - this.#cpuMs
+    ;[this.#wallMs, this.#cpuMs] = [wallMs, spentMs]
+  }
+
+  #current(): { result: FileResult; failed: Mocha.Test[] } {
+    const file = this.#file
+    if (!this.#open.has(file)) this.#open.set(file, { result: emptyResult(file), failed: [] })
+    return this.#open.get(file)!
+  }
+
+  #complete(file: string): void {
+    const { result, failed } = this.#open.get(file)!
+    this.#open.delete(file)
+    this.#send({ type: 'file', result: { ...result, failed: failed.length, failures: failureText(failed) } })
+  }
+
+  #send(progress: Progress): void {
+    appendFileSync(this.#events, `${JSON.stringify(progress)}\n`)
   }
 }
 
-/** What `spec` prints of failed tests at its end. */
+export function emptyResult(file: string): FileResult {
+  return { file, passed: 0, failed: 0, skipped: [], failures: '', wallMs: 0, cpuMs: 0 }
+}
+
+/** What mocha's own reporters print about failed tests. */
 function failureText(failures: Mocha.Test[]): string {
   if (failures.length === 0) return ''
   const { consoleLog } = Base

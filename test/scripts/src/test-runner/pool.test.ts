@@ -1,88 +1,111 @@
 import assert from 'node:assert/strict'
-import { existsSync } from 'node:fs'
-import { mkdtemp, rm, writeFile } from 'node:fs/promises'
+import { existsSync, globSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { basename, dirname, join } from 'node:path'
-import { allBatches, LONGEST } from '../../../../scripts/src/test-runner/batches.ts'
-import { Pool, Spare } from '../../../../scripts/src/test-runner/pool.ts'
-import type { Outcome } from '../../../../scripts/src/test-runner/reporter.ts'
+import { basename, dirname, join, relative } from 'node:path'
+import { batchesOf } from '../../../../scripts/src/test-runner/batches.ts'
+import { type Batch, Pool, type PoolInit } from '../../../../scripts/src/test-runner/pool.ts'
+import { type FileResult, SLACK } from '../../../../scripts/src/test-runner/reporter.ts'
+import { Spare } from '../../../../scripts/src/test-runner/spare.ts'
 
-describe('scripts/testing', () => {
+describe('the test runner', () => {
   let directory: string
-  /** Of one test that starts a process and leaves a directory. */
-  let good: { outcome: Outcome; printed: string }
+  /** The results of one batch with a good file and a bad one. */
+  let results: Record<string, FileResult>
   before(async () => {
-    directory = await mkdtemp(join(tmpdir(), 'upstart-pool-'))
-    const busy = 'const end = performance.now() + 200; while (performance.now() < end);'
-    const text = `import { execFileSync } from 'node:child_process'
+    directory = mkdtempSync(join(tmpdir(), 'upstart-pool-'))
+    const busy = 'while (process.cpuUsage().user < 200_000);'
+    const good = `import { execFileSync } from 'node:child_process'
       import { mkdtempSync } from 'node:fs'
       import { tmpdir } from 'node:os'
-      it('one', () => {
-        execFileSync(process.execPath, ['-e', '${busy}'])
-        console.log('at ' + mkdtempSync(tmpdir() + '/left-'))
-      })`
-    const { outcomes, printed } = await run(60_000, text)
-    good = { outcome: outcomes[0]!, printed }
+      it('one', () => console.log('at ' + mkdtempSync(tmpdir() + '/left-')))
+      describe('suite', () => it('two', () => void execFileSync(process.execPath, ['-e', '${busy}'])))`
+    const bad = `it('one', () => {}); it('two', () => { throw new Error('as it must') }); it('three')`
+    results = await run([batch({ good, bad })])
   })
-  after(async () => await rm(directory, { recursive: true, force: true }))
+  after(() => rmSync(directory, { recursive: true, force: true }))
 
-  /** Runs files of tests, each by itself. @returns the outcomes in the order of the files, and what was printed */
-  async function run(boundMs: number, ...texts: string[]): Promise<{ outcomes: Outcome[]; printed: string }> {
-    let printed = ''
-    const print = (text: string) => {
-      printed += text
-    }
-    const outcomes: Outcome[] = []
-    for (const text of texts) {
-      const file = join(directory, 'one.test.ts')
-      await writeFile(file, text)
-      const pool = new Pool({ lanes: 2, boundMs, print })
-      try {
-        outcomes.push(...(await pool.run([{ args: [file], computes: true }])))
-      } finally {
-        pool.close()
-      }
-    }
-    return { outcomes, printed }
+  /** @param sources the text of each test file by its name */
+  function batch(sources: Record<string, string>, ...options: string[]): Batch {
+    const files = Object.entries(sources).map(([name, text]) => {
+      const file = relative('', join(directory, `${name}.test.ts`))
+      writeFileSync(file, text)
+      return file
+    })
+    return { files, options, computes: false }
   }
 
-  it('counts what passed, failed and was skipped, and repeats why', async () => {
-    const text = `it('one', () => {}); it('two', () => { throw new Error('as it must') }); it('three')`
-    const { outcomes, printed } = await run(60_000, text)
-    const [first] = outcomes
-    const { times, ...rest } = good.outcome
-    assert.deepEqual(rest, { passed: 1, failed: 0, skipped: 0, failures: '' })
-    assert.deepEqual({ ...first, failures: '', times }, { ...rest, failed: 1, skipped: 1, times })
-    assert.match(first!.failures, /two:\s+Error: as it must/)
-    assert.match(printed, /one.*two.*three/s)
-  })
-
-  it('says what each file took of the clock and of the processor, that of ended children too', () => {
-    const [loading, one] = good.outcome.times
-    assert.deepEqual([loading!.file, basename(one!.file)], ['loading', 'one.test.ts'])
-    assert.ok(loading!.wallMs > 0 && loading!.cpuMs > 0 && one!.wallMs > 0 && one!.cpuMs > 0)
-  })
-
-  it('a process that dies, does not end, or cannot read its tests has failed', async () => {
-    const dies = `it('one', () => {}); it('two', () => process.kill(process.pid, 'SIGKILL'))`
-    const late = `it('one', () => {}); process.on('exit', () => process.kill(process.pid, 'SIGKILL'))`
-    const { outcomes } = await run(60_000, dies, `import 'node:no-such-module'`, late)
-    const reasons = [/SIGKILL, without its outcome/, /exit code \d+, without its outcome/, /after its tests had passed/]
-    for (const [index, why] of reasons.entries()) {
-      assert.equal(outcomes[index]!.failed, 1)
-      assert.match(outcomes[index]!.failures, why)
+  /** @returns the results by the name of the file, each of which is reported once */
+  async function run(batches: Batch[], init: Partial<PoolInit> = {}): Promise<Record<string, FileResult>> {
+    const reported: FileResult[] = []
+    const pool = new Pool({ lanes: 2, onFile: (one) => reported.push(one), ...init })
+    try {
+      assert.deepEqual(await pool.run(batches), reported)
+    } finally {
+      pool.close()
     }
-    const hung = await run(1_500, `it('one', () => { for (;;); })`)
-    assert.equal(hung.outcomes[0]!.failed, 1)
-    assert.match(hung.outcomes[0]!.failures, /one\.test\.ts was ended after 1\.5 s/)
+    const byName = Object.fromEntries(
+      reported.map((one) => [one.file.startsWith('mocha ') ? 'mocha' : basename(one.file, '.test.ts'), one])
+    )
+    assert.equal(Object.keys(byName).length, reported.length)
+    return byName
+  }
+
+  const counts = (all: Record<string, FileResult>) =>
+    Object.fromEntries(Object.entries(all).map(([name, { passed, failed }]) => [name, [passed, failed]]))
+  const PASSES = `describe('suite', () => it('passes', () => {}))`
+
+  it('counts what passed, failed and was skipped in each file, and says why', () => {
+    assert.deepEqual(counts(results), { good: [2, 0], bad: [1, 1] })
+    assert.deepEqual([results['good']!.failures, results['bad']!.skipped], ['', ['three']])
+    assert.match(results['bad']!.failures, /two:\s+Error: as it must/)
+  })
+
+  it('charges the CPU time of child processes to the file that started them', function () {
+    if (process.platform !== 'linux') this.skip() // lacks: /proc
+    assert.ok(results['good']!.cpuMs >= 150 && results['good']!.wallMs > 0)
   })
 
   it('temporary files of tests are in a private directory, and do not outlive the run', () => {
-    const left = /^at (.*)$/m.exec(good.printed)![1]!
+    const left = /^at (\/.*)$/m.exec(results['bad']!.failures)![1]!
     assert.ok(dirname(left) !== tmpdir() && !existsSync(dirname(left)), left)
   })
 
-  it('knows what processors had left since the last look, and nothing where it may not use them all', () => {
+  it('a file that kills its process or does not load has failed, and the rest of its batch still runs', async () => {
+    const dies = `describe('suite', () => it('dies', () => process.kill(process.pid, 'SIGKILL')))`
+    const found = await run([
+      batch({ first: PASSES, dies, last: PASSES }),
+      batch({ broken: `import 'node:no-such-module'`, other: PASSES })
+    ])
+    assert.deepEqual(counts(found), { first: [1, 0], dies: [0, 1], last: [1, 0], broken: [0, 1], other: [1, 0] })
+    assert.match(found['dies']!.failures, /SIGKILL in "suite dies"/)
+    assert.match(found['broken']!.failures, /no-such-module/)
+  })
+
+  it('a process that dies after its tests have passed has failed', async () => {
+    const late = `${PASSES}; process.on('exit', () => process.kill(process.pid, 'SIGKILL'))`
+    const [passed, failed] = Object.values(await run([batch({ late })]))
+    assert.deepEqual([passed!.passed, failed!.failed], [1, 1])
+    assert.match(failed!.failures, /SIGKILL after its last test/)
+  })
+
+  it('limits each test and not the batch, also a test that blocks its process @long', async function () {
+    this.timeout(120_000)
+    const graceMs = 15_000
+    // Each test takes longer than its timeout and less than the slack allows. Together they exceed every limit.
+    const slow = `describe('slow', () => { for (let at = 0; at < 12; at++)
+      it('waits ' + at, () => new Promise((done) => setTimeout(done, 1_600))) })`
+    const blocks = `describe('suite', () => it('blocks', () => { Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 100_000) }))`
+    const waits = `describe('suite', () => it('waits', () => new Promise(() => {})))`
+    const timeout = ['--timeout', '1200']
+    assert.ok(1_600 < 1_200 * SLACK && 12 * 1_600 > 1_200 * SLACK + graceMs)
+    const found = await run([batch({ slow }, ...timeout), batch({ waits, blocks, last: PASSES }, ...timeout)], {
+      graceMs
+    })
+    assert.deepEqual(counts(found), { slow: [12, 0], waits: [0, 1], blocks: [0, 1], last: [1, 0] })
+    assert.match(found['blocks']!.failures, /without progress in "suite blocks"/)
+  })
+
+  it('measures the spare CPU time since the last look', () => {
     const looks = [
       { all: 100, spare: 50 },
       { all: 300, spare: 100 },
@@ -94,37 +117,35 @@ describe('scripts/testing', () => {
     assert.equal(new Spare(() => ({ all: 0, spare: 0 })).share(), 0)
   })
 
-  it('begins one more batch that waits when the processors have time for it', async () => {
+  it('starts one more batch that waits when the CPUs have time for it', async () => {
     const go = join(directory, 'go')
-    const texts = {
-      first: `import { existsSync } from 'node:fs'
-        it('waits', async () => { while (!existsSync('${go}')) await new Promise((next) => setTimeout(next, 20)) })`,
-      last: `import { writeFileSync } from 'node:fs'
-        it('lets the others go', () => writeFileSync('${go}', ''))`
-    }
-    const files = { first: join(directory, 'first.test.ts'), last: join(directory, 'last.test.ts') }
-    for (const name of ['first', 'last'] as const) await writeFile(files[name], texts[name])
-    const batches = [files.first, files.first, files.last].map((file) => ({ args: [file], computes: false }))
-    const pool = new Pool({ lanes: 2, boundMs: 60_000, print: () => undefined, spare: { share: () => 1 } })
-    try {
-      const outcomes = await pool.run(batches)
-      assert.deepEqual(
-        outcomes.map(({ passed, failed }) => [passed, failed]),
-        [1, 1, 1].map((passed) => [passed, 0])
-      )
-    } finally {
-      pool.close()
-    }
-  }).timeout(90_000)
+    const first = `import { existsSync } from 'node:fs'
+      it('waits', async () => { while (!existsSync('${go}')) await new Promise((next) => setTimeout(next, 20)) })`
+    const last = `import { writeFileSync } from 'node:fs'
+      it('lets the other go', () => writeFileSync('${go}', ''))`
+    const found = await run([batch({ first }), batch({ last })], { lanes: 1, spare: { share: () => 1 } })
+    assert.deepEqual(counts(found), { first: [1, 0], last: [1, 0] })
+  })
 
-  it('runs every file once', () => {
-    const files = [...allBatches(false), ...allBatches(true)].flatMap((batch) => batch.args)
-    assert.equal(new Set(files).size, files.length)
-    assert.ok(files.length > 80 && files.every((file) => existsSync(file)))
-    // Each names a file, or a folder with some.
-    assert.deepEqual(
-      LONGEST.filter((one) => !files.some((file) => (one.endsWith('/') ? file.startsWith(one) : file === one))),
-      []
-    )
+  it('every test is in exactly one suite', () => {
+    const [quick, long] = [batchesOf('quick'), batchesOf('long')]
+    for (const file of globSync('test/**/*.test.ts')) {
+      const selections = [quick, long].map((batches) =>
+        batches
+          .filter(({ files }) => files.includes(file))
+          .map(({ options }) =>
+            options.includes('--invert') ? 'untagged' : options.includes('--fgrep') ? 'tagged' : 'all'
+          )
+      )
+      const tagged = readFileSync(file, 'utf8').includes('@long') ? ['tagged'] : []
+      assert.deepEqual(selections, file.endsWith('.long.test.ts') ? [[], ['all']] : [['untagged'], tagged], file)
+    }
+  })
+
+  it('the longest files start first', () => {
+    const files = batchesOf('long', {}).map((one) => one.files[0]!)
+    const [shortest, other] = [files.at(-1)!, files.at(-2)!]
+    const ordered = batchesOf('long', { [shortest]: 9_000, [other]: 8_000 }).map((one) => one.files[0])
+    assert.deepEqual(ordered, [shortest, other, ...files.slice(0, -2)])
   })
 })

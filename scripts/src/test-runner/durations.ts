@@ -1,0 +1,23 @@
+/** How long the slow files of each suite took when `scripts/test --record` last ran. The figures only decide the order. */
+import { readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import type { FileResult } from './reporter.ts'
+
+export type Suite = 'quick' | 'long'
+
+const FILE = join(import.meta.dirname, 'durations.json')
+/** Quicker files are not recorded in the quick suite, where a file without a figure counts as quick. */
+const LEAST_QUICK_SECONDS = 5
+
+const read = (): Record<Suite, Record<string, number>> => JSON.parse(readFileSync(FILE, 'utf8'))
+
+/** @returns seconds by path */
+export const durationsOf = (suite: Suite): Record<string, number> => read()[suite]
+
+export function recordDurations(suite: Suite, results: readonly FileResult[]): void {
+  const seconds = results
+    .map(({ file, wallMs }) => [file, Math.round(wallMs / 1000)] as const)
+    .filter(([, one]) => suite === 'long' || one >= LEAST_QUICK_SECONDS)
+    .sort(([a], [b]) => a.localeCompare(b))
+  writeFileSync(FILE, `${JSON.stringify({ ...read(), [suite]: Object.fromEntries(seconds) }, null, 2)}\n`)
+}
