@@ -1,10 +1,10 @@
 /** Releases of `test/fixtures/releases`, as `scripts/freeze.ts` froze them (SPEC J3). */
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
-import { globSync, mkdirSync, mkdtempSync, readFileSync } from 'node:fs'
+import { mkdirSync, mkdtempSync, readFileSync } from 'node:fs'
 import { registerHooks } from 'node:module'
 import { tmpdir } from 'node:os'
-import { dirname, join } from 'node:path'
+import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { isDeepStrictEqual as isAlike } from 'node:util'
 import type { Credentials } from '../../node/index.ts'
@@ -15,8 +15,8 @@ import { removeDirectory } from './removal.ts'
 const ROOT = join(import.meta.dirname, '../..')
 const RELEASES = join(ROOT, 'test/fixtures/releases')
 
-/** Their names, the oldest first. */
-export const releases: readonly string[] = globSync('*/package.tgz', { cwd: RELEASES }).map(dirname).sort()
+/** Their names, the oldest first. The hash of a commit does not tell its age, so the order is written out. */
+export const releases: readonly string[] = ['0.1.0-779d497', '0.1.0-a584021c', '0.1.0-a511d902']
 
 /** The same disk under two releases: that which stored what lies there, and the present one. */
 export class FrozenRelease {

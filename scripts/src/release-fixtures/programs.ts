@@ -1,6 +1,7 @@
 /** The programs of a release, run as an operator runs them: from its package, or from a checkout. */
 import { execFile } from 'node:child_process'
 import { join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import type { Daemon, Daemons } from '../../../test/harness/daemons.ts'
 
@@ -11,6 +12,15 @@ export interface Place {
   /** Where files that are named lie. */
   directory: string
   environment: Record<string, string>
+}
+
+/** Tests read it in any later year. */
+export const FAR = ['--expires', '2090-01-01T00:00:00Z']
+const BOUND_MS = 120_000
+
+export async function until(what: string, condition: () => Promise<boolean>): Promise<void> {
+  for (const end = Date.now() + BOUND_MS; !(await condition()); await delay(50))
+    if (Date.now() > end) throw new Error(`${what}: not within ${BOUND_MS} ms`)
 }
 
 const environmentOf = ({ environment }: Place) => ({

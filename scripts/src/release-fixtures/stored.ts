@@ -6,24 +6,16 @@
 import { execFileSync } from 'node:child_process'
 import { appendFileSync, cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { setTimeout as delay } from 'node:timers/promises'
-import { createClient } from '../../../node/client.ts'
+import { type Client, createClient } from '../../../node/client.ts'
 import { type Daemon, Daemons } from '../../../test/harness/daemons.ts'
 import { WAY_BACK } from '../../../test/node/cli/sets-way-back.ts'
-import { type Place, peerId, startPeer, upstart } from './programs.ts'
+import { FAR, type Place, peerId, startPeer, until, upstart } from './programs.ts'
+import { storeShop } from './shop.ts'
 
-/** Tests read it in any later year. */
-const FAR = ['--expires', '2090-01-01T00:00:00Z']
 const OPERATOR = ['--sign', 'operator', ...FAR]
-const BOUND_MS = 120_000
 
 /** Each command with its answer, in their order. */
 type Answers = [args: string[], answer: unknown][]
-
-async function until(what: string, condition: () => Promise<boolean>): Promise<void> {
-  for (const end = Date.now() + BOUND_MS; !(await condition()); await delay(50))
-    if (Date.now() > end) throw new Error(`${what}: not within ${BOUND_MS} ms`)
-}
 
 class Fleet {
   readonly place: Place
@@ -43,6 +35,12 @@ class Fleet {
     const answer = await upstart(this.place, ...args)
     this.answers.push([args, answer])
     return answer
+  }
+
+  async connect({ addresses }: Daemon): Promise<Client> {
+    const file = (name: string): string => join(this.place.directory, name)
+    const credentials = { ticket: file('me.ticket'), key: file('me') }
+    return await createClient({ root: file('root.json'), peers: addresses, credentials })
   }
 
   async start(name: string): Promise<void> {
@@ -105,8 +103,14 @@ async function upgrade(fleet: Fleet, held: Daemon): Promise<void> {
   await fleet.run('inject', 'v2.upgrade')
   await fleet.serving(2, 2)
   const unknown = 'ab'.repeat(32)
-  for (const what of ['approve', 'hasten', 'abort', 'retry']) await fleet.run(what, unknown, ...OPERATOR)
-  for (const what of ['retire', 'forget']) await fleet.run(what, unknown, '--force', ...OPERATOR)
+  // The command line does not send a statement that has no effect, so a client does.
+  const client = await fleet.connect(fleet.peers[0]!)
+  for (const what of ['approve', 'hasten', 'abort', 'retry', 'retire', 'forget']) {
+    const force = what === 'retire' || what === 'forget' ? ['--force'] : []
+    await fleet.run(what, unknown, ...force, '-o', `${what}.statement`, ...OPERATOR)
+    await client.injectStatement(readFileSync(join(fleet.place.directory, `${what}.statement`)))
+  }
+  await client.close()
   await fleet.run('call', 'KV2', 'compareAndSet', 'shop', 'open', 'null', 'yes', '--at', '2')
   await fleet.run('lock', 'backup', '--data', fleet.peers[0]!.name, '--reason', 'a copy of the disk', '--for', '7d')
 }
@@ -122,12 +126,10 @@ function kill(pid: number): void {
 
 /** Ends a peer between its old object and its new one: the old one, which does not run, cannot end. */
 async function killWhileUpgrading(fleet: Fleet, killed: Daemon): Promise<void> {
-  const { peer, addresses, process: daemon } = killed
+  const { peer, process: daemon } = killed
   const children = readFileSync(`/proc/${daemon.pid}/task/${daemon.pid}/children`, 'utf8').trim().split(' ').map(Number)
-  const file = (name: string): string => join(fleet.place.directory, name)
-  const credentials = { ticket: file('me.ticket'), key: file('me') }
   // A process for each question would be slower than the moment that is waited for.
-  const client = await createClient({ root: file('root.json'), peers: addresses, credentials })
+  const client = await fleet.connect(killed)
   for (const child of children) process.kill(child, 'SIGSTOP')
   try {
     await fleet.run('release', peer, ...OPERATOR)
@@ -208,6 +210,7 @@ export async function store(place: Place, sources: string): Promise<void> {
   } finally {
     await fleet.daemons.end('SIGTERM')
   }
+  await storeShop(place, join(sources, 'programs/shop'))
   writeFileSync(join(place.directory, 'answers.json'), JSON.stringify(fleet.answers))
   // Compiled code is of this node alone, and the disk reserve is made again: no bytes that compress.
   const made = fleet.peers.flatMap(({ name }) => [`${name}/compiled`, `${name}/host/compiled`, `${name}/ballast`])

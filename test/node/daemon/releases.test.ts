@@ -106,10 +106,14 @@ class MixedFleet {
 /** Those that have upgrades with a rollback, kept histories, and classes in memory. */
 const later = releases.filter((name) => name !== '0.1.0-779d497')
 
-it('there is an earlier release to be tested', () => assert.ok(releases.length > 0))
+it('every frozen release is tested', () => {
+  const frozen = readdirSync(join(import.meta.dirname, '../../fixtures/releases'))
+  assert.deepEqual(frozen.sort(), releases.toSorted())
+})
 
 for (const name of releases) {
-  describe(`beside release ${name} (SPEC J3, D7; real processes)`, function () {
+  // The quick suite only opens the fleet of the newest release.
+  describe(`beside release ${name} (SPEC J3, D7; real processes)${name === releases.at(-1) ? '' : ' @long'}`, function () {
     this.timeout(120_000)
     this.bail(true)
     const environment = {
@@ -126,12 +130,23 @@ for (const name of releases) {
     let fleet: MixedFleet
     let hooks: ReturnType<typeof exportSources>
     let notes: RunningPeer | undefined
+    /** What the stores said before their peers started. */
+    let permits: string[]
 
-    before(() => {
+    before(async () => {
       release = new FrozenRelease(name, environment)
       fleet = new MixedFleet(release)
       hooks = exportSources()
       Object.assign(process.env, environment)
+      permits = NAMES.map((one) => {
+        const store = openStore(release.file(one))
+        const { holding, grants } = new Map(store.read()).get('permit') as { holding: boolean; grants: unknown[] }
+        store.close()
+        return `${one} ${holding ? 'holds' : 'gave'} ${grants.length}`
+      })
+      await fleet.start(release.present, 'p1')
+      await Promise.all([fleet.start(release.old, 'p2'), fleet.start(release.present, 'p3')])
+      await fleet.serving('KV', 2, 2, 2)
     })
     after(async () => {
       await notes?.close()
@@ -148,7 +163,7 @@ for (const name of releases) {
       return await json(answer)
     }
 
-    it('J3: schedules mean what they meant, and a scenario of the simulator runs', async () => {
+    it('J3: schedules mean what they meant, and a scenario of the simulator runs @long', async () => {
       const { default: defined } = await import(join(release.programs, 'schedules.ts'))
       assert.deepEqual(JSON.parse(JSON.stringify(defined)), release.schedules)
       const said: string[] = []
@@ -163,16 +178,7 @@ for (const name of releases) {
     })
 
     it('D7: a data directory opens whole, in the middle of an upgrade', async () => {
-      const permits = NAMES.map((one) => {
-        const store = openStore(release.file(one))
-        const { holding, grants } = new Map(store.read()).get('permit') as { holding: boolean; grants: unknown[] }
-        store.close()
-        return `${one} ${holding ? 'holds' : 'gave'} ${grants.length}`
-      })
       assert.deepEqual(permits, ['p1 gave 1', 'p2 gave 1', 'p3 holds 1'])
-      await fleet.start(release.present, 'p1')
-      await Promise.all([fleet.start(release.old, 'p2'), fleet.start(release.present, 'p3')])
-      await fleet.serving('KV', 2, 2, 2)
 
       const status = await release.upstart('status', ...fleet.at('p1'))
       const stored = release.answer('status')
@@ -208,7 +214,7 @@ for (const name of releases) {
       await client.close()
     })
 
-    it('J3: its keys, roots, statements and upgrade files are good; tools of either release talk to peers of the other', async () => {
+    it('J3: its keys, roots, statements and upgrade files are good; tools of either release talk to peers of the other @long', async () => {
       assert.deepEqual(await release.upstart('root', 'verify', '2.root.json'), release.answer('root', 'verify'))
       const { path, ...shown } = await release.upstart('root', 'show', '-o', 'roots.json', ...fleet.at('p2'))
       assert.deepEqual(shown, release.answer('root', 'show'))
@@ -224,7 +230,7 @@ for (const name of releases) {
         assertFields(await upstart(release.old, command, ...fleet.at('p1')), release.answer(command), command)
     })
 
-    it('J3: programs written for its API run: a client, and a peer inside', async () => {
+    it('J3: programs written for its API run: a client, and a peer inside @long', async () => {
       const program = (await import(join(release.programs, 'embedding.ts'))) as typeof Embedding
       const root = release.file('root.json')
       const old = fleet.at('p2').slice(1)
@@ -241,7 +247,7 @@ for (const name of releases) {
       assert.deepEqual(await note('ink is out'), ['ink is out'])
     })
 
-    it('J3: an upgrade is in flight, packed today from sources of then; each peer asks each, at either version', async () => {
+    it('J3: an upgrade is in flight, packed today from sources of then; each peer asks each, at either version @long', async () => {
       await upstart(release.old, 'hold', fleet.id('p3'), ...SIGN, ...fleet.at('p1'))
       for (const one of NAMES) await fleet.call('Stock@3', 'add', ['ink'], one)
       const signers = ['--sign', 'bob', '--sign', 'carol', '--parent', 'v3.upgrade']
@@ -263,7 +269,7 @@ for (const name of releases) {
       }
     })
 
-    itLater('E10: members of both releases and versions keep the values of their group', async () => {
+    itLater('E10: members of both releases and versions keep the values of their group @long', async () => {
       const guest = { name: 'ann', chairs: 2 }
       assert.deepEqual(await fleet.call('Places@4', 'seat', ['1A', guest], 'p1'), guest)
       assert.equal(await fleet.call('Places@3', 'take', ['1A', 'bob'], 'p3'), 'ann')
@@ -271,7 +277,7 @@ for (const name of releases) {
       assert.deepEqual(await fleet.call('Places@4', 'guest', ['1B'], 'p2'), { name: 'bob', chairs: 1 })
     })
 
-    it('J3: each release takes over what the other left, and the roll-out comes to its end', async () => {
+    it('J3: each release takes over what the other left, and the roll-out comes to its end @long', async () => {
       await fleet.end('p1')
       await fleet.start(release.old, 'p1')
       await fleet.end('p2')
@@ -285,7 +291,7 @@ for (const name of releases) {
       assert.equal(await fleet.call('KV@1', 'get', ['greeting']), 'hello')
     })
 
-    itLater('D34: a backup of it is restored, and its peer follows the others', async () => {
+    itLater('D34: a backup of it is restored, and its peer follows the others @long', async () => {
       await fleet.end('p1')
       await upstart(release.present, 'restore', 'backup', '--data', 'p1', '--replace')
       await fleet.start(release.present, 'p1')
@@ -293,7 +299,7 @@ for (const name of releases) {
       assert.equal(await fleet.call('KV@1', 'get', ['user/1'], 'p1'), 'ann — ünïcode')
     })
 
-    it('J3: no peer has taken another for a forger', () => {
+    it('J3: no peer has taken another for a forger @long', () => {
       assert.ok(fleet.daemons.all.every(({ stderr }) => stderr.length > 0))
       assert.deepEqual(fleet.blames(), [])
     })

@@ -11,7 +11,6 @@ import { declarationsOf } from '../../../../node/authoring/types/declarations.ts
 import { type Gateway, openGateway } from '../../../../node/http/gateway/gateway.ts'
 import { CallError } from '../../../../src/errors.ts'
 import type { CallRequest, Value } from '../../../../src/versions/author-api.ts'
-import { releases } from '../../../harness/frozen-release.ts'
 import { FAR, testFleet } from '../../../src/upgrade/fleet.ts'
 import { runUpstart } from '../../cli/run-upstart.ts'
 import { releasedModule } from '../../forms/packed-histories.ts'
@@ -173,7 +172,7 @@ except CallError as error:
   })
 
   it('C44: classes that an earlier release has packed have the same methods, of unknown types', async () => {
-    const { pack } = await releasedModule(directory, releases.at(-1)!, 'authoring/pack/pack.js')
+    const { pack } = await releasedModule(directory, '0.1.0-a584021c', 'authoring/pack/pack.js')
     const out = join(directory, 'earlier.upgrade')
     await pack({ source: join(directory, 'v1'), fleet: testFleet().trust.fleet, parents: [], expiresMs: FAR, out })
     const lib = join(directory, 'earlier')
