@@ -5,6 +5,7 @@
 import { canonicalHash } from '../../src/canonical-json.ts'
 import { attempt, Refusal } from '../../src/errors.ts'
 import { type Manifest, manifestSchema } from '../../src/upgrade/manifest.ts'
+import { findServer } from '../../src/upgrade/server.ts'
 
 export const ROLLBACK_MANIFEST = 'undo/manifest.json'
 export const ROLLBACK_BUNDLE = 'undo/bundle.tar'
@@ -36,12 +37,16 @@ export function completedRollback(text: string, { hash, content }: Hashed): Mani
   return { ...data, parent: hash, replaces: (data.replaces ?? []).map((one) => (one === THIS_UPGRADE ? hash : one)) }
 }
 
-/** Whether a version only corrects the code of the one that it replaced: its classes have the same state and methods. */
+/**
+ * Whether a version only corrects the code of the one that it replaced, and so inherits its rollback: its classes have the same state and
+ * methods, and no author has ruled out a downgrade.
+ */
 export function corrects(upgrade: Manifest, replaced: Manifest): boolean {
   const before = new Map(replaced.classes.map((one) => [one.to, one]))
   const { classes } = upgrade
   return (
     classes.length === before.size &&
+    classes.every((one) => findServer(one)?.undo !== 'never') &&
     classes.every(({ from, to, transform, interface: own }) => {
       const old = before.get(to)
       return (

@@ -9,6 +9,7 @@ import { Exit, exitCodeOf, printable, processTerminal, type Terminal, writeFailu
 import { completionCommands } from './completion.ts'
 import type { Connect } from './connection.ts'
 import { doctorCommands } from './doctor.ts'
+import { finishCommand } from './finish-command.ts'
 import { addHelp, HELP, LAST_CHAPTER } from './help.ts'
 import { initCommands } from './init.ts'
 import { injectCommands } from './inject.ts'
@@ -65,6 +66,7 @@ function createProgram({ connect: reach, release }: ProgramInit, terminal: Termi
   injectCommands(program, terminal, connect)
   pauseCommands(program, terminal, connect)
   statementCommands(program, terminal, connect)
+  finishCommand(program, terminal, connect)
   membershipCommands(program, terminal, connect)
   localPeerCommands(program, terminal, connect)
   adoptCommands(program, terminal)

@@ -15,7 +15,8 @@ import { ofFile } from '../os/system-errors.ts'
 import { type Answer, type Terminal, withAction } from './command-output.ts'
 import { type Connect, type Connection, type ConnectionOptions, connected, refuseLapsed } from './connection.ts'
 import { isDocument, outOption, readBounded, readRoot, withFleet } from './options.ts'
-import { effectOf, settledAnswer } from './order-effect.ts'
+import { effectOf, findFinished, settledAnswer } from './order-effect.ts'
+import { describeServers } from './server-summary.ts'
 import { findUpgrade } from './statement.ts'
 
 /** Peers that a note names, at most. */
@@ -107,7 +108,7 @@ async function injectUpgrade(
       const answer = await connection.injectUpgrade(file, (done, of) =>
         terminal.progress?.(`sending version ${version}`, done / of)
       )
-      const notes = await obstacleNotes(file, hash, connection)
+      const notes = [...describeServers(file.envelope.content), ...(await obstacleNotes(file, hash, connection))]
       const noted = notes.map((text) => `\nnote: ${text}`).join('')
       const json = { kind: 'entry', version, hash, answer, ...(notes.length === 0 ? {} : { notes }) }
       return { json, text: `${answer}; entry ${hash}${noted}` }
@@ -153,9 +154,10 @@ async function injectDocument(connect: Connect, path: string, options: Connectio
     const answer = await connection.injectStatement(bytes)
     // In the words of all releases.
     const already = answer.includes(' was known here already') ? { already: true } : {}
+    const finished = status instanceof Refusal ? undefined : findFinished(content, status)
     return {
       json: { kind: 'statement', what: content.what, hash, answer, ...already },
-      text: `${answer}; statement ${hash}`
+      text: `${answer}${finished === undefined ? '' : `; it finishes version ${finished.version}`}; statement ${hash}`
     }
   })
 }

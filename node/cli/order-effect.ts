@@ -4,6 +4,7 @@
  */
 import type { z } from 'zod'
 import type { statementBodySchema } from '../../src/statements/statement.ts'
+import { finishTarget } from '../../src/upgrade/server.ts'
 import { isGone, nameOf } from '../operator/peer-status.ts'
 import type { LoggedUpgrade, Status } from '../operator/status.ts'
 import { endOf, endText } from '../operator/upgrade-end.ts'
@@ -48,9 +49,23 @@ export function effectOf(order: Content, status: Status): OrderEffect {
   }
 }
 
+/** The upgrade that a statement finishes; undefined unless it is the `approve` of `upstart finish`. */
+export const findFinished = (order: Content, { log }: Pick<Status, 'log'>): LoggedUpgrade | undefined =>
+  order.what === 'approve' ? log.find(({ hash }) => finishTarget(hash) === order.target) : undefined
+
+/** An abort does not keep members that run a version from finishing it. */
+function finishEffect(upgrade: LoggedUpgrade, status: Status): OrderEffect {
+  const { version, ordered } = upgrade
+  if (ordered?.includes('finish') === true) return { already: `"upstart finish ${version}" was given already` }
+  const end = endOf(status, upgrade)
+  return end?.by === 'replacement' ? { none: `version ${version} is replaced by version ${end.version}` } : ACTS
+}
+
 function upgradeEffect(order: AboutUpgrade, status: Status): OrderEffect {
   const { target, what } = order
   if (target === null) return ACTS
+  const finished = findFinished(order, status)
+  if (finished !== undefined) return finishEffect(finished, status)
   const { log, fork, peer } = status
   const upgrade = log.find(({ hash }) => hash === target)
   // An emergency stop may be faster than its upgrade.

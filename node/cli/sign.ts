@@ -30,6 +30,7 @@ import {
   writeWhole
 } from './options.ts'
 import { type SignatureCount, signatureCounts, signaturesText } from './root.ts'
+import { describeServers } from './server-summary.ts'
 
 interface Signed {
   kind: 'root' | DocumentKind
@@ -40,6 +41,8 @@ interface Signed {
   /** Of a root: signatures by the root before it, if that is known, and by itself. */
   needs?: SignatureCount[]
   isPreviousKnown?: boolean
+  /** For an upgrade with servers, what they are allowed. */
+  notes?: string[]
 }
 
 function countSignatures(trust: Trust | null, kind: DocumentKind, bytes: Uint8Array): Signed {
@@ -89,7 +92,8 @@ async function signUpgradeFile(path: string, signers: readonly Signer[], trust: 
     const entry = signers.reduce(addSignature, file.envelope.bytes)
     const signed = countSignatures(trust, 'entry', entry)
     await writeUpgradeFile(path, entry, file.bundle(), file.bundleLength)
-    return signed
+    const notes = describeServers(file.envelope.content)
+    return notes.length === 0 ? signed : { ...signed, notes }
   } finally {
     await file.close()
   }
@@ -142,7 +146,8 @@ async function sign(path: string, { key, root, ...external }: SignOptions): Prom
   const text =
     threshold === null ? `${present} signature${present === 1 ? '' : 's'}` : `${present} of ${threshold} signatures`
   const unchecked = trust === null ? '; whether its keys may sign it is checked with --root root.json' : ''
-  return { json: { path, ...signed }, text: `${path} signed: it has ${text}${unchecked}` }
+  const noted = (signed.notes ?? []).map((note) => `\nnote: ${note}`).join('')
+  return { json: { path, ...signed }, text: `${path} signed: it has ${text}${unchecked}${noted}` }
 }
 
 export function signCommands(program: Command, terminal: Terminal): void {

@@ -26,7 +26,7 @@ import {
   withSigning,
   writeWhole
 } from './options.ts'
-import { type Content, effectOf, settledAnswer } from './order-effect.ts'
+import { type Content, effectOf, findFinished, settledAnswer } from './order-effect.ts'
 
 export interface StatementOptions extends SigningOptions {
   root: string
@@ -180,7 +180,8 @@ export async function makeStatement(
     refuseLapsed(trust, 'statement', bytes)
     const answer = await connection!.injectStatement(bytes)
     const { log } = await ask()
-    const what = describeStatement(body.data, (target) => log.find((one) => one.hash === target)?.version)
+    const versionOf = (target: string) => log.find((one) => one.hash === target)?.version
+    const what = describeStatement(body.data, versionOf, findFinished(said, { log })?.version)
     const parts = [withoutHash(answer), ...consequences, `statement ${shortHash(hash)}`]
     return { json: { ...json, injected: true, answer }, text: `${what}: ${parts.join('; ')}${noted}` }
   }

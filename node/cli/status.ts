@@ -104,7 +104,7 @@ function itemText(item: HistoryItem, versions: ReadonlyMap<string, number>, name
       return `entry ${item.version} ${shortHash(item.hash)}: ${item.description.split('\n')[0]}${keysText(item.keys, names)}`
     case 'statement': {
       const { note } = item.statement
-      return `${shortHash(item.hash)}: ${describeStatement(item.statement, (hash) => versions.get(hash))}${note === '' ? '' : ` (${note})`}${keysText(item.keys, names)}`
+      return `${shortHash(item.hash)}: ${describeStatement(item.statement, (hash) => versions.get(hash), item.finishes)}${note === '' ? '' : ` (${note})`}${keysText(item.keys, names)}`
     }
     case 'root':
       return `root ${item.version} ${shortHash(item.hash)}${keysText(item.keys, names)}`

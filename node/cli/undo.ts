@@ -2,8 +2,10 @@
 import { Refusal } from '../../src/errors.ts'
 import type { Trust } from '../../src/trust/trust.ts'
 import type { Manifest } from '../../src/upgrade/manifest.ts'
+import { findDowngrade, findServer } from '../../src/upgrade/server.ts'
 import { isWayBack, writeWayBack } from '../authoring/pack/way-back.ts'
 import { openUpgradeFile } from '../bundles/upgrade-file.ts'
+import { forbidRollback, listRefusingGroups } from '../operator/server-rollback.ts'
 import type { LoggedUpgrade, Status } from '../operator/status.ts'
 import type { Answer, Terminal } from './command-output.ts'
 import { type Connect, type Connection, connected } from './connection.ts'
@@ -62,6 +64,11 @@ export async function undo(connect: Connect, options: UndoOptions, terminal: Ter
     const status = await connection.status()
     const newest = newestOf(status)
     const { version, hash } = newest
+    const forbidden = forbidRollback(status, newest)
+    if (forbidden !== undefined)
+      throw new Refusal('Usage', `version ${version} cannot be undone: ${forbidden}`, {
+        fix: 'write a corrected version that runs on the present data (upstart init --running), or restore a backup'
+      })
     const upgrade = await connection.upgrade(hash)
     const trust = await connection.trust()
     trust.openEntry(upgrade.envelope.bytes)
@@ -83,8 +90,20 @@ export async function undo(connect: Connect, options: UndoOptions, terminal: Ter
         (await isWayBack(upgrade.envelope, { upgrade: before.envelope, bundle: bundleOf(before, terminal) }))
       throw noWayBack(newest, isOne)
     }
-    return await send(connection, trust, path, manifest, terminal)
+    const { json, text } = await send(connection, trust, path, manifest, terminal)
+    const notes = [...listRefusingGroups(status, newest), ...describeReturningCallers(manifest)]
+    if (notes.length === 0) return { json, text }
+    return { json: { ...json, notes }, text: [text, ...notes.map((note) => `note: ${note}`)].join('\n') }
   })
+}
+
+/** A server has no adapters, so the calls of older versions do not reach a program that comes back after it. */
+function describeReturningCallers({ version, classes }: Manifest): string[] {
+  return classes
+    .filter((one) => findDowngrade(one) !== undefined && findServer(one) === undefined)
+    .map(
+      ({ to }) => `${to} serves calls only at version ${version}; its callers and --proxy must name ${to}@${version}`
+    )
 }
 
 /** The version before, if the newest one replaced it, and some peer still has its bundle. */

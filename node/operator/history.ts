@@ -2,6 +2,7 @@
 import type { UpgradeNote } from '../../src/overlay/gossip/peer-history.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
 import type { Statement, StatementBody } from '../../src/statements/statement.ts'
+import { finishTarget } from '../../src/upgrade/server.ts'
 import type { SignedItem } from '../network/operator-protocol.ts'
 
 /** Only the newest statements are reported, and older rosters, by which clients find the member of a key (SPEC N27). */
@@ -14,7 +15,14 @@ export type HistoryItem = {
   at: string | null
 } & (
   | { kind: 'entry'; version: number; hash: string; description: string; keys: string[] }
-  | { kind: 'statement'; hash: string; keys: string[]; statement: StatementBody }
+  | {
+      kind: 'statement'
+      hash: string
+      keys: string[]
+      statement: StatementBody
+      /** For the `approve` of `upstart finish`, the version that it finishes. */
+      finishes?: number
+    }
   | { kind: 'root'; version: number; hash: string; keys: string[] }
   | ({ kind: 'upgrade' } & UpgradeNote)
 )
@@ -37,13 +45,15 @@ export function historyOf({ id, log, statements, roots, history }: Peer): Histor
       keys: signersOf(bytes)
     })
   )
+  const finished = new Map([...log.entries()].map(({ hash, version }) => [finishTarget(hash), version]))
   const stated = reported([...statements.all()].sort((a, b) => a.body.sequence - b.body.sequence)).map(
     ({ hash, keys, body }): HistoryItem => ({
       kind: 'statement',
       at: receivedAt(hash),
       hash,
       keys: [...keys],
-      statement: body
+      statement: body,
+      ...(body.what === 'approve' && finished.has(body.target) ? { finishes: finished.get(body.target)! } : {})
     })
   )
   const upgrades = history.upgrades.map((one): HistoryItem => ({ kind: 'upgrade', at: timeOf(one.endedAt), ...one }))

@@ -8,6 +8,7 @@ import { abortOf } from '../../src/overlay/rollout/target.ts'
 import { type ParsedRoot, parseRoot } from '../../src/trust/root.ts'
 import { isLeftOut, replacedHolders } from '../../src/trust/rotation.ts'
 import type { Entry, Manifest } from '../../src/upgrade/manifest.ts'
+import { findDowngrade, findServer, finishTarget } from '../../src/upgrade/server.ts'
 import { canRollBack } from '../bundles/rollback.ts'
 import type { SettingProblem } from '../config/setting-problems.ts'
 import type { Sandbox } from '../host/sandbox.ts'
@@ -17,6 +18,7 @@ import { concernsOf, headlineOf } from './concerns.ts'
 import { healthOf } from './fleet-health.ts'
 import { signedIn } from './history.ts'
 import { faultFixOf, namer, readableObjects } from './peer-status.ts'
+import { forbidRollback } from './server-rollback.ts'
 import type {
   Alarm,
   LoggedUpgrade,
@@ -51,10 +53,17 @@ export interface StatusInit
 }
 
 export function statusOf(init: StatusInit): Status {
-  const status = withNames(plainStatus(init))
+  const status = withNames(applyUndoRules(plainStatus(init)))
   const health = healthOf(status.peers, status.tally.objects)
   const concerns = concernsOf({ ...status, health })
   return { headline: headlineOf(status, concerns), concerns, health, ...status }
+}
+
+/** A rollback that was packed is of no use once the members of a cluster would refuse it. */
+function applyUndoRules(status: Status): Status {
+  const newest = status.log.at(-1)
+  if (newest === undefined || forbidRollback(status, newest) === undefined) return status
+  return { ...status, log: status.log.with(-1, { ...newest, rollback: false }) }
 }
 
 /** Reasons name peers by the ends of their ids. */
@@ -172,7 +181,8 @@ function loggedUpgrade(peer: Peer, entry: Entry): LoggedUpgrade {
     replaces: manifest.replaces ?? [],
     aborted: log.schema.replaced.has(hash) || statements.abort(hash) !== undefined,
     retired: statements.retired(hash) !== undefined,
-    ordered: ordersFor(statements, hash),
+    ordered: ordersFor(statements, entry),
+    servers: listServers(peer, entry),
     rehearsed: manifest.rehearsed ?? [],
     evidence: version < log.head.version ? versionUsage(peer, entry) : null,
     classes: manifest.classes.map(({ to, interface: { calls } }) => ({
@@ -183,6 +193,16 @@ function loggedUpgrade(peer: Peer, entry: Entry): LoggedUpgrade {
   }
 }
 
+function listServers({ log }: Peer, { version, manifest }: Entry): NonNullable<LoggedUpgrade['servers']> {
+  return manifest.classes.flatMap((one) => {
+    const server = findServer(one)
+    if (server === undefined) return []
+    const { ports = [], finish = false, undo = null } = server
+    const object = log.schema.find(one.to, version)?.object ?? one.to
+    return [{ object, ports, finish, undo, downgradeTo: findDowngrade(one) ?? null }]
+  })
+}
+
 function rollbackOf(entry: Entry, { peer, rollbackIn }: StatusInit): Pick<LoggedUpgrade, 'rollback'> {
   if (entry.version === 1) return { rollback: false }
   const hashed = ({ hash, manifest }: Entry) => ({ hash, content: manifest })
@@ -191,13 +211,14 @@ function rollbackOf(entry: Entry, { peer, rollbackIn }: StatusInit): Pick<Logged
   return rollback === undefined ? {} : { rollback }
 }
 
-function ordersFor(statements: Peer['statements'], hash: string): NonNullable<LoggedUpgrade['ordered']> {
+function ordersFor(statements: Peer['statements'], { hash, manifest }: Entry): NonNullable<LoggedUpgrade['ordered']> {
   const retired = statements.retired(hash)?.body
   const orders = {
     approve: statements.approved(hash),
     hasten: statements.hastened(hash),
     forget: statements.forgotten(hash),
-    retire: retired?.what === 'retire' && !retired.callers
+    retire: retired?.what === 'retire' && !retired.callers,
+    finish: manifest.classes.some((one) => findServer(one)?.finish) && statements.approved(finishTarget(hash))
   }
   return (Object.keys(orders) as (keyof typeof orders)[]).filter((what) => orders[what])
 }
@@ -229,7 +250,7 @@ function peerStatus(
   const { group, labels, addresses, head, objects } = record
   const self = record.peer === peer.id
   const isConnected = self || peer.neighbours.isConnected(record.peer)
-  const { duplicates, name, formerName, health, faults } = peer.annexOf(record.peer)
+  const { duplicates, name, formerName, health, faults, finish } = peer.annexOf(record.peer)
   const failed = isConnected ? undefined : failureOf(record, failure(record.peer))
   return {
     peer: record.peer,
@@ -252,6 +273,7 @@ function peerStatus(
     head,
     objects: self ? { ...own } : readableObjects(objects),
     health: { ...health },
+    finish: { ...finish },
     faults: (faults ?? []).map((fault) => ({ ...fault, fix: faultFixOf(fault.kind) }))
   }
 }

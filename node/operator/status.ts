@@ -1,5 +1,5 @@
 /** What a peer tells operators: of itself, and of every peer that it knows. Plain JSON. */
-import type { Fault, ObjectHealth } from '../../src/overlay/protocol/annex.ts'
+import type { Fault, FinishStep, ObjectHealth } from '../../src/overlay/protocol/annex.ts'
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import type { StatementBody } from '../../src/statements/statement.ts'
 import type { Manifest } from '../../src/upgrade/manifest.ts'
@@ -85,6 +85,8 @@ export interface PeerStatus {
   health?: Record<string, ObjectHealth>
   /** Faults that the peer reports of its host: disk, clock, settings; with the fix that the reporting peer knows. Missing in earlier releases. */
   faults?: (Fault & { fix: string })[]
+  /** Server → how far it is with `upstart finish`: `agreed` (it has given up the rollback) or `done`. Missing in earlier releases. */
+  finish?: Record<string, FinishStep>
 }
 
 export interface Unreached {
@@ -103,6 +105,19 @@ export interface VersionUsage {
   lastCall: string | null
 }
 
+/** A class of an upgrade that is a server. */
+export interface LoggedServer {
+  object: string
+  /** Each port that the peer holds, with the port of the server that it leads to. */
+  ports: [outer: number, inner: number][]
+  /** Whether it has a `finish` hook. */
+  finish: boolean
+  /** How its author has restricted the rollback; null: not at all. */
+  undo: 'never' | 'while-mixed' | null
+  /** For a rollback, the version whose code it brings back; otherwise null. */
+  downgradeTo: number | null
+}
+
 export interface LoggedUpgrade {
   version: number
   hash: string
@@ -115,7 +130,9 @@ export interface LoggedUpgrade {
   /** Of the newest version: whether `upstart undo` can roll it back. Missing if the peer does not have its bundle, and in earlier releases. */
   rollback?: boolean
   /** Orders about it that are in force; `retire` only if callers may not run it for themselves either. Missing in earlier releases. */
-  ordered?: ('approve' | 'hasten' | 'forget' | 'retire')[]
+  ordered?: ('approve' | 'hasten' | 'forget' | 'retire' | 'finish')[]
+  /** Its classes that are servers. Missing in earlier releases. */
+  servers?: LoggedServer[]
   /** Results of its rehearsals, by object; empty if none is recorded. */
   rehearsed: NonNullable<Manifest['rehearsed']>
   /** What still uses its version or an older one; null for the newest version, which cannot be retired. */

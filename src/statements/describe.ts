@@ -4,10 +4,14 @@ import type { StatementBody } from './statement.ts'
 /** The end of an id; a name stays as it is. */
 const shortPeer = (peer: string): string => (/^\w{40,}$/.test(peer) ? `…${peer.slice(-8)}` : peer)
 
-/** @param versionOf the version of an upgrade by its hash; undefined: it is named by its hash */
+/**
+ * @param versionOf the version of an upgrade by its hash; undefined: it is named by its hash
+ * @param finishes for the `approve` of `upstart finish`, the version that it finishes
+ */
 export function describeStatement(
   body: StatementBody,
-  versionOf: (hash: string) => number | undefined = () => undefined
+  versionOf: (hash: string) => number | undefined = () => undefined,
+  finishes?: number
 ): string {
   const short = (hash: string): string => `${versionOf(hash) ?? `${hash.slice(0, 16)}…`}`
   switch (body.what) {
@@ -24,6 +28,7 @@ export function describeStatement(
     case 'forget':
       return `peers may delete the bundle of upgrade ${short(body.target)}`
     case 'approve':
+      if (finishes !== undefined) return `upgrade ${finishes} is to be finished`
       return `upgrade ${short(body.target)} is approved`
     case 'retry':
       return `upgrade ${short(body.target)} may be tried again by ${body.peer === null ? 'every peer on which it failed' : shortPeer(body.peer)}`

@@ -13,6 +13,7 @@ import { MAX_FILES } from '../../bundles/archive.ts'
 import type { PackedFiles } from '../../program/installation.ts'
 import { checkSizes, createTreeArchive, type FoundFile, findFiles, outwardLinks, packageOf } from './file-trees.ts'
 import { withoutSecrets } from './secrets.ts'
+import { checkCommands } from './server-checks.ts'
 
 /** Name of the module in the upgrade → the program. */
 export type Programs = Readonly<Record<string, Program>>
@@ -51,6 +52,8 @@ export async function packPrograms(directory: string, programs: Programs): Promi
     const paths = (names: readonly string[]) => new Set(names.map((file) => join(file)))
     const named = { listed: paths(programs[module]!.files), run: paths(filesOf(programs[module]!)) }
     found.set(module, await withoutSecrets(directory, files, named, left))
+    const program = programs[module]!
+    if (program.role === 'server') checkCommands(directory, program, found.get(module)!)
   }
   const all = new Map([...found.values()].flat().map((one) => [one.path, one]))
   const isPlain = (one: FoundFile): boolean =>

@@ -13,6 +13,7 @@ import { placesOf, type Schedule } from '../../../src/schedule/schedule.ts'
 import type { Signer } from '../../../src/trust/keys.ts'
 import { addSignature, type Envelope, signEntry } from '../../../src/trust/signed-metadata.ts'
 import { MAX_BUNDLE_BYTES, type Manifest } from '../../../src/upgrade/manifest.ts'
+import { findServer } from '../../../src/upgrade/server.ts'
 import { unpackBundle } from '../../bundles/archive.ts'
 import {
   completedRollback,
@@ -25,9 +26,9 @@ import { openUpgradeFile, writeUpgradeFile } from '../../bundles/upgrade-file.ts
 import { withTemporaryDirectory, withUnfinishedFile } from '../../os/temporary-directories.ts'
 import { findUpgrade, readDefinition } from './author-modules.ts'
 import type { BuiltUpgrade } from './built-upgrade.ts'
-import { deriveWayBack, lackOf } from './derived-way-back.ts'
 import { classesInForce } from './former-code.ts'
 import { type Packed, type PackOptions, pack, packBuilt } from './pack.ts'
+import { deriveRollback, findLack, forbidsRollback, markRollback } from './server-rollback.ts'
 
 export { pack } from './pack.ts'
 
@@ -46,6 +47,10 @@ async function findWayBack(source: string): Promise<WayBack | undefined> {
   const directory = join(dirname(upgrade), DIRECTORY)
   if (!['upgrade.ts', 'upgrade.js'].some((name) => existsSync(join(directory, name)))) return undefined
   const [there, back] = [await readDefinition(upgrade), await readDefinition(await findUpgrade(directory))]
+  if (forbidsRollback(there.classes))
+    throw new Refusal('Malformed', `version ${there.version} has undo: 'never', but ${directory} has a rollback`, {
+      fix: 'remove one of the two'
+    })
   const converted = there.classes.find(
     ({ from, to, transform }) =>
       from !== null && transform !== null && back.classes.find((one) => one.from === to)?.transform === null
@@ -66,7 +71,10 @@ export async function packWithWayBack(options: PackOptions): Promise<Packed> {
       const { files = [], parents } = options
       if (files.length > 0) {
         const { tryRollback } = await import('./rollback-trial.ts')
-        await tryRollback({ path: packed.path, manifest: packed.manifest, before: classesInForce(parents), files })
+        // A second copy of a server must never run, because it could join its cluster.
+        const before = new Map([...classesInForce(parents)].filter(([, one]) => findServer(one.upgrade) === undefined))
+        const classes = packed.manifest.classes.filter((one) => findServer(one) === undefined)
+        await tryRollback({ path: packed.path, manifest: { ...packed.manifest, classes }, before, files })
       }
       return packed
     } catch (error) {
@@ -108,6 +116,7 @@ async function packWithDerived(options: PackOptions): Promise<Packed> {
       const { classes, replaces, version } = upgrade.content
       const { files = [], parents } = options
       if (replaces !== undefined || files.length === 0 || classes.every(({ from }) => from === null)) return new Map()
+      if (forbidsRollback(classes)) return new Map()
       const lack = lackOfRollback(upgrade, built, parents)
       const found = lack ?? (await derivedFiles(upgrade, built, options, files))
       if (typeof found !== 'string') return found
@@ -126,7 +135,7 @@ async function derivedFiles(
   paths: readonly string[]
 ): Promise<ReadonlyMap<string, Uint8Array> | string> {
   try {
-    const { definition, build } = await deriveWayBack(upgrade, built, classesInForce(options.parents), paths)
+    const { definition, build } = await deriveRollback(upgrade, built, classesInForce(options.parents), paths)
     const packIt = (init: PackOptions) => packBuilt(init, definition, build)
     const files = await packWayBack(packIt, upgrade, options, 'the derived rollback')
     const bytes = [...built.modules.values(), ...files.values()].reduce((sum, { length }) => sum + length, 0)
@@ -147,7 +156,8 @@ function lackOfRollback(
   built: BuiltUpgrade,
   parents: PackOptions['parents']
 ): string | undefined {
-  const lacks = content.classes.flatMap((one) => lackOf(one, built) ?? [])
+  const before = classesInForce(parents)
+  const lacks = content.classes.flatMap((one) => findLack(one, built, before) ?? [])
   if (lacks.length > 0) return lacks.join('; ')
   if (parents[0]?.content.version === 1) return undefined
   return 'it replaces a version, so all versions are needed; give their upgrade files as --parent, from version 1'
@@ -179,7 +189,10 @@ async function packWayBack(
       replaces: manifest.replaces.map((hash) => (hash === upgrade.hash ? THIS_UPGRADE : hash)),
       classes: manifest.classes.map((one) => {
         const came = upgrade.content.classes.find(({ to }) => to === one.from)
-        return { ...one, schedule: withoutDelay(one.schedule, came?.schedule) }
+        const own = { ...one.schedule, constraints: one.schedule.constraints.filter(({ kind }) => kind !== 'server') }
+        const { when, constraints } = withoutDelay(own, came?.schedule)
+        const marks = markRollback(one, upgrade.content, parents)
+        return { ...one, schedule: { when, constraints: [...constraints, ...marks] } }
       })
     }
     const file = await openUpgradeFile(out)

@@ -45,7 +45,7 @@ function itemText(item: HistoryItem, versions: ReadonlyMap<string, number>) {
         </>
       )
     case 'statement':
-      return `${describeStatement(item.statement, (hash) => versions.get(hash))}${item.statement.note === '' ? '' : ` (${item.statement.note})`}`
+      return `${describeStatement(item.statement, (hash) => versions.get(hash), item.finishes)}${item.statement.note === '' ? '' : ` (${item.statement.note})`}`
     case 'root':
       return `Root ${item.version} is in force`
     case 'upgrade': {

@@ -1,0 +1,89 @@
+/** What `pack` refuses of a server, and what it tells the author (SPEC X13). */
+import { statSync } from 'node:fs'
+import { isAbsolute, join } from 'node:path'
+import { Refusal } from '../../../src/errors.ts'
+import type { ClassDefinition } from '../../../src/upgrade/define.ts'
+import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
+import { findServer, HOOKS, type ServerProgram } from '../../../src/upgrade/server.ts'
+import type { FoundFile } from './file-trees.ts'
+import { newPermissions } from './new-permissions.ts'
+
+export const DIRECT_CLIENTS =
+  'if clients or other nodes connect to it directly, make it a server (docs/clusters.md); otherwise an upgrade that fails is rolled back without the writes that they made meanwhile'
+
+export const LOCALHOST_WARNING =
+  'through "ports" the server sees every client as 127.0.0.1, which defeats rules that trust localhost (such as "trust" in pg_hba.conf, or the protected mode of Redis); peers listen on loopback only, unless their operator names another address'
+
+/** Tells the author of an ordinary program with access to the network what a server is for. */
+export function adviseServer({ to, object, needs }: ClassUpgrade): string[] {
+  if (needs?.network !== true || !object.endsWith('.object.js')) return []
+  return [`${to} may use the network; ${DIRECT_CLIENTS}`]
+}
+
+/**
+ * Checks a class upgrade that leads to a server or away from one. The peer does not see the requests of a server, so the checks of
+ * interfaces and adapters do not apply.
+ *
+ * @param former the class before the upgrade; null for a new class
+ * @returns notes for the author; undefined if neither version is a server
+ */
+export function checkServerUpgrade(
+  definition: ClassDefinition,
+  upgrade: ClassUpgrade,
+  former: ClassUpgrade | null
+): string[] | undefined {
+  const [server, before] = [findServer(upgrade), findServer(former ?? undefined)]
+  if (server === undefined && before === undefined) return undefined
+  const { from, to, future, past, transform } = upgrade
+  if (future !== null || past !== null)
+    throw new Refusal('Malformed', `class ${to}: the previous version is a server, and a server has no adapters`, {
+      fix: 'remove "future" and "past"'
+    })
+  const notes = server?.ports === undefined ? adviseServer(upgrade) : [`${to}: ${LOCALHOST_WARNING}`]
+  if (former === null) return notes
+  if (before === undefined)
+    notes.push(
+      `${from} becomes a server: on each peer that has upgraded, calls through the peer fail, including those of --proxy and --gateway; clients have to connect to the server directly or through "ports"`
+    )
+  const closed = (before?.ports ?? []).filter(([port]) => !server?.ports?.some(([outer]) => outer === port))
+  if (closed.length > 0)
+    notes.push(`${to}: peers stop forwarding port ${closed.map(([port]) => port).join(', ')}, which this version lacks`)
+  if (server !== undefined && transform === null && server.undo === undefined && definition.undo === undefined)
+    notes.push(
+      `${to} has no "undo", so "upstart undo" starts the previous version on the data that this version has written; if the vendor does not support that, write undo: 'never' or undo: 'while-mixed'`
+    )
+  return [...notes, ...newPermissions(former, upgrade).map((text) => `${to}: this version allows more: ${text}`)]
+}
+
+/**
+ * Refuses a command or hook that names a file of the server which peers could not run. A line for the shell is not examined, because only
+ * the shell knows what it runs. Programs of the host are looked up by each peer before the commit.
+ *
+ * @param directory of `upgrade.ts`
+ * @param packed the files that are included in the bundle
+ */
+export function checkCommands(directory: string, recipe: ServerProgram, packed: readonly FoundFile[]): void {
+  for (const field of ['command', ...HOOKS] as const) {
+    const command = recipe[field]
+    const name = Array.isArray(command) ? command[0]! : ''
+    if (!name.includes('/') || isAbsolute(name)) continue
+    const refuse = (problem: string, fix: string): never => {
+      throw new Refusal('Usage', `server: "${field}" runs ${name}, but ${problem}`, { fix })
+    }
+    if (recipe.directory === undefined)
+      refuse('the server has no "directory"', `put the file into ./service, and write directory: './service'`)
+    const path = join(recipe.directory!, name)
+    // A symlink may lead to a program of the host, which need not be installed here.
+    const link = packed.find((one) => one.type === 'symlink' && `${path}/`.startsWith(`${one.path}/`))
+    if (link !== undefined && isAbsolute(link.target!)) continue
+    const status = statSync(join(directory, path), { throwIfNoEntry: false })
+    if (status?.isFile() !== true)
+      refuse(`there is no file ${path}`, 'correct the path, which is relative to "directory"')
+    if (link === undefined && !packed.some((one) => one.path === path))
+      refuse(
+        `${path} is not packed`,
+        `keep it in "directory" and out of "exclude"; if it holds a key, name it in "files"`
+      )
+    if ((status!.mode & 0o100) === 0) refuse(`${path} is not executable`, `run: chmod +x ${path}`)
+  }
+}

@@ -1,0 +1,28 @@
+/** The options of `finish` (SPEC X12). Its code is loaded only when it runs. */
+import { type Command, Option } from 'commander'
+import { type Terminal, withAction } from './command-output.ts'
+import type { Connect } from './connection.ts'
+import type { FinishOptions } from './finish.ts'
+import { milliseconds } from './options.ts'
+import { statementCommand } from './statement.ts'
+
+const DESCRIPTION = 'give up the rollback of a version of a server, and let every member run its "finish" hook'
+
+export function finishCommand(program: Command, terminal: Terminal, connect: Connect): void {
+  withAction<FinishOptions>(
+    statementCommand(program, 'finish', DESCRIPTION)
+      .argument('[upgrade]', 'version or entry hash (default: the version that waits to be finished)')
+      .option('--wait', 'wait until every member has run the hook. Exit codes: 0 done, 5 waits for you, 6 time is over')
+      .addOption(
+        new Option('--for <duration>', 'wait at most so long')
+          .argParser(milliseconds)
+          .default(1_800_000, '30m')
+          .implies({ wait: true })
+      )
+      .addOption(
+        new Option('--interval <time>', 'time between two requests').argParser(milliseconds).default(1000, '1s')
+      ),
+    terminal,
+    async (options, [upgrade]) => (await import('./finish.ts')).finish(connect, upgrade, options, terminal)
+  )
+}

@@ -1,0 +1,192 @@
+/** `finish` (SPEC X12): gives up the rollback of a server's version, so that every member runs its `finish` hook. */
+import { setTimeout as delay } from 'node:timers/promises'
+import { Refusal } from '../../src/errors.ts'
+import { formatDuration } from '../../src/schedule/duration.ts'
+import { finishTarget } from '../../src/upgrade/server.ts'
+import { nameOf } from '../operator/peer-status.ts'
+import { findMembers } from '../operator/server-rollback.ts'
+import type { LoggedUpgrade, PeerStatus, Status } from '../operator/status.ts'
+import type { Answer, Terminal } from './command-output.ts'
+import { type Connect, connected } from './connection.ts'
+import { readRoot } from './options.ts'
+import { type AskStatus, findUpgrade, makeStatement, type StatementOptions } from './statement.ts'
+import { Settling } from './wait.ts'
+
+export interface FinishOptions extends StatementOptions {
+  wait?: boolean
+  for: number
+  interval: number
+}
+
+/** One server on one peer. */
+interface Member {
+  peer: PeerStatus
+  object: string
+}
+
+/** The most peers that a message names. */
+const MAX_NAMED = 3
+/** The exit codes of `upstart wait`. */
+const CODES = { done: 0, 'waits for you': 5, 'time is over': 6 } as const
+
+const listObjects = ({ servers = [] }: LoggedUpgrade): string[] =>
+  servers.filter(({ finish }) => finish).map(({ object }) => object)
+
+const listMembers = (status: Status, upgrade: LoggedUpgrade): Member[] =>
+  listObjects(upgrade).flatMap((object) => findMembers(status, object).map((peer) => ({ peer, object })))
+
+const recordOf = ({ peer, object }: Member) => peer.objects[object]!
+
+function namePeers(peers: readonly Pick<PeerStatus, 'peer' | 'name'>[]): string {
+  const names = [...new Set(peers.map(nameOf))]
+  const more = names.length > MAX_NAMED ? ` and ${names.length - MAX_NAMED} more` : ''
+  return `${names.slice(0, MAX_NAMED).join(', ')}${more}`
+}
+
+/** Without a name, this is the version that members run, because they do not leave a version before it is finished. */
+async function chooseUpgrade(name: string | undefined, ask: AskStatus): Promise<LoggedUpgrade> {
+  const status = await ask()
+  const { log } = status
+  if (log.some(({ servers }) => servers === undefined))
+    throw new Refusal('Usage', `${nameOf(status)} runs release ${status.release}, which does not know servers`, {
+      fix: 'give --peer with the address of a member of the cluster'
+    })
+  if (name !== undefined) {
+    const hash = await findUpgrade(name, ask)
+    const named = log.find((one) => one.hash === hash)
+    if (named !== undefined) return named
+    throw new Refusal('Usage', `${name} is not in the upgrade log of the peer`, { fix: 'see "upstart history"' })
+  }
+  const standing = log.filter((one) => listObjects(one).length > 0 && !log.some((by) => by.replaces.includes(one.hash)))
+  const isOpen = (one: LoggedUpgrade): boolean =>
+    one.version > 1 &&
+    one.ordered?.includes('finish') !== true &&
+    listMembers(status, one).some((member) => recordOf(member).version <= one.version)
+  const chosen = standing.find(isOpen) ?? standing.at(-1) ?? log.at(-1)
+  if (chosen === undefined) throw new Refusal('Usage', 'the fleet has no upgrade yet, so there is nothing to finish')
+  return chosen
+}
+
+/** @throws Refusal unless the version has a `finish` hook, is in force, and runs on all members */
+function checkFinishable(status: Status, upgrade: LoggedUpgrade): void {
+  const { version, hash } = upgrade
+  if (listObjects(upgrade).length === 0)
+    throw new Refusal('Usage', `version ${version} has no server with a "finish" hook, so there is nothing to finish`, {
+      fix: `to wait for its roll-out, run: upstart wait ${version}`
+    })
+  const successor = status.log.find(({ replaces }) => replaces.includes(hash))
+  if (successor !== undefined)
+    throw new Refusal(
+      'Usage',
+      `version ${version} is replaced by version ${successor.version}, so it cannot be finished`,
+      {
+        fix: `follow that version with: upstart wait ${successor.version}`
+      }
+    )
+  if (upgrade.ordered?.includes('finish') === true) return
+  const members = listMembers(status, upgrade)
+  const groups = new Set(members.map(({ peer }) => peer.group))
+  const unknown = status.rosters
+    .filter(({ group }) => groups.has(group))
+    .flatMap(({ members: named, excluded = [] }) => named.filter((peer) => !excluded.includes(peer)))
+    .filter((peer) => !status.peers.some((one) => one.peer === peer))
+  const behind = members.filter((one) => recordOf(one).version < version).map(({ peer }) => peer)
+  const missing = [...behind, ...unknown.map((peer) => ({ peer }))]
+  if (members.length === 0 || missing.length > 0) {
+    const who = members.length === 0 ? 'no known peer runs it' : `${namePeers(missing)} must upgrade first`
+    throw new Refusal('Usage', `version ${version} does not run on all members yet: ${who}`, {
+      fix: `wait for the roll-out with "upstart wait ${version}", and finish it then`
+    })
+  }
+  if (members.every((one) => recordOf(one).version > version))
+    throw new Refusal('Usage', `all members run a later version than ${version}, so none would run its "finish" hook`, {
+      fix: 'leave out the version, or name the one that they run'
+    })
+}
+
+interface Reading {
+  /** Undefined while members go on by themselves. */
+  outcome: 'done' | 'waits for you' | undefined
+  text: string
+  done: number
+  of: number
+}
+
+/** How far the members are with `finish`. A member leaves a version that is not replaced only after it has finished it. */
+export function readFinish(status: Status, upgrade: LoggedUpgrade): Reading {
+  const { version, hash } = upgrade
+  const members = listMembers(status, upgrade)
+  const successor = status.log.find(({ replaces }) => replaces.includes(hash))
+  const pending = members.filter((one) => {
+    const said = one.peer.finish?.[one.object]
+    const isDone = said?.version === version && said.step === 'done'
+    return !isDone && (recordOf(one).version <= version || successor !== undefined)
+  })
+  const counts = { done: members.length - pending.length, of: members.length }
+  const share = `version ${version} is finished on ${counts.done} of ${counts.of} member${counts.of === 1 ? '' : 's'}`
+  if (pending.length === 0) return { ...counts, outcome: 'done', text: share }
+  if (successor !== undefined)
+    return { ...counts, outcome: 'waits for you', text: `${share}, and was replaced by version ${successor.version}` }
+  const failing = pending.find((one) => recordOf(one).why?.kind === 'hook')
+  const shown = failing ?? pending.find(({ peer }) => peer.missed) ?? pending[0]!
+  const reason = shown.peer.missed ? 'it cannot be reached' : recordOf(shown).reason || 'it has not run the hook yet'
+  const text = `${share}; ${shown.object} of ${nameOf(shown.peer)}: ${reason}`
+  return { ...counts, outcome: failing === undefined ? undefined : 'waits for you', text }
+}
+
+async function waitUntilFinished(connect: Connect, upgrade: LoggedUpgrade, options: FinishOptions, terminal: Terminal) {
+  const end = performance.now() + options.for
+  return await connected(connect, await readRoot(options.root), options.peer, async (connection) => {
+    const settling = new Settling()
+    for (let status = await connection.status(), unreachable = ''; ; ) {
+      const reading = readFinish(status, upgrade)
+      if (unreachable === '' && settling.isFinal(reading, Date.parse(status.at)))
+        return { ...reading, outcome: reading.outcome! }
+      if (performance.now() >= end) {
+        const text = `after ${formatDuration(options.for)} ${reading.text}${unreachable}`
+        return { ...reading, outcome: 'time is over' as const, text }
+      }
+      terminal.progress?.(reading.text, reading.done / reading.of)
+      await delay(Math.min(options.interval, Math.max(0, end - performance.now())))
+      unreachable = ''
+      status = await connection.status().catch((error: unknown) => {
+        if (!(error instanceof Refusal) || error.code !== 'Unreachable') throw error
+        unreachable = `; no peer responds now: ${error.message}`
+        return status
+      })
+    }
+  })
+}
+
+export async function finish(
+  connect: Connect,
+  name: string | undefined,
+  options: FinishOptions,
+  terminal: Terminal
+): Promise<Answer> {
+  if (options.wait === true && options.out !== undefined)
+    throw new Refusal('Usage', '--wait has nothing to wait for, because --out only writes the statement to a file', {
+      fix: 'give one of the two'
+    })
+  let upgrade!: LoggedUpgrade
+  const answer = await makeStatement(connect, options, async (ask, { note, follows }) => {
+    upgrade = await chooseUpgrade(name, ask)
+    const status = await ask()
+    checkFinishable(status, upgrade)
+    const members = listMembers(status, upgrade)
+    const count = members.length === 1 ? '1 member runs' : `${members.length} members run`
+    follows(`${count} the "finish" hook, and "upstart undo" is refused from now on`)
+    const down = members.filter((one) => one.peer.missed || !recordOf(one).serving)
+    if (down.length > 0)
+      note(`the hook runs only when all members are ready, and waits for ${namePeers(down.map(({ peer }) => peer))}`)
+    return { what: 'approve', target: finishTarget(upgrade.hash) }
+  })
+  const json = { ...answer.json, version: upgrade.version }
+  if (options.wait !== true) return { ...answer, json }
+  const { outcome, text, done, of } = await waitUntilFinished(connect, upgrade, options, terminal)
+  return {
+    json: { ...json, outcome, done, of, reason: text },
+    text: `${answer.text}\n${outcome === 'done' ? text : `${outcome}: ${text}`}`,
+    code: CODES[outcome]
+  }
+}

@@ -1,0 +1,28 @@
+/** What those who sign or inject an upgrade are told about its servers (SPEC X12). */
+import type { Manifest } from '../../src/upgrade/manifest.ts'
+import { findDowngrade, findServer } from '../../src/upgrade/server.ts'
+
+const UNDO_RULES = {
+  never: 'it cannot be undone',
+  'while-mixed': 'it can be undone only while some member runs the previous version'
+}
+
+/** One line for each server of an upgrade. */
+export function describeServers({ classes }: Manifest): string[] {
+  return classes.flatMap((one) => {
+    const server = findServer(one)
+    if (server === undefined) return []
+    const { ports = [], undo, finish } = server
+    const older = findDowngrade(one)
+    const facts = [
+      `${one.to} is a server, with access to the network`,
+      ports.length === 0
+        ? 'the peer holds no ports for it'
+        : `the peer forwards ${ports.map(([outer, inner]) => `port ${outer} to ${inner}`).join(', ')}`,
+      ...(older === undefined ? [] : [`this brings back the code of version ${older}`]),
+      ...(undo === undefined || older !== undefined ? [] : [UNDO_RULES[undo]]),
+      ...(finish === true && one.from !== null ? ['the next version waits for "upstart finish"'] : [])
+    ]
+    return [facts.join('; ')]
+  })
+}

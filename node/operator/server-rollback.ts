@@ -1,0 +1,55 @@
+/**
+ * Whether the authors of servers still allow the rollback of a version, as far as one peer knows (SPEC X12). Each member checks the same
+ * before it stops, because this view may be stale.
+ */
+import { isGone } from './peer-status.ts'
+import type { LoggedUpgrade, PeerStatus, Status } from './status.ts'
+
+type Known = Pick<Status, 'log' | 'peers'>
+
+/** The peers that count and have installed an object. */
+export const findMembers = ({ peers }: Pick<Status, 'peers'>, object: string): PeerStatus[] =>
+  peers.filter((one) => !isGone(one) && (one.objects[object]?.version ?? 0) > 0)
+
+/** The version, and the versions that it replaced. Its rollback brings back the code before all of them. */
+const listUndone = ({ log }: Known, upgrade: LoggedUpgrade): LoggedUpgrade[] =>
+  log.filter(({ hash }) => hash === upgrade.hash || upgrade.replaces.includes(hash))
+
+/** Whether a version is the rollback of a server. */
+const isDowngrade = ({ servers = [] }: LoggedUpgrade): boolean => servers.some((one) => one.downgradeTo !== null)
+
+/** For each server that can be undone only while its cluster is mixed: the groups in which no member runs an older version any more. */
+function findCompleteGroups(status: Known, upgrade: LoggedUpgrade) {
+  return listUndone(status, upgrade).flatMap(({ version, servers = [] }) =>
+    servers
+      .filter(({ undo, downgradeTo }) => undo === 'while-mixed' && downgradeTo === null)
+      .map(({ object }) => {
+        const groups = [...Map.groupBy(findMembers(status, object), ({ group }) => group)]
+        const complete = groups.filter(([, members]) => members.every((one) => one.objects[object]!.version >= version))
+        return { version, object, groups: complete.map(([group]) => group), isAll: complete.length === groups.length }
+      })
+      .filter(({ groups }) => groups.length > 0)
+  )
+}
+
+/** Why members would refuse the rollback of a version, as a sentence without its full stop; undefined if some would accept it. */
+export function forbidRollback(status: Known, upgrade: LoggedUpgrade): string | undefined {
+  if (isDowngrade(upgrade)) return undefined
+  const never = upgrade.servers?.find(({ undo }) => undo === 'never')
+  if (never !== undefined)
+    return `the author of version ${upgrade.version} has ruled out a downgrade of ${never.object} (undo: 'never')`
+  const finished = listUndone(status, upgrade).find(({ ordered }) => ordered?.includes('finish'))
+  if (finished !== undefined)
+    return `"upstart finish ${finished.version}" was given, so the previous version may no longer be able to open the data`
+  const complete = findCompleteGroups(status, upgrade).find(({ isAll }) => isAll)
+  if (complete === undefined) return undefined
+  return `version ${complete.version} of ${complete.object} can be undone only while some member runs the previous version (undo: 'while-mixed'), and all members have upgraded`
+}
+
+/** Names the groups that will refuse a rollback which other groups accept. */
+export function listRefusingGroups(status: Known, upgrade: LoggedUpgrade): string[] {
+  return findCompleteGroups(status, upgrade).map(
+    ({ version, object, groups }) =>
+      `${object} will not be rolled back in group ${groups.map((group) => group ?? '(none)').join(', ')}, because all members there have upgraded and version ${version} has undo: 'while-mixed'`
+  )
+}
