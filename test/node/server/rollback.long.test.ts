@@ -9,26 +9,26 @@ describe('the rollback and the finish of servers (SPEC X; real peers)', function
   const fleet = LiveFleet.ofEachTest()
   const toy = new ToyOperator(fleet)
   const { cluster } = toy
-  const dataOf = (name) => {
+  const dataOf = (name: string) => {
     const attempts = join(fleet.directory, name, 'objects/Toy')
     return join(attempts, String(Math.max(...readdirSync(attempts).map(Number))), 'files/object/data')
   }
-  const hold = (peer) => toy.upstart(`hold ${peer} ${toy.operator}`)
-  const release = (peer) => toy.upstart(`release ${peer} ${toy.operator}`)
-  const runs = (at, version) =>
+  const hold = (peer: string) => toy.upstart(`hold ${peer} ${toy.operator}`)
+  const release = (peer: string) => toy.upstart(`release ${peer} ${toy.operator}`)
+  const runs = (at: number, version: number) =>
     cluster.until(`p${at} runs ${version}`, () => {
-      const record = fleet.peers[0].status().peers.find(({ peer }) => peer === cluster.ids[at]).objects['Toy']
+      const record = fleet.peers[0]!.status().peers.find(({ peer }) => peer === cluster.ids[at])!.objects['Toy']!
       return record.version === version && record.serving
     })
 
   it('X11: undo works in place, for a member that never upgraded too, and again after the corrected version', async () => {
     await cluster.start(2)
     const { ino } = statSync(dataOf('p1'))
-    await hold(cluster.ids[1])
+    await hold(cluster.ids[1]!)
     await toy.ship(2, {}, "undo: 'while-mixed'")
     await runs(0, 2)
     await toy.undo()
-    await release(cluster.ids[1])
+    await release(cluster.ids[1]!)
     await cluster.allRun(3)
     assert.equal(readFileSync(dataOf('p0'), 'utf8'), '1\n2\n1\n')
     assert.equal(readFileSync(dataOf('p1'), 'utf8'), '1\n1\n')
@@ -42,7 +42,7 @@ describe('the rollback and the finish of servers (SPEC X; real peers)', function
 
   it('X11: a correcting version inherits the migration back', async () => {
     await cluster.start(1)
-    const sed = (script) =>
+    const sed = (script: string) =>
       `{ command: ['sh', '-c', 'sed ${script} $UPSTART_OLD_STATE/data > $UPSTART_NEW_STATE/data'] }`
     await toy.ship(2, {}, `transform: ${sed('s/1/one/')}, undo: ${sed('s/one/1/')}`)
     await cluster.allRun(2)
@@ -57,13 +57,13 @@ describe('the rollback and the finish of servers (SPEC X; real peers)', function
     await cluster.start(2)
     const finish = `finish ${toy.operator}`
     assert.match(await toy.refused(finish), /Usage: version 1 has no server with a "finish" hook/)
-    await hold(cluster.ids[1])
+    await hold(cluster.ids[1]!)
     await toy.ship(2, { finish: 'test -e $C/go || exit 75; echo "finish $UPSTART_PEER" >> $C/journal' })
     await runs(0, 2)
     assert.match(await toy.refused(finish), /Usage: version 2 does not run on all members/)
-    await release(cluster.ids[1])
+    await release(cluster.ids[1]!)
     await cluster.allRun(2)
-    assert.equal(fleet.peers[0].status().log.at(-1).rollback, true)
+    assert.equal(fleet.peers[0]!.status().log.at(-1)!.rollback, true)
     const early = await toy.run(`${finish} --for 1s --interval 100ms --json`)
     assert.deepEqual([early.code, JSON.parse(early.out).injected, JSON.parse(early.out).done], [6, true, 0])
     cluster.set('go')
@@ -72,7 +72,7 @@ describe('the rollback and the finish of servers (SPEC X; real peers)', function
     assert.deepEqual(cluster.journal('finish').toSorted(), cluster.ids.toSorted())
     assert.match(await toy.upstart('history'), /upgrade 2 is to be finished/)
     assert.match(await toy.refused(`undo ${toy.release}`), /Usage: version 2 cannot be undone: "upstart finish 2"/)
-    assert.equal(fleet.peers[0].status().log.at(-1).rollback, false)
+    assert.equal(fleet.peers[0]!.status().log.at(-1)!.rollback, false)
     await toy.ship(3, {}, 'ways: { 1: null }', 'replaces: [2],')
     await cluster.allRun(3)
     assert.match(await toy.refused(`undo ${toy.release}`), /version 3 cannot be undone: "upstart finish 2"/)
