@@ -246,7 +246,10 @@ const classSchema = z.strictObject({
   needs: needsSchema.optional(),
   access: accessSchema.optional(),
   spec: moduleSchema.optional(),
-  changes: z.array(nameSchema).max(2 * MAX_METHODS).optional(),
+  changes: z
+    .array(nameSchema)
+    .max(2 * MAX_METHODS)
+    .optional(),
   new: z.literal(true).optional()
 })
 
@@ -294,7 +297,9 @@ function checkKind(name: string, input: ClassInput): void {
     if (isUndoRule(undo)) refuse(`"undo: '${undo}'" is for servers only`, 'remove it, or name the migration back')
     return
   }
-  const misplaced = (['future', 'past', 'simulate', 'access', 'spec', 'changes'] as const).find((one) => input[one] !== undefined)
+  const misplaced = (['future', 'past', 'simulate', 'access', 'spec', 'changes'] as const).find(
+    (one) => input[one] !== undefined
+  )
   if (misplaced !== undefined)
     refuse(`the peer does not see the requests of a server, so a server cannot have "${misplaced}"`, 'remove it')
   if (undo === 'while-mixed' && transform !== undefined)
@@ -364,7 +369,13 @@ function classDefinition(
     past: input.past ?? null,
     schedule: scheduleFor(input, isNew, replaces.length > 0),
     simulate: input.simulate ?? null,
-    needs: needsWith(needs, [input.object, input.server, input.transform, ...Object.values(input.ways ?? {})]),
+    needs: needsWith(needs, [
+      input.object,
+      input.server,
+      input.transform,
+      input.server && input.undo,
+      ...Object.values(input.ways ?? {})
+    ]),
     access: input.access ?? null,
     spec: input.spec ?? null,
     ...(input.changes === undefined ? {} : { changes: input.changes })

@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { ObjectState } from '../../../node/host/object-state.ts'
 import type { Client, RunningPeer } from '../../../node/index.ts'
+import { freePort } from '../../harness/daemons.ts'
 import { allAt, LiveFleet, until } from '../../harness/fleet.ts'
 
 const INDEX = fileURLToPath(new URL('../../../src/index.ts', import.meta.url))
@@ -54,7 +55,7 @@ export default defineUpgrade({ version: ${version}, description: '', ${replaces}
   })
 
   it('a write is kept if the peer is killed while the object proves its health', async () => {
-    const daemon = await fleet.spawn('p0')
+    const daemon = await fleet.spawn('p0', 'g0', [], { port: await freePort() })
     const client = await fleet.client()
     await release(client, 1, '')
     await until('version 1 runs', async () => allAt(await client.status(), 'Cart', 1, 1), 120_000)
