@@ -2,6 +2,7 @@
  * Copies the state of an object while it serves, and has its store converted if the TF can do that in parts (SPEC L6, H15): all of it once,
  * then in rounds what has changed since, until little is left for the time when the object has stopped.
  */
+import { setTimeout as delay } from 'node:timers/promises'
 import { exactDuration } from '../../src/schedule/duration.ts'
 import { within } from '../host/deadlines.ts'
 import type { FollowingCopy, ObjectProcess } from '../host/host.ts'
@@ -18,6 +19,10 @@ const SHRINKING = 0.75
 const LAST_ROUND_MS = 60_000
 /** How often a copy that waits for its upgrade is brought up to date, ms. */
 const FOLLOW_MS = 1_000
+/** How often the object's list of changes is drained while the store is copied and converted for the first time, ms. */
+const DRAIN_MS = 100
+/** So many changes may stay in that list, where an entry that changes again costs nothing. */
+const UNDRAINED = 5_000
 /** Files are compared more rarely, and take at most this share of the time. */
 const FILES_MS = 30_000
 const FILES_SHARE = 0.05
@@ -129,14 +134,26 @@ export class EarlyCopy {
     await this.#copy.copyFiles(progress)
     const held = () => new StoreHeld(`a call has held the object for ${exactDuration(this.#heldMs)}`)
     await within(this.#followed.listChanges(true), this.#heldMs, held)
-    await this.#copy.copyStore(progress)
-    this.#followed.releaseFile()
-    await this.#copy.convert(progress).catch((error) => {
-      if (!(error instanceof Interrupted)) this.#end('refused')
-      throw error
+    await this.#draining(async () => {
+      await this.#copy.copyStore(progress)
+      this.#followed.releaseFile()
+      await this.#copy.convert(progress).catch((error) => {
+        if (!(error instanceof Interrupted)) this.#end('refused')
+        throw error
+      })
     })
     this.#checkOpen()
     this.#phase = 'following'
+  }
+
+  /** Passes changes on to the copy while `run` takes its time, since the object can list only so many. */
+  async #draining(run: () => Promise<void>): Promise<void> {
+    const done = new AbortController()
+    const drain = async (): Promise<void> => {
+      while (await delay(DRAIN_MS, true, { signal: done.signal }).catch(() => false))
+        while (!done.signal.aborted && (await this.#follow()).left > UNDRAINED);
+    }
+    await Promise.all([run().finally(() => done.abort()), drain()])
   }
 
   /** Each round has what has changed during the last one, while rounds get shorter. @returns the time that the rest takes, ms */

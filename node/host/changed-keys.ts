@@ -1,6 +1,6 @@
 /** Which entries of a store have changed since a copy of its file was made, so that the copy can follow (SPEC H15). */
 
-/** Keys that are remembered. Beyond them the copy is out of date: to follow it would take as long as to make it again. */
+/** Keys that are remembered until the copy takes them. It takes them all the time, so only one huge call or a stalled copy gets here. */
 const MOST_KEYS = 250_000
 /** The sum of their lengths, since the memory of the process is for the object. */
 const MOST_CHARACTERS = 32_000_000

@@ -61,7 +61,7 @@ export class CopiedAhead {
 
 export class ConvertedAhead {
   readonly stores: TransformStores
-  readonly #conversion: GradualConversion
+  readonly #conversion: GradualConversion & { finish?(): void }
   readonly #plan: TransformPlan
   readonly #progress: (fraction: number) => void
   readonly #reserveBytes: number
@@ -123,6 +123,11 @@ export class ConvertedAhead {
     for (const key of keys) this.#conversion.note(key)
     await this.#run(this.#conversion.follow(), () => delay(0))
     return { count: entries.length, left }
+  }
+
+  /** The copy has all changes, those of files included. @throws what the TF would throw for them */
+  finish(): void {
+    this.#conversion.finish?.()
   }
 
   /** What runs stops soon, and the result is of no use. */

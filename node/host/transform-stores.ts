@@ -28,6 +28,8 @@ export class TransformStores {
   readonly fresh: ObjectState
   /** Key of the last entry that the TF has read. */
   lastRead: string | null = null
+  /** Key of the entry that the TF is working on, as far as its reads show. Null after it has read a list to its end. */
+  reading: string | null = null
   readonly #plan: TransformPlan
   readonly #input: string
   readonly #outward: TransformOutward
@@ -93,9 +95,7 @@ export class TransformStores {
       to,
       peer,
       group,
-      old: watched(linkState(this.old, this.#input, OBJECT), (key) => {
-        this.lastRead = key
-      }),
+      old: watched(linkState(this.old, this.#input, OBJECT), this),
       future: this.#future(to),
       new: linkState(this.fresh, newDirectory, OBJECT),
       past: linkState(this.fresh, newDirectory, simulationSpace(from)),
@@ -123,12 +123,15 @@ export class TransformStores {
     const reason = marks.quarantined(version)
     if (reason === null) return linkState(this.old, this.#input, simulationSpace(version))
     if (!this.#plan.futures.includes(version)) return null
-    throw new Refusal(
-      'Quarantined',
-      `the future SO of version ${version} missed calls (${reason}); a retry that discards it is needed`
-    )
+    throw missedCalls(version, reason)
   }
 }
+
+export const missedCalls = (version: number, reason: string): Refusal =>
+  new Refusal(
+    'Quarantined',
+    `the future SO of version ${version} missed calls (${reason}); a retry that discards it is needed`
+  )
 
 function linkState(state: ObjectState, directory: string, space: string): LinkState {
   const files = filesOf(directory, space)
@@ -136,13 +139,27 @@ function linkState(state: ObjectState, directory: string, space: string): LinkSt
   return { directory: files, state: state.space(space) }
 }
 
-/** @param given called with each entry that the TF reads */
-function watched({ directory, state }: LinkState, given: (key: string) => void): LinkState {
+/** Notes which entries the TF reads. What it looks up while it goes through a list is read for the current entry of that list. */
+function watched({ directory, state }: LinkState, reads: Pick<TransformStores, 'lastRead' | 'reading'>): LinkState {
+  let lists = 0
   function* entries(options?: Parameters<KeyValueStore['entries']>[0]): Iterable<[string, Value]> {
-    for (const entry of state.entries(options)) {
-      given(entry[0])
-      yield entry
+    const outer = lists === 0 ? null : reads.reading
+    lists += 1
+    try {
+      for (const entry of state.entries(options)) {
+        reads.lastRead = entry[0]
+        reads.reading = outer ?? entry[0]
+        yield entry
+      }
+      // An error in the body of the loop ends the list too, but does not get here.
+      reads.reading = outer
+    } finally {
+      lists -= 1
     }
   }
-  return { directory, state: { ...state, entries } }
+  const get = (key: string): Value => {
+    if (lists === 0) reads.reading = String(key)
+    return state.get(key)
+  }
+  return { directory, state: { ...state, get, entries } }
 }

@@ -7,10 +7,13 @@ import { existsSync, readdirSync, realpathSync, renameSync, rmdirSync, rmSync, s
 import { basename, dirname, join, relative } from 'node:path'
 import { Refusal } from '../../src/errors.ts'
 import type { TransformFunction, Value } from '../../src/versions/author-api.ts'
+import { namingEntry } from '../../src/versions/failed-entry.ts'
 import { CONVERT_GRADUALLY, type MakeConversion } from '../../src/versions/gradual-transform.ts'
+import { KEEPS_STATE } from '../../src/versions/kept-state.ts'
 import { CHAIN_SPACE, QuarantineMarks, simulationSpace } from '../../src/versions/state-store.ts'
 import { makeDirectories } from '../os/directories.ts'
 import { lacksSpace } from '../os/system-errors.ts'
+import { ChangeSpool } from './change-spool.ts'
 import { CopiedFiles } from './copied-files.ts'
 import { CopyProgress } from './copy-progress.ts'
 import { syncNow, syncTree } from './file-sync.ts'
@@ -20,7 +23,7 @@ import { importDefault } from './object-runtime.ts'
 import { filesOf, ObjectState, STATE_FILE, type StateChanges } from './object-state.ts'
 import { checkRoom, checkSpace, INPUT, packagesIn, removeTree } from './state-files.ts'
 import { ConvertedAhead, CopiedAhead, type Followed } from './store-ahead.ts'
-import { OBJECT, type TransformOutward, TransformStores } from './transform-stores.ts'
+import { missedCalls, OBJECT, type TransformOutward, TransformStores } from './transform-stores.ts'
 
 /** Whether the old object still serves, or this is the last pass. */
 type Moment = 'beside' | 'last'
@@ -29,17 +32,25 @@ export class Transform {
   readonly #plan: TransformPlan
   readonly #outward: TransformOutward
   readonly #code: TransformFunction | null
+  /** Skipped versions whose past SOs get the state of their future SOs, where no TF runs. */
+  readonly #handedOver: readonly number[]
   readonly #input: string
   /** Undefined until the copy of the old state has begun. */
   #copied: { files: CopiedFiles | undefined; bytes: number; progress: CopyProgress } | undefined
   /** The copy of the store that follows the object while it serves. */
   #ahead: CopiedAhead | ConvertedAhead | undefined
+  /** Whether that copy is whole, so that changes can be applied to it. */
+  #isFollowing = false
+  /** Changes that have arrived before that, and all later ones until these are applied. */
+  #spool: ChangeSpool | undefined
 
   /** @param code null: there is no TF */
   constructor(plan: TransformPlan, outward: TransformOutward, code: TransformFunction | null) {
     this.#plan = plan
     this.#outward = outward
-    this.#code = code
+    const keepsState = code !== null && KEEPS_STATE in code
+    this.#code = keepsState ? null : code
+    this.#handedOver = keepsState ? plan.skipped : []
     this.#input = join(plan.newDirectory, INPUT)
   }
 
@@ -89,6 +100,7 @@ export class Transform {
     const make = this.#makeConversion
     if (make === undefined) {
       this.#ahead = new CopiedAhead(this.#input, this.#code === null ? undefined : this.#openStores())
+      this.#isFollowing = true
       return false
     }
     const { size } = statSync(join(this.#input, STATE_FILE))
@@ -104,10 +116,22 @@ export class Transform {
       this.#ahead = ahead
       await ahead.convert(size)
     })
+    this.#isFollowing = true
     return true
   }
-  async follow(changes: StateChanges): Promise<Followed> {
-    return await this.#ahead!.follow(changes)
+  async follow({ entries, left }: StateChanges): Promise<Followed> {
+    if (this.#isFollowing && this.#spool === undefined) return await this.#ahead!.follow({ entries, left })
+    this.#spool ??= new ChangeSpool(this.#input)
+    const spool = this.#spool
+    spool.add(entries)
+    if (!this.#isFollowing) return { count: 0, left }
+    const taken = spool.take()
+    if (spool.size === 0) this.#removeSpool()
+    return await this.#ahead!.follow({ entries: taken, left: left + spool.size })
+  }
+  #removeSpool(): void {
+    this.#spool?.remove()
+    this.#spool = undefined
   }
   endAhead(): void {
     this.#ahead?.end()
@@ -119,6 +143,7 @@ export class Transform {
    * @throws Refusal NoSpace, Quarantined, Usage; and errors of the TF
    */
   async run(reserveBytes: number, hasStore = false): Promise<string[]> {
+    this.#removeSpool()
     const ahead = this.#ahead
     const unkept = ahead instanceof ConvertedAhead && hasStore ? await this.#completed(ahead) : undefined
     if (unkept !== undefined) return unkept
@@ -182,9 +207,11 @@ export class Transform {
   }
 
   /** The new store is whole. Files stay as they are. What is left of the copy is removed with the old state, which takes its time. */
-  async #complete({ stores }: ConvertedAhead): Promise<string[]> {
+  async #complete(ahead: ConvertedAhead): Promise<string[]> {
+    const { stores } = ahead
     const { newDirectory } = this.#plan
     const pass = await this.#copyFiles('last')
+    ahead.finish()
     await stores.carryOver()
     stores.finish()
     stores.fresh.close()
@@ -252,12 +279,15 @@ export class Transform {
   /** Without a TF the new object goes on with the copy, and `initial` creates the state of the past SO. */
   async #continue(pass: Pass): Promise<void> {
     const { newDirectory, carried } = this.#plan
+    // What the last upgrade has left of its own copy may not have been removed yet.
+    await removeTree(join(this.#input, INPUT))
     for (const name of readdirSync(this.#input)) renameSync(join(this.#input, name), join(newDirectory, name))
     rmdirSync(this.#input)
     const state = new ObjectState(newDirectory, { bulk: true })
     try {
       const marks = new QuarantineMarks(state.space(CHAIN_SPACE))
-      for (const version of marks.started()) if (!carried.includes(version)) marks.forget(version)
+      for (const version of marks.started())
+        if (!carried.includes(version) && !this.#isHandedOver(version, marks)) marks.forget(version)
       const kept = new Set([OBJECT, ...marks.started().map(simulationSpace)])
       state.keepSpaces(new Set([CHAIN_SPACE, ...kept]))
       const files = filesOf(newDirectory, '')
@@ -270,6 +300,14 @@ export class Transform {
     await pass.sync({ from: this.#input, to: newDirectory })
     syncNow(filesOf(newDirectory, ''))
     syncNow(newDirectory)
+  }
+
+  /** @throws Refusal Quarantined as where a TF is given the state of the SO */
+  #isHandedOver(version: number, marks: QuarantineMarks): boolean {
+    if (!this.#handedOver.includes(version)) return false
+    const reason = marks.quarantined(version)
+    if (reason !== null && this.#plan.futures.includes(version)) throw missedCalls(version, reason)
+    return reason === null
   }
 
   #openStores(): TransformStores {
@@ -291,10 +329,11 @@ export class Transform {
     try {
       await run()
     } catch (error) {
-      // The error alone does not show which of many entries caused it. The log with its key stays on this node.
       const details = await detailsOf(error, this.#plan.module!).catch(() => ({}))
       this.#outward.log('the transform failed', { ...details, 'last entry read': stores.lastRead })
-      throw error
+      // The error alone does not show which of many entries caused it.
+      const key = error instanceof Refusal || lacksSpace(error) ? null : stores.reading
+      throw key === null ? error : namingEntry(error, key, 'after reading the entry')
     }
   }
 }

@@ -108,7 +108,7 @@ describe('conversion while the object serves (SPEC H15, L6)', function () {
   })
 
   for (const moment of ['meanwhile', 'before the last changes were converted'])
-    it(`an object that is killed ${moment} starts again at once, and its state is converted as a whole`, async () => {
+    it(`an object that is killed ${moment} starts again at once, and its state is converted as a whole @long`, async () => {
       const running = copy.catchUp(() => undefined)
       if (moment === 'meanwhile') {
         await until('it converts', () => existsSync(join(place.attempt(2), 'state.sqlite')))
@@ -126,7 +126,7 @@ describe('conversion while the object serves (SPEC H15, L6)', function () {
       await complete()
     })
 
-  it('an object that is killed while its store is copied does not wait for a conversion', async () => {
+  it('an object that is killed while its store is copied does not wait for a conversion @long', async () => {
     const following = transform.following!
     let isConverted = false
     const watched = {
@@ -143,7 +143,7 @@ describe('conversion while the object serves (SPEC H15, L6)', function () {
     assert.equal(isConverted, false)
   })
 
-  it('a last round that does not end is given up, and the state is converted as a whole', async () => {
+  it('a last round that does not end is given up, and the state is converted as a whole @long', async () => {
     const following = transform.following!
     let isStopped = false
     const follow: typeof following.follow = (changes) =>
@@ -157,7 +157,7 @@ describe('conversion while the object serves (SPEC H15, L6)', function () {
     await complete()
   })
 
-  it('what the converted state cannot take over is converted as a whole', async () => {
+  it('what the converted state cannot take over is converted as a whole @long', async () => {
     await copy.catchUp(() => undefined)
     // The object has removed its own directory.
     rmSync(filesOf(place.attempt(1), 'object'), { recursive: true })
@@ -166,7 +166,37 @@ describe('conversion while the object serves (SPEC H15, L6)', function () {
     await complete()
   })
 
-  it('progress is reported from the copy to the end of the conversion', async () => {
+  it('more changes than the object can list are drained while the store is converted @long', async () => {
+    const following = transform.following!
+    const [rounds, rows] = [13, 20_000]
+    let left = 0
+    const watched: typeof following = {
+      ...following,
+      follow: async (changes) => {
+        const followed = await following.follow(changes)
+        left = followed.left
+        return followed
+      },
+      convert: async (progress) => {
+        for (let round = 1; round <= rounds; round++) {
+          await call(1, 'fill', rows, `round${round}-`)
+          left = rows
+          await until('the changes are drained', () => left < rows / 2)
+        }
+        await put('row/1', 100)
+        await remove('row/2')
+        await following.convert(progress)
+      }
+    }
+    copy = new EarlyCopy(object as FollowedObject, watched, HELD_MS)
+    await copy.catchUp(() => undefined)
+    await object.stop(1000, () => copy.finish().then((reason) => assert.equal(reason, undefined)))
+    for (let round = 1; round <= rounds; round++)
+      for (let at = 0; at < rows; at++) expected.set(`row/round${round}-${at}`, at)
+    await complete()
+  })
+
+  it('progress is reported from the copy to the end of the conversion @long', async () => {
     const fractions: number[] = []
     await copy.catchUp((fraction) => fractions.push(fraction))
     assert.ok(fractions[0]! > 0 && fractions[0]! < 0.5 && fractions.at(-1)! < 1, `${fractions}`)
@@ -180,13 +210,13 @@ describe('conversion while the object serves (SPEC H15, L6)', function () {
     await put('row/5', -1)
     await assert.rejects(
       copy.catchUp(() => undefined),
-      /-1 is negative/
+      /the entry "row\/5": -1 is negative/
     )
     assert.equal(copy.isRefused, true)
     await put('row/5', 5)
   })
 
-  it('one that comes later is left to the conversion of the whole state', async () => {
+  it('one that comes later is left to the conversion of the whole state @long', async () => {
     await copy.catchUp(() => undefined)
     await put('row/5', -1)
     await object.stop(1000, async () => assert.match((await copy.finish())!, /-1 is negative/))

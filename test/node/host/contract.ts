@@ -448,7 +448,7 @@ function transforms(
     const process = await host.warmTransform(plan, (message, fields) => world.log(message, fields))
     await assert.rejects(
       process.run(() => undefined),
-      { message: 'half way, at file://server/a:1:2' }
+      { message: 'after reading the entry "x": half way, at file://server/a:1:2' }
     )
     const [, fields] = world.said.find(([message]) => message === 'the transform failed')!
     assert.match(String(fields['at']), /^failing-transform\.ts:\d+$/)
