@@ -15,6 +15,7 @@ interface RehearseOptions {
   source?: string
   sandbox: 'none' | 'bwrap' | 'auto'
   allow?: string[]
+  accept?: string[]
   work?: string
   requests?: string
   credentials?: string
@@ -33,11 +34,13 @@ function rehearsalText(one: Rehearsal): string {
     `  space       ${mib(one.neededBytes)} of free disk needed; state of ${mib(one.stateBytes)} before, ${mib(one.newStateBytes)} after`,
     `  memory      ${one.peakMemoryBytes === null ? 'not measured on this system' : `${mib(one.peakMemoryBytes)} at most, over all processes`}`
   ]
+  if (one.retired === null ? one.served.length > 2 : one.retired.length > 0)
+    lines.push(`  versions    ${versionsText(one)}`)
   if (one.observed !== null) lines.push(`  observers   ${one.observed} answers, all the same before and after`)
-  if (one.converted !== null) lines.push(`  form        ${convertedText(one.converted)}`)
+  if (one.converted !== null) lines.push(...convertedLines(one.converted))
   if (one.requests !== null) lines.push(`  requests    ${requestsText(one.requests)}`)
   const { failure } = one
-  if (failure === null) lines.push('  it went well')
+  if (failure === null) lines.push(`  ${verdictOf(one)}`)
   else lines.push(`  FAILED: ${failure.step}: ${failure.reason}`, ...failure.said.map((line) => `    ${line}`))
   if (one.rollback !== null) lines.push('and back:', rehearsalText(one.rollback))
   else if (one.noRollback !== null) lines.push(`  no rollback: ${one.noRollback}`)
@@ -50,9 +53,32 @@ function requestsText({ played, refused, lacking }: NonNullable<Rehearsal['reque
   return `${sent}; others need ${lacking.join(', ')}: write NAME=VALUE lines into a file, and give it with --credentials`
 }
 
-function convertedText({ entries, changed, example }: RehearsedForm): string {
-  if (changed === 0) return `${entries} entries converted there and back, all unchanged`
-  return `${entries} entries converted there and back; ${changed} of them changed, such as ${example}`
+const entriesText = (count: number): string => `${count} ${count === 1 ? 'entry' : 'entries'}`
+
+/** One line for each rule, and one for what the form leaves alone. */
+function convertedLines({ rules, unmatched, files }: RehearsedForm): string[] {
+  const lines = rules.map(({ prefix, entries, changed, example }) => {
+    const rule = prefix === '' ? 'all keys' : `'${prefix}'`
+    if (entries === 0) return `${rule}: no entry matches, so this rule was not tried`
+    const outcome = changed === 0 ? 'all unchanged' : `${changed} of them changed, such as ${example}`
+    return `${rule}: ${entriesText(entries)} converted there and back, ${outcome}`
+  })
+  if (unmatched > 0) lines.push(`${entriesText(unmatched)} copied as stored, since no rule matches`)
+  if (files > 0)
+    lines.push('the object keeps files; calls that use context.directory fail at versions whose adapters are derived')
+  return lines.map((line, at) => `  ${at === 0 ? 'form' : '    '}        ${line}`)
+}
+
+function versionsText({ served, retired }: Rehearsal): string {
+  if (retired === null) return `${served.join(', ')}; this state does not show which of them are retired`
+  return `${served.join(', ')}; not started, since retired: ${retired.join(', ')}`
+}
+
+function verdictOf({ converted }: Rehearsal): string {
+  const untried = converted?.rules.filter(({ entries }) => entries === 0).length ?? 0
+  if (untried > 0)
+    return `no step failed, but ${untried} of the form's ${converted!.rules.length} rules had no entry to try`
+  return (converted?.changed ?? 0) > 0 ? 'no step failed, and the changed values were accepted' : 'it went well'
 }
 
 async function rehearseCommand(upgrade: string, options: RehearseOptions, terminal: Terminal): Promise<Answer> {
@@ -72,6 +98,7 @@ async function rehearseCommand(upgrade: string, options: RehearseOptions, termin
     source,
     sandbox,
     allowed: allow,
+    accepted: options.accept ?? [],
     work,
     requests: sent,
     progress: (text, share) => terminal.progress?.(text, share)
@@ -145,6 +172,11 @@ export function rehearseCommands(program: Command, terminal: Terminal): void {
       .option(
         '--credentials <file>',
         'lines NAME=VALUE with the credentials that were left out of the recorded requests'
+      )
+      .option(
+        '--accept <prefix>',
+        "do not fail if the form's rule for this prefix of old keys changes values on the way back, or matches no entry (repeatable)",
+        collect
       )
       .option('--record', 'write the figures into the upgrade file')
       .option(

@@ -3,6 +3,7 @@
  * so its result must be a plain value that depends on its arguments alone. It gets copies and its result is copied, so that it can
  * neither change a stored value nor share an object between entries.
  */
+import { channel } from 'node:diagnostics_channel'
 import type { Value } from '../../src/versions/author-api.ts'
 import { type Circumstances, watched } from './chance.ts'
 import { copied, copiedExactly, isAbandonedPromise, NotPlain } from './plain-value.ts'
@@ -11,6 +12,14 @@ import { isSame } from './same-value.ts'
 /** A conversion that cannot work, whatever value it is given. */
 export class BadConversion extends TypeError {
   override name = 'BadConversion'
+}
+
+/** The check subscribes to it, since a class may catch the error of a conversion. */
+const failures = channel('upstart-peer:conversion-failed')
+
+export function published<Failure>(error: Failure): Failure {
+  failures.publish(error)
+  return error
 }
 
 export type Convert = (value: any, last?: any, name?: any) => any
@@ -39,7 +48,7 @@ export function checkedConversion(convert: Convert, which: string): Convert {
   /** Later calls may not be repeated, and must not succeed for that reason. */
   let isUnstable = false
   const unstable = (why: string) => new BadConversion(`"${which}" ${why}, so each read would differ; ${STABLE_VALUES}`)
-  const guarded: Convert = (value, last, name) => {
+  const converted: Convert = (value, last, name) => {
     const run = (circumstances?: Circumstances) => {
       const [own, ownLast] = [copied(value), copied(last)]
       const [result, source] = watched(() => convert(own, ownLast, name), circumstances)
@@ -53,6 +62,13 @@ export function checkedConversion(convert: Convert, which: string): Convert {
     if (calls < REPEATED || calls % REPEATED === 0) isUnstable ||= differs()
     if (isUnstable) throw unstable('returns different values for the same arguments')
     return result
+  }
+  const guarded: Convert = (value, last, name) => {
+    try {
+      return converted(value, last, name)
+    } catch (error) {
+      throw published(error)
+    }
   }
   checked.set(convert, guarded)
   return guarded

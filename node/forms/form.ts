@@ -6,7 +6,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { Refusal } from '../../src/errors.ts'
 import type { Value } from '../../src/versions/author-api.ts'
 import { MAX_KEY_LENGTH } from '../../src/versions/state-store.ts'
-import { checkedConversion } from './author-functions.ts'
+import { checkedConversion, published } from './author-functions.ts'
 import { checkUnreserved, RESERVED } from './side-rows.ts'
 
 /** The entries whose keys begin alike. Without `from` and `to` only the beginning of their keys changes. */
@@ -176,7 +176,8 @@ function updated(which: 'convert' | 'revert', rule: Rule | undefined, { key, val
   if (run === undefined || value === undefined) return value
   const made = (given: Value): Value => run(given, last, key.slice(rule!.target.length))
   const next = made(value)
-  if (next === undefined) throw new TypeError(`the form of '${rule!.target}' makes no value of the entry ${key}`)
+  if (next === undefined)
+    throw published(new TypeError(`the form of '${rule!.target}' makes no value of the entry ${key}`))
   return last !== undefined && before !== undefined && isDeepStrictEqual(next, made(before)) ? last : next
 }
 
@@ -184,12 +185,16 @@ function updated(which: 'convert' | 'revert', rule: Rule | undefined, { key, val
 export function checkedPlace(key: string, other: string): string {
   checkUnreserved(key)
   if (key.length <= MAX_KEY_LENGTH) return key
-  throw new Error(
-    `the entry ${other.slice(0, 80)}… has a key of ${other.length} characters, and its new beginning would make that ${key.length}, where ${MAX_KEY_LENGTH} are allowed; choose a shorter beginning in the form`
+  throw published(
+    new Error(
+      `the entry ${other.slice(0, 80)}… has a key of ${other.length} characters, and its new beginning would make that ${key.length}, where ${MAX_KEY_LENGTH} are allowed; choose a shorter beginning in the form`
+    )
   )
 }
 
 export const misplaced = (key: string, { source, target }: Pick<Rule, 'source' | 'target'>): Error =>
-  new Error(
-    `the entry ${key} is where the other version has the entries that begin with '${source}' here; rename it, or choose another beginning than '${target}'`
+  published(
+    new Error(
+      `the entry ${key} is where the other version has the entries that begin with '${source}' here; rename it, or choose another beginning than '${target}'`
+    )
   )

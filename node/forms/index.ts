@@ -7,6 +7,7 @@ export {
   type StateForm,
   type StatefulClass
 } from './form.ts'
+export { withOlderAdapters } from './older-adapters.ts'
 export { futureOf, pastOf } from './simulation.ts'
 export { type Entries, formSpec } from './specification.ts'
 export { transformOf } from './transform.ts'

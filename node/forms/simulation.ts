@@ -6,16 +6,27 @@ import { isDeepStrictEqual } from 'node:util'
 import { CallError, Refusal } from '../../src/errors.ts'
 import type { MethodDeclarationInput, SimulationContext, Value } from '../../src/versions/author-api.ts'
 import { completed } from '../../src/versions/completed-context.ts'
-import { FORM_METHODS, SAME_AS, versionsLike } from '../../src/versions/form-methods.ts'
+import { FORM_METHODS, SAME_AS } from '../../src/versions/form-methods.ts'
+import { MARK } from './adapter-state.ts'
 import { Conversion, DERIVED, type StateForm } from './form.ts'
 import { type LinkState, StateView } from './link-state.ts'
-import { type AnyClass, authored, checkedFunction, contextWith, formOf, HOSTED, validatorOf } from './linked-class.ts'
+import {
+  type AnyClass,
+  authored,
+  checkedFunction,
+  contextWith,
+  formOf,
+  HOSTED,
+  ownVersionsLike,
+  validatorOf
+} from './linked-class.ts'
+import { adaptersOf, TAKES_ADAPTER } from './older-adapters.ts'
 import { baseOf, kindOf, requestOf } from './requests.ts'
 
-/** In the own state of a future SO. With it hosts notice when the object was served without the SO, whose rows are then void. */
-export const MARK = 'form'
 /** The rows of past SOs, which the object never runs without. */
 export const PAST_MARK = 0
+/** The space in which a peer keeps the values of versions that are one release. The last of them had the state that the others shared. */
+export const spaceOfLast = (versions: readonly number[]): string => `${Math.max(...versions)}/${PAST_MARK}`
 
 type Methods = Record<string, (...args: Value[]) => unknown>
 
@@ -52,8 +63,10 @@ interface Plan {
   conversion: Conversion
   role: 'past' | 'future'
   sameAs: number | undefined
-  /** Other versions with this very class. */
-  like: readonly number[]
+  /** Other versions with this very class. `pack` may note them on the class after the SO was made. */
+  like(): readonly number[]
+  /** Whether it is the future SO of a new form, which may be a corrected edition of the form of those versions. */
+  isNewForm: boolean
 }
 
 /** Its methods have names that hosts call; those of the class are added by `simulationOf`. */
@@ -64,6 +77,9 @@ class Simulation {
   #state: LinkState | undefined
   #view: StateView | undefined
   #instance: Methods | undefined
+  /** Whether the instance is a hand-written adapter, which runs in place of the class. */
+  #isAdapted = false
+  #restoreConversion: (() => void) | undefined
   /** The method of its neighbour in which the state can be changed. */
   #changing = 'formChange'
 
@@ -75,13 +91,35 @@ class Simulation {
   async start(): Promise<void> {
     const below = await this.#findBelow()
     this.#below = below
-    const { Class, like } = this.#plan
-    const versions = [this.context.version, ...like]
+    if (adaptersOf(below) !== undefined) return await this.#startAdapter(below)
+    const { Class, conversion, isNewForm } = this.#plan
+    const versions = [this.context.version, ...this.#plan.like()]
     const shared = versions.map((version) => below.of(version)).find((state) => state !== undefined)
     shared?.hold()
+    if (isNewForm) this.#restoreConversion = shared?.correct?.(conversion, below)
     this.#state = shared ?? this.#viewOf(below, versions)
     this.#instance = new Class(contextWith(this.context, this.#state, noDirectory)) as unknown as Methods
     if (this.#view !== undefined) this.#view.validate = validatorOf(Class, this.#instance)
+  }
+
+  async #startAdapter(below: LinkState): Promise<void> {
+    const { version } = this.context
+    const Adapter = this.#plan.role === 'past' ? adaptersOf(below)![version] : undefined
+    if (Adapter === undefined) throw this.#stranded()
+    this.#isAdapted = true
+    this.#instance = new Adapter(this.context) as unknown as Methods
+    await this.#instance['start']?.()
+  }
+
+  #stranded(): Error {
+    const { version } = this.context
+    const fix =
+      this.#plan.role === 'past'
+        ? `retire version ${version}, or serve it with withOlderAdapters(…)`
+        : 'its callers are served once this peer has upgraded further'
+    return new Error(
+      `the adapter of version ${version} is derived from a form, and its neighbour is written by hand; ${fix}`
+    )
   }
 
   async #findBelow(): Promise<LinkState> {
@@ -94,7 +132,8 @@ class Simulation {
     try {
       await delegate.formRead(give)
     } catch (error) {
-      if (base === undefined || (error as Error).name !== 'NoSuchMethod') throw error
+      if ((error as Error).name !== 'NoSuchMethod') throw error
+      if (base === undefined) throw this.#stranded()
       await delegate[base.read](requestOf(give))
       // A simulation object written by hand may have passed the request on to an earlier version.
       if (below?.versions.has(base.version) !== true)
@@ -106,20 +145,25 @@ class Simulation {
     return below!
   }
 
-  stop(): void {
+  async stop(): Promise<void> {
+    if (this.#isAdapted) await this.#instance!['stop']?.()
+    this.#restoreConversion?.()
     this.#state?.release()
   }
 
   #viewOf(below: LinkState, versions: readonly number[]): StateView {
     const { version, state } = this.context
-    const { conversion, role, sameAs } = this.#plan
+    const { conversion, role, sameAs, isNewForm } = this.#plan
+    const again = isNewForm ? this.#plan.like() : []
+    const like = sameAs === undefined ? again : [sameAs]
     const mark = role === 'past' ? PAST_MARK : ((state.get(MARK) as number | undefined) ?? this.#newMark(below))
     this.#view = new StateView(below, {
       versions,
       conversion,
       space: `${version}/${mark}`,
       side: role === 'past' ? 'older' : 'newer',
-      earlier: sameAs === undefined ? undefined : `${sameAs}/${PAST_MARK}`,
+      earlier: like.length === 0 ? undefined : spaceOfLast(like),
+      isCorrected: again.length > 0,
       failed: (key, error) =>
         this.context.log('a form failed for an entry that another version wrote', {
           key,
@@ -141,7 +185,7 @@ class Simulation {
   }
 
   formRead(give: (state: LinkState) => void): void {
-    checkedFunction(give)(this.#state!)
+    checkedFunction(give)(this.#state ?? this.#below!)
   }
 
   async formChange(run: () => Promise<void>): Promise<void> {
@@ -149,7 +193,9 @@ class Simulation {
   }
 
   /** Runs a method of the class. Static, since the class may have a method of any name. */
-  static run(simulation: Simulation, method: string, args: Value[]): unknown {
+  static run(simulation: Simulation, method: string, args: Value[], through: string | undefined): unknown {
+    if (simulation.#isAdapted) return simulation.#instance![method]!(...args)
+    if (through !== undefined) return (simulation.context.delegate as Methods)[through]!(...args)
     const { kind, concurrent } = kindOf(simulation.#plan.Class.methods![method]!)
     const instance = simulation.#instance!
     if (kind === 'observer' || concurrent === true) return instance[method]!(...args)
@@ -200,11 +246,13 @@ class Simulation {
 
 export function simulationOf({ Class: given, form, as, role, sameAs }: SimulationInit): AnyClass {
   const Class = authored(given)
-  const like = [...(sameAs === undefined ? [] : [sameAs]), ...versionsLike(given)]
-  const plan: Plan = { Class, conversion: new Conversion(form, as), role, sameAs, like }
+  const like = () => [...(sameAs === undefined ? [] : [sameAs]), ...ownVersionsLike(given)]
+  const isNewForm = role === 'future' && as === 'newer'
+  const plan: Plan = { Class, conversion: new Conversion(form, as), role, sameAs, like, isNewForm }
   const Derived = class extends Simulation {
     static [DERIVED] = true
-    static [SAME_AS] = like
+    static [TAKES_ADAPTER] = true
+    static [SAME_AS] = like()
     static methods = declarationsOf(Class)
     static calls = Class.calls ?? {}
     static metrics = Class.metrics
@@ -214,14 +262,9 @@ export function simulationOf({ Class: given, form, as, role, sameAs }: Simulatio
   }
   for (const method of Object.keys(Class.methods ?? {})) {
     const through = as === 'older' ? form.through[method] : undefined
-    const value =
-      through === undefined
-        ? function (this: Simulation, ...args: Value[]): unknown {
-            return Simulation.run(this, method, args)
-          }
-        : function (this: Simulation, ...args: Value[]): unknown {
-            return (this.context.delegate as Methods)[through]!(...args)
-          }
+    const value = function (this: Simulation, ...args: Value[]): unknown {
+      return Simulation.run(this, method, args, through)
+    }
     Object.defineProperty(Derived.prototype, method, { configurable: true, writable: true, value })
   }
   return Object.defineProperty(Derived, 'name', { value: Class.name })

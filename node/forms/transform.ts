@@ -3,7 +3,6 @@
  * that a form cannot recompute become side rows.
  */
 import { constants, cpSync } from 'node:fs'
-import { isDeepStrictEqual } from 'node:util'
 import type {
   KeyValueStore,
   LinkState,
@@ -11,13 +10,15 @@ import type {
   TransformFunction,
   Value
 } from '../../src/versions/author-api.ts'
+import { namingEntry } from '../../src/versions/failed-entry.ts'
 import { CONVERT_GRADUALLY, type GradualConversion, type MakeConversion } from '../../src/versions/gradual-transform.ts'
-import { Conversion, isStateForm, type StateForm } from './form.ts'
+import { checkNothingStored, hasDirectory, MARK } from './adapter-state.ts'
+import { Conversion, type StateForm } from './form.ts'
 import { StateView, StoredState } from './link-state.ts'
-import { type AnyClass, authored, formOf } from './linked-class.ts'
+import { type AnyClass, formOf, ownVersionsLike } from './linked-class.ts'
 import { isSame } from './same-value.ts'
-import { baselineOf, entryOf, isStoredBaseline, ownEntries, RESERVED, SideRows, storedBaseline } from './side-rows.ts'
-import { MARK, PAST_MARK } from './simulation.ts'
+import { baselineOf, entryOf, isStoredBaseline, ownEntries, SideRows, storedBaseline } from './side-rows.ts'
+import { PAST_MARK, spaceOfLast } from './simulation.ts'
 
 /** A step from the state of one version to that of the next. */
 export interface Step {
@@ -25,6 +26,8 @@ export interface Step {
   to: 'newer' | 'older'
   /** The earlier version whose class this step brings back. */
   sameAs?: number
+  /** Versions that were rolled back, and that this step brings again. */
+  again?: readonly number[]
 }
 
 const markIn = (state: KeyValueStore | undefined): number | undefined => state?.get(MARK) as number | undefined
@@ -41,10 +44,11 @@ interface Reached {
 function reachedBy(steps: readonly Step[], first: StoredState, { to, future, skipped }: TransformContext): Reached[] {
   const versions = [...skipped.map(({ version }) => version), to]
   let below: StoredState | StateView = first
-  return steps.map(({ form, to: side, sameAs }, at) => {
+  return steps.map(({ form, to: side, sameAs, again = [] }, at) => {
     const version = versions[at]!
     const mark = markIn(version === to ? future?.state : skipped[at]!.future?.state)
     const conversion = new Conversion(form, side)
+    const like = sameAs === undefined ? again : [sameAs]
     if (sameAs !== undefined && first.versions.has(sameAs)) below = first
     else
       below = new StateView(below, {
@@ -52,7 +56,8 @@ function reachedBy(steps: readonly Step[], first: StoredState, { to, future, ski
         conversion,
         space: `${version}/${mark ?? 'none'}`,
         side: 'newer',
-        earlier: sameAs === undefined ? undefined : `${sameAs}/${PAST_MARK}`,
+        earlier: like.length === 0 ? undefined : spaceOfLast(like),
+        isCorrected: again.length > 0,
         failed: () => undefined
       })
     return { version, conversion, state: below }
@@ -76,12 +81,16 @@ export class StateConversion {
     const { old, new: next, from, to } = context
     this.#from = from
     this.#first = new StoredState(storedIn(old.state), from)
-    this.#next = next.state
-    this.#nextRows = new SideRows(next.state, to)
+    this.#next = storedIn(next.state)
+    this.#nextRows = new SideRows(this.#next, to)
     this.#reached = reachedBy(steps, this.#first, context)
     this.#last = this.#reached.at(-1)!.state
     this.#olderRestOn = steps.at(-1)!.sameAs === undefined ? this.#first : this.#last
-    const versions = [from, ...this.#reached.map(({ version }) => version), ...steps.map(({ sameAs }) => sameAs)]
+    const versions = [
+      from,
+      ...this.#reached.map(({ version }) => version),
+      ...steps.flatMap(({ sameAs, again = [] }) => [sameAs, ...again])
+    ]
     this.#converted = new Set(versions.map(String))
   }
 
@@ -158,9 +167,11 @@ export class StateConversion {
 class ConversionInParts implements GradualConversion {
   readonly #steps: readonly Step[]
   readonly #context: TransformContext
+  readonly #isAlone: boolean
   readonly #noted = new Set<string>()
 
-  constructor(steps: readonly Step[], context: TransformContext) {
+  constructor(steps: readonly Step[], context: TransformContext, isAlone: boolean) {
+    this.#isAlone = isAlone
     this.#steps = steps
     this.#context = context
   }
@@ -169,9 +180,10 @@ class ConversionInParts implements GradualConversion {
     return storedIn(this.#context.old.state)
   }
   *convert(): Iterable<void> {
+    this.finish()
     const conversion = new StateConversion(this.#steps, this.#context)
     for (const [key, value] of ownEntries(this.#stored)) {
-      conversion.convert(key, value)
+      atEntry(key, () => conversion.convert(key, value))
       yield
     }
     yield* conversion.carryRows()
@@ -180,20 +192,28 @@ class ConversionInParts implements GradualConversion {
     const entry = entryOf(key, this.#stored)
     if (entry !== undefined) this.#noted.add(entry)
   }
+  /** Hosts of earlier releases do not call it, so each round does. */
+  finish(): void {
+    if (this.#isAlone) checkNothingStored(this.#context)
+  }
   *follow(): Iterable<void> {
+    this.finish()
     // Another one, since the state may have its first row of a version by now.
     const conversion = new StateConversion(this.#steps, this.#context)
     for (const key of this.#noted) {
-      conversion.convertAgain(key)
+      atEntry(key, () => conversion.convertAgain(key))
       this.#noted.delete(key)
       yield
     }
   }
 }
 
-/** @param steps one, or for an upgrade that replaces others, one for each version that the peer skips as well */
-export function transformBy(steps: readonly Step[]): TransformFunction {
-  const inParts: MakeConversion = (context) => new ConversionInParts(steps, context)
+/**
+ * @param stepsOf one step, or for an upgrade that replaces others, one for each version that the peer skips as well
+ * @param isAlone false if a hand-written function calls it, which reads what future SOs have stored
+ */
+function transformWith(stepsOf: () => readonly Step[], isAlone: boolean): TransformFunction {
+  const inParts: MakeConversion = (context) => new ConversionInParts(stepsOf(), context, isAlone)
   const transform = (context: TransformContext) => {
     for (const _ of inParts(context).convert());
     copyFiles(context.old, context.new)
@@ -201,10 +221,11 @@ export function transformBy(steps: readonly Step[]): TransformFunction {
   return Object.assign(transform, { [CONVERT_GRADUALLY]: inParts })
 }
 
+export const transformBy = (steps: readonly Step[]): TransformFunction => transformWith(() => steps, true)
+
 /** A form says nothing about files, so they stay as they are. */
 function copyFiles(old: LinkState, next: LinkState): void {
-  // A state in memory has no directory, and refuses to name one.
-  if (!Object.keys(old).includes('directory')) return
+  if (!hasDirectory(old)) return
   const options = {
     recursive: true,
     verbatimSymlinks: true,
@@ -214,76 +235,26 @@ function copyFiles(old: LinkState, next: LinkState): void {
   cpSync(old.directory, next.directory, options)
 }
 
-/** The transform function that follows from the form of a class. */
-export const transformOf = (Newer: AnyClass): TransformFunction => transformBy([{ form: formOf(Newer), to: 'newer' }])
+/** The step from the version before to a class with a form. */
+export const stepTo = (Newer: AnyClass): Step => ({ form: formOf(Newer), to: 'newer', again: ownVersionsLike(Newer) })
+
+/** The transform function that follows from the form of a class. One that is written by hand can call it. */
+export function transformOf(Newer: AnyClass): TransformFunction {
+  formOf(Newer)
+  // `pack` notes on the class which versions it brings again, after the author's module has called this.
+  return transformWith(() => [stepTo(Newer)], false)
+}
 
 /** Side rows included, for a derived transform function that one by hand calls. */
-const STORED = Symbol.for('upstart-peer/forms/stored')
-const storedIn = (state: KeyValueStore): KeyValueStore => (state as { [STORED]?: KeyValueStore })[STORED] ?? state
+export const STORED = Symbol.for('upstart-peer/forms/stored')
+export const storedIn = (state: KeyValueStore): KeyValueStore =>
+  (state as { [STORED]?: KeyValueStore })[STORED] ?? state
 
-/** A state without its side rows. @param derived called if a derived transform function reads it */
-function withoutRows(old: LinkState, derived: () => void): LinkState {
-  const own: KeyValueStore & { [STORED]: KeyValueStore } = {
-    get [STORED]() {
-      derived()
-      return storedIn(old.state)
-    },
-    get: (key) => (key.startsWith(RESERVED) ? undefined : old.state.get(key)),
-    put: (key, value) => old.state.put(key, value),
-    delete: (key) => old.state.delete(key),
-    entries: (options) => ownEntries(old.state, options)
-  }
-  // With its directory, which a derived transform function copies if there is one.
-  const fields = { ...Object.getOwnPropertyDescriptors(old), state: { value: own, enumerable: true } }
-  return Object.defineProperties({}, fields) as LinkState
-}
-
-/** A transform function written by hand, which does not see side rows. Those of the version before are made of what it has converted. */
-export function linkedTransform(transform: TransformFunction, Newer?: AnyClass): TransformFunction {
-  // `pack` names what is wrong with it.
-  if (typeof transform !== 'function') return transform
-  return async (context) => {
-    let isDerived = false
-    const old = withoutRows(context.old, () => {
-      isDerived = true
-    })
-    await transform({ ...context, old })
-    const conversion =
-      Newer !== undefined && isStateForm(authored(Newer).form) ? new Conversion(formOf(Newer), 'newer') : undefined
-    if (!isDerived) carryRows(context, conversion)
-    if (conversion !== undefined) keepOlderValues(context, conversion)
-  }
-}
-
-/** What callers of the version before saw they see after the upgrade. */
-function keepOlderValues({ old, new: next, from, to }: TransformContext, conversion: Conversion): void {
-  const nextRows = new SideRows(next.state, to)
-  for (const [key, value] of ownEntries(storedIn(old.state))) {
-    const place = conversion.placeOf(key)
-    const made = place === undefined ? undefined : next.state.get(place)
-    if (made !== undefined && !isSame(conversion.revert(place!, made), value))
-      nextRows.put(`${from}/${PAST_MARK}`, place!, value)
-  }
-}
-
-/** Takes over the rows of older versions. @param conversion undefined if both versions have the same form */
-function carryRows({ old, new: next, from, to }: TransformContext, conversion: Conversion | undefined): void {
-  const stored = storedIn(old.state)
-  const [rows, nextRows] = [new SideRows(stored, from), new SideRows(next.state, to)]
-  const placeOf = (key: string) => (conversion === undefined ? key : conversion.placeOf(key))
-  const spaces = rows.spaces().filter((space) => space === storedBaseline('older') || Number.parseInt(space, 10) < from)
-  for (const space of spaces) {
-    const isPast = conversion !== undefined && space === storedBaseline('older')
-    for (const [key, value] of rows.entries(space)) {
-      const place = placeOf(key)
-      if (place !== undefined && next.state.get(place) !== undefined)
-        nextRows.set(isPast ? baselineOf(`${from}/${PAST_MARK}`) : space, place, value)
-    }
-  }
-  if (conversion !== undefined || spaces.length === 0) return
-  // Versions before see what the function has changed like a change in `start`.
-  for (const [key, value] of ownEntries(stored)) {
-    const made = next.state.get(key)
-    if (made !== undefined && !isDeepStrictEqual(made, value)) nextRows.changedUnseen(key, false, value)
+/** Operators see the message in `status`, and a conversion does not know which entry it was given. */
+function atEntry(key: string, convert: () => void): void {
+  try {
+    convert()
+  } catch (error) {
+    throw namingEntry(error, key, 'the entry')
   }
 }

@@ -21,7 +21,7 @@ import { formNumberOf } from '../forms/form.ts'
 import { linkedClass } from '../forms/linked-class.ts'
 import { RESERVED } from '../forms/side-rows.ts'
 import { futureOf, pastOf } from '../forms/simulation.ts'
-import { transformOf } from '../forms/transform.ts'
+import { stepTo, transformBy } from '../forms/transform.ts'
 import { encoded } from '../host/ipc.ts'
 import { TestFiles } from './files.ts'
 
@@ -104,7 +104,7 @@ interface Lineage {
 function withForm(given: TestUpgrade, before: ObjectClass): TestUpgrade {
   const { object } = given
   if (formNumberOf(object) <= formNumberOf(before)) return given
-  const derived = { transform: transformOf(object), future: futureOf(object), past: pastOf(object, before) }
+  const derived = { transform: transformBy([stepTo(object)]), future: futureOf(object), past: pastOf(object, before) }
   return { ...derived, ...given } as TestUpgrade
 }
 

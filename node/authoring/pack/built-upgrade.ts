@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { ClassDefinition, UpgradeDefinition } from '../../../src/upgrade/define.ts'
 import { type BundledTypes, bundledTypes } from '../types/bundled-types.ts'
-import { type Declared, modulesOf, PACKAGE, readDeclarations, withModules } from './author-modules.ts'
+import { type Declared, modulesOf, PACKAGE, readDeclarations } from './author-modules.ts'
 import { type Built, buildFiles, bundledPath } from './build.ts'
 import {
   type Derived,
@@ -13,8 +13,8 @@ import {
   linkedSimulationText,
   linkedTransformText
 } from './derived.ts'
+import { checkOlderVersions, editionsOf, lineageOf, staticsIn } from './earlier-versions.ts'
 import { type BundledFiles, type ClassInForce, formerCode } from './former-code.ts'
-import { inspect, type Statics } from './module-exports.ts'
 import { isService, releasesOf, sharedClassText, sharedServiceText, sharedSimulationText } from './same-release.ts'
 import { checkKeys } from './secrets.ts'
 
@@ -24,6 +24,10 @@ export interface BuiltUpgrade extends Built {
   declared: Declared
   /** The code of the classes that have a new form, as it was before, by their old names */
   former: ReadonlyMap<string, BundledFiles>
+  /** New names of classes whose TF their author has written. */
+  convertedByHand: ReadonlySet<string>
+  /** New name of a class → older versions whose derived SOs cannot start on it, so that they have to be retired first. */
+  stranded: ReadonlyMap<string, readonly number[]>
   /** The version that this one brings again. */
   again?: number | undefined
   /** New name of a class → notes on forms that were tried on no value. */
@@ -41,15 +45,17 @@ export interface BuiltTransform {
 /** Old name of a class → the class in force, which the upgrade replaces. */
 export type ClassesBefore = ReadonlyMap<string, ClassInForce>
 
-/** @param files upgrade files of earlier versions */
+/** @param files upgrade files of earlier versions @param retired versions up to this one are not served any more */
 export async function buildUpgrade(
   definition: UpgradeDefinition,
   directory: string,
   before: ClassesBefore,
-  files: readonly string[] = []
+  files: readonly string[] = [],
+  retired = 0
 ): Promise<BuiltUpgrade> {
   const { classes } = definition
-  const texts = linkedTexts(definition, before)
+  const earlier = await earlierVersions(definition, before, files)
+  const texts = linkedTexts(definition, before, earlier)
   const modules = modulesOf(classes)
   const built = await buildFiles(directory, modules, 'copied', programsIn(definition, modules), { texts })
   // Without it, a package.json above the bundle would decide whether modules are ES modules.
@@ -62,8 +68,24 @@ export async function buildUpgrade(
   )
   const former = new Map<string, BundledFiles>()
   const derived: Derived[] = []
+  const stranded = new Map<string, number[]>()
   for (const one of classes) {
-    const found = await derivedFor(one, declared, before, files)
+    const { lineage, again } = earlier.get(one.to) ?? {}
+    if (lineage === undefined) continue
+    const found = await derivedFor(one, declared, lineage[0]!, again!, files)
+    const [object, past] = [declared.get(one.object)!.statics, declared.get(one.past ?? '')?.statics]
+    const hasNewForm = found !== undefined
+    const older = await checkOlderVersions({
+      definition: one,
+      object,
+      past,
+      hasNewForm,
+      lineage,
+      paths: files,
+      retired
+    })
+    stranded.set(one.to, older.stranded)
+    built.warnings.push(...older.notes)
     if (found === undefined) continue
     former.set(one.from!, found.former)
     derived.push(found.derived)
@@ -73,8 +95,36 @@ export async function buildUpgrade(
   const undo = await buildUndo(definition, directory, keys)
   const named = Object.values(definition.programs).flatMap((program) => program.files)
   built.warnings.push(...checkKeys(keys, definition.sharedKeys ?? [], named))
-  const found = { ...built, classes, declared, former, untried, undo, again: definition.again }
+  const convertedByHand = new Set(classes.flatMap(({ to, transform }) => (transform === null ? [] : [to])))
+  const found = {
+    ...built,
+    classes,
+    declared,
+    former,
+    untried,
+    undo,
+    convertedByHand,
+    stranded,
+    again: definition.again
+  }
   return derived.length === 0 ? found : await withDerived(directory, found, derived)
+}
+
+/** New name of a class → its versions so far, newest first, and those that it brings again. */
+type Earlier = ReadonlyMap<string, { lineage: readonly ClassInForce[]; again: readonly number[] }>
+
+async function earlierVersions(
+  { classes, programs, again }: UpgradeDefinition,
+  before: ClassesBefore,
+  files: readonly string[]
+): Promise<Earlier> {
+  const earlier = new Map<string, { lineage: ClassInForce[]; again: number[] }>()
+  for (const { from, to, object } of classes) {
+    if (from === null || programs[object] !== undefined) continue
+    const lineage = await lineageOf(before.get(from)!, files)
+    earlier.set(to, { lineage, again: again === undefined ? [] : await editionsOf(again, lineage, files) })
+  }
+  return earlier
 }
 
 function addTypes({ modules, files, warnings }: Built, types: BundledTypes): void {
@@ -120,11 +170,16 @@ const codeOf = ({ modules, archives }: Built): Map<string, Uint8Array> =>
  * Every object gets the methods on which the next version can rest. Programs keep their state elsewhere. Past simulation objects of
  * services find out what the later versions above them are.
  */
-function linkedTexts({ classes, programs, again }: UpgradeDefinition, before: ClassesBefore): Record<string, string> {
+function linkedTexts(
+  { classes, programs }: UpgradeDefinition,
+  before: ClassesBefore,
+  earlier: Earlier
+): Record<string, string> {
   const texts: Record<string, string> = {}
-  for (const { from, object, transform, ways, future, past } of classes) {
+  for (const { from, to, object, transform, ways, future, past } of classes) {
+    const again = earlier.get(to)?.again ?? []
     if (programs[object] === undefined)
-      texts[object] = from === null || again === undefined ? linkedObjectText(object) : sharedClassText(object, again)
+      texts[object] = again.length === 0 ? linkedObjectText(object) : sharedClassText(object, again)
     for (const module of [future, past])
       if (module?.startsWith('./') === true && texts[module] === undefined) texts[module] = linkedSimulationText(module)
     if (from === null) continue
@@ -143,31 +198,25 @@ function linkedTexts({ classes, programs, again }: UpgradeDefinition, before: Cl
 async function derivedFor(
   definition: ClassDefinition,
   declared: Declared,
-  before: ClassesBefore,
+  replaced: ClassInForce,
+  again: readonly number[],
   paths: readonly string[]
 ): Promise<{ derived: Derived; former: BundledFiles } | undefined> {
-  const { from, object, future } = definition
+  const { object, future } = definition
   const found = declared.get(object)!
-  if (from === null || found.statics.form === undefined) return undefined
-  const replaced = before.get(from)!
+  if (found.statics.form === undefined) return undefined
   const files = await formerCode(replaced, paths)
-  const { form } = await staticsOf(replaced.upgrade.object, files)
+  const { form } = await staticsIn(replaced.upgrade.object, files)
   if (!hasNewForm(found.statics.form, form)) return undefined
   const derived = derive({
     definition,
     object: found,
     future: future === null ? null : declared.get(future)!.statics,
     before: replaced,
-    former: { files, form }
+    former: { files, form },
+    again
   })
   return { derived, former: files }
-}
-
-async function staticsOf(module: string, files: BundledFiles): Promise<Statics> {
-  const [found] = await withModules(new Map([...files, ['package.json', PACKAGE]]), (directory) =>
-    inspect([{ role: 'class', name: module, path: `${directory}/${module}` }])
-  )
-  return found as Statics
 }
 
 /** Builds an upgrade whose modules are all generated. @param copied built files that they import */
@@ -187,6 +236,8 @@ export async function buildTexts(
     declared: await readDeclarations(classes, codeOf(built)),
     former: new Map(),
     untried: new Map(),
+    convertedByHand: new Set(),
+    stranded: new Map(),
     undo: new Map()
   }
 }

@@ -12,11 +12,12 @@ import type { ClassDefinition, UpgradeDefinition } from '../../../src/upgrade/de
 import type { ClassUpgrade, Interface, Manifest } from '../../../src/upgrade/manifest.ts'
 import type { Needs } from '../../../src/upgrade/permissions.ts'
 import { moduleOfRelease } from '../../../src/upgrade/same-release.ts'
-import { withoutFormMethods } from '../../../src/versions/form-methods.ts'
+import { hasFormMethods, withoutFormMethods } from '../../../src/versions/form-methods.ts'
 import { withTemporaryDirectory } from '../../os/temporary-directories.ts'
 import { type BuiltTransform, type BuiltUpgrade, buildTexts } from './built-upgrade.ts'
 import { copyModule, linkedTransformText } from './derived.ts'
-import { type ClassInForce, filesOf, formerCode, ownText, usesFiles } from './former-code.ts'
+import { PASSING_PAST } from './earlier-versions.ts'
+import { type ClassInForce, filesOf, formerCode } from './former-code.ts'
 import { isService, releasesOf, sharedClassText, sharedServiceText, sharedSimulationText } from './same-release.ts'
 
 export interface DerivedWayBack {
@@ -102,27 +103,38 @@ function formedBack(
   const { from, to, needs } = upgrade
   const since = replaced.entry.content.version
   const newer = copyModule(`${to}.newer`, upgrade.object, filesOf(upgrade.object, built.modules), copied)
-  const module = (role: string, text: string, release?: number): string => {
+  const module = (role: string, text: string, release?: number, imports = ''): string => {
     const name = moduleOfRelease(from!, release, role)
     texts[name] = `import Former from '${former}'
 import Newer from '${newer}'
-import { formOf, linkedClass, simulationOf, transformBy } from 'upstart-peer/forms/linked'
-const form = formOf(Newer)
+import { formOf, linkedClass, linkedTransform, simulationOf, stepTo, throughSkipped, transformBy } from 'upstart-peer/forms/linked'
+${imports}const form = formOf(Newer)
 export default ${text}
 `
     return name
   }
   const back = `{ form, to: 'older', sameAs: ${since} }`
+  const transform =
+    undo === undefined
+      ? module('conversion', `transformBy([${back}])`)
+      : module(
+          'conversion',
+          "linkedTransform(undo, Newer, 'older')",
+          undefined,
+          `import undo from '${copyUndo(from!, undo, copied)}'\n`
+        )
+  const direct = `transformBy([stepTo(Newer), ${back}])`
+  const skipped = (): string => {
+    if (upgrade.future === null || !built.convertedByHand.has(to)) return module('skipped', direct)
+    const there = copyModule(`${to}.there`, upgrade.transform!, filesOf(upgrade.transform!, built.modules), copied)
+    const imports = `import there from '${there}'\nimport back from '${transform}'\n`
+    return module('skipped', `throughSkipped(${direct}, there, back)`, undefined, imports)
+  }
   return {
     ...commonFields(upgrade, replaced),
     object: module('class', `linkedClass(Former, ${since})`, since),
-    transform:
-      undo === undefined
-        ? module('conversion', `transformBy([${back}])`)
-        : writtenTransform(from!, upgrade, undo, { texts, copied }),
-    ways: [
-      { from: replaced.entry.hash, transform: module('skipped', `transformBy([{ form, to: 'newer' }, ${back}])`) }
-    ],
+    transform,
+    ways: [{ from: replaced.entry.hash, transform: skipped() }],
     future: module('future', `simulationOf({ Class: Former, form, as: 'older', role: 'future', sameAs: ${since} })`),
     past: module('past', "simulationOf({ Class: Newer, form, as: 'newer', role: 'past' })"),
     // The code of both versions runs.
@@ -147,28 +159,30 @@ function exchangedBack(changed: ChangedClass, parts: Parts): ClassDefinition {
   const old = replaced.upgrade
   const since = replaced.entry.content.version
   const object = moduleOfRelease(from!, since, isProgram(old.object) ? 'object' : 'class')
-  texts[object] = isService(old.interface) ? sharedServiceText(former, [since]) : sharedClassText(former, since)
+  texts[object] = isService(old.interface) ? sharedServiceText(former, [since]) : sharedClassText(former, [since])
   return {
     ...commonFields(upgrade, replaced),
     object,
     transform: undo === undefined ? null : writtenTransform(from!, upgrade, undo, parts),
     ways: [{ from: replaced.entry.hash, transform: handOver(changed, parts) }],
     future: servedBefore(changed, parts),
-    past: servedAfter(changed, parts),
+    past: passingForms(servedAfter(changed, parts), changed, parts),
     // What serves the other version ran beside this very code before, so it needs no more.
     needs: old.needs ?? null
   }
 }
 
-/** The author's TF. Its module keeps its place, as seen from its files. */
+/** Copies the author's TF. Its module keeps its place, as seen from its files. */
+const copyUndo = (from: string, { module, files }: BuiltTransform, copied: Parts['copied']): string =>
+  copyModule(`${from}.undo`, module, files, copied)
+
 function writtenTransform(
   from: string,
   { object }: ClassUpgrade,
-  { module, files }: BuiltTransform,
+  undo: BuiltTransform,
   { texts, copied }: Parts
 ): string {
-  for (const [path, contents] of files) copied.set(`${from}.undo/${path}`, contents)
-  const [name, written] = [`./${from}.conversion.js`, `./${from}.undo/${module}`]
+  const [name, written] = [`./${from}.conversion.js`, copyUndo(from, undo, copied)]
   texts[name] = isProgram(object) ? again(written) : linkedTransformText(written)
   return name
 }
@@ -210,6 +224,15 @@ function servedAfter({ upgrade, replaced, built }: ChangedClass, { texts, copied
   return name
 }
 
+/** Derived SOs of older versions reached the state through `past: 'subtype'`. After the rollback this SO is on their way as well. */
+function passingForms(past: string, { upgrade, replaced }: ChangedClass, { texts }: Parts): string {
+  if (upgrade.past !== 'subtype' || !hasFormMethods(replaced.upgrade.interface.methods)) return past
+  const name = `./${upgrade.from}${PASSING_PAST}`
+  texts[name] =
+    `import Past from '${past}'\nimport { passingForms } from 'upstart-peer/forms/linked'\nexport default passingForms(Past)\n`
+  return name
+}
+
 /** For a service without a future simulation object: its clients are asked to come again, for the corrected version. */
 const AWAY = `import { HttpSimulation } from 'upstart-peer/http'
 export default class Away extends HttpSimulation {
@@ -235,28 +258,13 @@ ${bodies.join('\n')}
 `
 }
 
-/** Peers that skip this version keep their state, and hand over what its future SO has stored for callers. */
-function handOver({ upgrade: { from, future }, built }: ChangedClass, { texts }: Parts): string | null {
+/** Peers that skip this version keep their state, and hand over whatever its future SO has stored for callers. */
+function handOver({ upgrade: { from, future } }: ChangedClass, { texts }: Parts): string | null {
   if (future === null) return null
-  const text = Buffer.from(built.modules.get(future.module)!).toString()
-  const storesNothing =
-    !/\bstate\.put\(/.test(ownText(text)) && !usesFiles(ownText(text)) && !/\bintercepts\b/.test(text)
-  if (storesNothing) return null
   const name = `./${from}.skipped.js`
-  texts[name] = HAND_OVER
+  texts[name] = "import { handOver } from 'upstart-peer/forms/linked'\nexport default handOver()\n"
   return name
 }
-
-const HAND_OVER = `import { cpSync } from 'node:fs'
-function copy(from, to) {
-  for (const [key, value] of from.state.entries()) to.state.put(key, value)
-  cpSync(from.directory, to.directory, { recursive: true, verbatimSymlinks: true })
-}
-export default function handOver({ old, new: next, skipped }) {
-  copy(old, next)
-  for (const { future, past } of skipped) if (future !== null) copy(future, past)
-}
-`
 
 function bothNeeds(one: Needs | undefined, other: Needs | undefined): Needs | null {
   const files = [...new Set([...(one?.files ?? []), ...(other?.files ?? [])])]

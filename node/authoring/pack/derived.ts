@@ -21,6 +21,8 @@ export interface Succession {
   future: Statics | null
   before: ClassInForce
   former: { files: BundledFiles; form: Statics['form'] }
+  /** Versions that were rolled back, and that this one brings again. @default none */
+  again?: readonly number[]
 }
 
 export interface Derived {
@@ -46,14 +48,18 @@ export function copyModule(name: string, module: string, files: BundledFiles, in
 
 /** What follows from the form of a class. Parts that the author has written stay. */
 export function derive(succession: Succession): Derived {
-  const { definition, before, former } = succession
+  const { definition, before, former, again = [] } = succession
   const { to, object, future, past, transform } = definition
   const notes: string[] = []
   const texts: Record<string, string> = {}
   const files = new Map<string, Uint8Array>()
   const lacking = whyNot(succession)
   const next = { ...definition }
-  const own = `import Class from '${object}'\n`
+  const own = classText(object, again)
+  if (succession.future?.writesState === true && transform === null)
+    notes.push(
+      `${to}: ${future} seems to store something, which the migration derived from the form does not read, so the upgrade stops on peers where it has; write "transform" by hand, too (it can begin with transformOf(${to}))`
+    )
   if (past === null || past === 'form') {
     if (lacking.past === undefined) {
       next.past = `./${to}.past.js`
@@ -71,14 +77,17 @@ export function derive(succession: Succession): Derived {
   }
   if (future === null && lacking.future !== undefined)
     notes.push(`${to}: no future simulation object follows from the form: ${lacking.future}`)
-  else if (future === null || (isDerived(succession.future) && !hasFormMethods(before.upgrade.interface.methods))) {
+  else if (
+    future === null ||
+    (isDerived(succession.future) && (again.length > 0 || !hasFormMethods(before.upgrade.interface.methods)))
+  ) {
     next.future = `./${to}.future.js`
-    texts[next.future] = futureText(succession)
+    texts[next.future] = own + futureText(succession)
   }
   next.transform = `./${to}.conversion.js`
   texts[next.transform] =
     transform === null
-      ? `${own}import { transformOf } from 'upstart-peer/forms'\nexport default transformOf(Class)\n`
+      ? `${own}import { stepTo, transformBy } from 'upstart-peer/forms/linked'\nexport default transformBy([stepTo(Class)])\n`
       : `${own}import transform from '${transform}'\nimport { linkedTransform } from 'upstart-peer/forms/linked'\nexport default linkedTransform(transform, Class)\n`
   return {
     definition: next,
@@ -89,6 +98,10 @@ export function derive(succession: Succession): Derived {
   }
 }
 
+/** Imports the author's class. What is derived from it, also in modules of the author, finds on it which versions it brings again. */
+const classText = (object: string, again: readonly number[]): string =>
+  `import Class from '${object}'\n${again.length === 0 ? '' : `import { sameRelease } from 'upstart-peer/forms/linked'\nsameRelease(Class, [${again.join(', ')}])\n`}`
+
 const codeOf = ({ upgrade }: ClassInForce, files: BundledFiles): string =>
   Buffer.from(files.get(upgrade.object)!).toString()
 
@@ -96,27 +109,21 @@ const codeOf = ({ upgrade }: ClassInForce, files: BundledFiles): string =>
 const isDerived = (future: Statics | null): boolean => future !== null && hasFormMethods(Object(future.methods))
 
 /** It is told how to reach an object whose interface does not list the methods for that. */
-function futureText({ definition: { object, future }, before: { upgrade, entry } }: Succession): string {
+function futureText({ definition: { future }, before: { upgrade, entry } }: Succession): string {
   const base = { version: entry.content.version, ...carriersOf(upgrade.interface.methods) }
   const Future =
     future === null
-      ? `import Class from '${object}'\nimport { futureOf } from 'upstart-peer/forms'\nconst Future = futureOf(Class)\n`
+      ? `import { futureOf } from 'upstart-peer/forms'\nconst Future = futureOf(Class)\n`
       : `import Future from '${future}'\n`
   return `${Future}import { restingOn } from 'upstart-peer/forms/linked'\nexport default restingOn(Future, ${JSON.stringify(base)})\n`
 }
 
 /** Why a simulation object cannot be derived, with the way out. */
-function whyNot({ definition, object, future, before, former }: Succession): { past?: string; future?: string } {
+function whyNot({ definition, object, before, former }: Succession): { past?: string; future?: string } {
   const { needs, past, transform } = definition
   const { upgrade, entry } = before
   const { version } = entry.content
   checkThrough(definition, object, upgrade.interface)
-  if (future !== null && future.writesState === true && transform === null)
-    throw new Refusal(
-      'Malformed',
-      `${definition.to}: ${definition.future} stores something, which the transform function of the form does not read`,
-      { fix: `write "transform" by hand, too (it can begin with transformOf(${definition.to}))` }
-    )
   const intercepting = upgrade.past !== null && upgrade.past !== 'subtype' ? upgrade.past.intercepts : []
   if (intercepting.length > 0) {
     const why = `that of the version before ${version} intercepts ${intercepting.join(', ')}, and would miss calls; write it by hand, with a method "effects"`

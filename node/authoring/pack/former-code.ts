@@ -83,7 +83,12 @@ export function ownText(module: string): string {
   return parts.filter((part) => !/^(upstart-peer:|generated:|\S*node_modules\/)/.test(part)).join('')
 }
 
-/** Whether a class uses `context.directory`. @param text its own part of the built module */
+/**
+ * Whether a class seems to use `context.directory`. This guess only chooses a scaffold and a hint. What happens to files is decided on
+ * peers, from the files that exist.
+ *
+ * @param text its own part of the built module
+ */
 export const usesFiles = (text: string): boolean =>
   /\.directory\b|\{[^}]*\bdirectory\b[^}]*\} = this\.context\b/.test(text)
 

@@ -10,6 +10,7 @@ import { versionsLike } from '../../../src/versions/form-methods.ts'
 import { ASYNCHRONOUS_VALID, isAsync } from '../../forms/author-functions.ts'
 import { DERIVED, isStateForm, type StateForm } from '../../forms/form.ts'
 import { type FormReport, tryForm } from '../../forms/laws.ts'
+import { adaptersOf, TAKES_ADAPTER } from '../../forms/older-adapters.ts'
 import { ended } from '../../os/process-exit.ts'
 import { statusOf } from '../../os/processes.ts'
 import { LOADING } from '../../startup/package.ts'
@@ -30,8 +31,12 @@ export interface Statics {
   writesState?: boolean
   /** Earlier versions that are the same release. */
   sameAs?: readonly number[]
+  /** Of a past SO: older version → the methods of the adapter that it brings for that version. */
+  adapters?: Record<number, string[]>
+  /** Whether it follows from a form, and can run such an adapter in place of its class. */
+  takesAdapter?: boolean
   /** How its state differs from that of the version before (`upstart-peer/forms`); absent if it has no form. */
-  form?: Pick<StateForm, 'number' | 'through'> & { laws: FormReport }
+  form?: Pick<StateForm, 'number' | 'through'> & { prefixes: string[]; laws: FormReport }
 }
 
 interface Question {
@@ -185,7 +190,20 @@ export function staticsOf(exported: any): Statics {
     implemented,
     writesState: writesState(exported),
     sameAs: versionsLike(exported),
-    ...(isStateForm(form) ? { form: { number: form.number, through: form.through, laws: lawsOf(exported, form) } } : {})
+    adapters: Object.fromEntries(
+      Object.entries(adaptersOf(exported) ?? {}).map(([version, { prototype }]) => [version, implementedBy(prototype)])
+    ),
+    takesAdapter: TAKES_ADAPTER in exported,
+    ...(isStateForm(form)
+      ? {
+          form: {
+            number: form.number,
+            through: form.through,
+            prefixes: Object.keys(form.entries),
+            laws: lawsOf(exported, form)
+          }
+        }
+      : {})
   }
 }
 

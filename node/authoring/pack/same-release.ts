@@ -35,6 +35,6 @@ export const sharedServiceText = (module: string, like: readonly number[]): stri
 export const sharedSimulationText = (module: string, like: readonly number[]): string =>
   `import * as module from '${module}'\nimport { sameRelease, withContext } from 'upstart-peer/forms/linked'\nexport default sameRelease(withContext(module.default), [${like.join(', ')}])\n`
 
-/** A class: callers of both versions have one state. */
-export const sharedClassText = (module: string, like: number): string =>
-  `import * as module from '${module}'\nimport { linkedClass } from 'upstart-peer/forms/linked'\nexport default linkedClass(module.default, ${like})\n`
+/** A class: its callers have one state with those of the given versions. */
+export const sharedClassText = (module: string, like: readonly number[]): string =>
+  `import * as module from '${module}'\nimport { linkedClass } from 'upstart-peer/forms/linked'\nexport default linkedClass(module.default, ${like.join(', ')})\n`

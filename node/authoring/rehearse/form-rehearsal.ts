@@ -1,13 +1,40 @@
 /** The module that tries the form of a new class on a real state. It runs where transform functions do, confined. */
-import { readFile, writeFile } from 'node:fs/promises'
+import { writeFile } from 'node:fs/promises'
 import { basename, dirname, join, relative } from 'node:path'
+import { REHEARSED, type RehearsedForm } from '../../forms/rehearsal.ts'
+import { ObjectState } from '../../host/object-state.ts'
+import { OBJECT } from '../../host/transform-stores.ts'
 import { buildFiles } from '../pack/build.ts'
 
 const NAME = 'rehearsal-of-a-form.js'
 
-/** Whether the built module of a class may declare how its state differs from that of the version before. */
-export const hasForm = async (module: string): Promise<boolean> =>
-  /\bstatic form\s*=/.test(await readFile(module, 'utf8'))
+/** @param directory of the state that the module has made @returns null if the class has no form of its own */
+export function resultIn(directory: string): RehearsedForm | null {
+  const state = new ObjectState(directory)
+  try {
+    return (state.space(OBJECT).get(REHEARSED) as unknown as RehearsedForm | undefined) ?? null
+  } finally {
+    state.close()
+  }
+}
+
+/**
+ * Why a rehearsal fails although all its steps have succeeded. An operator who expects a finding accepts the prefix of its rule.
+ *
+ * @returns undefined if nothing was found
+ */
+export function findingIn(
+  { rules, entries, unmatched }: RehearsedForm,
+  accepted: readonly string[]
+): string | undefined {
+  const open = rules.filter(({ prefix }) => !accepted.includes(prefix))
+  const lossy = open.find(({ changed }) => changed > 0)
+  if (lossy !== undefined)
+    return `the rule '${lossy.prefix}' does not bring back ${lossy.changed} of ${lossy.entries} values, such as ${lossy.example}; correct "from" or "to", or add --accept '${lossy.prefix}' if the new version is meant to lose that detail`
+  if (entries > 0 || unmatched === 0 || open.length === 0) return undefined
+  const flags = open.map(({ prefix }) => `--accept '${prefix}'`).join(' ')
+  return `no rule of the form matches any of the ${unmatched} entries; correct its prefixes, or add ${flags} if this state has no such entries`
+}
 
 /**
  * Writes it beside the module of the new class.

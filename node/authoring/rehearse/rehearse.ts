@@ -14,12 +14,13 @@ import type { Observers } from '../../../src/spec/judge.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { missingPermissions, type Needs } from '../../../src/upgrade/permissions.ts'
+import type { Schema } from '../../../src/upgrade/version-schema.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
 import { unpackBundle } from '../../bundles/archive.ts'
 import { openUpgradeFile, type UpgradeFile } from '../../bundles/upgrade-file.ts'
 import { chainLinks, transformPlan } from '../../daemon/chain-plan.ts'
 import { Encoded } from '../../encoding/encoded-value.ts'
-import { REHEARSED, type RehearsedForm } from '../../forms/rehearsal.ts'
+import type { RehearsedForm } from '../../forms/rehearsal.ts'
 import type { LinkPlan, ObjectPlan, ObjectProcess, Outward } from '../../host/host.ts'
 import { copyTree } from '../../host/mirror.ts'
 import { HOST_DEFAULTS } from '../../host/options.ts'
@@ -32,7 +33,7 @@ import { withProcesses, withTemporaryDirectory } from '../../os/temporary-direct
 import { withPlan } from '../check/check-input.ts'
 import { inspect } from '../pack/module-exports.ts'
 import { writeWayBack } from '../pack/way-back.ts'
-import { hasForm, rehearsalModule } from './form-rehearsal.ts'
+import { findingIn, rehearsalModule, resultIn } from './form-rehearsal.ts'
 import { compareStatuses, type PlayedRequests, RequestPlayer, type Statuses } from './request-player.ts'
 import { type FoundState, findState, freshDirectory, type HeldState, logWith, withoutState } from './state.ts'
 import { needsText, unseenBy } from './unseen-needs.ts'
@@ -49,6 +50,8 @@ export interface RehearsalInit {
   requests?: { sent: readonly RecordedRequest[]; credentials: Readonly<Record<string, string | undefined>> } | undefined
   /** Granted to the code if the upgrade asks for it (SPEC H11). */
   allowed: readonly string[]
+  /** Prefixes of rules of forms whose findings are expected. @default none */
+  accepted?: readonly string[]
   /** For the copies, which are removed afterwards. @default the system's temporary directory */
   work?: string | undefined
   /** Takes the state that the new version has left. Then nothing is rolled back. */
@@ -74,6 +77,10 @@ export interface Rehearsal {
   newStateBytes: number
   /** Highest resident memory of all hosted processes, sampled every 50 ms; null if the system does not report it. */
   peakMemoryBytes: number | null
+  /** Versions that were started after the upgrade, and older ones that were not, since the fleet has retired them. */
+  served: number[]
+  /** Null if the state does not show it. */
+  retired: number[] | null
   /** Number of observer calls that were compared; null without a specification. */
   observed: number | null
   /** What the form of the class made of all entries, there and back; null for a class without a form. */
@@ -89,6 +96,7 @@ const SAMPLE_MS = 50
 /** Lines that are kept of what the code says. */
 const MAX_SAID = 1000
 const PEER = 'rehearsal'
+const CONVERSION = 'conversion of all entries'
 
 export async function rehearse(init: RehearsalInit): Promise<Rehearsal[]> {
   const files: UpgradeFile[] = []
@@ -116,6 +124,10 @@ async function rehearseIn(work: string, init: RehearsalInit, files: readonly Upg
       const result = await rehearsal.run(upgrade!)
       if (result.ok && init.leave !== undefined) await init.leave(rehearsal.className, rehearsal.state)
       else if (result.ok && held.version > 0) Object.assign(result, await rehearseBack(plan, rehearsal))
+      // Those who only want the new state have nothing to decide.
+      const finding = result.converted && init.leave === undefined && findingIn(result.converted, init.accepted ?? [])
+      if (result.ok && finding)
+        Object.assign(result, { ok: false, failure: { step: CONVERSION, reason: finding, said: [] } })
       results.push(result)
     }
     return results
@@ -124,16 +136,26 @@ async function rehearseIn(work: string, init: RehearsalInit, files: readonly Upg
   }
 }
 
+/** The versions below one that a peer serves: a retirement ends its version and all before it (SPEC R6). */
+function servedPast({ retired }: FoundState, schema: Schema, object: string, version: number): number[] {
+  const last = schema
+    .versions(object)
+    .findLast((one) => one.version <= version && retired?.has(one.entry.hash) === true)
+  return schema.past(object, version).filter((one) => one > (last?.version ?? 0))
+}
+
 /** @throws Refusal Usage if none of the requests would be sent */
 function checkRequests(
   sent: readonly RecordedRequest[],
-  { log, held }: FoundState,
+  state: FoundState,
   { hash, content: { version } }: Envelope<Manifest>
 ): void {
-  const schema = log.schemaOf(hash)
-  const served = held
+  const schema = state.log.schemaOf(hash)
+  const served = state.held
     .filter((one) => one.version > 0)
-    .flatMap(({ object }) => [...schema.past(object, version), version].map((each) => schema.at(object, each)!))
+    .flatMap(({ object }) =>
+      [...servedPast(state, schema, object, version), version].map((each) => schema.at(object, each)!)
+    )
     .map((one) => `${one.className} ${one.version}`)
   const recorded = [...new Set(sent.map((one) => `${one.class} ${one.version}`))]
   if (recorded.some((one) => served.includes(one))) return
@@ -264,6 +286,8 @@ class ObjectRehearsal {
       neededBytes: 2 * stateBytes + HOST_DEFAULTS.reserveBytes,
       newStateBytes: 0,
       peakMemoryBytes: null,
+      served: [],
+      retired: null,
       observed: null,
       converted: null,
       requests: null,
@@ -298,7 +322,10 @@ class ObjectRehearsal {
       return known
     }
     this.#begin('import of the new code')
-    const above = { past: schema.past(object, result.to), current: result.to, future: [] }
+    const above = { past: servedPast(this.#found, schema, object, result.to), current: result.to, future: [] }
+    result.served = [...above.past, result.to]
+    if (this.#found.retired !== null)
+      result.retired = schema.past(object, result.to).filter((one) => !above.past.includes(one))
     const links = await chainLinks(schema, () => schema, object, above, path)
     if (from === 0) return await this.#install(host, links, schema.at(object, result.to)!.upgrade.needs, fresh, result)
     const tf = await transformPlan(
@@ -311,16 +338,15 @@ class ObjectRehearsal {
     this.before ??= await this.#ask(host, common, copy, links.at(-1)!.className, result.to, path)
     const former = (await chainLinks(schema, () => schema, object, { past: [], current: from, future: [] }, path))[0]!
     const current = links.at(-1)!
-    if (await hasForm(current.module!)) {
-      this.#begin('conversion of all entries')
+    // Whether a class has a form shows only when its code runs. Programs have none, and a rollback brings no new one.
+    if (!this.#isBack && !current.module!.endsWith('.object.js')) {
+      this.#begin(CONVERSION)
       const module = await rehearsalModule(current.module!, former.module!)
       const newDirectory = `${fresh}-converted`
       const plan = { ...common, ...tf, module, oldDirectory: copy, newDirectory }
-      const conversion = await host.warmTransform(plan, (message, fields) => {
-        if (message === REHEARSED) result.converted = fields as unknown as RehearsedForm
-        else this.#say(message, fields)
-      })
+      const conversion = await host.warmTransform(plan, (message, fields) => this.#say(message, fields))
       await conversion.run(() => undefined)
+      result.converted = resultIn(newDirectory)
       await rm(newDirectory, { recursive: true, force: true })
     }
     const plan = { ...common, ...tf, oldDirectory: copy, newDirectory: fresh }
@@ -359,7 +385,7 @@ class ObjectRehearsal {
     const place = `${copy}-observed`
     await copyTree(copy, place)
     const future = schema.at(object, to)!.upgrade.future === null ? [] : [to]
-    const past = player === undefined ? [] : schema.past(object, from)
+    const past = player === undefined ? [] : servedPast(this.#found, schema, object, from)
     const links = await chainLinks(schema, () => schema, object, { past, current: from, future }, path)
     const process = await host.warm({ ...common, attemptDirectory: place, links }, this.#outward)
     await process.start()

@@ -7,7 +7,7 @@ import { join, resolve } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import { Refusal } from '../../../src/errors.ts'
 import type { ObjectState } from '../../../src/overlay/protocol/lifecycle.ts'
-import { type Envelope, parseEntry } from '../../../src/trust/signed-metadata.ts'
+import { type Envelope, parseEntry, parseStatement } from '../../../src/trust/signed-metadata.ts'
 import { UpgradeLog } from '../../../src/upgrade/log.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { STATE_FILE } from '../../host/object-state.ts'
@@ -29,6 +29,8 @@ export interface HeldState {
 export interface FoundState {
   log: UpgradeLog
   held: HeldState[]
+  /** Hashes of the entries whose versions the fleet has retired; null without a peer. */
+  retired: ReadonlySet<string> | null
   /** Unpacked bundles of the peer; null without a peer. */
   bundles: string | null
   /** Releases the lock that keeps the peer from starting. */
@@ -94,7 +96,7 @@ export async function withoutState(
     version: 0,
     futures: []
   }))
-  return { log, held, bundles: null, release: () => undefined }
+  return { log, held, retired: null, bundles: null, release: () => undefined }
 }
 
 /** Reads a copy of the peer's store, since opening a store writes to it. */
@@ -114,11 +116,14 @@ async function ofPeer(
     store.close()
     const entries = new Map(parents.map((one) => [one.hash, one]))
     const states: ObjectState[] = []
+    const retired = new Set<string>()
     for (const [key, value] of snapshot) {
       if (key.startsWith('entry/')) {
         const entry = parseEntry(value as Uint8Array)
         entries.set(entry.hash, entry)
       }
+      const statement = key.startsWith('statement/') ? parseStatement(value as Uint8Array).content : undefined
+      if (statement?.what === 'retire') retired.add(statement.target)
       if (key.startsWith('object/')) states.push(value as ObjectState)
     }
     const fleet = String(snapshot.get('fleet') ?? upgrade.content.fleet)
@@ -134,7 +139,7 @@ async function ofPeer(
         fix: 'name the data directory of a peer that has it'
       })
     for (const one of held) checkVersion(log, one, upgrade)
-    return { log, held, bundles: join(data, 'bundles'), release }
+    return { log, held, retired, bundles: join(data, 'bundles'), release }
   } catch (error) {
     release()
     throw error
@@ -152,7 +157,13 @@ function ofAttempt(directory: string, upgrade: Envelope<Manifest>, parents: read
     )
   // An attempt does not record its version. The one before the upgrade is assumed.
   const { version } = log.schema.versions(object).findLast((one) => one.version < upgrade.content.version)!
-  return { log, held: [{ directory, object, version, futures: [] }], bundles: null, release: () => undefined }
+  return {
+    log,
+    held: [{ directory, object, version, futures: [] }],
+    retired: null,
+    bundles: null,
+    release: () => undefined
+  }
 }
 
 function logOf(fleet: string, entries: readonly Envelope<Manifest>[], upgrade: Envelope<Manifest>): UpgradeLog {

@@ -90,7 +90,7 @@ describe('upstart rehearse', function () {
     assert.match(found.out, /FAILED: observers after the upgrade: getMode\("a"\)@1 answers 52, and answered 48 before/)
   })
 
-  it('Q20: what fails is named with its step: a TF that throws, an object that is not healthy', async () => {
+  it('Q20: what fails is named with its step: a TF that throws, an object that is not healthy @long', async () => {
     const throws = await changed('transform.ts', 'const tree =', "throw new Error('no such luck')\n  const tree =")
     const failed = await rehearse(await fleet.packBeside(throws, [v1.envelope]), data, '--json')
     assert.equal(failed.code, 1)
@@ -195,7 +195,7 @@ describe('upstart rehearse', function () {
     assert.deepEqual(await readFile(out), before)
   })
 
-  it('Q20: of a program that fails all that it said is shown, and what confined code lacks, together', async () => {
+  it('Q20: of a program that fails all that it said is shown, and what confined code lacks, together @long', async () => {
     const source = await program(
       `seq -f 'line %g' 30 >&2; echo 'cannot open /etc/passwd.d: Permission denied' >&2; exit 3`
     )
@@ -214,7 +214,7 @@ describe('upstart rehearse', function () {
     assert.deepEqual(unseenBy(said, { files: ['/etc/hostname'] }), ['network'])
   })
 
-  it('C33: a rehearsal that is interrupted ends its processes, and leaves no copy of the state', async () => {
+  it('C33: a rehearsal that is interrupted ends its processes, and leaves no copy of the state @long', async () => {
     const { path } = await program('sleep 600')
     const temporary = await mkdtemp(join(fleet.directory, 'temporary-'))
     const child = spawn(process.execPath, [UPSTART, 'rehearse', path, '--sandbox', 'none'], {

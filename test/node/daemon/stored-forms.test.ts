@@ -63,15 +63,14 @@ for (const name of releases.slice(2)) {
         `pack ${join(release.programs, 'shop/v4')} --sign alice -o again.upgrade --root shop.root.json ${parents}`
       )
       await run(`inject again.upgrade ${fleet()}`)
-      // The corrected version gives the zone its default again.
-      await assertWholeAt(4, { cents: 250 })
+      await assertWholeAt(4)
     })
 
     it('a state that was rolled back opens whole, and takes the corrected version of that release', async () => {
       await start('shop-3')
       await assertWholeAt(3)
       await run(`inject shop4.upgrade ${fleet()}`)
-      // The corrected version gives the zone its default again.
+      // That release has packed the migration, which gives the zone its default again.
       await assertWholeAt(4, { cents: 250 })
     })
 

@@ -18,6 +18,40 @@ export const CHANGES = [
   () => ({})
 ]
 
+export const ADDS_FIELD = 0
+export const UNCHANGED = CHANGES.length - 1
+
+type Convert = (value: Row, last?: Row) => Row
+type Change = { from?: Convert; to?: Convert }
+
+const inManner =
+  (wrap: (convert: Convert) => Convert) =>
+  ({ from, to }: Change): Change =>
+    from === undefined ? {} : { from: wrap(from), to: wrap(to!) }
+
+function refilled(target: Row, row: Row): Row {
+  for (const name of Object.keys(target)) delete target[name]
+  return Object.assign(target, row)
+}
+
+/** Ways to write a change that must give the same results. */
+export const MANNERS = [
+  (change: Change): Change => change,
+  // It edits its arguments.
+  inManner((convert) => (value, last) => {
+    const result = convert(value, last)
+    if (last !== undefined) refilled(last, {})
+    return refilled(value, result)
+  }),
+  // It returns the same object each time.
+  inManner((convert) => {
+    const shared = {}
+    return (value, last) => refilled(shared, convert(value, last))
+  }),
+  // It reads the clock without using the time, as date libraries do.
+  inManner((convert) => (value, last) => (Number.isNaN(Date.now()) ? value : convert(value, last)))
+]
+
 /** What a class changes in each row while it starts. Other versions see the first change, and not always the second. @param name as above */
 export const CHANGES_AT_START = [
   (row: Row): Row => ({ ...row, n: row['n'] + 1 }),

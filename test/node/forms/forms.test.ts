@@ -3,6 +3,7 @@ import assert from 'node:assert/strict'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { nextForm, transformOf } from '../../../node/forms/index.ts'
 import { linkedTransform } from '../../../node/forms/linked.ts'
+import { RESERVED } from '../../../node/forms/side-rows.ts'
 import { createTestGroup } from '../../../node/testing/index.ts'
 import { StoredEntries } from './stored-entries.ts'
 
@@ -304,6 +305,35 @@ describe('forms', () => {
         ])
       }
     })
+  })
+
+  it('"valid" gets a copy, and one that returns a promise accepts nothing', async () => {
+    class Waiting extends StoredEntries {
+      static form = nextForm(Euros)
+      valid(key: string, value: any): unknown {
+        value.edited = true
+        return key === 'later' ? Promise.resolve(false) : true
+      }
+    }
+    await withPrices([{ object: Waiting }], async (old, next, peer) => {
+      await peer.upgrade('Prices')
+      await old.put('now', {})
+      await assert.rejects(old.put('later', {}), /BadConversion/)
+      assert.deepEqual(await next.all(), [['now', {}]])
+    })
+  })
+
+  it('neither a form nor a transform function can make a reserved key', async () => {
+    assert.throws(() => nextForm(Euros, { [RESERVED]: { was: 'a/' } }), { name: 'Malformed' })
+    class Stripped extends StoredEntries {
+      static form = nextForm(Euros, { '': { was: 'price/' } })
+    }
+    const transform = linkedTransform(({ new: next }) => next.state.put(`${RESERVED}1/0/a`, 1))
+    for (const upgrade of [{ object: Stripped }, { object: Euros, transform }])
+      await withPrices([upgrade], async (old, _next, peer) => {
+        await old.put(`price/${RESERVED}1/0/a`, 1)
+        await assert.rejects(peer.upgrade('Prices'), /reserved/)
+      })
   })
 
   it('callers from outside cannot reach the state', () =>

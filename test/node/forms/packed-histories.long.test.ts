@@ -24,6 +24,6 @@ describe('many histories of packed forms', function () {
         runtimes = release === undefined ? undefined : await releasedRuntimes(directory, release)
       })
       for (let seed = from; seed <= to; seed++)
-        it(`seed ${seed}`, () => playPacked(join(directory, `${release}-${seed}`), seed, 5, runtimes))
+        it(`seed ${seed}`, () => playPacked(join(directory, `${release}-${seed}`), { seed, histories: 5, runtimes }))
     })
 })

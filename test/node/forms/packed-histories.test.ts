@@ -14,12 +14,18 @@ describe('histories of packed forms', function () {
   })
   after(() => removeDirectory(directory))
 
-  it('every version answers like one sequential object, through upgrades, kills, retirements and the rollback', async () => {
-    const convertedAhead = await playPacked(join(directory, 'present'), 1, 2)
-    assert.ok(convertedAhead > 0)
+  it('every version answers like one sequential object, through rollbacks and versions that come again @long', async () => {
+    const given = ['form', 'undo', 'again', 'undo', 'again'] as const
+    assert.ok((await playPacked(join(directory, 'again'), { seed: 1, histories: 2, given })) > 0)
   })
 
-  it('the same on peers of release a584021c', async () => {
-    await playPacked(join(directory, 'released'), 2, 2, await releasedRuntimes(directory, '0.1.0-a584021c'))
+  it('the same through a change of keys that is written by hand, on peers of release a584021c @long', async () => {
+    const runtimes = await releasedRuntimes(directory, '0.1.0-a584021c')
+    await playPacked(join(directory, 'released'), {
+      seed: 2,
+      histories: 2,
+      runtimes,
+      given: ['form', 'by hand', 'undo', 'form']
+    })
   })
 })

@@ -1,13 +1,14 @@
-/** Random histories on packed versions: five with classes of their own, and two rollbacks. */
+/** Random histories on packed versions: forms, rollbacks, versions that come again, and one written by hand. */
 import { execFileSync } from 'node:child_process'
 import { existsSync } from 'node:fs'
-import { mkdir, symlink, writeFile } from 'node:fs/promises'
+import { mkdir, symlink } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { Generator } from '../../../src/prng.ts'
+import { writeSources } from '../authoring/pack/sets.ts'
 import { PackedNode, type Runtimes } from './packed-node.ts'
 import { packVersions, rollbackOf } from './packed-versions.ts'
-import { namedIn, type PlannedVersion, REFUSED_TEXT, randomPlan } from './random-forms.ts'
-import { playHistory } from './random-histories.ts'
+import { playHistory, type Subject } from './random-histories.ts'
+import { type Lineage, randomLineage, type Step, sourcesOf } from './random-lineage.ts'
 
 const HERE = import.meta.dirname
 const ROOT = resolve(HERE, '../../..')
@@ -31,104 +32,86 @@ export async function releasedRuntimes(directory: string, release: string): Prom
   return { ObjectRuntime, Transform }
 }
 
-function sourceOf(planned: PlannedVersion, plan: readonly PlannedVersion[]): string {
-  const { version, before, refuses, atStart } = planned
-  const base = `import { StoredEntries } from '${HERE}/stored-entries.ts'
-import { CHANGES, CHANGES_AT_START } from '${HERE}/form-changes.ts'
-`
-  const start =
-    atStart === undefined
-      ? ''
-      : `start() { this.changeAll((row) => CHANGES_AT_START[${atStart}](row, 'field${version}')) }`
-  if (before === undefined) return `${base}export default class Rows extends StoredEntries { ${start} }\n`
-  const entries = namedIn(planned, plan).map(
-    ([name, was, change]) => `'${name}': { was: '${was}', ...CHANGES[${change}]('field${version}') }`
-  )
-  return `${base}import { nextForm } from 'upstart-peer/forms'
-import Former from '../v${before}/rows.ts'
-export default class Rows extends StoredEntries {
-  static form = nextForm(Former, { ${entries.join(', ')} })
-  ${start}
-  ${refuses ? `valid(_key, row) { return row.text !== '${REFUSED_TEXT}' }` : ''}
-}
-`
-}
-
-/** Version → the one whose class its form names. Version 5 is the rollback of version 4, and 7 that of 6. */
-const BEFORE = { 1: undefined, 2: 1, 3: 2, 4: 3, 6: 3 }
-const SAME = new Map([
-  [5, 3],
-  [7, 3]
-])
-const LAST = 7
-
 /** @returns upgrade files */
-async function packedVersions(directory: string, plan: readonly PlannedVersion[]): Promise<string[]> {
+async function packedVersions(directory: string, lineage: Lineage): Promise<string[]> {
   const files: string[] = []
-  for (const planned of plan) {
-    const { version } = planned
-    const source = join(directory, `v${version}`)
-    await mkdir(source, { recursive: true })
-    await writeFile(join(source, 'rows.ts'), sourceOf(planned, plan))
-    await writeFile(
-      join(source, 'upgrade.ts'),
-      `import { defineUpgrade } from 'upstart-peer'
-export default defineUpgrade({ version: ${version}, description: 'rows', classes: { Rows: { object: './rows.ts' } } })
-`
-    )
+  for (const step of lineage.steps) {
+    if (step.how === 'undo') {
+      files.push(await rollbackOf(files.at(-1)!))
+      continue
+    }
+    const source = await writeSources(join(directory, `v${step.version}`), sourcesOf(step, lineage))
     const [packed] = await packVersions(directory, [source], files)
     files.push(packed!.file)
-    if (SAME.has(version + 1)) files.push(await rollbackOf(packed!.file))
   }
   return files
 }
 
-/** @param histories played on these versions @returns in how many upgrades the state had been converted while the object served */
-export async function playPacked(
-  directory: string,
-  seed: number,
-  histories: number,
-  runtimes?: Runtimes
-): Promise<number> {
+/** @param others draws when the state is converted while the object serves; undefined if it never is */
+function subjectOf(node: PackedNode, { steps, byHand }: Lineage, others: Generator | undefined): Subject {
+  let oldest = 1
+  const howOf = (version: number) => steps[version - 1]?.how
+  /** A rollback replaces the version before it, which peers one version further behind skip, or have run. */
+  const nextOf = (by: Generator) => node.version + (howOf(node.version + 2) === 'undo' && by.below(2) === 0 ? 2 : 1)
+  const retire = async (last: number) => {
+    if (last < oldest) return
+    await node.retire(last)
+    oldest = last + 1
+  }
+  /** A version that comes back finds its values exactly as they were only if they were kept up to date. */
+  const isNeeded = ({ version, type }: Step) =>
+    steps.findLast((one) => one.type === type && one.version <= node.version)?.version === version &&
+    steps.some((one) => one.type === type && one.version > node.version)
+  return {
+    call: (version, method, ...args: any[]) => node.call(version, method, ...args),
+    work: async () => {
+      if (others === undefined || others.below(2) === 0) return
+      if (node.isConverting) await (others.below(3) === 0 ? node.convertCopy() : node.follow())
+      else if (node.version < steps.length) await node.copyAhead(nextOf(others))
+    },
+    restart: () => node.restart(),
+    upgrade: async (draw) => {
+      if (node.version === steps.length) return undefined
+      if (byHand?.hasAdapters === false && node.version + 1 === byHand.version) await retire(node.version - 1)
+      await node.upgrade(nextOf(draw))
+      return node.version
+    },
+    retire: async (draw) => {
+      if (draw.below(3) === 0) await retire(Math.min(oldest, (steps.find(isNeeded)?.version ?? node.version) - 1))
+    },
+    serves: (version) => {
+      // No derived future SO can rest on one that is written by hand.
+      const written = byHand === undefined ? 0 : byHand.version + (howOf(byHand.version + 1) === 'undo' ? 1 : 0)
+      return version >= oldest && (version <= written || node.version >= written)
+    }
+  }
+}
+
+export interface PlayInit {
+  seed: number
+  /** Played on the same versions. */
+  histories: number
+  /** @default those of this release */
+  runtimes?: Runtimes | undefined
+  /** How the versions after the first one come. @default drawn */
+  given?: readonly Step['how'][]
+}
+
+/** @returns in how many upgrades the state had been converted while the object served */
+export async function playPacked(directory: string, { seed, histories, runtimes, given }: PlayInit): Promise<number> {
   let convertedAhead = 0
   const draw = new Generator(seed)
-  const plan = randomPlan(draw, BEFORE)
-  const files = await packedVersions(directory, plan)
+  const lineage = randomLineage(draw, given)
+  const { steps, plan, byHand } = lineage
+  const same = new Map(steps.flatMap(({ version, type }) => (version === type ? [] : [[version, type] as const])))
+  const files = await packedVersions(directory, lineage)
   for (let history = 1; history <= histories; history++) {
     const node = await PackedNode.start(join(directory, `node${history}`), 'Rows', files, runtimes)
-    let oldest = 1
-    /** A rollback replaces the version before it, which peers one version further behind skip, or have run. */
-    const nextOf = (by: Generator) => node.version + (SAME.has(node.version + 2) && by.below(2) === 0 ? 2 : 1)
-    const others = new Generator(seed + history)
-    const subject = {
-      call: async (version: number, method: string, ...args: any[]) => {
-        // Released peers convert everything when the object has stopped.
-        if (runtimes === undefined && others.below(4) === 0)
-          await (node.isConverting
-            ? node.follow()
-            : node.version < LAST
-              ? node.convertAhead(nextOf(others))
-              : undefined)
-        return await node.call(version, method, ...args)
-      },
-      restart: () => node.restart(),
-      upgrade: async () => {
-        if (node.version === LAST) return undefined
-        await node.upgrade(nextOf(draw))
-        return node.version
-      },
-      retire: async () => {
-        const last = Math.min(2, node.version - 1)
-        if (last >= oldest && draw.below(3) === 0) {
-          await node.retire(last)
-          oldest = last + 1
-        }
-        return oldest
-      }
-    }
-    const title = `seed ${seed}, history ${history}`
+    // The oldest releases convert everything when the object has stopped.
+    const subject = subjectOf(node, lineage, runtimes === undefined ? new Generator(seed + history) : undefined)
+    const title = `seed ${seed} (${steps.map(({ how }) => how).join(', ')}), history ${history}`
     try {
-      await playHistory(draw, subject, { title, plan, same: SAME, steps: 60 })
+      await playHistory(draw, subject, { title, plan, same, marking: byHand?.version, steps: 60 })
     } finally {
       convertedAhead += node.convertedAhead
       await node.close()

@@ -38,9 +38,10 @@ export class PackedNode {
   #futures: number[] = []
   #oldest = 1
   #calls = 0
+  #isRunning = false
   #runtime!: ObjectRuntime
   /** A conversion to the next version that began while the object served. */
-  #ahead: { to: number; directory: string; transform: Transform; futures: number } | undefined
+  #ahead: { to: number; directory: string; transform: Transform; futures: number; isConverted: boolean } | undefined
   /** How often such a conversion was of use. */
   convertedAhead = 0
 
@@ -106,6 +107,7 @@ export class PackedNode {
     this.#runtime = await this.#runtimes.ObjectRuntime.warm(plan, outward)
     await this.#runtime.start()
     this.#runtime.serve()
+    this.#isRunning = true
   }
 
   /** Calls above the version start the future SOs up to theirs, as in a peer. */
@@ -130,14 +132,23 @@ export class PackedNode {
 
   /** Begins to convert the state while the object serves. */
   async convertAhead(to: number): Promise<void> {
+    await this.copyAhead(to)
+    await this.convertCopy()
+  }
+  /** The first half of that. Changes that are followed before the second half have to wait. */
+  async copyAhead(to: number): Promise<void> {
     const directory = join(this.#directory, 'state', String(this.#attempt + 1))
     const transform = await this.#warmTransform(to, directory)
     await transform.copyApart(0, false)
     await this.#runtime.state.listChanges(true)
     await transform.copyApart(0, true)
     this.#runtime.state.releaseFile()
-    await transform.convertAhead(0)
-    this.#ahead = { to, directory, transform, futures: this.#futures.length }
+    this.#ahead = { to, directory, transform, futures: this.#futures.length, isConverted: false }
+  }
+  async convertCopy(): Promise<void> {
+    const ahead = this.#ahead!
+    if (!ahead.isConverted) await ahead.transform.convertAhead(0)
+    ahead.isConverted = true
   }
   get isConverting(): boolean {
     return this.#ahead !== undefined
@@ -158,7 +169,9 @@ export class PackedNode {
   /** To the next version, or with `to` to a later one that replaces those between. */
   async upgrade(to: number = this.version + 1): Promise<void> {
     await this.#runtime.stop(1000)
+    this.#isRunning = false
     const ahead = this.#ahead
+    if (ahead !== undefined) await this.convertCopy()
     // A peer gives up a copy when a future SO starts, whose state the plan of the TF does not name (SPEC L6).
     const isConverted = ahead?.to === to && ahead.futures === this.#futures.length && (await this.follow())
     if (isConverted) this.convertedAhead += 1
@@ -190,7 +203,7 @@ export class PackedNode {
   }
 
   async close(): Promise<void> {
-    await this.#runtime.stop(1000)
+    if (this.#isRunning) await this.#runtime.stop(1000)
     for (const file of this.#files) await file.close()
   }
 }

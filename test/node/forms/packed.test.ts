@@ -60,16 +60,25 @@ describe('packed forms', function () {
       }
     }))
 
-  it('a rehearsal converts all entries there and back', () =>
+  it('a rehearsal counts the entries of each rule, and fails for a value that does not come back', () =>
     withNode(async (node) => {
       await node.call(1, 'put', 'order/a', { price: THIRD })
       await node.call(1, 'put', 'order/b', { price: 5 })
+      await node.call(1, 'put', 'other', 1)
       const [first, second] = files
       const init = { upgrade: second!, state: node.state, parents: [first!], sandbox: 'none', allowed: [] } as const
       const [result] = await rehearse(init)
-      assert.equal(result!.failure, null)
+      assert.equal(result!.ok, false)
+      assert.equal(result!.rollback!.ok, true)
       const example = 'order/a: {"price":0.30000000000000004} comes back as {"price":0.3}'
-      assert.deepEqual(result!.converted, { entries: 2, changed: 1, example })
+      const orders = { entries: 2, changed: 1, example }
+      const rules = [
+        { prefix: 'order/', ...orders },
+        { prefix: 'revenue/', entries: 0, changed: 0 }
+      ]
+      assert.deepEqual(result!.converted, { ...orders, rules, unmatched: 1, files: 0 })
+      const [accepted] = await rehearse({ ...init, accepted: ['order/'] })
+      assert.equal(accepted!.failure, null)
     }))
 
   it('a version that replaces another one goes on with what callers of that one wrote', async () => {

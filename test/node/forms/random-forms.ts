@@ -3,7 +3,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { nextForm } from '../../../node/forms/index.ts'
 import type { AnyClass } from '../../../node/forms/linked-class.ts'
 import type { Generator } from '../../../src/prng.ts'
-import { CHANGES, CHANGES_AT_START, type Row } from './form-changes.ts'
+import { CHANGES, CHANGES_AT_START, MANNERS, type Row, UNCHANGED } from './form-changes.ts'
 import { StoredEntries } from './stored-entries.ts'
 
 /** Entries whose keys begin alike, in one version. */
@@ -24,11 +24,12 @@ export interface PlannedVersion {
   refuses: boolean
   /** How its class changes all entries while it starts: index in CHANGES_AT_START, or none. */
   atStart: number | undefined
+  /** How its conversions are written: index in MANNERS. */
+  manner: number
 }
 
 export const REFUSED_TEXT = 'text-2'
 const NAMES = ['a/', 'b/', 'c/', 'x/y/', 'z']
-const UNCHANGED = CHANGES.length - 1
 
 /** @param befores the version that each version follows, the first one undefined */
 export function randomPlan(draw: Generator, befores: Readonly<Record<number, number | undefined>>): PlannedVersion[] {
@@ -41,7 +42,7 @@ export function randomPlan(draw: Generator, befores: Readonly<Record<number, num
     const kinds = Array.from({ length: count }, (_, at) => ({ name: names[at]!, change: change() }))
     const refuses = before !== undefined && draw.below(4) === 0
     const atStart = draw.below(3) === 0 ? draw.below(CHANGES_AT_START.length) : undefined
-    plan.push({ version: Number(text), before, kinds, refuses, atStart })
+    plan.push({ version: Number(text), before, kinds, refuses, atStart, manner: draw.below(MANNERS.length) })
   }
   return plan
 }
@@ -70,10 +71,10 @@ export function namedIn(
 export function classesOf(plan: readonly PlannedVersion[]): Map<number, AnyClass> {
   const classes = new Map<number, AnyClass>()
   for (const planned of plan) {
-    const { version, before, refuses, atStart } = planned
+    const { version, before, refuses, atStart, manner } = planned
     const named = namedIn(planned, plan).map(([name, was, change]) => [
       name,
-      { was, ...CHANGES[change]!(`field${version}`) }
+      { was, ...MANNERS[manner]!(CHANGES[change]!(`field${version}`)) }
     ])
     const Class = class extends StoredEntries {
       valid = refuses ? withoutRefusedText : undefined

@@ -1,18 +1,23 @@
 /** Plays random histories of calls at all versions, upgrades, kills and retirements against one sequential object. */
 import assert from 'node:assert/strict'
 import { isDeepStrictEqual } from 'node:util'
+import { RESERVED } from '../../../node/forms/side-rows.ts'
 import type { Generator } from '../../../src/prng.ts'
 import { type PlannedVersion, type Row, randomRow, SequentialObject, withoutRefusedText } from './random-forms.ts'
 
 /** One object through its upgrades. */
 export interface Subject {
   call(version: number, method: string, ...args: unknown[]): Promise<any>
+  /** What its host does between two calls. */
+  work?(): Promise<void>
   /** Kills it. */
   restart(): Promise<void>
   /** To a later version. @returns which; undefined if there is none */
   upgrade(draw: Generator): Promise<number | undefined>
-  /** Ends some old versions. @returns the oldest one served */
-  retire?(draw: Generator): Promise<number>
+  /** Ends some old versions. */
+  retire?(draw: Generator): Promise<void>
+  /** @default all are served */
+  serves?(version: number): boolean
 }
 
 export interface HistoryInit {
@@ -21,6 +26,8 @@ export interface HistoryInit {
   plan: readonly PlannedVersion[]
   /** Version → an earlier one with the same class, whose callers see the same. @default none */
   same?: ReadonlyMap<number, number>
+  /** The version with the methods `mark` and `marked`. @default none */
+  marking?: number | undefined
   steps: number
 }
 
@@ -28,12 +35,14 @@ export interface HistoryInit {
 const KEYS = ['p', 'q', 'pq', '']
 
 export async function playHistory(draw: Generator, subject: Subject, init: HistoryInit): Promise<void> {
-  const { title, plan, same = new Map<number, number>(), steps } = init
+  const { title, plan, same = new Map<number, number>(), marking, steps } = init
   const expected = new SequentialObject(plan)
   const versions = [...plan.map(({ version }) => version), ...same.keys()].sort((a, b) => a - b)
   const typeOf = (version: number): number => same.get(version) ?? version
   const history: string[] = []
-  let [oldest, current] = [1, 1]
+  const served = () => versions.filter((version) => subject.serves?.(version) ?? true)
+  let current = 1
+  let mark: string | null = null
   /** Whether a class between the caller's and the object's refuses what the call has written. */
   const isRefused = (version: number, changed: ReadonlyMap<number, readonly Row[]>) =>
     version < current &&
@@ -42,7 +51,7 @@ export async function playHistory(draw: Generator, subject: Subject, init: Histo
       .some(({ refuses, version: type }) => refuses && !changed.get(type)!.every((row) => withoutRefusedText('', row)))
 
   async function isAsExpected(): Promise<boolean> {
-    for (const version of versions.filter((known) => known >= oldest))
+    for (const version of served())
       if (!isDeepStrictEqual(await subject.call(version, 'all'), expected.all(typeOf(version)))) return false
     return true
   }
@@ -106,13 +115,27 @@ export async function playHistory(draw: Generator, subject: Subject, init: Histo
     )
   }
 
+  /** Tries to reach side rows. */
+  async function trespass(version: number): Promise<void> {
+    const key = `${RESERVED}${version}/0/${plan[0]!.kinds[0]!.name}p`
+    history.push(`reserved key@${version}`)
+    for (const method of ['put', 'remove']) await assert.rejects(subject.call(version, method, key, {}), /reserved/)
+    assert.deepEqual(await subject.call(version, 'all', { prefix: RESERVED }), [])
+  }
+
   // Starts all simulation objects.
   assert(await isAsExpected())
   for (let step = 0; step < steps; step++) {
-    const served = versions.filter((version) => version >= oldest)
-    const version = served[draw.below(served.length)]!
-    const action = draw.below(14)
-    if (action === 0) {
+    await subject.work?.()
+    const version = served()[draw.below(served().length)]!
+    const isMarking = marking !== undefined && served().includes(marking)
+    const action = draw.below(16)
+    if (action === 3) await trespass(version)
+    else if (action === 4 && isMarking) {
+      mark = `mark ${step}`
+      history.push(mark)
+      await subject.call(marking, 'mark', mark)
+    } else if (action === 0 || action === 5) {
       const next = await subject.upgrade(draw)
       if (next !== undefined) expected.start(typeOf(next))
       current = next ?? current
@@ -122,16 +145,18 @@ export async function playHistory(draw: Generator, subject: Subject, init: Histo
       await subject.restart()
       expected.start(typeOf(current))
     } else if (action === 2 && subject.retire !== undefined) {
-      oldest = await subject.retire(draw)
-      history.push(`the oldest version is ${oldest}`)
+      await subject.retire(draw)
+      history.push(`the oldest version is ${served()[0]}`)
     } else await change(version)
-    for (const one of versions.filter((known) => known >= oldest))
+    if (isMarking && served().includes(marking))
+      assert.equal(await subject.call(marking, 'marked'), mark, `${title}: ${history.slice(-12).join('; ')}`)
+    for (const one of served())
       assert.deepEqual(
         await subject.call(one, 'all'),
         expected.all(typeOf(one)),
         `${title}, version ${one}: ${history.slice(-12).join('; ')}`
       )
-    await look(Math.max(version, oldest))
+    await look(Math.max(version, served()[0]!))
   }
 }
 

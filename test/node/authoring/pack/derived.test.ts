@@ -84,16 +84,16 @@ describe('what follows from a form', () => {
 
   for (const [title, change, message] of [
     ['a law that does not hold', { form: { laws: { ...laws, broken: ['from(to(n), n) must be n'] } } }, /must be n/],
-    ['a method that does not exist', { form: { through: { put: 'write' } } }, /write, which the class does not have/],
-    [
-      'a future SO whose state the transform would lose',
-      { own: { future: './f.ts' }, future: { writesState: true } },
-      /write "transform"/
-    ]
+    ['a method that does not exist', { form: { through: { put: 'write' } } }, /write, which the class does not have/]
   ] as const)
     it(`${title} is refused`, () => {
       assert.throws(() => derive(succession(change)), { message })
     })
+
+  it('a future SO that seems to store something gets a note', () => {
+    const { notes } = derive(succession({ own: { future: './f.ts' }, future: { writesState: true } }))
+    assert.match(notes[0]!, /write "transform"/)
+  })
 
   it('values that are not tried are named', () => {
     const { untried } = derive(succession({ form: { laws: { ...laws, untried: ['note/'] } } }))
@@ -111,11 +111,6 @@ describe('what follows from a form', () => {
         past: null,
         ...now
       } as any)
-
-    it('a derived one cannot rest on one below it', () => {
-      const [note] = checked({ past: derived }, { past: written, future: derived })
-      assert.match(note!, /retire these versions before this upgrade, or let its class extend pastOf\(Notes\)/)
-    })
 
     it('a peer two versions behind cannot serve a derived one', () => {
       const [note] = checked({ future: written }, { past: derived, future: derived })

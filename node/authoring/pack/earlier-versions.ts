@@ -1,0 +1,159 @@
+/**
+ * What an upgrade has to know of versions before the one that it follows (SPEC U13, C45): which of them it brings again, and which are
+ * served by simulation objects that follow from forms and need its entries.
+ */
+import { Refusal } from '../../../src/errors.ts'
+import type { ClassDefinition } from '../../../src/upgrade/define.ts'
+import type { Interface } from '../../../src/upgrade/manifest.ts'
+import { hasFormMethods, withoutFormMethods } from '../../../src/versions/form-methods.ts'
+import { openUpgradeFile } from '../../bundles/upgrade-file.ts'
+import { PACKAGE, withModules } from './author-modules.ts'
+import { type BundledFiles, type ClassInForce, formerCode } from './former-code.ts'
+import { inspect, type Statics } from './module-exports.ts'
+
+/** The past SO of a rollback that passes the requests of derived SOs on. */
+export const PASSING_PAST = '.passing-past.js'
+
+/** The versions of a class as far back as their upgrade files are given, newest first. */
+export async function lineageOf(last: ClassInForce, paths: readonly string[]): Promise<ClassInForce[]> {
+  const entries = new Map<string, ClassInForce['entry']>()
+  for (const path of paths) {
+    const file = await openUpgradeFile(path)
+    await file.close()
+    entries.set(file.envelope.hash, file.envelope)
+  }
+  const lineage = [last]
+  for (let entry = entries.get(last.entry.content.parent); entry; entry = entries.get(entry.content.parent)) {
+    const upgrade = entry.content.classes.find(({ to }) => to === lineage.at(-1)!.upgrade.from)
+    if (upgrade !== undefined) lineage.push({ upgrade, entry })
+  }
+  return lineage
+}
+
+export async function staticsIn(module: string, files: BundledFiles): Promise<Statics> {
+  const [found] = await withModules(new Map([...files, ['package.json', PACKAGE]]), (directory) =>
+    inspect([{ role: 'class', name: module, path: `${directory}/${module}` }])
+  )
+  return found as Statics
+}
+
+const packedStatics = async (module: string, { upgrade, entry }: ClassInForce, paths: readonly string[]) =>
+  await staticsIn(module, await formerCode({ upgrade: { ...upgrade, object: module }, entry }, paths))
+
+/** A correction can be rolled back as well. @returns `again`, and all other versions that brought it again or that it brought again */
+export async function editionsOf(
+  again: number,
+  lineage: readonly ClassInForce[],
+  paths: readonly string[]
+): Promise<number[]> {
+  const replaced = new Set(lineage.flatMap(({ entry }) => entry.content.replaces ?? []))
+  const editions = new Set([again])
+  for (const one of lineage.toReversed()) {
+    const { version } = one.entry.content
+    if (!replaced.has(one.entry.hash)) continue
+    const { sameAs = [] } = await packedStatics(one.upgrade.object, one, paths)
+    const like = [version, ...sameAs]
+    if (like.some((other) => editions.has(other))) for (const other of like) editions.add(other)
+  }
+  return [...editions]
+}
+
+/** A version whose past SO follows from a form. */
+interface DerivedVersion {
+  version: number
+  /** The upgrade that brought the SO. */
+  next: ClassInForce
+  module: string
+  methods: Interface['methods']
+}
+
+/** Versions whose SOs run on the entries of the newest version of the lineage, newest first. */
+function derivedVersions(lineage: readonly ClassInForce[]): DerivedVersion[] {
+  const found: DerivedVersion[] = []
+  for (const [at, next] of lineage.entries()) {
+    const { past } = next.upgrade
+    if (past === 'subtype' || past?.module.endsWith(PASSING_PAST) === true) continue
+    if (past === null || !hasFormMethods(past.interface.methods)) break
+    const version = lineage[at + 1]?.entry.content.version ?? next.entry.content.version - 1
+    found.push({ version, next, module: past.module, methods: withoutFormMethods(past.interface.methods) })
+  }
+  return found
+}
+
+export interface OlderVersionsInit {
+  /** As its author wrote it. */
+  definition: ClassDefinition
+  object: Statics
+  /** Of a past SO that its author wrote. */
+  past: Statics | undefined
+  hasNewForm: boolean
+  lineage: readonly ClassInForce[]
+  paths: readonly string[]
+  /** Versions up to this one are retired. */
+  retired: number
+}
+
+export interface OlderVersions {
+  /** Versions whose SOs cannot start on this upgrade, so that it succeeds only where they are retired. */
+  stranded: number[]
+  notes: string[]
+}
+
+const listed = (versions: readonly DerivedVersion[]): string =>
+  `${versions.length === 1 ? 'version' : 'versions'} ${versions.map(({ version }) => version).join(', ')}`
+
+const adaptersText = (versions: readonly DerivedVersion[]): string =>
+  `withOlderAdapters(Past, { ${versions.map(({ version }) => `${version}: Version${version}`).join(', ')} })`
+
+/** @throws Refusal if the class of an older version would run on entries that are not its own */
+export async function checkOlderVersions(init: OlderVersionsInit): Promise<OlderVersions> {
+  const { definition, past, lineage, paths, retired } = init
+  const derived = derivedVersions(lineage).filter(({ version }) => version > retired)
+  if (derived.length > 0 && definition.past === 'subtype') return { stranded: [], notes: subtypeNotes(init, derived) }
+  if (past === undefined || hasFormMethods(Object(past.methods))) return { stranded: [], notes: [] }
+  const adapters = past.adapters ?? {}
+  const first = derived.findIndex(({ version }) => adapters[version] === undefined)
+  for (const one of first < 0 ? derived : derived.slice(0, first))
+    await checkAdapter(definition, one, adapters[one.version]!, paths)
+  if (first < 0) return { stranded: [], notes: [] }
+  const stranded = derived.slice(first)
+  const note = `${definition.to}: the adapters of ${listed(stranded)} are derived from forms and cannot run on the hand-written ${definition.past}, so this upgrade fails on peers that still serve them; export ${adaptersText(derived)} from that file (docs/classes.md), or retire these versions before this upgrade`
+  return { stranded: stranded.map(({ version }) => version), notes: [note] }
+}
+
+/** With `past: 'subtype'` the SOs of older versions get the entries of the new version, as if they were those of the version before. */
+function subtypeNotes(
+  { definition: { to, transform }, object: { form }, hasNewForm }: OlderVersionsInit,
+  derived: readonly DerivedVersion[]
+): string[] {
+  const problem = `${to}: the adapters of ${listed(derived)} run their own classes on the stored entries, and with past: 'subtype' these would be the entries that`
+  if (hasNewForm && form!.prefixes.length > 0)
+    throw new Refusal('Malformed', `${problem} the new form has changed`, {
+      fix: 'remove "past", so that it is derived from the form'
+    })
+  if (transform === null) return []
+  const fix = `write a past adapter by hand, with one for each older version, and export ${adaptersText(derived)} (docs/classes.md)`
+  if (form !== undefined) return [`${problem} ${transform} writes; if it changes their keys or their format, ${fix}`]
+  throw new Refusal('Malformed', `${problem} ${transform} has changed`, {
+    fix: `${fix}; if keys and format stay the same, remove "past" and give the class "static form = nextForm(Former)"`
+  })
+}
+
+async function checkAdapter(
+  { to, past }: ClassDefinition,
+  { version, next, module, methods }: DerivedVersion,
+  implemented: readonly string[],
+  paths: readonly string[]
+): Promise<void> {
+  const missing = Object.keys(methods).filter((name) => !implemented.includes(name))
+  if (missing.length > 0)
+    throw new Refusal('Malformed', `${past}: the adapter of version ${version} lacks ${missing.join(', ')}`, {
+      fix: 'an adapter needs every method of its version; one that it cannot serve throws Disallowed'
+    })
+  if ((await packedStatics(module, next, paths)).takesAdapter === true) return
+  throw new Refusal(
+    'Malformed',
+    `${to}: the adapter of version ${version} was packed by an earlier release, and cannot be replaced by a hand-written one`,
+    { fix: `remove it from ${past}, and retire version ${version} before this upgrade` }
+  )
+}
