@@ -18,7 +18,7 @@ export interface Hashed {
 }
 
 /** Undefined for a text that is no JSON. */
-function jsonIn(text: string): unknown {
+export function jsonIn(text: string): unknown {
   try {
     return JSON.parse(text)
   } catch {

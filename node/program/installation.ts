@@ -29,7 +29,12 @@ export interface PackedFiles {
   sha256: string
   /** Directories of packages, which are linked where the program runs, since copies of them would take long. */
   trees: readonly string[]
+  /** Other archives of the bundle that have the contents of some of its files. */
+  lenders?: readonly string[]
 }
+
+/** The pax header of an entry whose contents are in another archive (SPEC X13). Its value is `[archive, offset, length]` in JSON. */
+export const BORROWED = 'UPSTART.borrowed'
 
 /** Puts the files where a program starts. `place` is a directory for the unpacked archive, which later starts use again. */
 export interface Installer {
@@ -41,7 +46,11 @@ export interface Installer {
 
 /** Only modules whose program has such files import this, since the reader of archives is longer than all else in them. */
 export const installerOf = (packed: PackedFiles, bundle: string): Installer => ({
-  copyTo: async (directory, place) => await copyFiles(await unpackOnce(bundle, packed, place), packed, directory),
+  copyTo: async (directory, place) => {
+    // A place in the temporary directory is never used again, so a second copy there would only cost time and space.
+    if (dirname(place) === directory) await unpack(bundle, packed.archive, directory)
+    else await copyFiles(await unpackOnce(bundle, packed, place), packed, directory)
+  },
   installIn: async (directory, place) =>
     await installService(await unpackOnce(bundle, packed, place), packed, directory)
 })
@@ -86,25 +95,31 @@ async function beginUnpacking(
     return { directory, synced: Promise.resolve() }
   await rm(place, { recursive: true, force: true })
   await mkdir(directory, { recursive: true })
-  await unpack(join(bundle, archive), directory)
+  await unpack(bundle, archive, directory)
   return { directory, synced: syncFiles(directory).then(() => writeFile(complete, sha256)) }
 }
 
-async function unpack(archive: string, directory: string): Promise<void> {
+async function unpack(bundle: string, archive: string, directory: string): Promise<void> {
   const extract = tarExtract()
-  const reading = pipeline(createReadStream(archive), extract)
+  const reading = pipeline(createReadStream(join(bundle, archive)), extract)
   // Its error also ends the loop, and is reported by the last line.
   reading.catch(() => undefined)
+  const made = new Set([directory])
   for await (const entry of extract) {
     const { name, type, mode, linkname } = entry.header
     const path = join(directory, name)
+    // A file that the author has named by itself comes without its directory.
+    if (!made.has(dirname(path))) mkdirSync(dirname(path), { recursive: true })
+    made.add(dirname(path))
     if (type === 'directory') mkdirSync(path, { recursive: true })
     else if (type === 'symlink') symlinkSync(linkname!, path)
     else {
       // Calls that block take a third of the time, and the program does not run yet.
-      const descriptor = openSync(path, 'wx', mode)
+      const descriptor = openSync(path, 'w', mode)
       try {
         for await (const chunk of entry as AsyncIterable<Uint8Array>) writeAll(descriptor, chunk)
+        const borrowed = (entry.header as { pax?: Record<string, string> | null }).pax?.[BORROWED]
+        if (borrowed !== undefined) copyRange(bundle, JSON.parse(borrowed), descriptor)
       } finally {
         closeSync(descriptor)
       }
@@ -112,6 +127,20 @@ async function unpack(archive: string, directory: string): Promise<void> {
     entry.resume()
   }
   await reading
+}
+
+function copyRange(bundle: string, [archive, offset, length]: [string, number, number], to: number): void {
+  const from = openSync(join(bundle, archive), 'r')
+  try {
+    for (let done = 0; done < length; ) {
+      const read = readSync(from, CHUNK, 0, Math.min(CHUNK.length, length - done), offset + done)
+      if (read === 0) throw new Error(`${archive} of the bundle is too short`)
+      writeAll(to, CHUNK.subarray(0, read))
+      done += read
+    }
+  } finally {
+    closeSync(from)
+  }
 }
 
 function writeAll(descriptor: number, bytes: Uint8Array): void {

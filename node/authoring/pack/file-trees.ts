@@ -8,6 +8,8 @@ import { type Header, pack as tarPack } from 'tar-stream'
 import { Refusal } from '../../../src/errors.ts'
 import { MAX_BUNDLE_BYTES } from '../../../src/upgrade/manifest.ts'
 import { sayBytes } from '../../os/text-layout.ts'
+import { BORROWED } from '../../program/installation.ts'
+import type { FileRange } from './shared-files.ts'
 
 export interface FoundFile {
   /** Relative to the directory of `upgrade.ts`. */
@@ -101,11 +103,15 @@ const unreadable = (path: string) => (cause: NodeJS.ErrnoException) => {
   })
 }
 
-/** @param below the paths in the archive are relative to this directory */
+/**
+ * @param below the paths in the archive are relative to this directory
+ * @param borrow where another archive of the bundle has these contents; the entry then only refers to them
+ */
 export async function createTreeArchive(
   directory: string,
   files: readonly FoundFile[],
-  below: string
+  below: string,
+  borrow: (contents: Uint8Array) => FileRange | undefined = () => undefined
 ): Promise<Uint8Array> {
   const archive = tarPack()
   const chunks: Uint8Array[] = []
@@ -122,8 +128,14 @@ export async function createTreeArchive(
       mode,
       ...(target === undefined ? {} : { linkname: target })
     }
-    if (type === 'file') archive.entry(header, await readFile(join(directory, path)))
-    else archive.entry(header)
+    if (type !== 'file') {
+      archive.entry(header)
+      continue
+    }
+    const contents = await readFile(join(directory, path))
+    const range = borrow(contents)
+    if (range === undefined) archive.entry(header, contents)
+    else archive.entry({ ...header, pax: { [BORROWED]: JSON.stringify(range) } } as typeof header, Buffer.alloc(0))
   }
   archive.finalize()
   await collected

@@ -14,6 +14,7 @@ import type { PackedFiles } from '../../program/installation.ts'
 import { checkSizes, createTreeArchive, type FoundFile, findFiles, outwardLinks, packageOf } from './file-trees.ts'
 import { withoutSecrets } from './secrets.ts'
 import { checkCommands } from './server-checks.ts'
+import { SharedFiles } from './shared-files.ts'
 
 /** Name of the module in the upgrade → the program. */
 export type Programs = Readonly<Record<string, Program>>
@@ -66,13 +67,21 @@ export async function packPrograms(directory: string, programs: Programs): Promi
     warnings
   }
   const changed: Record<string, PackedProgram> = {}
-  for (const [module, program] of Object.entries(programs)) {
+  // Migrations borrow files from the archives before them. The archive of an object stays complete, because rollbacks and exports copy it.
+  const shared = new SharedFiles()
+  const [migrations, objects] = [true, false].map((is) =>
+    Object.entries(programs).filter(([, { role }]) => (role === 'transform') === is)
+  )
+  for (const [module, program] of [...objects!, ...migrations!]) {
+    const lenders = program.role === 'transform' ? shared : undefined
     const service = program.role === 'transform' ? undefined : program.directory
     const [single, packed]: [string[], FoundFile[]] = [[], []]
     for (const one of found.get(module)!) {
       const isSingle = service === undefined && isPlain(one) && (!areMany || isSource(one.path))
-      if (isSingle) single.push(`./${one.path}`)
-      else packed.push(one)
+      if (!isSingle) packed.push(one)
+      // A program may run any of the files that are packed one by one.
+      else if (await isShared(directory, one, lenders)) packed.push({ ...one, mode: 0o755 })
+      else single.push(`./${one.path}`)
     }
     const sources = packed.some(({ tree }) => tree !== null) ? shipped.linked : shipped.sources
     for (const file of single) {
@@ -82,13 +91,20 @@ export async function packPrograms(directory: string, programs: Programs): Promi
     changed[module] = {
       ...withBundledNames(program, new Set(single)),
       ...(packed.some(({ type }) => type !== 'directory')
-        ? { packed: await packTrees(directory, module, packed, service ?? '.', shipped) }
+        ? { packed: await packTrees(directory, module, packed, service ?? '.', shipped, lenders) }
         : {})
     }
+    const archive = changed[module].packed?.archive
+    if (archive !== undefined && migrations!.length > 0) await shared.addFile(archive, shipped.files.get(archive)!)
   }
   const sources = new Set(shipped.sources)
   const linked = new Set(shipped.linked.filter((file) => !sources.has(file)))
   return { ...shipped, sources: [...sources], linked: [...linked], programs: changed }
+}
+
+async function isShared(directory: string, { path, bytes }: FoundFile, lenders: SharedFiles | undefined) {
+  if (lenders?.hasLength(bytes) !== true || isSource(path)) return false
+  return lenders.find(await readFile(join(directory, path))) !== undefined
 }
 
 function secretNotes(left: ReadonlyMap<string, string>): string[] {
@@ -142,15 +158,26 @@ async function packTrees(
   module: string,
   files: readonly FoundFile[],
   below: string,
-  shipped: PackedPrograms
+  shipped: PackedPrograms,
+  shared: SharedFiles | undefined
 ): Promise<PackedFiles> {
-  const bytes = await createTreeArchive(directory, files, below)
+  const lenders = new Set<string>()
+  const bytes = await createTreeArchive(directory, files, below, (contents) => {
+    const range = shared?.find(contents)
+    if (range !== undefined) lenders.add(range[0])
+    return range
+  })
   const archive = module.replace(/^\.\//, '').replace(/\.js$/, '.tar')
   shipped.files.set(archive, bytes)
-  shipped.packages.set(archive, bytesByPackage(files))
+  shipped.packages.set(archive, lenders.size === 0 ? bytesByPackage(files) : {})
   const trees = [...new Set(files.map(({ tree }) => tree))].filter((tree) => tree !== null)
   const sha256 = createHash('sha256').update(bytes).digest('hex')
-  return { archive, sha256, trees: trees.map((tree) => relative(below, tree)) }
+  return {
+    archive,
+    sha256,
+    trees: trees.map((tree) => relative(below, tree)),
+    ...(lenders.size === 0 ? {} : { lenders: [...lenders] })
+  }
 }
 
 function bytesByPackage(files: readonly FoundFile[]): Record<string, number> {

@@ -15,13 +15,7 @@ import { addSignature, type Envelope, signEntry } from '../../../src/trust/signe
 import { MAX_BUNDLE_BYTES, type Manifest } from '../../../src/upgrade/manifest.ts'
 import { findServer } from '../../../src/upgrade/server.ts'
 import { unpackBundle } from '../../bundles/archive.ts'
-import {
-  completedRollback,
-  corrects,
-  ROLLBACK_BUNDLE,
-  ROLLBACK_MANIFEST,
-  THIS_UPGRADE
-} from '../../bundles/rollback.ts'
+import { completedRollback, corrects, ROLLBACK_MANIFEST, THIS_UPGRADE } from '../../bundles/rollback.ts'
 import { openUpgradeFile, writeUpgradeFile } from '../../bundles/upgrade-file.ts'
 import { withTemporaryDirectory, withUnfinishedFile } from '../../os/temporary-directories.ts'
 import { findUpgrade, readDefinition } from './author-modules.ts'
@@ -29,6 +23,7 @@ import type { BuiltUpgrade } from './built-upgrade.ts'
 import { classesInForce } from './former-code.ts'
 import { type Packed, type PackOptions, pack, packBuilt } from './pack.ts'
 import { deriveRollback, findLack, forbidsRollback, markRollback } from './server-rollback.ts'
+import { loadRollback, storeRollback } from './stored-rollback.ts'
 
 export { pack } from './pack.ts'
 
@@ -82,7 +77,7 @@ export async function packWithWayBack(options: PackOptions): Promise<Packed> {
     }
   }
   if (lack === undefined)
-    return await pack({ ...options, beside: (upgrade) => packWayBack(written, upgrade, options, source) })
+    return await pack({ ...options, beside: (upgrade, built) => packWayBack(written, upgrade, built, options, source) })
   const packed = await pack(options)
   return { ...packed, warnings: [...packed.warnings, lack] }
 }
@@ -137,7 +132,7 @@ async function derivedFiles(
   try {
     const { definition, build } = await deriveRollback(upgrade, built, classesInForce(options.parents), paths)
     const packIt = (init: PackOptions) => packBuilt(init, definition, build)
-    const files = await packWayBack(packIt, upgrade, options, 'the derived rollback')
+    const files = await packWayBack(packIt, upgrade, built, options, 'the derived rollback')
     const bytes = [...built.modules.values(), ...files.values()].reduce((sum, { length }) => sum + length, 0)
     return bytes < MOST_BYTES ? files : `with the code of the version before, the bundle would be too large`
   } catch (error) {
@@ -167,6 +162,7 @@ function lackOfRollback(
 async function packWayBack(
   packIt: (init: PackOptions) => Promise<Packed>,
   upgrade: Envelope<Manifest>,
+  built: BuiltUpgrade,
   { source, fleet, parents, rivals, expiresMs, files }: PackOptions,
   name: string
 ): Promise<ReadonlyMap<string, Uint8Array>> {
@@ -199,10 +195,7 @@ async function packWayBack(
     const chunks: Uint8Array[] = []
     for await (const chunk of file.bundle()) chunks.push(chunk)
     await file.close()
-    return new Map([
-      [ROLLBACK_MANIFEST, new TextEncoder().encode(JSON.stringify(known))],
-      [ROLLBACK_BUNDLE, new Uint8Array(Buffer.concat(chunks))]
-    ])
+    return await storeRollback(known, Buffer.concat(chunks), built.modules)
   })
 }
 
@@ -261,7 +254,7 @@ async function packedWayBack({ upgrade, bundle }: PackedUpgrade, unpacked: strin
   await unpackBundle(bundle, unpacked, upgrade.content.bundle)
   if (!existsSync(join(unpacked, ROLLBACK_MANIFEST))) return undefined
   const manifest = completedRollback(await readFile(join(unpacked, ROLLBACK_MANIFEST), 'utf8'), upgrade)
-  return { manifest, code: await readFile(join(unpacked, ROLLBACK_BUNDLE)) }
+  return { manifest, code: await loadRollback(unpacked, manifest) }
 }
 
 /** The way back from a version, for one that replaced it with the same state and methods. Peers may hold either. */

@@ -1,0 +1,90 @@
+/**
+ * How the bundle of a rollback is stored in the bundle of its upgrade (SPEC U12, X13). Usually it is one file, which every release reads.
+ * Earlier releases cannot run servers, so the rollback of a server may instead be a list of ranges in files that are there anyway.
+ */
+import { existsSync } from 'node:fs'
+import { readFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { z } from 'zod'
+import { sha256 } from '../../../src/canonical-json.ts'
+import { Refusal } from '../../../src/errors.ts'
+import { pathSchema } from '../../../src/names.ts'
+import type { Manifest } from '../../../src/upgrade/manifest.ts'
+import { findDowngrade } from '../../../src/upgrade/server.ts'
+import { jsonIn, ROLLBACK_BUNDLE, ROLLBACK_MANIFEST } from '../../bundles/rollback.ts'
+import { type FileRange, listLargeFiles, SharedFiles } from './shared-files.ts'
+
+/** The ranges that make up the bundle of the rollback, in their order. */
+const RANGES = 'undo/ranges.json'
+/** The bytes of the rollback that no other file has. */
+const OWN_BYTES = 'undo/own.bin'
+/** A smaller saving is not worth the second format. */
+const LEAST_SAVED_BYTES = 1024 * 1024
+
+const rangesSchema = z.array(z.tuple([pathSchema, z.int().min(0), z.int().min(0)]))
+const encode = (value: unknown): Uint8Array => new TextEncoder().encode(JSON.stringify(value))
+
+/**
+ * The files that hold a rollback.
+ * @param others the other files in the bundle of the upgrade
+ */
+export async function storeRollback(
+  manifest: Manifest,
+  bundle: Uint8Array,
+  others: ReadonlyMap<string, Uint8Array>
+): Promise<Map<string, Uint8Array>> {
+  const files = new Map([[ROLLBACK_MANIFEST, encode(manifest)]])
+  if (manifest.classes.every((one) => findDowngrade(one) === undefined)) return files.set(ROLLBACK_BUNDLE, bundle)
+  const { ranges, own } = await findRanges(bundle, others)
+  if (bundle.length - own.length < LEAST_SAVED_BYTES) return files.set(ROLLBACK_BUNDLE, bundle)
+  return files.set(RANGES, encode(ranges)).set(OWN_BYTES, own)
+}
+
+async function findRanges(bundle: Uint8Array, others: ReadonlyMap<string, Uint8Array>) {
+  const shared = new SharedFiles()
+  for (const [name, contents] of others) await shared.addFile(name, contents)
+  const ranges: FileRange[] = []
+  const own: Uint8Array[] = []
+  // The bytes from `start` on are not in `ranges` yet, and `own` has `ownBytes` before them.
+  let [start, ownBytes] = [0, 0]
+  const keepUntil = (end: number): void => {
+    own.push(bundle.subarray(start, end))
+    ranges.push([OWN_BYTES, ownBytes, end - start])
+    ownBytes += end - start
+  }
+  for (const { offset, length } of await listLargeFiles(bundle)) {
+    const contents = bundle.subarray(offset, offset + length)
+    const found = shared.find(contents)
+    if (found === undefined) {
+      shared.add(OWN_BYTES, ownBytes + offset - start, contents)
+      continue
+    }
+    keepUntil(offset)
+    ranges.push(found)
+    start = offset + length
+  }
+  keepUntil(bundle.length)
+  return { ranges, own: Buffer.concat(own) }
+}
+
+/** The bundle of a rollback. @param unpacked the bundle of its upgrade @throws Refusal Malformed */
+export async function loadRollback(unpacked: string, { version, bundle }: Manifest): Promise<Uint8Array> {
+  if (existsSync(join(unpacked, ROLLBACK_BUNDLE))) return await readFile(join(unpacked, ROLLBACK_BUNDLE))
+  const unreadable = () =>
+    new Refusal('Malformed', `version ${version - 1}: the rollback in its bundle cannot be read`, {
+      fix: 'write the next version by hand'
+    })
+  const files = new Map<string, Buffer>()
+  const read = async (name: string): Promise<Buffer> => {
+    if (!files.has(name) && !existsSync(join(unpacked, name))) throw unreadable()
+    if (!files.has(name)) files.set(name, await readFile(join(unpacked, name)))
+    return files.get(name)!
+  }
+  const ranges = rangesSchema.safeParse(jsonIn((await read(RANGES)).toString())).data
+  if (ranges?.reduce((sum, [, , length]) => sum + length, 0) !== bundle.length) throw unreadable()
+  const parts: Uint8Array[] = []
+  for (const [name, offset, length] of ranges) parts.push((await read(name)).subarray(offset, offset + length))
+  const whole = Buffer.concat(parts)
+  if (sha256(whole) !== bundle.sha256) throw unreadable()
+  return whole
+}
