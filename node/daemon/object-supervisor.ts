@@ -428,6 +428,7 @@ export class ObjectSupervisor {
     await this.#init.kept?.keepIfChanged(hosted.name, this.#directory(hosted.name, attempt), attempt, adopted)
     // The next attempt begins with the same data.
     if (adopted !== undefined) {
+      await hosted.server?.ports.close()
       const { copy, moveDirectory } = await this.#adoption(hosted.name)
       moveDirectory(this.#files(hosted.name, attempt), copy)
     }

@@ -55,7 +55,7 @@ export default defineUpgrade({ version: ${version}, description: '', ${replaces}
   })
 
   it('a write is kept if the peer is killed while the object proves its health', async () => {
-    const daemon = await fleet.spawn('p0', 'g0', [], { port: await freePort() })
+    const daemon = await fleet.spawn('p0', 'g0', [], { flags: ['--listen', `/ip4/127.0.0.1/tcp/${await freePort()}`] })
     const client = await fleet.client()
     await release(client, 1, '')
     await until('version 1 runs', async () => allAt(await client.status(), 'Cart', 1, 1), 120_000)

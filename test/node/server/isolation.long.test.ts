@@ -67,14 +67,8 @@ describe('a server before its commit (SPEC X1 to X3, X10; real peers)', function
       const frozen = new FrozenRelease(name, {})
       try {
         const current = await fleet.embed('p0', null, { classes: [] })
-        const flags = ['--data', join(fleet.directory, 'old'), '--root', join(fleet.directory, 'root.json')]
-        await fleet.processes.launch([
-          process.execPath,
-          join(frozen.old.release, 'node/bin/upstart-peer.js'),
-          ...flags,
-          '--bootstrap',
-          current.addresses()[0]
-        ])
+        const program = join(frozen.old.release, 'node/bin/upstart-peer.js')
+        await fleet.spawn('old', 'g0', current.addresses(), { program })
         await (await fleet.client()).injectUpgrade(await release(1))
         const record = () => current.status().peers.find(({ self }) => !self)?.objects['Toy']
         await until('it waits', () => /"server".*newer/.test(record()?.reason ?? ''), 120_000, record)
