@@ -12,10 +12,12 @@ import { type CopyInit, type Mirrored, mirror, type Pair, type Source, withCompa
 import { holdersOf, isPortTaken } from '../os/listening-ports.ts'
 import { openFilesBelow } from '../os/open-files.ts'
 import type { Owner } from '../os/owner-rights.ts'
+import { isEnding } from '../os/processes.ts'
 import { sayBytes } from '../os/text-layout.ts'
 import { asPeer, copyOf, moveDirectory, trialCopyOf, withdrawnCopyOf } from './adoption-directory.ts'
 import type { ClientHold } from './client-hold.ts'
 import { enterStep, type Journal, makeRecords, type Step } from './journal.ts'
+import { checkUntouched } from './old-server.ts'
 import { openFileText, processesOfUnit, runCommand, untilStopped, userOfService } from './old-service.ts'
 import { askPeer, type Request, type RequestedOrder, type View } from './peer-requests.ts'
 import { checkMounts, checkPort, checkSpace, existingOf } from './preconditions.ts'
@@ -28,9 +30,11 @@ const MAX_TRIALS = 3
 const SERVICE_MS = 60_000
 /** Bound on the time in which the peer takes a port that is free. */
 const PORT_MS = 5_000
+/** How long the command watches a server after its adoption is complete, in order to report whether it runs and is ready. */
+const WATCH_MS = 2_000
 const POLL_MS = 10
 
-export type Plan = Pick<Journal, 'sources' | 'port' | 'commands' | 'unit' | 'owner' | 'bytes'>
+export type Plan = Pick<Journal, 'sources' | 'port' | 'commands' | 'unit' | 'owner' | 'bytes' | 'untouchedSince'>
 
 /** What the class may reach when it starts beside its service: not the network, or what the peer allows it; or it does not start. */
 export type TrialReach = 'offline' | 'network' | 'none'
@@ -44,6 +48,8 @@ export interface ServiceAdoptionInit {
   /** The longest pause that the operator accepts, ms; null: any. */
   atMostMs: number | null
   trial: TrialReach
+  /** Whether the class is a server (SPEC X15). */
+  isServer: boolean
   /** Keeps clients from the port while it changes hands, and from the service for so long before it stops. */
   hold?: { clients: ClientHold; ms: number } | undefined
   /** Reports what is done now. */
@@ -58,6 +64,8 @@ export interface Outcome {
   changedBytes: number
   /** What was not copied, and other things to know. */
   notes: string[]
+  /** For an adopted server: whether it is ready, and why it is not. */
+  server?: { ready: boolean; reason: string }
 }
 
 const timeText = (ms: number): string =>
@@ -76,11 +84,15 @@ export class ServiceAdoption {
   #place: string
   /** The peer takes the port as soon as the service has released it. Peers of earlier commits do not. */
   #isPortAwaited = false
+  /** The processes that had the port before the stop. A server may close its port first, and save its data afterwards. */
+  #listeners: number[] = []
+  #untouchedSince: number | undefined
 
   constructor(init: ServiceAdoptionInit) {
     this.#init = init
     this.#bytes = init.plan.bytes
     this.#owner = init.plan.owner
+    this.#untouchedSince = init.plan.untouchedSince
     this.#place = trialCopyOf(init.data, init.name)
   }
 
@@ -91,7 +103,7 @@ export class ServiceAdoption {
    * @throws Refusal
    */
   async adopt(isStopped: boolean): Promise<Outcome> {
-    const { data, name } = this.#init
+    const { data, name, isServer } = this.#init
     asPeer(data, (at) => moveDirectory(withdrawnCopyOf(at, name), copyOf(at, name)))
     if (!isStopped) {
       const { port, unit } = this.#init.plan
@@ -113,7 +125,8 @@ export class ServiceAdoption {
       begun = performance.now()
       await this.#holdClients()
       await this.#stopService()
-      await this.#init.hold?.clients.releaseWhenOpen(this.#isPortAwaited ? PORT_MS : 0)
+      // The port of a server opens only after the commit.
+      if (!isServer) await this.#init.hold?.clients.releaseWhenOpen(this.#isPortAwaited ? PORT_MS : 0)
       copied = await this.#copyForth()
       this.#checkWhole(copied)
       this.#checkElapsed(begun)
@@ -122,19 +135,21 @@ export class ServiceAdoption {
     } catch (error) {
       return await this.#goBack(error)
     }
+    if (isServer) this.#untouchedSince = Date.now()
     this.#enter('installing')
     return await this.complete(copied, begun)
   }
 
   /** Finds what would fail only after the stop (SPEC Z10). @throws Refusal */
   async #checkAhead(): Promise<void> {
-    const { data, name, plan, trial, say } = this.#init
+    const { data, name, plan, trial, isServer, say } = this.#init
     await checkPort(plan)
     await this.#ask('check')
     await this.#untilTried()
     // The peer ended while it had the copy for a trial.
     asPeer(data, (at) => moveDirectory(trialCopyOf(at, name), copyOf(at, name)))
     await checkSpace(this.#pairsToPeer())
+    if (isServer) return trial === 'none' ? undefined : await this.#try()
     const { trial: last, isConfined = false } = await this.#ask('look')
     const obstacle = trialObstacle(trial, last === undefined, isConfined)
     if (obstacle !== undefined) say(`note: ${name} is not tried beside the service: ${obstacle}`)
@@ -146,9 +161,9 @@ export class ServiceAdoption {
 
   /** Starts the class on a copy while the service runs. What it changes there is undone by the next pass. @throws Refusal */
   async #try(): Promise<void> {
-    const { name, trial, say } = this.#init
+    const { name, trial, isServer, say } = this.#init
     let { changedBytes } = await this.#copyAhead(() => this.#copyForth())
-    say(`${name} starts on the copy, to see whether it can`)
+    say(isServer ? describeServerTrial(name) : `${name} starts on the copy, to see whether it can`)
     for (let trials = 1; ; trials++) {
       await this.#ask('try', { network: trial === 'network', paths: this.#paths })
       const failure = await this.#untilTried()
@@ -156,10 +171,9 @@ export class ServiceAdoption {
       this.#copied = undefined
       if (failure === undefined) return
       if (changedBytes === 0 || trials === MAX_TRIALS) {
-        const fix = `"upstart logs ${name}" may say more; a program that needs other hosts to start: --trial network`
-        throw new Refusal('Usage', `${name} does not start on a copy of the data: ${failure}; nothing was stopped`, {
-          fix
-        })
+        const fix = `"upstart logs ${name}" may say more${isServer ? '' : '; a program that needs other hosts to start: --trial network'}`
+        const problem = `${name} ${isServer ? 'fails its check' : 'does not start'} on a copy of the data: ${failure}`
+        throw new Refusal('Usage', `${problem}; nothing was stopped`, { fix })
       }
       await this.#copyForth()
       changedBytes = (await this.#copyForth()).changedBytes
@@ -187,18 +201,45 @@ export class ServiceAdoption {
       return await this.#goBack(error)
     }
     this.#enter('adopted')
+    if (this.#init.isServer) return await this.#watchServer(this.#outcome(copied, performance.now() - begun))
     await this.#untilServing()
     return this.#outcome(copied, performance.now() - begun)
   }
 
+  /**
+   * The adoption is complete, whether or not the server becomes ready: it may need members that are not adopted yet.
+   * @throws Refusal if the server exits, or uses the old place of the data
+   */
+  async #watchServer(outcome: Outcome): Promise<Outcome> {
+    const { name, hold } = this.#init
+    await hold?.clients.releaseWhenOpen(PORT_MS)
+    let server = (await this.#ask('look')).server!
+    for (const end = performance.now() + WATCH_MS; !server.isReady && !server.hasCrashed && performance.now() < end; ) {
+      await pause(5 * POLL_MS)
+      server = (await this.#ask('look')).server!
+    }
+    if (server.hasCrashed && !server.isReady)
+      throw new Refusal('Usage', `${name} has the data, but does not run: ${server.reason}`, {
+        fix: `correct that ("upstart logs ${name}" may say more), or return the data with --undo`
+      })
+    const [opened] = openFilesBelow(this.#paths, true)
+    if (opened !== undefined)
+      throw new Refusal('Usage', `${name} has a copy of the data, but ${openFileText(opened)} in the old place`, {
+        fix: 'stop that process if it is the old service; otherwise make the recipe name the data by a relative path'
+      })
+    return { ...outcome, server: { ready: server.isReady, reason: server.isReady ? '' : server.reason } }
+  }
+
   /** Copies the data back while the object runs, then stops the object, and starts the service. @throws Refusal */
   async undo(view: View, discardFuture: boolean): Promise<Outcome> {
-    const { say } = this.#init
+    const { name, say } = this.#init
     const [opened] = openFilesBelow(this.#paths)
     if (opened !== undefined)
       throw new Refusal('Usage', `${openFileText(opened)}, where the data is to go`, { fix: 'end that process' })
     checkMounts(this.#paths)
+    if (this.#untouchedSince !== undefined) checkUntouched(name, this.#paths, this.#untouchedSince)
     if (view.directory !== null) await checkSpace(this.#pairsToService(view.directory))
+    this.#untouchedSince = undefined
     this.#enter('returning')
     let begun = performance.now()
     let copied: Mirrored | undefined
@@ -229,6 +270,7 @@ export class ServiceAdoption {
   /** The object has the data, and serves again if it was to return it. */
   async keep(): Promise<void> {
     await this.#ask('start')
+    if (this.#init.isServer) this.#untouchedSince ??= Date.now()
     this.#enter('adopted')
   }
 
@@ -299,7 +341,8 @@ export class ServiceAdoption {
 
   #enter(step: Step): void {
     const { data, name, plan } = this.#init
-    enterStep(data, name, { ...plan, owner: this.#owner, bytes: this.#bytes }, step)
+    const known = { owner: this.#owner, bytes: this.#bytes, untouchedSince: this.#untouchedSince }
+    enterStep(data, name, { ...plan, ...known }, step)
   }
 
   #pairsToPeer(): Pair[] {
@@ -424,8 +467,11 @@ export class ServiceAdoption {
   }
 
   async #stopService(): Promise<void> {
-    const { plan, say } = this.#init
+    const { plan, isServer, say } = this.#init
     say('the service stops')
+    // Process 1 may hold the port for a socket unit.
+    if (isServer && plan.port !== null)
+      this.#listeners = holdersOf(plan.port).flatMap(({ pid }) => (pid === 1 ? [] : pid))
     const failure = await this.#run('stop', plan.commands.stop)
     await this.#untilStopped(failure === undefined ? SERVICE_MS : 0, plan.unit !== undefined).catch(
       (error: Refusal) => {
@@ -442,7 +488,8 @@ export class ServiceAdoption {
       if (held !== undefined) return [held]
       const left = unit === undefined ? [] : processesOfUnit(unit)
       const opened = isUnitEnough ? [] : openFilesBelow(this.#paths)
-      return [...left.map((pid) => `process ${pid} of ${unit} still runs`), ...opened.map(openFileText)]
+      const saving = this.#listeners.filter((pid) => !isEnding(pid)).map((pid) => `process ${pid} still runs`)
+      return [...left.map((pid) => `process ${pid} of ${unit} still runs`), ...opened.map(openFileText), ...saving]
     }, boundMs)
   }
 
@@ -522,6 +569,9 @@ export class ServiceAdoption {
     return { pauseMs, bytes, changedBytes, notes: [...this.#notes] }
   }
 }
+
+export const describeServerTrial = (name: string): string =>
+  `the files of ${name} are checked on the copy, and its "check" command runs if it has one. The server itself is not tried, because a second copy must never meet the other members`
 
 /** Why the class does not start beside its service; undefined if it can, or is not to. */
 function trialObstacle(reach: TrialReach, isEarlier: boolean, isConfined: boolean): string | undefined {

@@ -44,6 +44,8 @@ export interface Journal {
   owner?: Owner | undefined
   /** Size of the data when it was copied last. */
   bytes: number
+  /** For a server: since when nothing may write to the old place of the data, ms. Absent once the data is being copied back. */
+  untouchedSince?: number | undefined
 }
 
 export interface KnownJournal {
@@ -103,10 +105,10 @@ export function enterStep(
   plan: Omit<Journal, 'format' | 'step' | 'since'>,
   step: Step
 ): void {
-  const { sources, port, commands, unit, owner, bytes } = plan
+  const { sources, port, commands, unit, owner, bytes, untouchedSince } = plan
   const [directory, records] = [directoryOf(data, name), recordsOf(data, name)]
   const since = new Date().toISOString()
-  const journal: Journal = { format: 1, step, since, sources, port, commands, unit, owner, bytes }
+  const journal: Journal = { format: 1, step, since, sources, port, commands, unit, owner, bytes, untouchedSince }
   if (records === directory) {
     asPeer(data, (at) => writeJson(join(directoryOf(at, name), FILE), journal))
     return

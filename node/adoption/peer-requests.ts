@@ -15,7 +15,7 @@ import { asPeer, directoryOf, readJson, writeJson } from './adoption-directory.t
  * Beyond the orders of the core:
  * - `look`: nothing changes;
  * - `check`: is refused if a listener of the class could not be opened once the service has ended;
- * - `try`: the class starts on the copy, beside the service;
+ * - `try`: the class starts on the copy while the service runs; for a server only its `check` runs;
  * - `listen`: its listeners open as soon as the service has ended, and their requests wait;
  * - `vacate`: listeners that `stop` was to hold close, since the service starts.
  */
@@ -39,6 +39,21 @@ export interface Request {
 export interface Trial {
   readonly state: 'running' | 'passed' | 'failed'
   readonly failure: string
+}
+
+/** What the peer adds about a class that is a server (SPEC X15). */
+export interface ServerView {
+  /** The `ports` of the recipe: the port of the peer, and the port of the server. */
+  ports: [number, number][]
+  /** Where the peer listens on them; empty means loopback. */
+  addresses: readonly string[]
+  memoryLimitMib: number | null
+  /** Whether the `ready` hook passes. */
+  isReady: boolean
+  /** Whether the server has exited by itself recently. */
+  hasCrashed: boolean
+  /** Why it is not ready. */
+  reason: string
 }
 
 /** An adopted class, as its peer sees it. */
@@ -72,6 +87,10 @@ export interface View {
   isHeld?: boolean
   /** Whether the peer confines hosted code, so that a trial has no network. */
   isConfined?: boolean
+  /** Whether an upgrade that the peer knows has the class. Undefined in peers of earlier releases. */
+  isKnown?: boolean
+  /** Undefined if the class is not a server. */
+  server?: ServerView | undefined
 }
 
 type Answer = { id: string } & ({ view: View } | { refusal: string })

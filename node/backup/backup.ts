@@ -8,6 +8,7 @@ import { dirname, join, relative, resolve } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal } from '../../src/errors.ts'
 import type { ObjectState } from '../../src/overlay/protocol/lifecycle.ts'
+import { findServer } from '../../src/upgrade/server.ts'
 import { CopiedFiles } from '../host/copied-files.ts'
 import { syncNow, syncTree } from '../host/file-sync.ts'
 import { type Mirrored, Pass } from '../host/mirror.ts'
@@ -19,6 +20,7 @@ import { readCopy } from '../store/store.ts'
 import { type About, describe } from './contents.ts'
 import { giveNotice } from './notices.ts'
 import { hasObjects, pauseObjects } from './paused-objects.ts'
+import { findStoredClass } from './stored-class.ts'
 
 /** What a backup has beside the store. The rest is made again: caches, the disk reserve, records of processes. */
 const COPIED = ['objects', 'bundles', 'adoptions', 'logs', 'peer.key']
@@ -213,7 +215,7 @@ const isPlace = (path: string): boolean => /^([^/]+|objects\/[^/]+(\/[^/]+)?)$/.
 const objectsOf = (store: ReadonlyMap<string, unknown>): ObjectState[] =>
   [...store].flatMap(([key, value]) => (key.startsWith('object/') ? [value as ObjectState] : []))
 
-/** Which directories the objects have, and where each is in its upgrade. */
+/** Which versions and directories the objects have, and where each is in its upgrade. A server can change its version in one directory. */
 const stepsOf = (store: ReadonlyMap<string, unknown>): string =>
   JSON.stringify(objectsOf(store).map(({ object, current, phase }) => [object, current, phase]))
 
@@ -231,7 +233,12 @@ function versionsOf(store: ReadonlyMap<string, unknown>, draft: string): About['
       throw new Refusal('DamagedStore', `the state of ${object} is missing from the data directory`, {
         fix: 'restore an earlier backup'
       })
-  return Object.fromEntries(running.map(([object, { version, attempt }]) => [object, { version, attempt }]))
+  return Object.fromEntries(
+    running.map(([object, current]) => {
+      const isServer = findServer(findStoredClass(store, object, current)?.upgrade) !== undefined
+      return [object, { version: current.version, attempt: current.attempt, ...(isServer ? { server: true } : {}) }]
+    })
+  )
 }
 
 /**

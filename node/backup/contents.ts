@@ -35,8 +35,11 @@ const aboutSchema = z.looseObject({
   data: z.string().optional(),
   /** Links in the backup: tools that copy a backup may leave them out. */
   links: z.int().min(0).optional(),
-  /** Object → the version that it ran, and the number of the directory with its state. */
-  objects: z.record(z.string(), z.looseObject({ version: z.int().min(1), attempt: z.int().min(0) }))
+  /** Object → the version that it ran, the number of the directory with its state, and whether it is a server. */
+  objects: z.record(
+    z.string(),
+    z.looseObject({ version: z.int().min(1), attempt: z.int().min(0), server: z.literal(true).optional() })
+  )
 })
 
 export type About = z.infer<typeof aboutSchema>

@@ -14,6 +14,7 @@ import {
 import { asPeer, directoryOf } from '../adoption/adoption-directory.ts'
 import { ClientHold } from '../adoption/client-hold.ts'
 import { type Journal, type KnownJournal, lockAdoption, readJournal } from '../adoption/journal.ts'
+import { OldServer } from '../adoption/old-server.ts'
 import { type Commands, hiddenProcesses } from '../adoption/old-service.ts'
 import { askPeer, type View } from '../adoption/peer-requests.ts'
 import { checkPort } from '../adoption/preconditions.ts'
@@ -121,7 +122,8 @@ function checkSeparate(sources: readonly Source[]): void {
 }
 
 /** The port that clients use: that of the `--proxy` listener which takes over from the service. */
-function readPort(name: string, given: number | undefined, { listeners }: View): number | null {
+function readPort(name: string, given: number | undefined, { listeners, server }: View): number | null {
+  if (server !== undefined) return given ?? server.ports[0]?.[0] ?? null
   const ports = listeners.flatMap(({ value }) => {
     const { place } = pinnedOf(value)!
     return 'port' in place ? [place.port] : []
@@ -136,8 +138,9 @@ function readPort(name: string, given: number | undefined, { listeners }: View):
 /** The upgrade may have been injected a moment ago. @throws Refusal if more is missing than the data */
 async function untilReady(name: string, look: () => Promise<View>, eachHost: boolean): Promise<void> {
   for (const end = performance.now() + READY_MS; ; await pause(READY_POLL_MS)) {
-    const { ready, reason, others } = await look()
-    if (others.length > 0 && !eachHost)
+    const { ready, reason, others, server } = await look()
+    // Every member of a cluster has data of its own.
+    if (others.length > 0 && !eachHost && server === undefined)
       throw new Refusal('Usage', `${others.map(shortPeer).join(', ')} has data of ${name} already`, {
         fix: 'if each host has a service of its own, add --each-host; else restart that peer with --class for what it is to host'
       })
@@ -153,25 +156,36 @@ function planText(
   name: string,
   { sources, port, commands }: Plan,
   notes: readonly string[],
-  { trial, hold }: AdoptOptions
+  { trial, hold }: AdoptOptions,
+  isServer: boolean
 ): string {
   const { stop, disable, enable, start } = commands
+  const [tried, ...last] = isServer
+    ? [
+        `check the files of ${name} on the copy, and run its "check" command; the server itself is not tried`,
+        `copy what has changed, check it again, and commit; from here on only --undo returns the data`,
+        `start ${name}, and report whether it is ready`
+      ]
+    : [
+        `start ${name} on the copy, beside the service, to see whether it can`,
+        `open ${port === null ? 'its listeners' : `port ${port}`}, where requests wait`,
+        `copy what has changed, start ${name} on it, and answer when it is healthy`
+      ]
   const steps = [
     `copy ${sources.map(({ path }) => path).join(', ')} while the service runs`,
-    ...(trial === 'none' ? [] : [`start ${name} on the copy, beside the service, to see whether it can`]),
+    ...(trial === 'none' ? [] : [tried]),
     `run: ${disable}`,
     ...(hold === undefined ? [] : [`make clients wait, and leave the service alone for ${formatDuration(hold)}`]),
     `run: ${stop}`,
     `wait until ${port === null ? '' : `port ${port} is free and `}no process has its files open`,
-    `open ${port === null ? 'its listeners' : `port ${port}`}, where requests wait`,
-    `copy what has changed, start ${name} on it, and answer when it is healthy`
+    ...last
   ]
   const back = `if a step fails, and with --undo: ${enable}; ${start}`
   return [...steps.map((step, at) => `${at + 1}. ${step}`), back, ...notes.map((note) => `note: ${note}`)].join('\n')
 }
 
-function outcomeText(done: string, { pauseMs, bytes, changedBytes, notes }: Outcome): string {
-  const pause = `the pause took ${formatDuration(Math.round(pauseMs / 100) * 100)}`
+function outcomeText(done: string, { pauseMs, bytes, changedBytes, notes, server }: Outcome): string {
+  const pause = `the pause took ${formatDuration(Math.round(pauseMs / 100) * 100)}${server === undefined ? '' : ' until the start of the server'}`
   const text = `${done}; ${pause}, with ${sayBytes(changedBytes)} of ${sayBytes(bytes)} to copy`
   return [text, ...notes.map((note) => `note: ${note}`)].join('\n')
 }
@@ -193,10 +207,19 @@ export async function adopt(name: string, options: AdoptOptions, terminal: Termi
   try {
     const known = readJournal(data, name)
     const journal = known?.journal
-    const view = await lookAt(data, name, journal)
+    const view = await untilKnown(data, name, await lookAt(data, name, journal), options)
+    const isServer = view.server !== undefined
+    if (isServer && options.trial === 'network')
+      throw new Refusal(
+        'Usage',
+        `--trial network: ${name} is a server, and a second copy must never meet the other members`,
+        {
+          fix: 'leave --trial out'
+        }
+      )
     const say = (text: string): void => terminal.error(printable(terminal, `${text}\n`))
     hold = await prepareHold(name, options, view, journal)
-    const init = { data, name, atMostMs: atMost, trial: options.trial, hold, say }
+    const init = { data, name, atMostMs: atMost, trial: options.trial, isServer, hold, say }
     const begin = (plan: Plan) => new ServiceAdoption({ ...init, plan })
     const run = { name, options, view, begin, say }
     const isUnderWay = journal !== undefined && journal.step !== 'copying'
@@ -210,6 +233,15 @@ export async function adopt(name: string, options: AdoptOptions, terminal: Termi
   }
 }
 
+/** Whether the class is a server is known only from its upgrade, which may have been injected a moment ago. */
+async function untilKnown(data: string, name: string, first: View, options: AdoptOptions): Promise<View> {
+  if (first.isKnown !== false || options.empty === true || options.undo === true || options.dryRun === true)
+    return first
+  const look = () => askPeer(data, name, { order: 'look' })
+  await untilReady(name, look, true)
+  return await look()
+}
+
 /** @throws Refusal if clients cannot be held, before anything has changed */
 async function prepareHold(
   name: string,
@@ -221,7 +253,9 @@ async function prepareHold(
   const isSettled = journal !== undefined && journal.step !== 'copying'
   const port = isSettled ? journal.port : readPort(name, given ?? journal?.port ?? undefined, view)
   if (port === null || empty === true)
-    throw new Refusal('Usage', '--hold is for a service whose port the peer takes over', { fix: 'leave it out' })
+    throw new Refusal('Usage', '--hold is for a service whose port the peer takes over', {
+      fix: view.server === undefined ? 'leave it out' : 'name the port of its clients with --port'
+    })
   if (ms > MAX_HOLD_MS)
     throw new Refusal('Usage', `--hold ${formatDuration(ms)}: clients would give up`, {
       fix: `give at most ${formatDuration(MAX_HOLD_MS)}`
@@ -277,11 +311,21 @@ async function beginAdoption(run: Run, last: Journal | undefined): Promise<Answe
   if (options.dryRun === true) {
     await checkPort(plan)
     await askPeer(options.data, name, { order: 'check' })
-    return answerOf(run, 'planned', planText(name, plan, notes, options), { sources, port, commands, notes })
+    return answerOf(run, 'planned', planText(name, plan, notes, options, view.server !== undefined), {
+      sources,
+      port,
+      commands,
+      notes
+    })
   }
   await untilReady(name, () => askPeer(options.data, name, { order: 'look' }), options.eachHost === true)
   for (const note of notes) say(`note: ${note}`)
-  return adoptedAnswer(run, await begin(plan).adopt(false))
+  const outcome = await begin(plan).adopt(false)
+  const answer = adoptedAnswer(run, outcome)
+  // The text has shown these notes before anything changed.
+  return view.server === undefined
+    ? answer
+    : { ...answer, json: { ...answer.json, notes: [...notes, ...outcome.notes] } }
 }
 
 /** The journal of what is under way. A command that was wrong can be corrected; where the data lies is settled. */
@@ -322,7 +366,7 @@ const fromFlag = ({ path, name }: Source): string => `--from ${quoted(name === '
 /** The peer has the data of a service, and the journal is gone: the options say where the service was. */
 async function goOnWithout(run: Run): Promise<Answer> {
   const { name, options, view } = run
-  if (options.undo !== true) return answerOf(run, 'adopted', `${name} has the data of the service`)
+  if (options.undo !== true) return keptAnswer(run)
   if (options.from === undefined)
     throw new Refusal('Usage', 'the journal of this adoption is missing', {
       fix: 'say where the service was: --from, and --unit or --stop, --disable, --enable and --start'
@@ -348,15 +392,38 @@ async function goOn(run: Run, journal: Journal): Promise<Answer> {
   if (step === 'restarting') await adoption.restartService(view.isHeld)
   else if (hasData) {
     await adoption.keep()
-    return answerOf(run, 'adopted', `${name} has the data of the service`)
+    return keptAnswer(run)
   } else if (options.undo === true || step === 'returning') await adoption.cancel()
   // The peer may be installing it at this moment, and must not find other files.
   else return adoptedAnswer(run, view.step === 'given' ? await adoption.complete() : await adoption.adopt(true))
   return answerOf(run, 'returned', returned)
 }
 
-const adoptedAnswer = (run: Run, outcome: Outcome): Answer =>
-  answerOf(run, 'adopted', outcomeText(`${run.name} serves with the data of the service`, outcome), outcome)
+function adoptedAnswer(run: Run, outcome: Outcome): Answer {
+  const { server } = outcome
+  const text = outcomeText(
+    `${run.name} ${server === undefined ? 'serves' : 'was started'} with the data of the service`,
+    outcome
+  )
+  return answerOf(run, 'adopted', [text, ...readinessLines(run, server)].join('\n'), outcome)
+}
+
+/** An earlier run has completed the adoption. */
+function keptAnswer(run: Run): Answer {
+  const { isReady, reason = '' } = run.view.server ?? {}
+  const server = isReady === undefined ? undefined : { ready: isReady, reason: isReady ? '' : reason }
+  const lines = [`${run.name} has the data of the service`, ...readinessLines(run, server)]
+  return answerOf(run, 'adopted', lines.join('\n'), server === undefined ? {} : { server })
+}
+
+function readinessLines({ name }: Run, server: Outcome['server']): string[] {
+  if (server === undefined) return []
+  if (server.ready) return [`${name} is ready`]
+  return [
+    `${name} is not ready yet${server.reason === '' ? '' : ` (${server.reason})`}`,
+    'if the other members are running, do not adopt the next one until "upstart status" shows that this one is ready'
+  ]
+}
 
 /**
  * By the options; what they lack is as in the last try.
@@ -370,10 +437,19 @@ async function readPlan(
   last?: Journal,
   begun = last
 ): Promise<Plan & { notes: string[] }> {
-  return {
-    sources: options.from === undefined && last !== undefined ? last.sources : readSources(options.data, options.from),
-    port: readPort(name, options.port ?? last?.port ?? undefined, view),
-    ...(await readCommands(options, begun)),
-    bytes: 0
-  }
+  const sources =
+    options.from === undefined && last !== undefined ? last.sources : readSources(options.data, options.from)
+  const port = options.port ?? last?.port ?? undefined
+  const plan = { sources, port: readPort(name, port, view), ...(await readCommands(options, begun)), bytes: 0 }
+  // Once the peer has the data, the processes on the ports are its own.
+  if (view.server === undefined || view.version > 0) return plan
+  const old = new OldServer({
+    name,
+    server: view.server,
+    paths: sources.map(({ path }) => path),
+    unit: plan.unit,
+    port
+  })
+  old.check()
+  return { ...plan, port: old.port, notes: [...plan.notes, ...old.notes()] }
 }

@@ -24,7 +24,11 @@ export function adoptCommands(program: Command, terminal: Terminal): void {
       .option('--disable <command>', 'disables its start, also when the host boots')
       .option('--enable <command>', 'enables its start again')
       .option('--start <command>', 'starts the service')
-      .option('--port <number>', 'port of the service, which a --proxy of the peer takes over', wholeNumber)
+      .option(
+        '--port <number>',
+        'port of the service, which a --proxy of the peer or the server takes over',
+        wholeNumber
+      )
       .option('--at-most <duration>', 'change nothing if the pause would be longer, like 30s', milliseconds)
       .option(
         '--hold <duration>',
@@ -32,11 +36,14 @@ export function adoptCommands(program: Command, terminal: Terminal): void {
         milliseconds
       )
       .addOption(
-        new Option('--trial <reach>', 'what the class may reach when it first starts on a copy, beside the service')
+        new Option(
+          '--trial <reach>',
+          'what the class may reach when it first starts on a copy, while the service still runs; for a server only its check runs'
+        )
           .choices(['offline', 'network', 'none'])
           .default('offline')
       )
-      .option('--each-host', 'each host has such a service, with its own data')
+      .option('--each-host', 'each host has such a service, with its own data; servers do not need this option')
       .option('--dry-run', 'only print the steps')
       .option('--undo', 'return the data to the service, with all later writes, and start it')
       .option('--discard-future', 'with --undo: lose data that only later versions have')

@@ -33,6 +33,10 @@ export async function backupCommand(to: string, { data, atMost }: BackupOptions,
   const lines = [
     `${to}: peer ${shortPeer(peer)} as it was at ${at.slice(0, 19)}Z, ${sayBytes(bytes)}; ${versions.join(', ') || 'no object yet'}`,
     ...(pauseMs === 0 ? [] : [`its objects were stopped for ${Math.ceil(pauseMs)} ms`]),
+    ...(pauseMs === 0 ? [] : serversIn(made)).map(
+      (name) =>
+        `note: the server ${name} did not respond to clients or other members for those ${Math.ceil(pauseMs)} ms. The copy is what a crash at that moment would have left`
+    ),
     ...leftOut.map((path) => `note: ${path} is no file, and was not copied`),
     ...unkept.map((text) => `note: ${text}`),
     "note: it has the peer's private key; keep it as safe as the peer"
@@ -40,6 +44,13 @@ export async function backupCommand(to: string, { data, atMost }: BackupOptions,
   const json = { path: to, at, peer, fleet, objects, pauseMs: Math.ceil(pauseMs), bytes, leftOut, unkept }
   return { json, text: lines.join('\n') }
 }
+
+const serversIn = ({ objects }: Pick<About, 'objects'>): string[] =>
+  Object.keys(objects).filter((name) => objects[name]!.server === true)
+
+/** SPEC X16. The peer cannot tell whether a server takes part in a consensus protocol. */
+const describeAmnesia = (name: string): string =>
+  `the server ${name} has forgotten every vote and write since the backup. If it is a member of a consensus cluster, such as etcd, starting it like this can make the cluster lose acknowledged writes. While the other members have a quorum, replace the member by the vendor's procedure instead`
 
 export interface RestoreOptions {
   data: string
@@ -57,7 +68,7 @@ export async function restoreCommand(
   terminal: Terminal
 ): Promise<Answer> {
   const about = readAbout(backup)
-  const notes = await runsElsewhere(connect, about, options)
+  const notes = [...(await runsElsewhere(connect, about, options)), ...serversIn(about).map(describeAmnesia)]
   const { objects, merged, owner } = await restore({
     backup: resolve(backup),
     data: resolve(options.data),

@@ -240,8 +240,8 @@ function answerOf({ objects, notes }: Exported, { held, to, data, known, order }
     if (unit === null) return `${what}: ${entries} ${entries === 1 ? 'entry' : 'entries'} in ${join(to, className)}`
     return `${what}: run it with "systemctl enable --now ${unit}"${port === null ? '' : `; it listens on port ${port}`}`
   })
-  const callers = held.objects.flatMap(({ object, className }) => {
-    if (known === undefined) return []
+  const callers = held.objects.flatMap(({ object, className, isServer }) => {
+    if (known === undefined || isServer) return []
     const count = known.others.get(object) ?? 0
     return count === 0
       ? [`no other peer has ${className}: calls to it fail from now on`]

@@ -7,8 +7,10 @@ import type { Peer } from '../../src/overlay/peer.ts'
 import type { AdoptionOrder } from '../../src/overlay/protocol/events.ts'
 import { hasLeft } from '../../src/overlay/protocol/record.ts'
 import { adoptedVersion, hasData, notHosted } from '../../src/overlay/rollout/adoptions.ts'
-import type { Request, View } from '../adoption/peer-requests.ts'
+import { findServer } from '../../src/upgrade/server.ts'
+import type { Request, ServerView, View } from '../adoption/peer-requests.ts'
 import type { Problem } from '../config/setting-problems.ts'
+import type { Configuration } from '../config/settings.ts'
 import type { Sandbox } from '../host/sandbox.ts'
 import { makeDirectories } from '../os/directories.ts'
 import type { EventLoop } from './event-loop.ts'
@@ -38,6 +40,7 @@ export interface AdoptionRequestsInit {
   returning: Map<string, ReturningService>
   /** How the peer confines hosted code. */
   sandbox: Sandbox
+  options: Pick<Configuration, 'portsAddresses' | 'serverMemoryLimitMib'>
   log: Logger
 }
 
@@ -234,10 +237,14 @@ export class AdoptionRequests {
   /** @throws Refusal if a listener could not be opened for another reason than that the service has its port */
   async #checkListeners(name: string): Promise<void> {
     const { openPort } = await import('../http/listener.ts')
-    for (const { place } of this.#init.listeners.proxiesOf(name)) {
+    const { ports = [], addresses = [] } = this.#serverView(name) ?? {}
+    const hosts = addresses.length === 0 ? ['127.0.0.1'] : addresses
+    const held = ports.flatMap(([port]) => hosts.map((host) => ({ place: { host, port }, flag: 'ports-address' })))
+    const proxies = this.#init.listeners.proxiesOf(name).map(({ place }) => ({ place, flag: 'proxy' }))
+    for (const { place, flag } of [...proxies, ...held]) {
       const server = createServer()
       try {
-        await openPort(server, place, 'proxy')
+        await openPort(server, place, flag)
       } catch (error) {
         if (!(error instanceof Refusal)) throw error
         if (error.code === 'AddressInUse') continue
@@ -315,7 +322,24 @@ export class AdoptionRequests {
       listeners: listeners.proxiesOf(name).map(({ value, obstacle }) => ({ value, obstacle })),
       trial: this.#trials.get(name) ?? null,
       isHeld: returning.get(name)?.step === 'stopping',
-      isConfined: sandbox.bwrap !== null
+      isConfined: sandbox.bwrap !== null,
+      isKnown: adoptedVersion(core.log, name) !== undefined,
+      server: this.#serverView(name)
+    }
+  }
+
+  #serverView(name: string): ServerView | undefined {
+    const { core, options } = this.#init
+    const server = findServer(adoptedVersion(core.log, name)?.upgrade)
+    if (server === undefined) return undefined
+    const { serving = false, crashes = 0, reason = '' } = core.objects.get(name)?.record() ?? {}
+    return {
+      ports: (server.ports ?? []).map(([outer, inner]) => [outer, inner]),
+      addresses: options.portsAddresses,
+      memoryLimitMib: options.serverMemoryLimitMib,
+      isReady: serving,
+      hasCrashed: crashes > 0,
+      reason
     }
   }
 }

@@ -27,7 +27,8 @@ const aboutSchema = z.looseObject({
       /** Path of its data in the export. */
       data: z.string(),
       /** File of its unit; null: it is no program. */
-      unit: z.string().nullable()
+      unit: z.string().nullable(),
+      server: z.literal(true).optional()
     })
   )
 })

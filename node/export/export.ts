@@ -30,15 +30,17 @@ import { filesOf, STATE_FILE } from '../host/object-state.ts'
 import { packagesIn, removeTree } from '../host/state-files.ts'
 import type { Owner } from '../os/owner-rights.ts'
 import { installerOf, RECORD } from '../program/installation.ts'
+import type { PackedServer } from '../server/server-runtime.ts'
 import { writeEntries } from './entry-files.ts'
 import { type About, mark, writeAbout } from './export-files.ts'
 import { type HeldData, type HeldObject, readHeld } from './held-objects.ts'
-import { type PackedProgram, programIn } from './packed-program.ts'
-import { unitOf } from './service-unit.ts'
+import { type PackedProgram, programIn, serverIn } from './packed-program.ts'
+import { missingFiles } from './server-files.ts'
+import { serverUnitOf, unitOf } from './service-unit.ts'
 
 /** Passes while the objects serve: each finds less to copy than the one before, until that ends. */
 const MAX_PASSES = 5
-/** Copies of stores in the draft, which go when their entries are written. */
+/** Copies of stores and unpacked archives in the draft, which are removed when the export is complete. */
 const STORES = '.stores'
 
 export interface ExportInit {
@@ -60,6 +62,8 @@ export interface ExportedObject {
   port: number | null
   /** Of a class. */
   entries: number
+  /** Only for a server: the port that the peer held → the port that clients must use now. */
+  ports?: Record<number, number>
 }
 
 export interface Exported {
@@ -70,6 +74,7 @@ export interface Exported {
 interface Plan {
   held: HeldObject
   program: PackedProgram | undefined
+  server: PackedServer | undefined
   /** Its directory in the draft. */
   directory: string
   owner: Owner | undefined
@@ -101,6 +106,8 @@ export class Export {
       last = await this.#copy(plans)
       if (last.changedBytes >= changedBytes) break
     }
+    // Packages take long to copy, and do not change.
+    for (const plan of plans) await this.#completeServer(plan)
   }
 
   /** The peer has left, and its objects have ended: completes the copy. @throws Refusal */
@@ -125,7 +132,12 @@ export class Export {
     const notes = [...leftOut.map((path) => `${path} is no file, and was not copied`), ...unkept]
     const objects: ExportedObject[] = []
     for (const plan of plans) {
-      objects.push(await this.#write(plan, about, notes))
+      await this.#completeServer(plan)
+      objects.push(
+        plan.server === undefined
+          ? await this.#write(plan, about, held.group, notes)
+          : this.#writeServer(plan, about, held.group, notes)
+      )
       // Only the mode of the data directory kept other users from these files.
       chmodSync(plan.directory, 0o700)
     }
@@ -155,11 +167,14 @@ export class Export {
   #plansOf({ objects }: HeldData): Plan[] {
     return objects.map((held) => {
       const { className, directory: attempt, bundle, module } = held
-      const program = programIn(join(bundle, module))
+      const server = held.isServer ? serverIn(join(bundle, module)) : undefined
+      const program = held.isServer ? undefined : programIn(join(bundle, module))
       const directory = join(this.#draft, className)
       const owner = this.#ownerOf(held)
       const own = filesOf(attempt, spaceOf('current', 0))
       const pair = (from: string, to: string): Pair => ({ from, to, isOptional: true, ...(owner && { owner }) })
+      if (server !== undefined)
+        return { held, program, server, directory, owner, pairs: [{ ...pair(own, directory), isOptional: false }] }
       const packages = (program?.packed?.trees ?? []).map((tree) =>
         pair(join(packagesIn(attempt), 'files', tree), join(directory, tree))
       )
@@ -170,7 +185,7 @@ export class Export {
           : [pair(own, directory), ...packages]
       for (const name of [STATE_FILE, `${STATE_FILE}-wal`])
         pairs.push({ from: join(attempt, name), to: join(this.#draft, STORES, className, name), isOptional: true })
-      return { held, program, directory, owner, pairs }
+      return { held, program, server, directory, owner, pairs }
     })
   }
 
@@ -194,7 +209,35 @@ export class Export {
     return await mirror(pairs, { moves, keepsPackages: true, bases: [data, dirname(to)], copied: this.#copied })
   }
 
-  async #write(plan: Plan, about: About, notes: string[]): Promise<ExportedObject> {
+  async #completeServer({ held, server, directory, owner }: Plan): Promise<void> {
+    if (server === undefined) return
+    const pairs = await missingFiles(server, directory, join(this.#draft, STORES, `${held.className}.unpacked`))
+    await mirror(pairs, { bases: [this.#draft], ...(owner && { owner }) })
+  }
+
+  #writeServer({ held, server, directory, owner }: Plan, about: About, group: string, notes: string[]): ExportedObject {
+    const { object, className, version, attempt } = held
+    const { recipe } = server!
+    const home = join(this.#init.to, className)
+    rmSync(join(directory, RECORD), { force: true })
+    const init = {
+      name: className,
+      version,
+      peer: about.peer,
+      group,
+      directory: home,
+      state: home,
+      user: userOf(owner)
+    }
+    const unit = serverUnitOf(init, recipe)
+    writeFileSync(join(this.#draft, unit.file), unit.text)
+    notes.push(...unit.notes)
+    about.objects[object] = { class: className, version, attempt, data: className, unit: unit.file, server: true }
+    const path = join(this.#init.to, unit.file)
+    return { className, version, unit: path, port: unit.port, entries: 0, ports: recipe.ports }
+  }
+
+  async #write(plan: Plan, about: About, group: string, notes: string[]): Promise<ExportedObject> {
     const { held, program, directory, owner } = plan
     const { object, className, version, attempt } = held
     const written = this.#writeEntries(plan)
@@ -216,10 +259,10 @@ export class Export {
       path.replace(this.#draft, () => this.#init.to)
     )
     const unit = unitOf({
-      ...{ name: className, version, program: program.program, peer: about.peer },
+      ...{ name: className, version, program: program.program, peer: about.peer, group },
       directory: isService ? home! : join(home!, 'program'),
       state: join(home!, place!),
-      user: owner === undefined || owner.uid === 0 ? undefined : nameOf(owner),
+      user: userOf(owner),
       port: this.#init.ports(className, version)
     })
     writeFileSync(join(this.#draft, unit.file), unit.text)
@@ -278,7 +321,10 @@ function checkAway(data: string, before: HeldData, now: HeldData): void {
     throw new Refusal('Usage', `the peer of ${data} was returned to its fleet meanwhile`, { fix: 'repeat the command' })
 }
 
-function nameOf({ uid }: Owner): string {
+/** The name of the user of a unit; undefined for root, and if the export was not made by root. */
+function userOf(owner: Owner | undefined): string | undefined {
+  if (owner === undefined || owner.uid === 0) return undefined
+  const { uid } = owner
   try {
     return execFileSync('id', ['-un', '--', String(uid)], { encoding: 'utf8' }).trim()
   } catch {

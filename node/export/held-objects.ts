@@ -6,13 +6,12 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Refusal } from '../../src/errors.ts'
 import type { ObjectState } from '../../src/overlay/protocol/lifecycle.ts'
-import { entryKey } from '../../src/overlay/protocol/snapshot.ts'
 import type { Adoption } from '../../src/overlay/rollout/adoptions.ts'
 import { isAwayIn } from '../../src/overlay/rollout/departure.ts'
-import { parseEntry, parseStatement } from '../../src/trust/signed-metadata.ts'
-import type { Entry } from '../../src/upgrade/manifest.ts'
-import { type LineageVersion, Schema } from '../../src/upgrade/version-schema.ts'
+import { parseStatement } from '../../src/trust/signed-metadata.ts'
+import { findServer } from '../../src/upgrade/server.ts'
 import { copyStore } from '../backup/backup.ts'
+import { findStoredClass } from '../backup/stored-class.ts'
 import { withTemporaryDirectory } from '../os/temporary-directories.ts'
 
 export interface HeldObject {
@@ -27,11 +26,14 @@ export interface HeldObject {
   /** The unpacked bundle with its code, and the module of its class there. */
   bundle: string
   module: string
+  isServer: boolean
 }
 
 export interface HeldData {
   peer: string
   fleet: string
+  /** Empty if no roster has listed the peer. */
+  group: string
   /** The peer has left its fleet, and starts no object. */
   isAway: boolean
   /** Of its last process. It stays while the peer is away, and grows as soon as the peer takes part again. */
@@ -47,6 +49,7 @@ export async function readHeld(data: string): Promise<HeldData> {
     return {
       peer: String(snapshot.get('identity') ?? ''),
       fleet: String(snapshot.get('fleet') ?? ''),
+      group: groupIn(snapshot),
       isAway: isAwayIn(snapshot),
       incarnation: (snapshot.get('peer') as { incarnation: number } | undefined)?.incarnation ?? 0,
       isLeaving: isLeavingIn(snapshot),
@@ -75,39 +78,30 @@ function objectsIn(data: string, snapshot: ReadonlyMap<string, unknown>): HeldOb
       throw new Refusal('Usage', `the data of ${object} is on its way back to the service that had it`, {
         fix: `complete that first: upstart adopt ${object} --data ${data} --undo`
       })
-    const { className, upgrade, entry } = classOf(snapshot, object, current)
+    const stored = findStoredClass(snapshot, object, current)
+    if (stored === undefined) throw lacksEntry(object, current.version)
+    const { className, upgrade, entry } = stored
     found.push({
       ...{ object, className, version: current.version, attempt: current.attempt },
       directory: join(data, 'objects', object, String(current.attempt)),
       bundle: join(data, 'bundles', entry.manifest.bundle.sha256),
-      module: upgrade.object
+      module: upgrade.object,
+      isServer: findServer(upgrade) !== undefined
     })
   }
   return found
 }
 
-/** Of two branches of a fork the object runs one. So its class is found from its own entry back. */
-function classOf(
-  snapshot: ReadonlyMap<string, unknown>,
-  object: string,
-  { version, entry }: { version: number; entry: string }
-): LineageVersion {
-  const chain: Entry[] = []
-  const bytesOf = (hash: string, at: number) => snapshot.get(entryKey({ version: at, hash })) as Uint8Array | undefined
-  for (let [hash, at] = [entry, version]; at > 0; at--) {
-    const bytes = bytesOf(hash, at)
-    if (bytes === undefined) break
-    const { content } = parseEntry(bytes)
-    chain.unshift({ version: at, hash, parent: content.parent, manifest: content, bytes })
-    hash = content.parent
-  }
-  const found = chain.reduce((schema, one) => schema.after(one), new Schema()).at(object, version)
-  if (found !== undefined) return found
-  throw new Refusal(
-    'DamagedStore',
-    `the store does not have the upgrade that brought version ${version} of ${object}`,
-    {
-      fix: 'start the peer, which fetches it from its neighbours, or restore a backup'
-    }
-  )
+const lacksEntry = (object: string, version: number): Refusal =>
+  new Refusal('DamagedStore', `the store does not have the upgrade that brought version ${version} of ${object}`, {
+    fix: 'start the peer, which fetches it from its neighbours, or restore a backup'
+  })
+
+/** The store does not have the peer's settings, so its group is that of the newest roster that lists it. */
+function groupIn(snapshot: ReadonlyMap<string, unknown>): string {
+  const rosters = [...snapshot].flatMap(([key, bytes]) => {
+    const said = key.startsWith('statement/') ? parseStatement(bytes as Uint8Array).content : undefined
+    return said?.what === 'roster' && said.members.includes(String(snapshot.get('identity'))) ? [said] : []
+  })
+  return rosters.toSorted((a, b) => b.sequence - a.sequence)[0]?.group ?? ''
 }

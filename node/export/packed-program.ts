@@ -3,9 +3,12 @@
  * which is read without running the module.
  */
 import { readFileSync } from 'node:fs'
+import { dirname } from 'node:path'
 import { type ParseResult, parse } from '@babel/parser'
+import { Refusal } from '../../src/errors.ts'
 import { type ObjectProgram, objectProgramSchema } from '../../src/upgrade/program.ts'
 import type { PackedFiles } from '../program/installation.ts'
+import type { PackedServer } from '../server/server-runtime.ts'
 
 export interface PackedProgram {
   program: ObjectProgram
@@ -17,7 +20,7 @@ type Node = ParseResult['program']['body'][number] | { type: string }
 
 /** @param module path of a built module @returns undefined if its class is no program */
 export function programIn(module: string): PackedProgram | undefined {
-  const found = find(parse(readFileSync(module, 'utf8'), { sourceType: 'module' }).program)
+  const found = find(syntaxOf(module), programArguments)
   if (found === undefined) return undefined
   const [program, , installer] = found
   const packed = installer as PackedFiles | undefined
@@ -26,22 +29,37 @@ export function programIn(module: string): PackedProgram | undefined {
   return { program: { ...objectProgramSchema.parse(others), files }, packed }
 }
 
+/** @param module path of the built module of a server @throws Refusal if it has no recipe */
+export function serverIn(module: string): PackedServer {
+  const recipe = find(syntaxOf(module), (node) =>
+    node.type === 'ObjectExpression' ? (literal(node) as Partial<PackedServer>).recipe : undefined
+  )
+  if (recipe !== undefined) return { recipe, bundle: dirname(module) }
+  throw new Refusal('DamagedStore', `${module} does not describe a server`, { fix: 'restore a backup of the peer' })
+}
+
+const syntaxOf = (module: string): unknown => parse(readFileSync(module, 'utf8'), { sourceType: 'module' }).program
+
 /** The arguments of `objectOf`, whatever the bundler calls it: an object with a command, and the directory of the bundle. */
-function find(node: unknown): unknown[] | undefined {
+function programArguments(node: Node): unknown[] | undefined {
+  const { type, arguments: given } = node as { type: string; arguments?: Node[] }
+  if (type !== 'CallExpression' || given?.[0]?.type !== 'ObjectExpression' || given[1]?.type !== 'MemberExpression')
+    return undefined
+  const [program, directory, installer] = given.map(literal)
+  return Array.isArray((program as Partial<ObjectProgram>).command) ? [program, directory, installer] : undefined
+}
+
+/** The first result of `read` for a node of the syntax tree. */
+function find<Found>(node: unknown, read: (node: Node) => Found | undefined): Found | undefined {
   if (Array.isArray(node)) {
     for (const one of node) {
-      const found = find(one)
+      const found = find(one, read)
       if (found !== undefined) return found
     }
     return undefined
   }
   if (typeof node !== 'object' || node === null || !('type' in node)) return undefined
-  const { type, arguments: given } = node as { type: string; arguments?: Node[] }
-  if (type === 'CallExpression' && given?.[0]?.type === 'ObjectExpression' && given[1]?.type === 'MemberExpression') {
-    const [program, directory, installer] = given.map(literal)
-    if (Array.isArray((program as Partial<ObjectProgram>).command)) return [program, directory, installer]
-  }
-  return find(Object.values(node))
+  return read(node as Node) ?? find(Object.values(node), read)
 }
 
 /** The value of a literal. Of a call it is that of the first argument, and undefined for what is no literal. */

@@ -107,6 +107,10 @@ function otherPairs(
   scratch: string
 ): Pair[] | Refusal {
   const exported = join(from, one.class)
+  if (one.server === true)
+    return new Refusal('Usage', `${one.class} is a server, and its export belongs to another peer`, {
+      fix: `start ${one.unit}, then bring it in with "upstart init --server" and "upstart adopt"`
+    })
   if (one.unit !== null)
     return new Refusal('Usage', `${one.class} is a program, which this peer does not have`, {
       fix: `bring it in as a service: upstart init NAME --service ${exported}`

@@ -1,6 +1,7 @@
 /** On which ports of this host programs listen, and which do. A look at the system's table disturbs no client, unlike a trial to listen. */
 import { closeSync, existsSync, openSync, readdirSync, readFileSync, readlinkSync, readSync } from 'node:fs'
-import { createServer } from 'node:net'
+import { createServer, SocketAddress } from 'node:net'
+import { endianness } from 'node:os'
 import { join } from 'node:path'
 import { processIds, unlessUnreadable } from './processes.ts'
 
@@ -31,14 +32,37 @@ export interface Holder {
 export function holdersOf(port: number): Holder[] {
   const sockets = new Set(existsSync(TABLES[0]!) ? listenersOn(port).map((inode) => `socket:[${inode}]`) : [])
   if (sockets.size === 0) return []
-  const hasOne = (pid: number): boolean => {
-    const directory = `/proc/${pid}/fd`
-    const linkOf = (name: string) => unlessUnreadable(() => readlinkSync(join(directory, name))) ?? ''
-    return (unlessUnreadable(() => readdirSync(directory)) ?? []).some((name) => sockets.has(linkOf(name)))
-  }
   return processIds()
-    .filter(hasOne)
+    .filter((pid) => descriptorsOf(pid).some((target) => sockets.has(target)))
     .map((pid) => ({ pid, name: unlessUnreadable(() => readFileSync(`/proc/${pid}/comm`, 'utf8').trim()) ?? '?' }))
+}
+
+export interface ListeningAddress {
+  address: string
+  port: number
+}
+
+/** Where these processes listen, as far as this user may see them. Linux only. */
+export function addressesOf(pids: readonly number[]): ListeningAddress[] {
+  const open = new Set(pids.flatMap(descriptorsOf))
+  return listeners()
+    .filter(({ inode }) => open.has(`socket:[${inode}]`))
+    .map(({ local }) => ({ address: addressIn(local), port: portIn(local) }))
+}
+
+/** What the file descriptors of a process refer to. */
+function descriptorsOf(pid: number): string[] {
+  const directory = `/proc/${pid}/fd`
+  const names = unlessUnreadable(() => readdirSync(directory)) ?? []
+  return names.map((name) => unlessUnreadable(() => readlinkSync(join(directory, name))) ?? '')
+}
+
+/** The tables have addresses as hexadecimal words of four bytes, in the byte order of the host. */
+function addressIn(local: string): string {
+  const bytes = Buffer.from(local.split(':')[0]!, 'hex')
+  if (endianness() === 'LE') bytes.swap32()
+  if (bytes.length === 4) return bytes.join('.')
+  return new SocketAddress({ family: 'ipv6', address: bytes.toString('hex').match(/.{4}/g)!.join(':') }).address
 }
 
 /** How many clients are connected to this port. Linux only. */
@@ -54,14 +78,18 @@ export function connectionsOn(port: number): number {
 
 const portIn = (address: string): number => Number.parseInt(address.split(':')[1]!, 16)
 
-/** Inodes of the listening sockets. The system lists these before connections, of which there may be very many. */
-function listenersOn(port: number): string[] {
-  const found: string[] = []
+/** The inodes of the sockets that listen on a port. */
+const listenersOn = (port: number): string[] =>
+  listeners().flatMap(({ local, inode }) => (portIn(local) === port ? [inode] : []))
+
+/** The system lists listening sockets before connections, of which there may be very many. */
+function listeners(): { local: string; inode: string }[] {
+  const found: { local: string; inode: string }[] = []
   for (const table of TABLES)
     for (const line of linesOf(table)) {
       const [, local = '', , state, , , , , , inode = ''] = line.trim().split(/\s+/)
       if (state !== LISTENING) break
-      if (portIn(local) === port) found.push(inode)
+      found.push({ local, inode })
     }
   return found
 }

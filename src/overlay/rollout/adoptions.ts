@@ -3,6 +3,7 @@
  * installed when `upstart adopt` has copied that data, and stops for good when the service takes its data back.
  */
 import type { UpgradeLog } from '../../upgrade/log.ts'
+import { findDowngrade } from '../../upgrade/server.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
 import type { AdoptionOrder, Event } from '../protocol/events.ts'
 import type { ObjectState } from '../protocol/lifecycle.ts'
@@ -145,7 +146,7 @@ export class AdoptedClasses {
     if (object === undefined || object.state.current === null) return `${name} has no data here that could go back`
     const { current, phase, futures } = object.state
     const first = adoptedVersion(this.#log, object.state.object)
-    if (current.entry !== first?.entry.hash)
+    if (current.entry !== first?.entry.hash && !this.#isRolledBack(object.state, first))
       return `version ${current.version} of ${name} is committed here, and the service cannot read its data; only an upgrade that replaces it can undo this`
     if ('attempt' in phase)
       return `version ${phase.target} of ${name} is being installed; stop that first: upstart abort ${phase.target}`
@@ -154,6 +155,18 @@ export class AdoptedClasses {
     this.#set(name, { step: 'returned' })
     object.stop()
     return undefined
+  }
+
+  /** Whether a rollback has brought back the server that was adopted, whose data the service can read (SPEC X15). */
+  #isRolledBack({ object, current }: ObjectState, first: LineageVersion | undefined): boolean {
+    const { schema } = this.#log
+    let running = schema.at(object, current!.version)
+    if (running?.entry.hash !== current!.entry) return false
+    while (running !== undefined && running !== first) {
+      const to = findDowngrade(running.upgrade)
+      running = to === undefined || to >= running.version ? undefined : schema.at(object, to)
+    }
+    return running !== undefined
   }
 
   #set(name: string, adoption: Adoption): undefined {
