@@ -61,6 +61,8 @@ function configurationFor(directory: string, modules: readonly string[]): object
       ...(isInstalled || text.includes('"paths"')
         ? {}
         : { paths: Object.fromEntries([...ENTRY_FILES].map(([name, file]) => [name, [file]])) }),
+      // Without it the compiler takes the directory of this file for the root if the project has an "outDir".
+      rootDir: directories.at(-1),
       noEmit: true,
       incremental: false,
       composite: false,

@@ -48,6 +48,9 @@ describe('type errors', function () {
     assert.equal(found.unchecked, undefined)
     assert.equal(found.errors.length, 1, found.errors.join('\n'))
     assert.ok(found.errors[0]!.startsWith(`${hall}:8: Property 'gett' does not exist`), found.errors[0]!)
+    const options = { module: 'nodenext', outDir: 'dist', types: ['node'] }
+    await writeFile(join(directory, 'tsconfig.json'), JSON.stringify({ compilerOptions: options }))
+    assert.deepEqual(await typeErrors(join(directory, 'v1'), ['./hall.ts']), found)
     await writeFile(
       join(directory, 'tsconfig.json'),
       '{ "compilerOptions": { "target": "esnext", "types": ["nothing"] } }'
