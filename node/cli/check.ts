@@ -1,8 +1,9 @@
-/** `upstart check` (SPEC Q11) tests the code of an upgrade against its specification, `upstart dev` (SPEC C34) runs it. */
+/** `upstart check` (SPEC Q11, Q39) tests the code of an upgrade, and `upstart dev` (SPEC C34) runs it. */
 import { dirname } from 'node:path'
 import type { Command } from 'commander'
 import { Refusal } from '../../src/errors.ts'
 import type { Effort } from '../../src/spec/check.ts'
+import type { ChainEffort, ChainReport } from '../authoring/check/chain-check.ts'
 import type { CheckPlan } from '../authoring/check/check-input.ts'
 import type { ClassReport } from '../authoring/check/report.ts'
 import { type Answer, Exit, jsonLine, printable, type Terminal, withAction } from './command-output.ts'
@@ -16,7 +17,26 @@ interface CheckOptions {
   suggest?: boolean
   html?: string
   replay?: string
+  strict?: boolean
+  retired?: number | undefined
 }
+
+export const STRICT_OPTION = [
+  '--strict',
+  'also fail if callers can notice a change that upgrade.ts does not list under "changes"'
+] as const
+export const RETIRED_OPTION = [
+  '--retired <version>',
+  'the fleet has retired this version and all older ones, so they are not called'
+] as const
+
+/** Histories of the check that needs no specification. Each is played on three or four peers. */
+const CHAIN_HISTORIES: Readonly<Record<string, number>> = { short: 80, normal: 600, long: 10_000 }
+
+export const chainEffort = (effort: string, seed: number): ChainEffort => ({
+  histories: CHAIN_HISTORIES[effort]!,
+  seed
+})
 
 /**
  * Calls in exhaustive histories, random histories and the steps of the longest of them, and random histories in processes that are
@@ -37,7 +57,7 @@ export interface Checked {
 
 export async function checkSource(
   source: string,
-  { parent = [], effort, steps, seed, suggest = false }: CheckOptions,
+  { parent = [], effort, steps, seed, suggest = false, retired }: CheckOptions,
   progress: (text: string, share: number) => void
 ): Promise<Checked> {
   const found = EFFORTS[effort]
@@ -48,16 +68,21 @@ export async function checkSource(
   const { withPlan, runChecks, keptBeside } = await loadChecks()
   const histories = await keptBeside(source)
   const known = await histories.all()
-  return await withPlan(source, parent, async (plan) => {
-    const work = {
-      ...plan,
-      effort: { ...found, ...(steps === undefined ? {} : { steps }), seed: Number(seed) },
-      suggest,
-      known
-    }
-    const reports = await runChecks(work, progress)
-    return { plan, reports, kept: await histories.update(reports, known) }
-  })
+  return await withPlan(
+    source,
+    parent,
+    async (plan) => {
+      const work = {
+        ...plan,
+        effort: { ...found, ...(steps === undefined ? {} : { steps }), seed: Number(seed) },
+        suggest,
+        known
+      }
+      const reports = await runChecks(work, progress)
+      return { plan, reports, kept: await histories.update(reports, known) }
+    },
+    retired
+  )
 }
 
 const MAX_STEPS = 100_000
@@ -96,53 +121,97 @@ export async function checkWayBack(
   return reports ?? []
 }
 
+/** Packs the upgrade with its rollback in a temporary directory, and tests that it is invisible. @returns why `pack` refuses it, if it does */
+async function checkPacked(
+  source: string,
+  { parent = [], retired, effort, seed }: CheckOptions,
+  progress: (text: string, share: number) => void
+): Promise<ChainReport[] | Refusal> {
+  const { checkChains } = await import('../authoring/check/chain-check.ts')
+  const { withTrialPack } = await import('../authoring/check/trial-pack.ts')
+  return await withTrialPack(source, parent, retired, (finished) =>
+    checkChains({ ...finished, parents: parent, retired: retired ?? 0 }, chainEffort(effort, Number(seed)), progress)
+  )
+}
+
+/** What `check` says about the packed upgrade. `verdict` is undefined if the specifications have the last word. */
+async function chainOutcome(packed: ChainReport[] | Refusal, there: readonly ClassReport[], isStrict: boolean) {
+  const { chainLines, failuresOf, verdictText } = await import('../authoring/check/chain-text.ts')
+  const specified = (name: string) => there.some((one) => one.becomes === name && one.check !== null)
+  if (packed instanceof Refusal) {
+    const names = there.map((one) => one.becomes)
+    const isSpecified = names.length > 0 && names.every(specified)
+    return {
+      chains: [],
+      lines: [`not checked: the packed upgrade and its rollback, because "upstart pack" refuses it: ${packed.message}`],
+      wrong: isStrict || packed.code === 'CheckFailed' ? names : [],
+      verdict: isSpecified ? undefined : 'inconclusive: no responses were compared'
+    }
+  }
+  const wrong = packed.filter((one) => failuresOf(one, isStrict).length > 0).map((one) => one.className)
+  return { chains: packed, lines: packed.flatMap(chainLines), wrong, verdict: verdictText(packed, specified) }
+}
+
 async function checkCommand(source: string, options: CheckOptions, terminal: Terminal): Promise<Answer> {
   if (options.replay !== undefined) return await replayCommand(source, options, options.replay)
   const progress = (text: string, share: number) => terminal.progress?.(text, share)
   const { plan, reports: there, kept } = await checkSource(source, options, progress)
   const back = await checkWayBack(source, options, progress)
   const reports = [...there, ...back]
-  const parents = (options.parent ?? []).map((path) => ` --parent ${path}`).join('')
+  const retired = options.retired === undefined ? '' : ` --retired ${options.retired}`
+  const parents = (options.parent ?? []).map((path) => ` --parent ${path}`).join('') + retired
   const again = `upstart check ${source}${parents} --effort ${options.effort} --seed ${options.seed}`
   // Of the way back a history can be played only beside the upgrade file that it leads back from.
   const replayOf = (one: ClassReport) =>
     there.includes(one) && kept.has(one.becomes) ? `${again} --replay ${kept.get(one.becomes)}` : again
-  const wrong = reports.filter(isWrong)
+  const packed = await chainOutcome(await checkPacked(source, options, progress), there, options.strict === true)
+  const wrong = [...new Set([...reports.filter(isWrong).map((one) => one.becomes), ...packed.wrong])]
   const added = plan.added.map((name) => `${name} is new in version ${plan.version}: nothing to compare it with`)
   const [{ reportPage }, { reportText, extentText }] = await Promise.all([
     import('../authoring/check/html.ts'),
     import('../authoring/check/text.ts')
   ])
-  if (options.html !== undefined)
-    await writeWhole(options.html, new TextEncoder().encode(reportPage(reports, plan, again)))
   const extent = extentText(reports)
   const verdict =
     wrong.length === 0
-      ? `${extent === null ? '' : `${extent}: `}nothing wrong was found`
-      : `wrong: ${wrong.map((one) => one.becomes).join(', ')}`
+      ? (packed.verdict ?? `${extent === null ? '' : `${extent}: `}nothing wrong was found`)
+      : `wrong: ${wrong.join(', ')}`
+  if (options.html !== undefined) {
+    const page = reportPage(reports, plan, again, { ok: wrong.length === 0, verdict, lines: packed.lines })
+    await writeWhole(options.html, new TextEncoder().encode(page))
+  }
   return {
     json: withJsonOnly({
       version: plan.version,
       ok: wrong.length === 0,
       classes: there,
       added: plan.added,
-      undo: back
+      undo: back,
+      chains: packed.chains,
+      verdict
     }),
-    text: [...reports.map((one) => `${reportText(one, replayOf(one))}\n`), ...added, verdict].join('\n'),
+    text: [...reports.map((one) => `${reportText(one, replayOf(one))}\n`), ...packed.lines, ...added, verdict].join(
+      '\n'
+    ),
     failed: wrong.length > 0
   }
 }
 
-async function replayCommand(source: string, { parent = [] }: CheckOptions, id: string): Promise<Answer> {
+async function replayCommand(source: string, { parent = [], retired }: CheckOptions, id: string): Promise<Answer> {
   const { withPlan, replay, keptBeside } = await loadChecks()
   const { replayText } = await import('../authoring/check/text.ts')
   const kept = await (await keptBeside(source)).one(id)
-  return await withPlan(source, parent, async (plan) => {
-    const played = await replay({ ...plan, replay: kept })
-    const versions = plan.classes.find((one) => one.new.className === kept.className)!
-    const failed = played.violates !== null
-    return { json: withJsonOnly(played), text: replayText(played, versions), failed }
-  })
+  return await withPlan(
+    source,
+    parent,
+    async (plan) => {
+      const played = await replay({ ...plan, replay: kept })
+      const versions = plan.classes.find((one) => one.new.className === kept.className)!
+      const failed = played.violates !== null
+      return { json: withJsonOnly(played), text: replayText(played, versions), failed }
+    },
+    retired
+  )
 }
 
 /** Arguments may be values that JSON does not have: these become texts. */
@@ -226,7 +295,9 @@ export function checkCommands(program: Command, terminal: Terminal): void {
   withAction<CheckOptions>(
     program
       .command('check')
-      .description('test the code of an upgrade against its specification, with calls at both versions in every order')
+      .description(
+        'test that callers do not notice an upgrade or its rollback, and test the code against its specification if it has one'
+      )
       .argument('<source>', 'directory of upgrade.ts, or the file itself')
       .option('--parent <file>', 'upgrade file of an earlier version, which has the old code (repeatable)', collect)
       .option('--effort <effort>', 'short (3 s), normal (10 s) or long (minutes)', 'normal')
@@ -236,6 +307,8 @@ export function checkCommands(program: Command, terminal: Terminal): void {
         wholeNumber
       )
       .option('--seed <n>', 'seed of the random histories', '1')
+      .option(...STRICT_OPTION)
+      .option(...RETIRED_OPTION, wholeNumber)
       .option('--suggest', 'for each violation, search for the smallest refusal or interceptor that prevents it')
       .option('--replay <id>', 'replay one history that failed, and show each step')
       .option('--html <file>', 'also write a report as a web page'),

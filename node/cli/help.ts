@@ -42,6 +42,9 @@ export const STATEMENT_ANSWER: Entry['answer'] = {
   'signatures?': signatures,
   'notes?': notes
 }
+const chains =
+  'for each changed class, the check without a specification: `findings` (`severity`, `text`, `history`), the number of responses `compared`, `methods` (with a `gap` if one was not exercised), and other `gaps`'
+
 const statement = (summary: string, examples: Entry['examples'], more: Entry['answer'] = {}): Entry => ({
   summary,
   examples,
@@ -164,7 +167,8 @@ const WRITE: Record<string, Entry> = {
     summary: 'make an upgrade file of sources',
     examples: {
       'pack shop/v1 --sign alice -o v1.upgrade': 'the first version',
-      'pack shop/v2 --parent v1.upgrade --sign alice --sign bob': 'the next version, with two signatures'
+      'pack shop/v2 --parent v1.upgrade --sign alice --sign bob': 'the next version, with two signatures',
+      'pack shop/v2 --parent v1.upgrade --strict': 'refuse every change that callers notice, unless it is declared'
     },
     answer: {
       path,
@@ -175,7 +179,8 @@ const WRITE: Record<string, Entry> = {
       bundle: '`length`, number of `pieces`, `sha256`',
       contents: 'for each file: `path`, `bytes`, of these your own `sources`, and `packages` (name → bytes)',
       signatures,
-      checked: 'extent of the short check, or null',
+      checked: 'extent of the short check against specifications, or null',
+      chains,
       hints: 'doubts of the short check',
       warnings: '',
       typeErrors: 'what the compiler of your project reports; null if types were not checked',
@@ -198,15 +203,18 @@ const WRITE: Record<string, Entry> = {
     }
   },
   check: {
-    summary: 'test code against its specification',
+    summary: 'test that callers do not notice an upgrade',
     examples: {
       'check shop/v2 --parent v1.upgrade': 'takes about ten seconds',
+      'check shop/v2 --parent v1.upgrade --strict': 'for CI: also fails for a change that is not declared',
       'check shop/v2 --parent v1.upgrade --effort long --html report.html': 'takes minutes, and writes a web page',
       'check shop/v2 --parent v1.upgrade --replay 5eb76580': 'replays the history that failed, step by step'
     },
     answer: {
       version,
-      ok: 'whether there is no violation',
+      ok: 'whether the check passed',
+      verdict: 'the last line of the report, which says what the result rests on',
+      chains,
       classes: '`matrix` of methods, `differences`, `check` (passes, and the shortest history with a violation)',
       added: 'new classes',
       undo: 'as `classes`, for the rollback in the upgrade'
@@ -248,7 +256,8 @@ const WRITE: Record<string, Entry> = {
       hash,
       present: signatures,
       threshold,
-      'needs?': 'for a root: `present` and `threshold`, by the old keys and by the new ones'
+      'needs?': 'for a root: `present` and `threshold`, by the old keys and by the new ones',
+      'notes?': notes
     }
   },
   undo: {
@@ -264,7 +273,8 @@ const WRITE: Record<string, Entry> = {
       replaces: 'the version that it undoes',
       classes: '`from` and `to`',
       injected: 'false: signatures are missing',
-      answer
+      answer,
+      'notes?': notes
     }
   },
   fetch: {
@@ -292,6 +302,19 @@ const ROLL_OUT: Record<string, Entry> = {
   approve: statement('approve a waiting upgrade', {
     'approve 2 --sign operator': 'version 2, whose schedule contains manual()'
   }),
+  finish: statement(
+    'finish the upgrade of a server',
+    {
+      'finish --sign operator --wait': 'give up the rollback, and wait until every member has run its "finish" hook'
+    },
+    {
+      version,
+      'outcome?': 'with `--wait`: `done`, `waits for you` or `time is over`',
+      'done?': 'number of members that have run the hook',
+      'of?': 'number of members',
+      'reason?': ''
+    }
+  ),
   pause: statement('keep peers from beginning upgrades', {
     'pause --sign operator --note "sale until Monday"': 'all upgrades on all peers',
     'pause 2 --label region=eu --expires 2h --sign operator': 'version 2, in one region, for two hours'
@@ -357,6 +380,7 @@ const MEMBERS: Record<string, Entry> = {
       class: '',
       peer,
       state: '`adopted`, `returned` (the service has its data), `planned` or `empty`',
+      'server?': 'for a server: whether it is `ready`, and the `reason` if it is not',
       'pauseMs?': 'time without service',
       'bytes?': '',
       'changedBytes?': 'copied during this time',

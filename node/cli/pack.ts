@@ -5,11 +5,13 @@ import { attempt, Refusal } from '../../src/errors.ts'
 import { blindSpots, namedPeers } from '../../src/schedule/limits-of-schedules.ts'
 import type { Envelope } from '../../src/trust/signed-metadata.ts'
 import type { Manifest } from '../../src/upgrade/manifest.ts'
+import type { ChainReport } from '../authoring/check/chain-check.ts'
 import type { BuiltFile } from '../authoring/pack/build.ts'
+import type { FinishedUpgrade, Packed } from '../authoring/pack/pack.ts'
 import type { TypeReport } from '../authoring/types/type-errors.ts'
 import { openUpgradeFile } from '../bundles/upgrade-file.ts'
 import { sayBytes, table } from '../os/text-layout.ts'
-import { checkSource, checkWayBack, isFailing } from './check.ts'
+import { chainEffort, checkSource, checkWayBack, isFailing, RETIRED_OPTION, STRICT_OPTION } from './check.ts'
 import { type Answer, type Terminal, withAction } from './command-output.ts'
 import {
   collect,
@@ -19,6 +21,7 @@ import {
   readTrust,
   requiredRootOption,
   type SigningOptions,
+  wholeNumber,
   withSigning
 } from './options.ts'
 
@@ -27,6 +30,8 @@ interface PackOptions extends SigningOptions {
   parent?: string[]
   rival?: string[]
   check: boolean
+  strict?: boolean
+  retired?: number
   undo: boolean
   expires: string
   out?: string
@@ -41,13 +46,13 @@ async function readEntry(path: string): Promise<Envelope<Manifest>> {
 /** Runs the short check (SPEC Q12). @returns what it ran, and its hints; undefined without specifications @throws Refusal CheckFailed */
 async function checkBeforePacking(
   source: string,
-  parents: readonly string[],
+  { parent: parents = [], retired }: PackOptions,
   terminal: Terminal
 ): Promise<{ checked: Manifest['checked']; hints: string[] } | undefined> {
   const { findUpgrade, readDefinition } = await import('../authoring/pack/pack.ts')
   const definition = await readDefinition(await findUpgrade(source))
   if (definition.classes.every((one) => one.from === null || one.spec === null)) return undefined
-  const options = { parent: [...parents], effort: 'short', seed: '1' }
+  const options = { parent: [...parents], effort: 'short', seed: '1', retired }
   const { reports } = await checkSource(source, options, (text, share) => terminal.progress?.(text, share))
   const { breachLines, historyText, hintLines } = await import('../authoring/check/text.ts')
   const back = reports.some(isFailing)
@@ -68,6 +73,27 @@ async function checkBeforePacking(
     one.check === null ? [] : [...breachLines(one.check, one), ...hintLines(one.check)]
   )
   return { checked: { classes, histories: sum('histories'), calls: sum('calls'), seed: Number(options.seed) }, hints }
+}
+
+/** Tests that the upgrade is invisible (SPEC Q39). @throws Refusal CheckFailed with the shortest history of the worst finding */
+async function checkChainsOf(
+  finished: FinishedUpgrade,
+  options: PackOptions,
+  terminal: Terminal
+): Promise<ChainReport[]> {
+  const { checkChains } = await import('../authoring/check/chain-check.ts')
+  const { failuresOf, findingLines } = await import('../authoring/check/chain-text.ts')
+  const input = { ...finished, parents: options.parent ?? [], retired: options.retired ?? 0 }
+  const reports = await checkChains(input, chainEffort('short', 1), (text, share) => terminal.progress?.(text, share))
+  const failures = reports.flatMap((report) =>
+    failuresOf(report, options.strict === true).map((finding) => ({ report, finding }))
+  )
+  if (failures.length === 0) return reports
+  const isBroken = failures.some(({ finding }) => finding.severity === 'broken')
+  const lines = failures.flatMap(({ report, finding }) => findingLines(report, finding))
+  const problem = isBroken ? 'the upgrade is broken' : 'callers can notice the upgrade, and you gave --strict'
+  const skip = isBroken ? 'To pack it without any check, give --no-check.' : 'Without --strict it is packed.'
+  throw new Refusal('CheckFailed', [`${problem}, so no file was written`, ...lines, skip].join('\n'))
 }
 
 /** The largest files of a bundle are listed, and the largest packages in each. */
@@ -122,18 +148,25 @@ async function checkTypes(source: string, isAsked: boolean): Promise<TypeReport>
 }
 
 async function packCommand(source: string, options: PackOptions, terminal: Terminal): Promise<Answer> {
+  if (options.strict === true && !options.check)
+    throw new Refusal('Usage', '--strict needs the check that --no-check skips', { fix: 'give only one of them' })
   const trust = await readTrust(options.root)
   const parents = await Promise.all((options.parent ?? []).map(readEntry))
   parents.sort((a, b) => a.content.version - b.content.version)
   const version = (parents.at(-1)?.content.version ?? 0) + 1
   const signers = await readSigners(options)
   const { checked, hints = [] } =
-    (options.check ? await checkBeforePacking(source, options.parent ?? [], terminal) : undefined) ?? {}
+    (options.check ? await checkBeforePacking(source, options, terminal) : undefined) ?? {}
   // Loads the compiler, which other commands do without.
   const { pack, packWithWayBack } = await import('../authoring/pack/way-back.ts')
+  const chains: ChainReport[] = []
+  const verify = async (finished: FinishedUpgrade) =>
+    void chains.push(...(await checkChainsOf(finished, options, terminal)))
   const packed = await (options.undo ? packWithWayBack : pack)({
     source,
     checked,
+    retired: options.retired,
+    ...(options.check && { verify }),
     fleet: trust.fleet,
     parents,
     files: [...(options.parent ?? []), ...(options.rival ?? [])],
@@ -142,12 +175,33 @@ async function packCommand(source: string, options: PackOptions, terminal: Termi
     out: options.out ?? `v${version}.upgrade`,
     signers
   })
-  const { path, hash, manifest, contents } = packed
-  const entry = await readEntry(path)
+  const entry = await readEntry(packed.path)
   const signatures = attempt(() => trust.signatures('targets', entry))
+  const { path } = packed
   const useless =
     signatures instanceof Refusal ? [`no peer takes ${path}: ${signatures.message}; then pack it again`] : []
-  const warnings = [...packed.warnings, ...useless]
+  const { editedSources } = await import('../authoring/pack/edited-sources.ts')
+  const edited = options.check ? await editedSources(source, packed.manifest, options.parent ?? []) : []
+  const warnings = [...packed.warnings, ...edited, ...useless]
+  const types = await checkTypes(source, options.check)
+  return await answerOf({ ...packed, warnings }, { hints, chains, types }, signers.length, options)
+}
+
+interface Checks {
+  hints: string[]
+  chains: ChainReport[]
+  types: TypeReport
+}
+
+async function answerOf(
+  packed: Packed,
+  { hints, chains, types }: Checks,
+  signatures: number,
+  options: PackOptions
+): Promise<Answer> {
+  const { chainLines } = await import('../authoring/check/chain-text.ts')
+  const { path, hash, manifest, contents, warnings } = packed
+  const { checked } = manifest
   const { length, pieces, sha256 } = manifest.bundle
   const classes = manifest.classes.map(({ from, to }) =>
     from === null ? `${to} (new)` : from === to ? to : `${from} → ${to}`
@@ -160,15 +214,15 @@ async function packCommand(source: string, options: PackOptions, terminal: Termi
       `checked: ${checked.classes.join(', ')}, ${checked.histories} histories, ${checked.calls} calls, nothing wrong`,
       ...hints
     )
-  lines.push(contentsText(contents))
+  lines.push(...chains.flatMap(chainLines), contentsText(contents))
   for (const warning of warnings) lines.push(`note: ${warning}`)
-  const { errors: typeErrors, unchecked } = await checkTypes(source, options.check)
+  const { errors: typeErrors, unchecked } = types
   for (const text of typeErrors.slice(0, SHOWN_TYPE_ERRORS)) lines.push(`type error: ${text}`)
   if (typeErrors.length > SHOWN_TYPE_ERRORS) lines.push(`and ${typeErrors.length - SHOWN_TYPE_ERRORS} more type errors`)
   if (unchecked !== undefined && options.check) lines.push(`types were not checked: ${unchecked}`)
   const schedules = scheduleNotes(manifest)
   for (const text of schedules) lines.push(`schedule: ${text}`)
-  if (signers.length === 0) lines.push(`next: upstart sign ${path} --key KEYFILE`)
+  if (signatures === 0) lines.push(`next: upstart sign ${path} --key KEYFILE`)
   return {
     json: {
       path,
@@ -178,8 +232,9 @@ async function packCommand(source: string, options: PackOptions, terminal: Termi
       classes: manifest.classes.map(({ from, to }) => ({ from, to })),
       bundle: { length, pieces: pieces.length, sha256 },
       contents,
-      signatures: signers.length,
+      signatures,
       checked: checked ?? null,
+      chains,
       warnings,
       typeErrors: unchecked === undefined ? typeErrors : null,
       schedules,
@@ -203,7 +258,12 @@ export function packCommands(program: Command, terminal: Terminal): void {
           collect
         )
         .option('--rival <file>', 'upgrade file of the other branch of a fork, which this upgrade replaces', collect)
-        .option('--no-check', 'skip the check of types, and the short check of the code against its specification')
+        .option(
+          '--no-check',
+          'skip the checks: of types, that callers do not notice the upgrade, and against the specification'
+        )
+        .option(...STRICT_OPTION)
+        .option(...RETIRED_OPTION, wholeNumber)
         .option('--no-undo', 'leave out the rollback for "upstart undo", which about doubles the bundle')
         .option('--expires <time>', 'last time at which it can be injected: a duration or a time', '30d')
         .addOption(outOption('upgrade file to write (default: vN.upgrade)'))

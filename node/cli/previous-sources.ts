@@ -13,6 +13,7 @@ import type { ClassUpgrade } from '../../src/upgrade/manifest.ts'
 import { filesOf, type TransformProgram } from '../../src/upgrade/program.ts'
 import { asCalled } from '../../src/versions/form-methods.ts'
 import { formBaseOf } from '../authoring/pack/form-scaffold.ts'
+import { hasRealModel } from '../authoring/pack/real-models.ts'
 import {
   declarationFile,
   fileNameOf,
@@ -43,10 +44,7 @@ export async function runningOf(running: RunningClass, service: string, shipped:
   const name = upgrade.to
   const source = upgrade.object.replace(/\.js$/, '.ts')
   const earlier = `v${version}`
-  const modelFile = join(service, earlier, 'models.ts')
-  const hasModel =
-    existsSync(modelFile) &&
-    new RegExp(`^export (const|\\{[^}]*\\b) ?${name}\\b`, 'm').test(await readFile(modelFile, 'utf8'))
+  const hasModel = await hasRealModel(join(service, earlier), upgrade)
   const ways = await waysOf(running, service, shipped)
   const { access, needs } = upgrade
   const hosts = hostsOf(upgrade)

@@ -21,8 +21,10 @@ import { traced } from './trace.ts'
 /** Directories for code that keeps files. Each upgrade has its own, by the number of upgrades before it. */
 export interface NodeFiles {
   directory(upgrades: number, space: string): string
-  /** Copies what the upgrade before has in a space. */
-  carry(upgrades: number, space: string): void
+  /** Copies what an earlier upgrade has in a space. @param from @default the upgrade before */
+  carry(upgrades: number, space: string, from?: number): void
+  /** Whether a space has files. @default it has none */
+  has?(upgrades: number, space: string): boolean
 }
 
 export interface MemorySurroundings {
@@ -177,6 +179,16 @@ export class MemoryNode implements Subject {
     this.#futures += 1
   }
 
+  /** Stops the object in good order, and starts it again after this many upgrades. All but the last of them are skipped (SPEC R5). */
+  async advance(upgrades: number): Promise<void> {
+    await this.#chain.drain()
+    await this.#chain.stop()
+    if (upgrades > 0) this.#store = await this.#transformed(undefined, upgrades)
+    this.#upgrades += upgrades
+    this.#futures = Math.max(0, this.#futures - upgrades)
+    await this.#start()
+  }
+
   async upgrade(interruptedAfter?: number): Promise<void> {
     this.#tick()
     await this.#chain.drain()
@@ -230,46 +242,54 @@ export class MemoryNode implements Subject {
   }
 
   /** Runs the TF on a copy of the state, so that it can run again. */
-  async #transformed(wrote?: () => void): Promise<MemoryStore> {
-    const { transform, from, to } = this.#codes[this.#upgrades]!
+  async #transformed(wrote?: () => void, upgrades = 1): Promise<MemoryStore> {
+    const [before, after, from] = [this.#upgrades, this.#upgrades + upgrades, this.current]
+    const { to, ways, transform: direct } = this.#codes[after - 1]!
+    const transform = upgrades === 1 ? direct : ways!.get(from)!
+    const skipped = this.#codes.slice(before, after - 1).map((code) => code.to)
     const old = this.#store.copy()
     const { files, outside } = this.#around
-    const after = this.#upgrades + 1
     const linkState = (upgrades: number, space: string, state: KeyValueStore): LinkState =>
       files === undefined
         ? withoutDirectory(state, this.#needsFiles)
         : { state, directory: files.directory(upgrades, space) }
-    const [object, future, past] = ['object', simulationSpace(to), simulationSpace(from)] as const
     // The TF may write to the copy, too.
     old.begin()
     const fresh = new MemoryStore()
     fresh.begin()
     const [kept, marks] = [new QuarantineMarks(old.space(CHAIN_SPACE)), new QuarantineMarks(fresh.space(CHAIN_SPACE))]
     for (const version of kept.started()) {
-      if (version === to) continue
+      if (version === to || skipped.includes(version)) continue
       fresh.adopt(old, simulationSpace(version))
-      files?.carry(after, simulationSpace(version))
+      files?.carry(after, simulationSpace(version), before)
       marks.start(version)
     }
     if (transform === null) {
       fresh.adopt(old, 'object')
-      files?.carry(after, 'object')
+      files?.carry(after, 'object', before)
     } else {
+      const read = (space: string) => linkState(before, space, old.space(space))
+      const written = (space: string) => linkState(after, space, watched(fresh.space(space), wrote))
+      const futureOf = (version: number) => (kept.isStarted(version) ? read(simulationSpace(version)) : null)
       const context: TransformContext = {
         from,
         to,
         peer: outside?.peer ?? PEER,
         group: outside?.group ?? null,
-        old: linkState(this.#upgrades, object, old.space(object)),
-        future: kept.isStarted(to) ? linkState(this.#upgrades, future, old.space(future)) : null,
-        new: linkState(after, object, watched(fresh.space(object), wrote)),
-        past: linkState(after, past, watched(fresh.space(past), wrote)),
-        skipped: [],
+        old: read('object'),
+        future: futureOf(to),
+        new: written('object'),
+        past: written(simulationSpace(from)),
+        skipped: skipped.map((version) => ({
+          version,
+          future: futureOf(version),
+          past: written(simulationSpace(version))
+        })),
         progress: () => undefined,
         log: (message, fields = {}) => outside?.log?.(message, fields)
       }
       await this.#inMemory(async () => await transform(context))
-      marks.start(from)
+      for (const version of [from, ...skipped]) marks.start(version)
     }
     fresh.commit()
     return fresh
@@ -325,9 +345,9 @@ export class MemoryNode implements Subject {
     role: LinkRole,
     version: number,
     className: string,
-    code: Pick<LinkInit, 'interface' | 'intercepts' | 'construct'>
+    code: Pick<LinkInit, 'interface' | 'intercepts' | 'construct' | 'sameAs'>
   ): LinkInit {
-    const { interface: declared, intercepts, construct } = code
+    const { interface: declared, intercepts, construct, sameAs = [] } = code
     const { files, trace } = this.#around
     const space = spaceOf(role, version)
     const title = `${className}@${version}`
@@ -341,6 +361,8 @@ export class MemoryNode implements Subject {
       role,
       interface: declared,
       intercepts,
+      sameAs,
+      hasFiles: () => files?.has?.(this.#upgrades, space) === true,
       directory: files?.directory(this.#upgrades, space) ?? space,
       construct:
         construct === null ? null : withHooks((context) => construct(surrounded(context)), declared, this.#hooks)

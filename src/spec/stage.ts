@@ -7,17 +7,25 @@ import type { HostedObject, TransformFunction, Value } from '../versions/author-
 
 type Construct = (context: any) => HostedObject
 
-export type CheckedSimulation = Pick<Simulation, 'interface' | 'intercepts' | 'effects'> & { construct: Construct }
+interface LinkCode {
+  construct: Construct
+  /** Earlier versions that are the same release. @default none */
+  sameAs?: readonly number[]
+}
+
+export type CheckedSimulation = Pick<Simulation, 'interface' | 'intercepts' | 'effects'> & LinkCode
 
 /** The code of one class upgrade, as in the bundle. */
 export interface CheckedCode {
   from: number
   to: number
-  old: { className: string; interface: Interface; construct: Construct }
-  new: { className: string; interface: Interface; construct: Construct }
+  old: { className: string; interface: Interface } & LinkCode
+  new: { className: string; interface: Interface } & LinkCode
   future: CheckedSimulation | null
   past: CheckedSimulation | 'subtype' | null
   transform: TransformFunction | null
+  /** Version → the TF of a peer that runs it and skips the replaced versions after it. @default none */
+  ways?: ReadonlyMap<number, TransformFunction | null>
 }
 
 /** The code uses files, so that it needs a stage with a disk. */

@@ -47,21 +47,27 @@ export interface CheckPlan {
 export async function withPlan<Result>(
   source: string,
   parents: readonly string[],
-  use: (plan: CheckPlan) => Promise<Result>
+  use: (plan: CheckPlan) => Promise<Result>,
+  retired = 0
 ): Promise<Result> {
   return await withTemporaryDirectory(join(tmpdir(), 'upstart-check-'), async (directory) =>
-    use(await planOf(source, parents, directory))
+    use(await planOf(source, parents, directory, retired))
   )
 }
 
-async function planOf(source: string, parents: readonly string[], directory: string): Promise<CheckPlan> {
+async function planOf(
+  source: string,
+  parents: readonly string[],
+  directory: string,
+  retired: number
+): Promise<CheckPlan> {
   const upgrade = await findUpgrade(source)
   const definition = await readDefinition(upgrade)
   const old = new Map<string, OldObject>()
   for (const { from } of definition.classes)
     if (from !== null) old.set(from, await oldObject(from, definition.version, parents, directory))
   const next = join(directory, 'next')
-  const built = await buildNew(definition, dirname(upgrade), next, old, parents)
+  const built = await buildNew(definition, dirname(upgrade), next, old, parents, retired)
   const classes = built.classes.flatMap((one, at) =>
     one.from === null ? [] : [classPlan(one, built.upgrades[at]!, definition.version, old.get(one.from)!, next)]
   )
@@ -74,12 +80,13 @@ async function buildNew(
   source: string,
   directory: string,
   old: ReadonlyMap<string, OldObject>,
-  parents: readonly string[]
+  parents: readonly string[],
+  retired: number
 ): Promise<{ classes: readonly ClassDefinition[]; upgrades: ClassUpgrade[] }> {
   // A check covers only the step from the version before.
   const steps = { ...definition, classes: definition.classes.map((one) => ({ ...one, ways: [] })) }
   const before = new Map([...old].map(([name, { inForce }]) => [name, inForce]))
-  const { classes, declared, modules } = await buildUpgrade(steps, source, before, parents)
+  const { classes, declared, modules } = await buildUpgrade(steps, source, before, parents, retired)
   const upgrades = classes.map((one) => classUpgrade(one, declared, before, []))
   const specs = classes.flatMap((one) => (one.spec === null ? [] : [one.spec]))
   for (const [path, bytes] of specs.length === 0 ? [] : await buildModules(source, specs, 'linked'))

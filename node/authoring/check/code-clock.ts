@@ -136,6 +136,18 @@ function note(key: unknown, ms: unknown, timer: Pick<Timer, 'isInterval' | 'run'
 
 type Callback = (...args: unknown[]) => void
 
+/** The longest delay of a timer of node. */
+const NEVER_MS = 2 ** 31 - 1
+let isDetached = false
+
+/** From now on, timers of the code run only when its own clock moves. A run then does not depend on the speed of the machine. */
+export function detachTimers(): void {
+  isDetached = true
+}
+
+const machineDelay = (ms: number | undefined): number | undefined =>
+  isDetached && present !== undefined ? NEVER_MS : ms
+
 /** Replaces the timers of node. They also run by the time of the machine, since a call may wait for one. */
 export function interceptTimers(): void {
   const { setTimeout, setInterval, clearTimeout, clearInterval } = timers
@@ -144,12 +156,12 @@ export function interceptTimers(): void {
       waiting.delete(timer)
       callback(...args)
     }
-    const timer = setTimeout(run, ms)
+    const timer = setTimeout(run, machineDelay(ms))
     note(timer, ms, { isInterval: false, run, cancel: () => clearTimeout(timer) })
     return timer
   }
   const often = (callback: Callback, ms?: number, ...args: unknown[]) => {
-    const timer = setInterval(callback, ms, ...args)
+    const timer = setInterval(callback, machineDelay(ms), ...args)
     note(timer, ms, { isInterval: true, run: () => callback(...args), cancel: () => clearInterval(timer) })
     return timer
   }
@@ -181,7 +193,10 @@ const sleeping =
     const { promise, resolve, reject } = Promise.withResolvers<any>()
     note(own, ms, { isInterval: false, run: () => resolve(value), cancel: () => own.abort() })
     const signal = options.signal === undefined ? own.signal : AbortSignal.any([options.signal, own.signal])
-    original(ms, value, { ...options, signal }).then(resolve, (error) => own.signal.aborted || reject(error))
+    original(machineDelay(ms), value, { ...options, signal }).then(
+      resolve,
+      (error) => own.signal.aborted || reject(error)
+    )
     return await promise.finally(() => waiting.delete(own))
   }
 

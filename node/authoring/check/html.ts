@@ -30,19 +30,28 @@ const CLASS_OF: Readonly<Record<string, string>> = {
   missing: 'bad'
 }
 
-export function reportPage(reports: readonly ClassReport[], { version }: CheckPlan, replay: string): string {
-  const ok = reports.every((one) => one.check?.ok !== false && !one.matrix.some(isMissing))
-  const verdict = ok ? 'nothing wrong was found' : 'violations were found'
+export interface Conclusion {
+  ok: boolean
+  verdict: string
+  /** The report of the check that needs no specification. */
+  lines: readonly string[]
+}
+
+export function reportPage(
+  reports: readonly ClassReport[],
+  { version }: CheckPlan,
+  replay: string,
+  { ok, verdict, lines }: Conclusion
+): string {
   return `<!doctype html>
 <html lang="en"><head><meta charset="utf-8"><meta name="viewport" content="width=device-width"><title>upstart check: version ${version}</title><style>${STYLE}</style></head>
-<body><h1>Check of version ${version}</h1><p class="verdict ${ok ? 'good' : 'bad'}">${verdict}</p>
+<body><h1>Check of version ${version}</h1><p class="verdict ${ok ? 'good' : 'bad'}">${text(verdict)}</p>
 <p>To repeat it: <code>${text(replay)}</code></p>
 ${reports.map((one) => classSection(one, replay)).join('\n')}
+${lines.length === 0 ? '' : `<h2>The packed upgrade, without a specification</h2><pre style="white-space: pre-wrap">${text(lines.join('\n'))}</pre>`}
 </body></html>
 `
 }
-
-const isMissing = (row: ClassReport['matrix'][number]): boolean => row.before === 'missing' || row.after === 'missing'
 
 function classSection(report: ClassReport, replay: string): string {
   const { className, becomes, from, to, matrix, check, stage } = report

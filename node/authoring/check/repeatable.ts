@@ -21,9 +21,9 @@ const BEGAN_MS = Date.now()
 
 /** Runs with the same random numbers and times as every other run. Not for several at once, nor for code that was loaded before
  * `interceptChance`. */
-export async function repeatably<Result>(run: () => Promise<Result>): Promise<Result> {
+export async function repeatably<Result>(run: () => Promise<Result>, seed = 1): Promise<Result> {
   interceptChance()
-  conditions = { draws: new Generator(1), nowMs: BEGAN_MS }
+  conditions = { draws: new Generator(seed), nowMs: BEGAN_MS }
   try {
     return await run()
   } finally {

@@ -61,15 +61,15 @@ export class Watchdog {
 
   #wrapSubject(subject: Subject): Subject {
     const members = subject.members?.map((one): Member => {
-      const setAway = (isAway: boolean) => this.#watch('a member that is back', () => one.setAway(isAway))
+      const setAway = (isAway: boolean) => this.watch('a member that is back', () => one.setAway(isAway))
       return { ...this.#wrapNode(one), setAway }
     })
     return {
       ...this.#wrapNode(subject),
       ...(members && { members }),
-      elapse: (ms) => this.#watch('a timer', () => subject.elapse(ms)),
+      elapse: (ms) => this.watch('a timer', () => subject.elapse(ms)),
       close: () => {
-        this.#forget()
+        this.forget()
         return subject.close()
       }
     }
@@ -77,17 +77,18 @@ export class Watchdog {
 
   #wrapNode(node: Subject | Member): Omit<Member, 'setAway'> {
     return {
-      call: (version, method, args) => this.#watch(`${method}@${version}`, () => node.call(version, method, args)),
-      simulate: () => this.#watch('the start of the future SO', () => node.simulate()),
-      upgrade: (after) => this.#watch('the TF, or the start of the new object,', () => node.upgrade(after)),
+      call: (version, method, args) => this.watch(`${method}@${version}`, () => node.call(version, method, args)),
+      simulate: () => this.watch('the start of the future SO', () => node.simulate()),
+      upgrade: (after) => this.watch('the TF, or the start of the new object,', () => node.upgrade(after)),
       restart: () => {
-        this.#forget()
-        return this.#watch('the start of an object', () => node.restart())
+        this.forget()
+        return this.watch('the start of an object', () => node.restart())
       }
     }
   }
 
-  #watch<Result>(what: string, run: () => Promise<Result>): Promise<Result> {
+  /** @param what names the code in the report if it does not end */
+  watch<Result>(what: string, run: () => Promise<Result>): Promise<Result> {
     const running = this.#running
     running.calls += 1
     this.#note(what)
@@ -101,7 +102,7 @@ export class Watchdog {
   }
 
   /** Calls of a killed object never end. */
-  #forget(): void {
+  forget(): void {
     this.#running = { calls: 0 }
     this.#note('')
   }

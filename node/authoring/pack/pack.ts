@@ -1,4 +1,5 @@
 import { dirname } from 'node:path'
+import { didYouMean } from '../../../src/did-you-mean.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { mapModules } from '../../../src/schedule/custom-condition.ts'
 import { withWaveGuard } from '../../../src/schedule/wave-guards.ts'
@@ -21,6 +22,7 @@ import { type ClassInForce, classesInForce } from './former-code.ts'
 import { checkClass, interceptionWarnings } from './interfaces.ts'
 import { newPermissions } from './new-permissions.ts'
 import { detourOf } from './same-release.ts'
+import { adviseServer, checkServerUpgrade } from './server-checks.ts'
 
 export { findUpgrade, readDefinition } from './author-modules.ts'
 
@@ -48,6 +50,17 @@ export interface PackOptions {
   beside?: (upgrade: Envelope<Manifest>, built: BuiltUpgrade) => Promise<ReadonlyMap<string, Uint8Array>>
   /** Upgrade files of the parents, which have the code that classes with a form follow. @default none */
   files?: readonly string[]
+  /** The newest version that the fleet has retired. Its callers need not be served. @default none */
+  retired?: number | undefined
+  /** Tests the finished upgrade before its file is written, and throws to refuse it. @default none */
+  verify?: (finished: FinishedUpgrade) => Promise<void>
+}
+
+export interface FinishedUpgrade {
+  upgrade: Envelope<Manifest>
+  bundle: Uint8Array
+  /** Name of a class in the new version → its methods that change on purpose. */
+  changes: Record<string, readonly string[]>
 }
 
 export interface Packed {
@@ -212,12 +225,63 @@ export function classUpgrade(
   }
 }
 
+/** Checks the interfaces of one class upgrade. @returns likely mistakes @throws Refusal if callers would break */
+function warningsOf(
+  one: ClassDefinition,
+  upgrade: ClassUpgrade,
+  version: number,
+  { classes, declared }: BuiltUpgrade,
+  inForce: Map<string, ClassInForce>
+): string[] {
+  const { interface: object, future, past } = upgrade
+  const callers = one.from === null ? [] : callersOf(one.from, classes, inForce)
+  const former = one.from === null ? null : inForce.get(one.from)!.upgrade
+  const ofServer = checkServerUpgrade(one, upgrade, former)
+  if (ofServer !== undefined) return ofServer
+  const faults = checkClass(one, version, { before: former, object, future, past, callers })
+  faults.push(...adviseServer(upgrade))
+  // Classes for earlier releases may have a static of this name for themselves.
+  const { metricsFault } = declared.get(one.object)!.statics
+  if (metricsFault !== undefined) faults.push(`${one.object}: "context.metrics" counts nothing: ${metricsFault}`)
+  if (former === null) return faults
+  const untold = (which: string, module: string | null, delegate: Interface) =>
+    module === null || module === 'subtype' || hasFormMethods(declared.get(module)!.interface.methods)
+      ? []
+      : interceptionWarnings(`${module}, the ${which} SO`, declared.get(module)!.statics, delegate)
+  return [
+    ...faults,
+    ...untold('future', one.future, former.interface),
+    ...untold('past', one.past, object),
+    ...newPermissions(former, upgrade).map((text) => `${one.to}: this version allows more: ${text}`)
+  ]
+}
+
+/** @throws Refusal if `changes` names a method that no version of its class has */
+function changesOf(
+  definitions: readonly ClassDefinition[],
+  upgrades: readonly ClassUpgrade[],
+  parents: readonly Envelope<Manifest>[]
+): FinishedUpgrade['changes'] {
+  for (const [at, { to, changes = [] }] of definitions.entries()) {
+    const versions = [upgrades[at]!]
+    for (const { content } of parents.toReversed())
+      versions.push(...content.classes.filter((one) => one.to === versions.at(-1)!.from))
+    const methods = versions.flatMap((one) => Object.keys(asCalled(one.interface).methods))
+    const unknown = changes.find((name) => !methods.includes(name))
+    if (unknown !== undefined)
+      throw new Refusal('Malformed', `class ${to}: "changes" names ${unknown}, which no version of the class has`, {
+        fix: `correct the name${didYouMean(unknown, methods)}`
+      })
+  }
+  return Object.fromEntries(definitions.map(({ to, changes = [] }) => [to, changes]))
+}
+
 /** @throws Refusal that names the file and the fix */
 export async function pack(options: PackOptions): Promise<Packed> {
   const upgrade = await findUpgrade(options.source)
   const definition = await readDefinition(upgrade)
   return await packBuilt(options, definition, (before) =>
-    buildUpgrade(definition, dirname(upgrade), before, options.files)
+    buildUpgrade(definition, dirname(upgrade), before, options.files, options.retired)
   )
 }
 
@@ -241,26 +305,7 @@ export async function packBuilt(
     const found = again && detourOf(one, { version, again }, rollbackOf(again, one, earlier))
     return found ? [found] : []
   })
-  const warnings = classes.flatMap((one, at) => {
-    const { interface: object, future, past } = upgrades[at]!
-    const callers = one.from === null ? [] : callersOf(one.from, classes, inForce)
-    const former = one.from === null ? null : before.get(one.from)!.upgrade
-    const faults = checkClass(one, version, { before: former, object, future, past, callers })
-    // Classes for earlier releases may have a static of this name for themselves.
-    const { metricsFault } = declared.get(one.object)!.statics
-    if (metricsFault !== undefined) faults.push(`${one.object}: "context.metrics" counts nothing: ${metricsFault}`)
-    if (former === null) return faults
-    const untold = (which: string, module: string | null, delegate: Interface) =>
-      module === null || module === 'subtype' || hasFormMethods(declared.get(module)!.interface.methods)
-        ? []
-        : interceptionWarnings(`${module}, the ${which} SO`, declared.get(module)!.statics, delegate)
-    return [
-      ...faults,
-      ...untold('future', one.future, former.interface),
-      ...untold('past', one.past, object),
-      ...newPermissions(former, upgrades[at]!).map((text) => `${one.to}: this version allows more: ${text}`)
-    ]
-  })
+  const warnings = classes.flatMap((one, at) => warningsOf(one, upgrades[at]!, version, built, inForce))
   let bundle = await createArchive(modules)
   let manifest: Manifest = {
     format: 1,
@@ -286,6 +331,7 @@ export async function packBuilt(
   }
   const entry = signEntry(manifest, options.expiresMs, options.signers ?? [])
   checkReplaced(parseEntry(entry), options, earlier)
+  await options.verify?.({ upgrade: parseEntry(entry), bundle, changes: changesOf(defined, upgrades, options.parents) })
   const { out } = options
   const whole = (async function* () {
     yield bundle

@@ -84,7 +84,7 @@ describe('upstart check (SPEC Q11)', function () {
     assert.ok(!/<script|https?:/.test(html), 'it needs nothing else')
   })
 
-  it('Q33: a kept history that the specification no longer allows is dropped', async () => {
+  it('Q33: a kept history that the specification no longer allows is dropped @long', async () => {
     const wrong = await changed('future-color-set.ts', "static intercepts = ['insert', 'delete'] as const", '')
     const args = ['check', wrong, '--parent', parent, '--effort', 'short']
     const [, id = ''] = /--replay (\w+)\n/.exec((await upstart(...args)).out) ?? []
@@ -97,7 +97,7 @@ describe('upstart check (SPEC Q11)', function () {
     assert.match((await upstart(...args, '--replay', id)).error, /no longer allows/)
   })
 
-  it('Q12: pack makes a short check, records it, and refuses what is wrong unless told otherwise', async () => {
+  it('Q12: pack makes a short check, records it, and refuses what is wrong unless told otherwise @long', async () => {
     await upstart('keygen', join(directory, 'root'))
     const root = join(directory, 'root.json')
     const keys = ['root', 'release', 'operator'].flatMap((role) => [`--${role}`, join(directory, 'root.pub')])
@@ -118,12 +118,13 @@ describe('upstart check (SPEC Q11)', function () {
     assert.equal(JSON.parse((await upstart('pack', wrong, ...rest, '--no-check')).out).checked, null)
   })
 
-  it('without a specification interfaces are compared, and an SO that lacks a method is an error', async () => {
+  it('without a specification, interfaces and responses are compared', async () => {
     const bare = await changed('upgrade.ts', "spec: './spec.ts',", '')
-    const { code, out } = await upstart('check', bare, '--parent', parent)
+    const { code, out } = await upstart('check', bare, '--parent', parent, '--effort', 'short')
     assert.equal(code, 0)
     assert.match(out, /for callers of version 1: insert gone/)
     assert.match(out, /no specification/)
+    assert.match(out, /no undeclared difference was found in \d+ responses of 7 of 7 methods/)
   })
 
   it('U10: refuses an interception of what is no mutator of the delegate, and a module that is not there', async () => {
@@ -140,7 +141,7 @@ describe('upstart check (SPEC Q11)', function () {
     )
   })
 
-  it('Q11: a call that never ends is named, whether it waits or loops', async () => {
+  it('Q11: a call that never ends is named, whether it waits or loops @long', async () => {
     const waits = await changed(
       'color-set.ts',
       'getColor(x: number): string | null {',
@@ -155,7 +156,7 @@ describe('upstart check (SPEC Q11)', function () {
     await assert.rejects(check, { name: 'Malformed', message: /the TF, .* does not end/ })
   })
 
-  it('R2: of an upgrade that replaces others the step from the version before is checked', async () => {
+  it('R2: of an upgrade that replaces others the step from the version before is checked @long', async () => {
     const from = "transform: './transform.ts',"
     const replacing = await changed('upgrade.ts', from, `${from} ways: { 1: './other.ts' },`)
     await writeFile(join(replacing, 'other.ts'), 'export default function transform() {}\n')

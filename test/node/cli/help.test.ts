@@ -13,6 +13,7 @@ const ELSEWHERE = [
   'doctor',
   'sim',
   'rehearse',
+  'finish',
   'lock',
   'unlock',
   'return',

@@ -1,0 +1,103 @@
+/**
+ * Runs the check that needs no specification (SPEC Q39 to Q42) for each class of a packed upgrade. The author's code gets generated
+ * arguments there, so it runs in a child process that cannot write outside of its directory, start programs or use the network.
+ */
+import { fork } from 'node:child_process'
+import { mkdir, realpath } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { extname, join } from 'node:path'
+import type { InvisibilityReport } from '../../../src/spec/invisibility.ts'
+import { ended } from '../../os/process-exit.ts'
+import { withProcesses, withTemporaryDirectory } from '../../os/temporary-directories.ts'
+import { LOADING } from '../../startup/package.ts'
+import type { ChainMessage, ChainWork } from './chain-child.ts'
+import { type ChainInput, type ChainPlan, planChains } from './chain-input.ts'
+import { stuckIn } from './watchdog.ts'
+
+export interface ChainReport extends InvisibilityReport {
+  className: string
+  version: number
+  /** The methods that `upgrade.ts` lists under `changes`. */
+  changes: readonly string[]
+}
+
+export interface ChainEffort {
+  histories: number
+  seed: number
+  /** CPU time after which one call counts as an endless loop, ms. @default 3,000 */
+  stuckMs?: number
+}
+
+type Progress = (text: string, share: number) => void
+
+const CHILD = join(import.meta.dirname, `chain-child${extname(import.meta.filename)}`)
+const STUCK_MS = 3_000
+/** The check starts again without a method that loops, but only so often. */
+const MAX_EXCLUDED = 3
+const NOTHING = { histories: 0, compared: 0, comparedWithRollback: 0, methods: [], findings: [], intended: [] }
+
+export async function checkChains(input: ChainInput, effort: ChainEffort, progress: Progress): Promise<ChainReport[]> {
+  if (input.upgrade.content.classes.every(({ from }) => from === null)) return []
+  return await withTemporaryDirectory(join(tmpdir(), 'upstart-chain-'), async (directory) => {
+    const reports: ChainReport[] = []
+    for (const plan of await planChains(input, directory)) {
+      const { className, version, changes } = plan
+      const shown = (share: number) => progress(`${className}: comparing responses`, share)
+      const found = plan.versions.length === 0 ? undefined : await checkChain(plan, directory, effort, shown)
+      reports.push({ className, version, changes, ...NOTHING, ...found, gaps: [...plan.gaps, ...(found?.gaps ?? [])] })
+    }
+    return reports
+  })
+}
+
+async function checkChain(
+  plan: ChainPlan,
+  parent: string,
+  { histories, seed, stuckMs = STUCK_MS }: ChainEffort,
+  progress: (share: number) => void
+): Promise<Partial<InvisibilityReport>> {
+  const excluded = new Map<string, string>()
+  const methods = plan.versions.flatMap(({ version, methods }) => Object.keys(methods).map((one) => [one, version]))
+  for (let attempt = 0; ; attempt++) {
+    const directory = join(await realpath(parent), `${plan.className}.${attempt}`)
+    await mkdir(directory)
+    const outcome = await runChild({ plan, directory, histories, seed, excluded, stuckMs }, progress)
+    if ('report' in outcome) return outcome.report
+    const stuck = stuckIn(directory)
+    const [name] = methods.find(([one, version]) => stuck?.startsWith(`${one}@${version} `)) ?? []
+    if (name === undefined || attempt === MAX_EXCLUDED)
+      return { gaps: [`all methods, because ${stuck ?? outcome.failed}`] }
+    for (const [one, version] of methods)
+      if (one === name) excluded.set(`${one}@${version}`, 'a generated call did not end')
+  }
+}
+
+async function runChild(work: ChainWork, progress: (share: number) => void) {
+  const confinement = ['--permission', '--allow-fs-read=*', `--allow-fs-write=${work.directory}`, '--allow-worker']
+  const child = fork(CHILD, [], {
+    execArgv: [...confinement, ...LOADING],
+    // Like a hosted process, the code does not get the variables of the caller, which may hold credentials.
+    env: {},
+    cwd: work.directory,
+    // Thousands of calls may each print a line.
+    stdio: ['ignore', 'ignore', 'ignore', 'ipc'],
+    serialization: 'advanced'
+  })
+  const kill = () => child.kill('SIGKILL')
+  const { promise, resolve, reject } = Promise.withResolvers<Exclude<ChainMessage, { share: number }>>()
+  child.on('message', (message: ChainMessage) => ('share' in message ? progress(message.share) : resolve(message)))
+  const end = ended(child).then(
+    (how) => resolve({ failed: `the code ended the process of the check (${how})` }),
+    reject
+  )
+  // If this fails the process has ended, which is reported above.
+  child.send(work, () => undefined)
+  return await withProcesses(kill, async () => {
+    try {
+      return await promise
+    } finally {
+      kill()
+      await end
+    }
+  })
+}

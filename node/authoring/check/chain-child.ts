@@ -1,0 +1,100 @@
+/** The process in which generated calls run (SPEC Q42). `chain-check.ts` starts it for one class, and kills it when it has answered. */
+import fs from 'node:fs'
+import { syncBuiltinESMExports } from 'node:module'
+import { join } from 'node:path'
+import { setFlagsFromString } from 'node:v8'
+import { checkInvisibility, type InvisibilityReport } from '../../../src/spec/invisibility.ts'
+import { NeedsDirectory } from '../../../src/spec/stage.ts'
+import { textOf } from '../../../src/versions/execution.ts'
+import { ChainCode } from './chain-code.ts'
+import type { ChainPlan } from './chain-input.ts'
+import { MemoryPeer } from './chain-peer.ts'
+import { detachTimers } from './code-clock.ts'
+import { interceptChance } from './repeatable.ts'
+import { Watchdog } from './watchdog.ts'
+
+export interface ChainWork {
+  plan: ChainPlan
+  /** The only directory that the process can write to. */
+  directory: string
+  histories: number
+  seed: number
+  /** `method@version` → why it is not called. */
+  excluded: Map<string, string>
+  /** CPU time after which one step counts as an endless loop. */
+  stuckMs: number
+}
+
+export type ChainMessage = { share: number } | { report: InvisibilityReport } | { failed: string }
+
+/** A history takes about 10 ms of CPU time. Code that takes 15 times as long, such as a password hash, gets fewer histories. */
+const CPU_MS_PER_HISTORY = 150
+/** The same limit for code that waits. */
+const WAITING_MS_PER_HISTORY = 2_000
+/** Code that keeps files is slower, and gets this share of the histories. */
+const SHARE_WITH_FILES = 0.4
+/** A check of so few histories ends before the optimizing compiler has paid for itself. */
+const FEW_HISTORIES = 200
+
+/** The permission model of node forbids these functions. The files of a check do not have to survive a crash. */
+async function skipSyncs(): Promise<void> {
+  const done = (_: number, callback: (error: null) => void) => process.nextTick(callback, null)
+  Object.assign(fs, { fsync: done, fdatasync: done, fsyncSync: () => undefined, fdatasyncSync: () => undefined })
+  const handle = await fs.promises.open(import.meta.filename)
+  Object.assign(Object.getPrototypeOf(handle), { sync: async () => undefined, datasync: async () => undefined })
+  await handle.close()
+  syncBuiltinESMExports()
+}
+
+async function run(work: ChainWork, send: (message: ChainMessage) => void): Promise<InvisibilityReport> {
+  const { plan, directory, seed, excluded } = work
+  const watchdog = new Watchdog(directory, work.stuckMs)
+  await skipSyncs()
+  interceptChance()
+  detachTimers()
+  const code = new ChainCode(plan)
+  await watchdog.watch('the import of the modules', () => code.load())
+  const { codes, versions, known, through, hasNewStart } = code
+  const { needs = {} } = plan.versions[plan.target]!.upgrade
+  const isOutOfTime = (): boolean => {
+    const { user, system } = process.cpuUsage()
+    const [cpuMs, waitedMs] = [(user + system) / 1000, process.uptime() * 1000]
+    return cpuMs > work.histories * CPU_MS_PER_HISTORY || waitedMs > work.histories * WAITING_MS_PER_HISTORY
+  }
+  const check = (files: string | undefined, histories: number) =>
+    checkInvisibility({
+      setup: {
+        versions,
+        target: plan.target,
+        known,
+        open: (options) => new MemoryPeer({ code, codes, watchdog, directory: files }, options)
+      },
+      changes: new Set(plan.changes),
+      needsHost: Boolean(needs.network) || (needs.files ?? []).length > 0,
+      progress: (share) => send({ share }),
+      ...{ through, hasNewStart, histories, seed, excluded, isOutOfTime }
+    })
+  try {
+    return await check(undefined, work.histories)
+  } catch (error) {
+    if (!(error instanceof NeedsDirectory)) throw error
+    return await check(join(directory, 'peer'), Math.ceil(work.histories * SHARE_WITH_FILES))
+  }
+}
+
+process.once('message', async (work: ChainWork) => {
+  const send = (message: ChainMessage) => void process.send!(message)
+  if (work.histories <= FEW_HISTORIES) for (const flag of ['--no-turbofan', '--no-maglev']) setFlagsFromString(flag)
+  // A timer of the code may throw for generated input. A peer would restart the object, which is no reason to end the check.
+  const strays = new Set<string>()
+  process.on('uncaughtException', (error) => strays.add(textOf(error)))
+  process.on('disconnect', () => process.kill(process.pid, 'SIGKILL'))
+  try {
+    const report = await run(work, send)
+    const [stray] = strays
+    if (stray !== undefined) report.gaps.push(`what follows an error outside of any call, which was ignored: ${stray}`)
+    send({ report })
+  } catch (error) {
+    send({ failed: textOf(error) })
+  }
+})

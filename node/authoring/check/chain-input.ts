@@ -1,0 +1,179 @@
+/** Unpacks the code of all versions that a peer may serve after an upgrade, and that of the rollback (SPEC Q39). */
+import { existsSync } from 'node:fs'
+import { readFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import type { Signature } from '../../../src/spec/value-types.ts'
+import type { ClassUpgrade, Manifest } from '../../../src/upgrade/manifest.ts'
+import { findServer } from '../../../src/upgrade/server.ts'
+import { unpackBundle } from '../../bundles/archive.ts'
+import { completedRollback, type Hashed, ROLLBACK_BUNDLE, ROLLBACK_MANIFEST } from '../../bundles/rollback.ts'
+import { openUpgradeFile } from '../../bundles/upgrade-file.ts'
+import { methodsForClients, typesFile } from '../types/client-plan.ts'
+import { signaturesIn } from '../types/method-types.ts'
+
+/** An upgrade that is packed, and not yet written. */
+export interface ChainInput {
+  upgrade: Hashed
+  bundle: Uint8Array
+  /** The upgrade files of earlier versions. */
+  parents: readonly string[]
+  /** Name of a class in the new version → its methods that change on purpose. */
+  changes: Readonly<Record<string, readonly string[]>>
+  /** The newest version that the fleet has retired. */
+  retired: number
+}
+
+export interface PlannedVersion {
+  version: number
+  upgrade: ClassUpgrade
+  /** The unpacked bundle. */
+  directory: string
+  /** The methods that callers use, with their types if the bundle has them. */
+  methods: Record<string, Signature | null>
+  /** Version → the module of the TF for a peer that runs it and skips the versions after it. */
+  ways: [version: number, transform: string | null][]
+  isReplaced: boolean
+}
+
+export interface ChainPlan {
+  className: string
+  version: number
+  /** Ascending. Empty if the class cannot be run. */
+  versions: PlannedVersion[]
+  /** The index of the new version. */
+  target: number
+  changes: readonly string[]
+  /** What is left out, and why. */
+  gaps: string[]
+}
+
+/** An upgrade whose bundle is unpacked only if some class needs it. */
+interface Source extends Hashed {
+  unpacked(): Promise<string>
+}
+
+interface Link {
+  source: Source
+  upgrade: ClassUpgrade
+}
+
+/** Whether this release of node can deny the network to a process. */
+const CAN_DENY_NETWORK = process.allowedNodeEnvironmentFlags.has('--allow-net')
+
+const isProgram = ({ object }: ClassUpgrade): boolean => object.endsWith('.object.js')
+
+function sourceOf(entry: Hashed, directory: string, unpack: (into: string) => Promise<unknown>): Source {
+  const into = join(directory, entry.hash.slice(0, 16))
+  let unpacking: Promise<string> | undefined
+  return { hash: entry.hash, content: entry.content, unpacked: () => (unpacking ??= unpack(into).then(() => into)) }
+}
+
+async function parentOf(path: string, directory: string): Promise<Source> {
+  const opened = await openUpgradeFile(path)
+  const { envelope } = opened
+  await opened.close()
+  return sourceOf(envelope, directory, async (into) => {
+    const file = await openUpgradeFile(path)
+    await unpackBundle(file.bundle(), into, envelope.content.bundle).finally(() => file.close())
+  })
+}
+
+async function rollbackOf(own: Source, directory: string): Promise<Source | undefined> {
+  const unpacked = await own.unpacked()
+  if (!existsSync(join(unpacked, ROLLBACK_MANIFEST))) return undefined
+  const content: Manifest = completedRollback(await readFile(join(unpacked, ROLLBACK_MANIFEST), 'utf8'), own)
+  const unpack = (into: string) => unpackBundle(join(unpacked, ROLLBACK_BUNDLE), into, content.bundle)
+  return sourceOf({ hash: 'rollback', content }, directory, unpack)
+}
+
+/** @param directory gets the code @returns a plan for each class that replaces another one */
+export async function planChains(input: ChainInput, directory: string): Promise<ChainPlan[]> {
+  const { upgrade: entry, bundle, changes, retired } = input
+  const parents = await Promise.all(input.parents.map((path) => parentOf(path, directory)))
+  const own = sourceOf(entry, directory, (into) => unpackBundle(bundle, into, entry.content.bundle))
+  const plans: ChainPlan[] = []
+  let rollback: Promise<Source | undefined> | undefined
+  for (const upgrade of entry.content.classes) {
+    if (upgrade.from === null) continue
+    const { links, gaps } = lineageOf({ source: own, upgrade }, parents, retired)
+    const plan = { className: upgrade.to, version: entry.content.version, changes: changes[upgrade.to] ?? [] }
+    const obstacle = obstacleOf(links)
+    if (obstacle !== undefined) {
+      plans.push({ ...plan, versions: [], target: 0, gaps: [`all methods, because ${obstacle}`] })
+      continue
+    }
+    const target = links.length - 1
+    rollback ??= rollbackOf(own, directory)
+    const source = await rollback
+    const back = source?.content.classes.find(({ from }) => from === upgrade.to)
+    if (source !== undefined && back !== undefined) links.push({ source, upgrade: back })
+    else gaps.push('the rollback, because the upgrade has none')
+    const versions: PlannedVersion[] = []
+    for (const link of links) versions.push(await plannedVersion(link, links))
+    plans.push({ ...plan, versions, target, gaps })
+  }
+  return plans
+}
+
+/** The versions of a class, from the oldest one that a peer may still serve. */
+function lineageOf(newest: Link, parents: readonly Source[], retired: number): { links: Link[]; gaps: string[] } {
+  const links = [newest]
+  for (let source: Source | undefined = newest.source; ; ) {
+    const { from, past } = links[0]!.upgrade
+    // Peers upgrade from the version before the new one, whether its callers are served or not.
+    const isOlder = links.length > 1
+    if (from === null || (isOlder && past === null)) return { links, gaps: [] }
+    const { parent, version }: Manifest = source.content
+    source = parents.find(({ hash }) => hash === parent)
+    if (source === undefined) {
+      const gap = `versions up to ${version - 1}, because their upgrade files are not given as --parent`
+      return { links, gaps: version - 1 > retired ? [gap] : [] }
+    }
+    const upgrade = source.content.classes.find(({ to }) => to === from)
+    if (upgrade === undefined) continue
+    const old = source.content.version
+    if (isOlder && old <= retired) return { links, gaps: [] }
+    if (isOlder && (isProgram(upgrade) || findServer(upgrade) !== undefined))
+      return { links, gaps: [`version ${old}, because it is a program`] }
+    links.unshift({ source, upgrade })
+  }
+}
+
+function obstacleOf(links: readonly Link[]): string | undefined {
+  const upgrades = links.slice(-2).map(({ upgrade }) => upgrade)
+  if (upgrades.length < 2) return 'the upgrade file of the version before is not given as --parent'
+  if (upgrades.some((one) => findServer(one) !== undefined))
+    return 'it is a server, whose requests the peer does not see ("upstart rehearse" tries its migration and its check hook)'
+  if (upgrades.some(isProgram)) return 'the check does not run programs ("upstart rehearse" runs them on real data)'
+  if (upgrades.every((one) => methodsForClients(one.interface, undefined).length === 0))
+    return 'the check does not generate HTTP requests ("upstart rehearse --requests" replays recorded ones)'
+  if (!CAN_DENY_NETWORK && upgrades.some(({ needs }) => Boolean(needs?.network)))
+    return 'the class uses the network, which this release of node cannot deny to generated calls'
+  return undefined
+}
+
+async function plannedVersion({ source, upgrade }: Link, links: readonly Link[]): Promise<PlannedVersion> {
+  const directory = await source.unpacked()
+  const types = join(directory, typesFile(upgrade.to))
+  let signatures = existsSync(types) ? signaturesIn(await readFile(types, 'utf8'), upgrade.to) : undefined
+  // A rollback has no declarations of its own. Its methods are those of the version that it brings back.
+  const undone = links.findIndex((one) => source.content.replaces?.includes(one.source.hash))
+  if (signatures === undefined && undone > 0)
+    signatures = (await plannedVersion(links[undone - 1]!, links)).methods as Record<string, Signature>
+  const isInternal = (name: string): boolean => {
+    const { classes, peers, operators } = upgrade.access?.[name] ?? {}
+    return classes?.every((one) => one === upgrade.to) === true && peers === undefined && operators === undefined
+  }
+  const names = methodsForClients(upgrade.interface, undefined).filter(({ name }) => !isInternal(name))
+  return {
+    version: source.content.version,
+    upgrade,
+    directory,
+    methods: Object.fromEntries(names.map(({ name }) => [name, signatures?.[name] ?? null])),
+    ways: (upgrade.ways ?? []).flatMap(({ entry, transform }): PlannedVersion['ways'] => {
+      const from = links.find((one) => one.source.hash === entry)
+      return from === undefined ? [] : [[from.source.content.version, transform]]
+    }),
+    isReplaced: links.some((one) => one.source.content.replaces?.includes(source.hash))
+  }
+}

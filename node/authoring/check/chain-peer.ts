@@ -1,0 +1,228 @@
+/** A peer in memory that runs packed code with a fixed clock and seeded random numbers (SPEC Q39). */
+import { subscribe } from 'node:diagnostics_channel'
+import { cpSync, existsSync, mkdirSync, readdirSync, rmSync } from 'node:fs'
+import { join } from 'node:path'
+import { CallError } from '../../../src/errors.ts'
+import { MemoryNode, type NodeFiles } from '../../../src/spec/memory-stage.ts'
+import type { ChainCall, ChainPeer, Obstacle, PeerOptions, Response } from '../../../src/spec/paired-histories.ts'
+import { type CheckedCode, NeedsDirectory } from '../../../src/spec/stage.ts'
+import type { Value } from '../../../src/versions/author-api.ts'
+import { textOf } from '../../../src/versions/execution.ts'
+import { RESERVED } from '../../forms/side-rows.ts'
+import { type ChainCode, MigrationFailed } from './chain-code.ts'
+import { codeClock } from './code-clock.ts'
+import { repeatably } from './repeatable.ts'
+import type { Watchdog } from './watchdog.ts'
+
+export interface PeerSurroundings {
+  code: ChainCode
+  codes: readonly CheckedCode[]
+  watchdog: Watchdog
+  /** The peer's files go into this directory. Without it, code that asks for its directory ends the check with NeedsDirectory. */
+  directory: string | undefined
+}
+
+/** The timer of the machine. The global one is replaced by that of the code's clock. */
+const { setTimeout: realTimeout } = globalThis
+/** A step that has not ended after so long waits for something that the check never provides. */
+const PATIENCE_MS = 2_000
+/** A call may wait for timers of up to this length, which run at once. */
+const HURRIED_MS = 1_000
+/** After so many rounds of these timers time begins to pass, so that a call which retries reaches its deadline. */
+const HURRIED_ROUNDS = 10
+const MAX_ROUNDS = 70
+
+/** The first error of a conversion during the present step. Forms publish it even if the class goes on to catch it. */
+let conversionError: { error: unknown } | undefined
+subscribe('upstart-peer:conversion-failed', (error) => {
+  conversionError ??= { error }
+})
+
+const RETRIED: ReadonlySet<string> = new Set(['Unavailable', 'OutcomeUnknown', 'NotCommitted'])
+
+class Waits extends Error {}
+
+export class MemoryPeer implements ChainPeer {
+  readonly #around: PeerSurroundings
+  readonly #options: PeerOptions
+  /** The version of each level. */
+  readonly #versions: readonly number[]
+  #node: MemoryNode | undefined
+  #level = 0
+  #hasCalledOut = false
+  /** Whether the object runs, and no call is pending. */
+  #isIdle = false
+
+  constructor(around: PeerSurroundings, options: PeerOptions = {}) {
+    this.#around = around
+    this.#options = options
+    this.#versions = [around.codes[0]!.from, ...around.codes.map(({ to }) => to)]
+  }
+
+  async move(level: number, seed: number): Promise<Response> {
+    const { code } = this.#around
+    code.adapted.clear()
+    code.renumbered = this.#options.renumbered ?? 0
+    if (this.#options.isFresh === true) await code.load(true)
+    const upgrades = level - this.#level
+    this.#level = level
+    const start = async () => {
+      await (this.#node === undefined ? this.#install(level) : this.#node.advance(upgrades))
+      // An object may finish its start in the background.
+      await codeClock.hurry(HURRIED_MS)
+    }
+    const response = await this.#step(`the start of version ${this.#versions[level]}`, seed, start, 'start')
+    this.#isIdle = response.kind !== 'none'
+    return response
+  }
+
+  #install(level: number): Promise<void> {
+    const { codes, directory } = this.#around
+    const last = codes.at(-1)!
+    // A node runs the old class of its first upgrade, so the newest version needs an upgrade to itself.
+    const ahead = level < codes.length ? codes.slice(level) : [{ ...last, from: last.to, old: last.new }]
+    const outward = async (): Promise<Value> => {
+      this.#hasCalledOut = true
+      throw new CallError('Unavailable', 'no other object runs during this check')
+    }
+    const around = { defer: queueMicrotask, clock: codeClock, outside: { outward } }
+    const files = directory === undefined ? {} : { files: filesIn(directory) }
+    this.#node = new MemoryNode(ahead, { ...around, ...files }, { isTimed: true })
+    return this.#node.begin()
+  }
+
+  async simulate(level: number): Promise<Response> {
+    const version = this.#versions[level]!
+    const start = async () => {
+      for (let at = this.#versions.indexOf(this.#node!.highest); at < level; at++) await this.#node!.simulate()
+    }
+    return await this.#step(`the start of the adapter for version ${version}`, 0, start, 'start')
+  }
+
+  async call({ level, method, args, seed }: ChainCall): Promise<Response> {
+    const version = this.#versions[level]!
+    if (version > this.#node!.highest) {
+      const started = await this.simulate(level)
+      if (started.kind === 'none') return started.obstacle === 'start' ? { ...started, obstacle: 'unserved' } : started
+    }
+    return await this.#step(`${method.name}@${version}`, seed, () => this.#node!.call(version, method.name, args))
+  }
+
+  async elapse(ms: number): Promise<void> {
+    await this.#step('a timer', ms, () => this.#node!.elapse(ms))
+  }
+
+  entries(): Record<string, Value> {
+    return Object.fromEntries(Object.entries(this.#node!.stored('object')).filter(([key]) => !key.startsWith(RESERVED)))
+  }
+
+  async close(): Promise<void> {
+    const { watchdog, directory } = this.#around
+    if (this.#isIdle) await this.#step('the stop of the object', 0, () => this.#node!.close())
+    codeClock.release()
+    watchdog.forget()
+    if (directory !== undefined) rmSync(directory, { recursive: true, force: true })
+  }
+
+  /** @param failure what an error of the code means. @default it is a response */
+  async #step(what: string, seed: number, run: () => Promise<unknown>, failure?: Obstacle): Promise<Response> {
+    const { code, watchdog } = this.#around
+    code.route.length = 0
+    conversionError = undefined
+    this.#hasCalledOut = false
+    let response: Response
+    try {
+      const value = await watchdog.watch(what, () =>
+        repeatably(() => settled(run(), this.#around.directory !== undefined), seed)
+      )
+      response = { kind: 'value', value: (value ?? null) as Value, route: code.route.join() }
+    } catch (error) {
+      if (causesOf(error).some((one) => one instanceof NeedsDirectory)) throw new NeedsDirectory(textOf(error))
+      if (error instanceof Waits) this.#isIdle = false
+      response = responseTo(error, code.route.join(), failure)
+    }
+    const thrown = conversionError as { error: unknown } | undefined
+    if (thrown !== undefined) return { ...conversionFailure(thrown.error), mayHaveEffect: response.kind === 'value' }
+    if (!this.#hasCalledOut || (failure !== undefined && response.kind === 'value')) return response
+    return {
+      kind: 'none',
+      obstacle: 'outside',
+      text: 'it calls another object',
+      mayHaveEffect: response.kind === 'value'
+    }
+  }
+}
+
+function causesOf(error: unknown): Error[] {
+  const causes: Error[] = []
+  for (let one = error; one instanceof Error && !causes.includes(one); one = one.cause) causes.push(one)
+  return causes
+}
+
+function conversionFailure(error: unknown): Extract<Response, { kind: 'none' }> {
+  const isBad = causesOf(error).some(({ name }) => name === 'BadConversion')
+  return { kind: 'none', obstacle: isBad ? 'badConversion' : 'conversion', text: textOf(error) }
+}
+
+function responseTo(error: unknown, route: string, failure: Obstacle | undefined): Response {
+  const causes = causesOf(error)
+  const none = (obstacle: Obstacle, text = textOf(error)): Response => ({ kind: 'none', obstacle, text })
+  const denied = causes.find((one) => (one as NodeJS.ErrnoException).code === 'ERR_ACCESS_DENIED')
+  if (denied !== undefined) return none('outside', 'it uses the network, other programs or files of the host')
+  if (error instanceof Waits) return none('waits')
+  if (error instanceof MigrationFailed) return conversionFailure(error.cause)
+  if (failure !== undefined) return none(failure)
+  // An error that the class throws in the same turn is not wrapped yet.
+  const { name } = causes[0] ?? {}
+  if (name === 'Disallowed' && route.length > 0) return none('refused')
+  if (route.length === 0 && (name === 'Unavailable' || name === 'Retired')) return none('unserved')
+  // Callers retry after these errors, so they are not the response of the call.
+  if (causes.some((one) => RETRIED.has(one.name)))
+    return { kind: 'none', obstacle: 'unavailable', text: textOf(error), mayHaveEffect: true }
+  // The chain adds the name of the link, which differs between the versions.
+  const own = name === 'ApplicationError' && causes[0]!.cause !== undefined ? causes[0]!.cause : error
+  const text = `${own instanceof Error && own.name !== 'Error' ? `${own.name}: ` : ''}${textOf(own)}`
+  return { kind: 'error', label: /^[A-Z]\w*(?=:)/.exec(text)?.[0] ?? '', text, route }
+}
+
+const usesDisk = (): boolean => process.getActiveResourcesInfo().some((name) => /^(FSReq|CloseReq)/.test(name))
+
+/** Waits for a step, and runs the timers that it waits for. @param hasFiles whether to wait for its background writes too @throws Waits */
+async function settled<Result>(step: Promise<Result>, hasFiles: boolean): Promise<Result> {
+  let isSettled = false
+  let wake = (): void => undefined
+  const end = () => {
+    isSettled = true
+    wake()
+  }
+  step.then(end, end)
+  const pause = (schedule: (resume: () => void) => unknown) =>
+    new Promise<void>((resume) => {
+      wake = resume
+      schedule(resume)
+    })
+  await pause((resume) => setImmediate(resume))
+  for (let waitedMs = 0, rounds = 0; !isSettled; waitedMs++) {
+    if (waitedMs >= PATIENCE_MS) throw new Waits('it does not return')
+    if (!usesDisk() && rounds < MAX_ROUNDS)
+      await (rounds++ < HURRIED_ROUNDS ? codeClock.hurry(HURRIED_MS) : codeClock.elapse(HURRIED_MS))
+    if (!isSettled) await pause((resume) => realTimeout(resume, 1))
+  }
+  for (let waitedMs = 0; hasFiles && waitedMs < PATIENCE_MS && usesDisk(); waitedMs++)
+    await pause((resume) => realTimeout(resume, 1))
+  return await step
+}
+
+function filesIn(directory: string): NodeFiles {
+  const at = (upgrades: number, space: string): string => join(directory, String(upgrades), space)
+  return {
+    directory: (upgrades, space) => {
+      mkdirSync(at(upgrades, space), { recursive: true })
+      return at(upgrades, space)
+    },
+    carry: (upgrades, space, from = upgrades - 1) => {
+      if (existsSync(at(from, space))) cpSync(at(from, space), at(upgrades, space), { recursive: true })
+    },
+    has: (upgrades, space) => existsSync(at(upgrades, space)) && readdirSync(at(upgrades, space)).length > 0
+  }
+}

@@ -1,0 +1,114 @@
+/** The report of the check without a specification as text (SPEC Q42). It says what was compared, and what was not. */
+import type { Finding } from '../../../src/spec/findings.ts'
+import type { MethodEvidence } from '../../../src/spec/invisibility.ts'
+import { table } from '../../os/text-layout.ts'
+import type { ChainReport } from './chain-check.ts'
+
+/** The findings that make `pack` and `check` fail. */
+export const failuresOf = ({ findings }: ChainReport, isStrict: boolean): Finding[] =>
+  findings.filter(({ severity }) => severity === 'broken' || (isStrict && severity === 'different'))
+
+const counted = (count: number, one: string, many = `${one}s`): string => `${count} ${count === 1 ? one : many}`
+
+/** `get, put at versions 1, 2; has at version 2` */
+function methodsText(methods: readonly MethodEvidence[]): string {
+  const versions = [...Map.groupBy(methods, ({ method }) => method)].map(([method, some]) => {
+    return { method, at: `version${some.length === 1 ? '' : 's'} ${some.map(({ version }) => version).join(', ')}` }
+  })
+  return [...Map.groupBy(versions, ({ at }) => at)]
+    .map(([at, some]) => `${some.map(({ method }) => method).join(', ')} at ${at}`)
+    .join('; ')
+}
+
+/** A long history mostly repeats one call. Its start and its end show the fault. */
+const MAX_ROWS = 24
+
+function historyLines({ history }: Finding): string[] {
+  if (history.length === 0) return []
+  const titles = history[0]!.responses.length === 1 ? ['RESULT'] : ['ON ONE PEER', 'ON ANOTHER PEER']
+  const rows = history.map(({ step, responses }) => [step, ...responses])
+  const omitted = rows.length - MAX_ROWS
+  if (omitted > 1) rows.splice(MAX_ROWS / 2, omitted, [`… ${omitted} more steps …`])
+  return table([['STEP', ...titles], ...rows])
+    .split('\n')
+    .map((line) => `    ${line}`)
+}
+
+function declarationText({ className, changes }: ChainReport, { declare }: Finding): string {
+  const listed = (names: readonly string[]) =>
+    `changes: [${[...changes, ...names].map((one) => `'${one}'`).join(', ')}]`
+  const others = declare.slice(0, -1)
+  const alternative =
+    others.length === 0 ? '' : ` If it is ${others.join(' or ')} that changes, list that method instead.`
+  return `If this is intended, declare it for ${className} in upgrade.ts: ${listed(declare.slice(-1))}.${alternative}`
+}
+
+const TITLES = { broken: 'wrong', different: 'difference', warning: 'warning' } as const
+
+export function findingLines(report: ChainReport, finding: Finding): string[] {
+  const advice = [
+    ...(finding.fix === undefined ? [] : [finding.fix]),
+    ...(finding.declare.length === 0 ? [] : [declarationText(report, finding)])
+  ]
+  return [
+    `${TITLES[finding.severity]}: ${report.className}: ${finding.text}`,
+    ...historyLines(finding),
+    ...advice.map((line) => `  ${line}`)
+  ]
+}
+
+/** What was exercised, and what was not. */
+export function evidenceLines(report: ChainReport): string[] {
+  const { methods, compared, comparedWithRollback, histories, changes, intended } = report
+  const exercised = methods.filter(({ gap }) => gap === null)
+  const missed = Map.groupBy(
+    methods.filter(({ gap }) => gap !== null),
+    ({ gap }) => gap
+  )
+  const untyped = exercised.filter(({ isTyped }) => !isTyped)
+  const rollback = comparedWithRollback > 0 ? ', with upgrades, restarts and rollbacks' : ', with upgrades and restarts'
+  const unseen = compared === 0 ? [] : changes.filter((one) => !intended.includes(one))
+  return [
+    compared === 0
+      ? 'no responses were compared'
+      : `compared ${counted(compared, 'response')} in ${counted(histories, 'history', 'histories')}${rollback}: ${methodsText(exercised)}`,
+    ...(intended.length === 0 ? [] : [`differences that are declared as intended: ${intended.join(', ')}`]),
+    ...(unseen.length === 0 ? [] : [`declared in "changes", but no difference was seen: ${unseen.join(', ')}`]),
+    ...[...missed].map(([gap, some]) => `not checked: ${methodsText(some)}, because ${gap}`),
+    ...(untyped.length === 0
+      ? []
+      : [`not checked: the result types of ${methodsText(untyped)}, because none are declared`]),
+    ...report.gaps.map((gap) => `not checked: ${gap}`)
+  ].map((line) => `${report.className}: ${line}`)
+}
+
+export const chainLines = (report: ChainReport): string[] => [
+  ...report.findings.flatMap((finding) => findingLines(report, finding)),
+  ...evidenceLines(report)
+]
+
+/** The conclusion of a check that has not failed, with the evidence that it rests on. @param specified whether a specification was used */
+export function verdictText(
+  reports: readonly ChainReport[],
+  specified: (className: string) => boolean
+): string | undefined {
+  const count = (severity: Finding['severity']) =>
+    reports.flatMap(({ findings }) => findings).filter((one) => one.severity === severity).length
+  const unchecked = reports.filter(({ className, compared }) => compared === 0 && !specified(className))
+  const open = [
+    ...(count('different') === 0
+      ? []
+      : [`${counted(count('different'), 'difference')} that callers can notice, for which --strict fails`]),
+    ...(count('warning') === 0 ? [] : [counted(count('warning'), 'warning')]),
+    ...(unchecked.length === 0
+      ? []
+      : [`no responses were compared for ${unchecked.map((one) => one.className).join(', ')}`])
+  ]
+  if (open.length > 0) return `inconclusive: ${open.join('; ')}`
+  if (reports.length === 0) return 'nothing was compared, since all classes are new'
+  if (reports.some(({ className }) => specified(className))) return undefined
+  const methods = reports.flatMap((one) => one.methods)
+  const exercised = methods.filter(({ gap }) => gap === null).length
+  const compared = reports.reduce((sum, one) => sum + one.compared, 0)
+  return `no undeclared difference was found in ${counted(compared, 'response')} of ${exercised} of ${counted(methods.length, 'method')}, counted for each version`
+}

@@ -1,0 +1,46 @@
+/** Packs an upgrade with its rollback for `upstart check`, which has neither a root file nor keys. */
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { Refusal } from '../../../src/errors.ts'
+import { THIS_UPGRADE } from '../../bundles/rollback.ts'
+import { openUpgradeFile } from '../../bundles/upgrade-file.ts'
+import { withTemporaryDirectory } from '../../os/temporary-directories.ts'
+import type { FinishedUpgrade } from '../pack/pack.ts'
+import { packWithWayBack } from '../pack/way-back.ts'
+
+/** @param files upgrade files of earlier versions @returns the result of `use`, or the refusal of `pack` */
+export async function withTrialPack<Result>(
+  source: string,
+  files: readonly string[],
+  retired: number | undefined,
+  use: (finished: FinishedUpgrade) => Promise<Result>
+): Promise<Result | Refusal> {
+  const parents: FinishedUpgrade['upgrade'][] = []
+  for (const path of files) {
+    const file = await openUpgradeFile(path)
+    await file.close()
+    parents.push(file.envelope)
+  }
+  parents.sort((a, b) => a.content.version - b.content.version)
+  const fleet = parents[0]?.content.fleet ?? THIS_UPGRADE
+  const finished: FinishedUpgrade[] = []
+  const verify = async (upgrade: FinishedUpgrade) => void finished.push(upgrade)
+  try {
+    await withTemporaryDirectory(join(tmpdir(), 'upstart-check-'), (work) =>
+      packWithWayBack({
+        source,
+        fleet,
+        parents,
+        files,
+        retired,
+        verify,
+        expiresMs: 0,
+        out: join(work, 'trial.upgrade')
+      })
+    )
+  } catch (error) {
+    if (error instanceof Refusal) return error
+    throw error
+  }
+  return await use(finished[0]!)
+}

@@ -1,0 +1,70 @@
+/**
+ * Notices that the sources of a released version were edited (SPEC U22). Peers run the packed code, so such an edit does not reach
+ * them. It does reach a later version that imports those sources, whose class then rests on code that never ran.
+ */
+import { existsSync } from 'node:fs'
+import { dirname, join, relative, resolve } from 'node:path'
+import { Refusal } from '../../../src/errors.ts'
+import type { Manifest } from '../../../src/upgrade/manifest.ts'
+import { openUpgradeFile } from '../../bundles/upgrade-file.ts'
+import { findUpgrade, readDefinition } from './author-modules.ts'
+import { buildModules, bundledPath } from './build.ts'
+import { formerCode } from './former-code.ts'
+import { sourceParts } from './source-parts.ts'
+
+/** The compiler numbers names that several modules of a bundle use, and those modules differ between releases of this package. */
+const comparable = (code: string): string =>
+  code
+    .replaceAll(/(?<=\b[A-Za-z_$][\w$]*?)\d+\b/g, '')
+    .replaceAll(/\s+/g, ' ')
+    .trim()
+
+const decoded = (bytes: Uint8Array | undefined): string => new TextDecoder().decode(bytes)
+
+/** @param paths upgrade files of earlier versions @returns a note for each version whose sources no longer build its code */
+export async function editedSources(
+  source: string,
+  { classes }: Manifest,
+  paths: readonly string[]
+): Promise<string[]> {
+  if (classes.every(({ from, object }) => from === null || object.endsWith('.object.js'))) return []
+  const directory = dirname(await findUpgrade(source))
+  const notes: string[] = []
+  for (const path of paths) {
+    const file = await openUpgradeFile(path)
+    await file.close()
+    const { version } = file.envelope.content
+    const released = resolve(directory, `../v${version}`)
+    if (released === directory || !['ts', 'js'].some((one) => existsSync(join(released, `upgrade.${one}`)))) continue
+    const edited = await editedIn(released, path, file.envelope).catch((error: unknown) => {
+      if (!(error instanceof Refusal)) throw error
+      notes.push(`the sources of version ${version} were not compared with ${path}: ${error.problem}`)
+      return []
+    })
+    if (edited.length > 0)
+      notes.push(
+        `${edited.map((one) => relative('', join(released, one))).join(', ')} changed after version ${version} was packed. Peers run the code in ${path}, but later versions that import these sources get the changed code. Restore the sources, and make the change in the new version`
+      )
+  }
+  return notes
+}
+
+/** @returns the source files whose code differs from that in the upgrade file */
+async function editedIn(
+  directory: string,
+  path: string,
+  entry: { hash: string; content: Manifest }
+): Promise<string[]> {
+  const definition = await readDefinition(await findUpgrade(directory))
+  if (definition.version !== entry.content.version) return []
+  const edited = new Set<string>()
+  for (const { to, object } of definition.classes) {
+    const upgrade = entry.content.classes.find((one) => one.to === to && one.object === bundledPath(object))
+    if (upgrade === undefined || definition.programs[object] !== undefined) continue
+    const packed = sourceParts(decoded((await formerCode({ upgrade, entry }, [path])).get(upgrade.object)))
+    const present = sourceParts(decoded((await buildModules(directory, [object])).get(upgrade.object)))
+    for (const [file, code] of present)
+      if (packed.has(file) && comparable(code) !== comparable(packed.get(file)!)) edited.add(file)
+  }
+  return [...edited]
+}

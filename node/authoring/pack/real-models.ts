@@ -1,0 +1,43 @@
+/** Decides whether the models of a version describe its class, or are only the placeholders that `upstart init` wrote (SPEC C27). */
+import { existsSync } from 'node:fs'
+import { readFile } from 'node:fs/promises'
+import { dirname, join, resolve } from 'node:path'
+import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
+import type { Found } from '../types/source-module.ts'
+import { fileNameOf, firstVersion } from './scaffold.ts'
+
+/** A formatter may have changed the layout, the quotes, and trailing commas and semicolons. */
+const unformatted = (text: string): string => text.replaceAll(/[\s;,'"]/g, '')
+const textOf = ({ module, node }: Found): string => unformatted(module.text.slice(node.start!, node.end!))
+
+/**
+ * The placeholder is a real model for as long as the class has the methods that `init` wrote with it.
+ *
+ * @param directory the sources of the version that brought this class
+ */
+export async function hasRealModel(directory: string, upgrade: ClassUpgrade): Promise<boolean> {
+  const { to: name, object } = upgrade
+  const file = resolve(directory, 'models.ts')
+  if (!existsSync(file)) return false
+  // Loads the parser, which most commands do without.
+  const { SourceModule, isClass } = await import('../types/source-module.ts')
+  const model = SourceModule.open(file).findExport(name)
+  if (model === 'unknown' || 'package' in model) return model !== 'unknown'
+  const written = firstVersion([name])
+  if (textOf(model) !== textOf(SourceModule.open('models.ts', written['models.ts']).findExport(name) as Found))
+    return true
+  const { module, node } = SourceModule.open('class.ts', written[`${fileNameOf(name)}.ts`]).findExport(
+    'default'
+  ) as Found
+  const methods = (isClass(node) ? node.body.body : []).flatMap((one) =>
+    one.type === 'ClassMethod' && one.kind === 'method' && one.key.type === 'Identifier'
+      ? [{ name: one.key.name, text: textOf({ module, node: one }) }]
+      : []
+  )
+  if (!methods.every((one) => Object.hasOwn(upgrade.interface.methods, one.name))) return false
+  // A later version exports the model again only if its own check has used it.
+  if (dirname(model.module.path) !== dirname(file)) return true
+  const source = join(directory, object.replace(/\.js$/, '.ts'))
+  const code = existsSync(source) ? unformatted(await readFile(source, 'utf8')) : undefined
+  return methods.every(({ text }) => code?.includes(text) ?? true)
+}

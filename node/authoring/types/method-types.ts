@@ -1,0 +1,164 @@
+/** Reads the signatures of methods from the declarations in a bundle (SPEC U20), so that the check can generate calls. */
+import type { Node, TSTypeElement } from '@babel/types'
+import { type Field, type Signature, UNKNOWN, type ValueType } from '../../../src/spec/value-types.ts'
+import { SourceModule } from './source-module.ts'
+
+const PLAIN: Readonly<Record<string, ValueType>> = {
+  TSStringKeyword: { kind: 'string' },
+  TSTemplateLiteralType: { kind: 'string' },
+  TSNumberKeyword: { kind: 'number' },
+  TSBigIntKeyword: { kind: 'bigint' },
+  TSBooleanKeyword: { kind: 'boolean' },
+  TSVoidKeyword: { kind: 'void' },
+  TSNullKeyword: { kind: 'literal', value: null },
+  TSUndefinedKeyword: { kind: 'literal', value: undefined }
+}
+/** Deeper references are `unknown`, which also ends recursive types. */
+const MAX_DEPTH = 5
+
+/** Type parameter → its argument. */
+type Scope = ReadonlyMap<string, ValueType>
+
+/** @param text the declarations of a class, as `pack` wrote them @returns method → signature */
+export function signaturesIn(text: string, className: string): Record<string, Signature> {
+  const module = SourceModule.open(`${className}.d.ts`, text)
+  const found = module.findExport(className)
+  if (typeof found === 'string' || 'package' in found || found.node.type !== 'TSInterfaceDeclaration') return {}
+  const reader = new TypeReader(module, new Map(), 0)
+  return Object.fromEntries(
+    found.node.body.body.flatMap((one) => {
+      if (one.type !== 'TSMethodSignature' || one.key.type !== 'Identifier') return []
+      const { params, returnType } = one as unknown as { params: Node[]; returnType?: Node | null }
+      const parameters = params.flatMap((parameter) => reader.parameter(parameter))
+      return [[one.key.name, { parameters, result: reader.type(returnType) }]]
+    })
+  )
+}
+
+class TypeReader {
+  readonly #module: SourceModule
+  readonly #scope: Scope
+  readonly #depth: number
+
+  constructor(module: SourceModule, scope: Scope, depth: number) {
+    this.#module = module
+    this.#scope = scope
+    this.#depth = depth
+  }
+
+  /** A rest parameter becomes two optional ones. */
+  parameter(node: Node): Field[] {
+    const type = this.type((node as { typeAnnotation?: Node | null }).typeAnnotation)
+    if (node.type === 'Identifier') return [{ name: node.name, type, isOptional: node.optional === true }]
+    if (type.kind === 'tuple') return [...type.items]
+    const name = node.type === 'RestElement' && node.argument.type === 'Identifier' ? node.argument.name : ''
+    return [1, 2].map((at) => ({ name: name + at, type: type.kind === 'list' ? type.of : UNKNOWN, isOptional: true }))
+  }
+
+  type(node: Node | null | undefined): ValueType {
+    switch (node?.type) {
+      case undefined:
+        return UNKNOWN
+      case 'TSTypeAnnotation':
+      case 'TSParenthesizedType':
+        return this.type(node.typeAnnotation)
+      case 'TSTypeOperator':
+        return node.operator === 'readonly' ? this.type(node.typeAnnotation) : UNKNOWN
+      case 'TSArrayType':
+        return { kind: 'list', of: this.type(node.elementType) }
+      case 'TSTupleType':
+        return this.#tuple(node.elementTypes)
+      case 'TSUnionType':
+        return { kind: 'union', of: node.types.map((one) => this.type(one)) }
+      case 'TSIntersectionType':
+        return merged(node.types.map((one) => this.type(one)))
+      case 'TSLiteralType':
+        return literalOf(node.literal)
+      case 'TSTypeLiteral':
+        return this.#object(node.members)
+      case 'TSTypeReference':
+        return this.#named(node.typeName, node.typeArguments)
+      default:
+        return PLAIN[node!.type] ?? UNKNOWN
+    }
+  }
+
+  #tuple(elements: readonly Node[]): ValueType {
+    if (elements.some(({ type }) => type === 'TSRestType')) return { kind: 'list', of: UNKNOWN }
+    const items = elements.map((one): Field => {
+      if (one.type === 'TSNamedTupleMember')
+        return { name: one.label.name, type: this.type(one.elementType), isOptional: one.optional }
+      const isOptional = one.type === 'TSOptionalType'
+      return { name: '', type: this.type(isOptional ? one.typeAnnotation : one), isOptional }
+    })
+    return { kind: 'tuple', items }
+  }
+
+  #object(members: readonly TSTypeElement[]): ValueType {
+    const fields = members.flatMap((one): Field[] => {
+      if (one.type !== 'TSPropertySignature' || one.computed === true) return []
+      const name = one.key.type === 'Identifier' ? one.key.name : String((one.key as { value?: unknown }).value)
+      return [{ name, type: this.type(one.typeAnnotation), isOptional: one.optional === true }]
+    })
+    const index = members.find((one) => one.type === 'TSIndexSignature')
+    return { kind: 'object', fields, ...(index && { others: this.type(index.typeAnnotation) }) }
+  }
+
+  #named(name: Node, given: Node | null | undefined): ValueType {
+    if (name.type !== 'Identifier' || this.#depth >= MAX_DEPTH) return UNKNOWN
+    const args = ((given as { params?: Node[] } | null | undefined)?.params ?? []).map((one) => this.type(one))
+    const found = this.#scope.has(name.name) ? 'unknown' : this.#module.find(name.name)
+    if (found === 'unknown') return this.#scope.get(name.name) ?? builtIn(name.name, args)
+    if ('package' in found) return UNKNOWN
+    const { node } = found
+    if (node.type !== 'TSTypeAliasDeclaration' && node.type !== 'TSInterfaceDeclaration') return UNKNOWN
+    const names = (node.typeParameters?.params ?? []).map(
+      ({ name }) => (name as { name?: string }).name ?? String(name)
+    )
+    const scope = new Map(names.map((one, at) => [one, args[at] ?? UNKNOWN]))
+    const inner = new TypeReader(this.#module, scope, this.#depth + 1)
+    if (node.type === 'TSTypeAliasDeclaration') return inner.type(node.typeAnnotation)
+    const bases = (node.extends ?? []).map((one) => inner.#named(one.expression, one.typeArguments))
+    return merged([...bases, inner.#object(node.body.body)])
+  }
+}
+
+function literalOf(literal: Node): ValueType {
+  if (literal.type === 'StringLiteral' || literal.type === 'NumericLiteral' || literal.type === 'BooleanLiteral')
+    return { kind: 'literal', value: literal.value }
+  if (literal.type === 'UnaryExpression' && literal.argument.type === 'NumericLiteral')
+    return { kind: 'literal', value: -literal.argument.value }
+  return literal.type === 'TemplateLiteral' ? { kind: 'string' } : UNKNOWN
+}
+
+/** An intersection of objects has the fields of all. In `string & Brand` only the string exists at run time. */
+function merged(types: readonly ValueType[]): ValueType {
+  const primitive = types.find(({ kind }) => kind === 'string' || kind === 'number')
+  if (primitive !== undefined) return primitive
+  if (!types.every((one) => one.kind === 'object')) return UNKNOWN
+  const fields = new Map(types.flatMap((one) => one.fields).map((field) => [field.name, field]))
+  return Object.assign({}, ...types, { fields: [...fields.values()] })
+}
+
+const namesIn = (type: ValueType): string[] | undefined => {
+  const all = type.kind === 'union' ? type.of : [type]
+  return all.every((one) => one.kind === 'literal') ? all.map(({ value }) => String(value)) : undefined
+}
+
+/** The types of the language itself. */
+function builtIn(name: string, [first = UNKNOWN, second = UNKNOWN]: readonly ValueType[]): ValueType {
+  if (['Promise', 'Awaited', 'Readonly', 'NonNullable'].includes(name)) return first
+  if (name === 'Array' || name === 'ReadonlyArray') return { kind: 'list', of: first }
+  if (name === 'Date') return { kind: 'date' }
+  if (name === 'Uint8Array' || name === 'Buffer') return { kind: 'bytes' }
+  if (name === 'Record') {
+    const fields = namesIn(first)?.map((key) => ({ name: key, type: second, isOptional: false }))
+    return fields === undefined ? { kind: 'object', fields: [], others: second } : { kind: 'object', fields }
+  }
+  if (first.kind !== 'object') return UNKNOWN
+  if (name === 'Partial' || name === 'Required')
+    return { ...first, fields: first.fields.map((one) => ({ ...one, isOptional: name === 'Partial' })) }
+  const keys = name === 'Pick' || name === 'Omit' ? namesIn(second) : undefined
+  if (keys === undefined) return UNKNOWN
+  return { ...first, fields: first.fields.filter((one) => keys.includes(one.name) === (name === 'Pick')) }
+}

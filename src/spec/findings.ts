@@ -1,0 +1,62 @@
+/** What the check reports about an upgrade without using a specification (SPEC Q41), as plain data. */
+import { exactDuration } from '../schedule/duration.ts'
+import { answerKeyOf, argumentText } from './deep-equality.ts'
+import type { ChainCall, ChainSetup, PairedHistory, Response } from './paired-histories.ts'
+
+/**
+ * `broken`: the upgrade is certainly wrong, and `pack` refuses it. `different`: callers can notice the upgrade, which may be intended,
+ * so it fails only with `--strict`. `warning`: the code failed for generated input that real callers may never send.
+ */
+export type Severity = 'broken' | 'different' | 'warning'
+
+export interface Finding {
+  severity: Severity
+  /** `response`: two peers respond differently. `type`: a response does not fit its type. `stored`: see `missed-writes.ts`. */
+  rule: 'start' | 'conversion' | 'response' | 'type' | 'stored'
+  text: string
+  /** The shortest history that was found: each step, and what it did on one or two peers. */
+  history: { step: string; responses: string[] }[]
+  /** What to do if the behaviour is not intended. */
+  fix?: string
+  /** If it is intended, these methods belong in `changes`. */
+  declare: string[]
+}
+
+const MAX_TEXT = 160
+const MAX_CELL = 70
+export const clipped = (text: string, most = MAX_TEXT): string =>
+  text.length > most ? `${text.slice(0, most)}…` : text
+
+export const callText = ({ versions }: ChainSetup, { method, args, level }: ChainCall): string =>
+  `${method.name}(${clipped(args.map(argumentText).join(', '), MAX_CELL)})@${versions[level]!.version}`
+
+export function responseText(response: Response | undefined): string {
+  if (response === undefined) return ''
+  if (response.kind === 'value') return clipped(answerKeyOf(response.value))
+  return `${response.kind === 'error' ? 'throws' : 'fails:'} ${clipped(response.text)}`
+}
+
+/** @param runs the responses of the first peer, or of both */
+export function historyRows(
+  setup: ChainSetup,
+  { first, steps }: PairedHistory,
+  runs: readonly (readonly Response[])[]
+): Finding['history'] {
+  const levels = [first, first]
+  return steps.map((step, at) => {
+    if (step.do === 'elapse') return { step: `*${exactDuration(step.ms)} pass*`, responses: runs.map(() => '') }
+    if (step.do === 'call') {
+      const isVoid = (one?: Response) => at < steps.length - 1 && one?.kind === 'value' && one.value == null
+      const responses = runs.map((run) => (isVoid(run[at]) ? '' : clipped(responseText(run[at]), MAX_CELL)))
+      return { step: callText(setup, step), responses }
+    }
+    const responses = runs.map((_, side) => {
+      const [from, to] = [levels[side]!, step.levels[side]!]
+      levels[side] = to
+      if (to === from) return 'restarts'
+      if (to <= setup.target) return `upgrades to version ${setup.versions[to]!.version}`
+      return from === setup.target ? 'rolls back' : 'takes the rollback without having upgraded'
+    })
+    return { step: '*the peer*', responses }
+  })
+}

@@ -1,0 +1,285 @@
+/**
+ * Tests that an upgrade is invisible (SPEC Q39 to Q42): the same calls get the same responses wherever in the history a peer upgrades,
+ * restarts or rolls back. The released code takes the place of a specification.
+ */
+import { Generator } from '../prng.ts'
+import { startChain } from './chain-start.ts'
+import type { Finding } from './findings.ts'
+import { type GeneratedHistory, HistoryGenerator, type HistoryOptions } from './generated-histories.ts'
+import { findMissedWrites } from './missed-writes.ts'
+import {
+  type ChainCall,
+  type ChainMethod,
+  compare,
+  type Obstacle,
+  type PairedHistory,
+  play,
+  type Response
+} from './paired-histories.ts'
+import { judgeDifference, judgeFailure, judgeMisfit, misfitAt, ofOnePeer, type Suspicion } from './suspicions.ts'
+
+export interface InvisibilityInit extends Suspicion {
+  /** The methods that the form sends `through` the new class. They change on purpose, like those in `changes`. */
+  through: readonly string[]
+  /** Whether the code reads files of its host. */
+  needsHost: boolean
+  histories: number
+  seed: number
+  /** `method@version` → why it is not called. */
+  excluded: ReadonlyMap<string, string>
+  /** Ends the search early, for code whose calls are slow. */
+  isOutOfTime(): boolean
+  progress(share: number): void
+}
+
+export interface MethodEvidence {
+  method: string
+  version: number
+  /** How many of its responses were compared between two peers. */
+  compared: number
+  /** Why the method does not count as exercised. Null if it does. */
+  gap: string | null
+  /** Whether it declares a result type that responses could be compared with. */
+  isTyped: boolean
+}
+
+export interface InvisibilityReport {
+  histories: number
+  /** The responses that were compared between two peers, and how many of these came from histories with a rollback. */
+  compared: number
+  comparedWithRollback: number
+  methods: MethodEvidence[]
+  findings: Finding[]
+  /** The declared changes that explained a difference. */
+  intended: string[]
+  /** What else was not checked, and why. */
+  gaps: string[]
+}
+
+/** One finding is enough to stop, but authors who declare their changes want to see several at once. */
+const MAX_FINDINGS = 6
+/** So many differences of one method are shortened and judged, which takes much longer than finding them. */
+const MAX_EXAMINED = 3
+/** The first histories have only ordinary arguments, so that a fault is shown with these if possible. */
+const ORDINARY_SHARE = 0.6
+/** For the same reason, the very first histories have no rollback. */
+const FORWARD_SHARE = 0.2
+/** Histories of one version alone, which show whether its class keeps to its own result types. */
+const OWN_HISTORIES = 25
+const LARGE_FROM_HISTORIES = 500
+
+const OBSTACLES: Readonly<Record<Obstacle, string>> = {
+  refused: 'an adapter refused the generated calls',
+  unserved: 'no adapter serves it',
+  unavailable: 'the object was unavailable for the generated calls',
+  outside: 'it calls another class, or uses the network, other programs or files of the host',
+  waits: 'a generated call did not return',
+  conversion: 'a conversion threw',
+  badConversion: 'a conversion threw',
+  start: 'the object did not start'
+}
+
+interface Tally {
+  compared: number
+  /** Compared responses that were no errors. */
+  returned: number
+  obstacle?: string
+  /** Set once its responses cannot be compared. */
+  gap?: string
+  /** The misfits that were examined, or that the class has by itself. */
+  misfits: Set<string>
+}
+
+const isDifferent = ({ severity }: Finding): boolean => severity === 'different'
+
+/** The search through random histories. It goes on after a finding, and then ignores further differences of the same method. */
+class Search {
+  readonly findings: Finding[] = []
+  readonly intended = new Set<string>()
+  histories = 0
+  comparedWithRollback = 0
+  readonly #init: InvisibilityInit
+  readonly #suspicion: Suspicion
+  readonly #first: number
+  readonly #draws: Generator
+  readonly #tallies = new Map<ChainMethod, Tally>()
+  /** Name of a method → the findings about its responses at any version. */
+  readonly #differences = new Map<string, Finding[]>()
+  readonly #failures = new Set<Obstacle>()
+  /** The levels whose classes were run alone. */
+  readonly #tried = new Set<number>()
+
+  constructor(init: InvisibilityInit, first: number) {
+    this.#init = init
+    this.#suspicion = { ...init, changes: new Set([...init.changes, ...init.through]) }
+    this.#first = first
+    this.#draws = new Generator(init.seed)
+    for (const { version, methods } of init.setup.versions)
+      for (const method of methods) {
+        const gap = init.excluded.get(`${method.name}@${version}`)
+        this.#tallies.set(method, { compared: 0, returned: 0, misfits: new Set(), ...(gap && { gap }) })
+      }
+  }
+
+  tallyOf(method: ChainMethod): Tally {
+    return this.#tallies.get(method)!
+  }
+
+  get isBroken(): boolean {
+    return this.findings.some(({ severity }) => severity === 'broken')
+  }
+
+  async run(): Promise<void> {
+    const { histories, isOutOfTime, progress, setup, changes } = this.#init
+    for (; this.histories < histories && !this.isBroken && !isOutOfTime(); this.histories++) {
+      const mayBeUnusual = this.histories >= histories * ORDINARY_SHARE
+      const history = await this.#generate({ first: this.#first, last: setup.target, mayBeUnusual })
+      await this.#examine(history, 0, history.responses)
+      for (const variant of history.variants) {
+        const responses = await play(setup, variant, 1)
+        await this.#examine(variant, 1, responses)
+        await this.#compare(variant, [history.responses, responses])
+      }
+      progress(this.histories / histories)
+    }
+    if (this.isBroken || isOutOfTime()) return
+    const isCallable = (_: number, method: ChainMethod) => this.#isCallable(method) && !changes.has(method.name)
+    const missed = await findMissedWrites(setup, this.#draws, Math.ceil(histories / 4), isCallable)
+    if (missed !== undefined) this.findings.push(missed)
+  }
+
+  #isCallable(method: ChainMethod): boolean {
+    const { gap } = this.tallyOf(method)
+    return gap === undefined || (gap !== OBSTACLES.waits && ![...this.#init.excluded.values()].includes(gap))
+  }
+
+  #generate(options: Pick<HistoryOptions, 'first' | 'last' | 'mayBeUnusual'>): Promise<GeneratedHistory> {
+    // Differences after a mutator that changes on purpose prove nothing, so half of the histories have no such mutator.
+    const avoided = this.#draws.chance(0.5) ? this.#suspicion.changes : new Set<string>()
+    return new HistoryGenerator(this.#init.setup, this.#draws, {
+      ...options,
+      mayRollBack: this.histories >= this.#init.histories * FORWARD_SHARE,
+      mayBeLarge: this.#init.histories >= LARGE_FROM_HISTORIES,
+      isCallable: (_, method) => this.#isCallable(method) && !(method.kind === 'mutator' && avoided.has(method.name)),
+      leftOut: (call, response) => this.#noteObstacle(call, response)
+    }).generate()
+  }
+
+  #noteObstacle({ method }: ChainCall, response: Response): void {
+    if (response.kind !== 'none') return
+    const tally = this.tallyOf(method)
+    tally.obstacle = OBSTACLES[response.obstacle]
+    if (response.obstacle === 'waits') tally.gap = OBSTACLES.waits
+  }
+
+  #report(finding: Finding | undefined): void {
+    if (finding !== undefined && (finding.severity === 'broken' || this.findings.length < MAX_FINDINGS))
+      this.findings.push(finding)
+  }
+
+  /** Looks for what one peer shows by itself: conversions that throw, and responses that do not fit their types. */
+  async #examine(history: PairedHistory, side: 0 | 1, responses: readonly Response[]): Promise<void> {
+    let isOrdinary = true
+    for (const [at, response] of responses.entries()) {
+      const step = history.steps[at]!
+      if (this.isBroken) return
+      if (step.do === 'call') this.#noteObstacle(step, response)
+      if (response.kind === 'none' && ['conversion', 'badConversion', 'start'].includes(response.obstacle)) {
+        if (this.#failures.has(response.obstacle)) return
+        this.#failures.add(response.obstacle)
+        return this.#report(await judgeFailure(this.#suspicion, ofOnePeer(history, side, at), response))
+      }
+      if (step.do !== 'call') continue
+      isOrdinary &&= step.isUnusual !== true
+      const misfit = isOrdinary && !this.#init.changes.has(step.method.name) ? misfitAt(step, response) : undefined
+      if (misfit === undefined) continue
+      await this.#runAlone(step.level)
+      const { misfits } = this.tallyOf(step.method)
+      if (misfits.has(misfit.text)) continue
+      misfits.add(misfit.text)
+      this.#report(await judgeMisfit(this.#suspicion, ofOnePeer(history, side, at), misfit))
+    }
+  }
+
+  /** Types are often imprecise. What a class returns without any upgrade is not held against the upgrade. */
+  async #runAlone(level: number): Promise<void> {
+    if (this.#tried.has(level)) return
+    this.#tried.add(level)
+    for (let left = OWN_HISTORIES; left > 0; left--) {
+      const { steps, responses } = await this.#generate({ first: level, last: level, mayBeUnusual: false })
+      for (const [at, step] of steps.entries()) {
+        const misfit = misfitAt(step, responses[at])
+        if (misfit !== undefined) this.tallyOf((step as ChainCall).method).misfits.add(misfit.text)
+      }
+    }
+  }
+
+  async #compare(history: PairedHistory, runs: readonly [Response[], Response[]]): Promise<void> {
+    const { first, steps } = history
+    const { compared, differsAt, intended } = compare(history, runs, {
+      changes: this.#suspicion.changes,
+      isKnown: ({ method }, isSameCode) => {
+        const earlier = this.#differences.get(method.name) ?? []
+        if (this.tallyOf(method).gap !== undefined || earlier.length >= MAX_EXAMINED) return true
+        // If the same code ran, another look at a known difference may prove the upgrade broken.
+        return !isSameCode && (earlier.some(isDifferent) || this.findings.length >= MAX_FINDINGS)
+      }
+    })
+    const rollback = steps.findIndex((step) => step.do === 'move' && step.levels[1] > this.#init.setup.target)
+    for (const at of compared) {
+      const tally = this.tallyOf((steps[at] as ChainCall).method)
+      tally.compared += 1
+      if (runs[0][at]!.kind === 'value') tally.returned += 1
+      if (rollback >= 0 && at > rollback) this.comparedWithRollback += 1
+    }
+    if (intended !== undefined) this.intended.add(intended)
+    if (differsAt === undefined || this.isBroken) return
+    const verdict = await judgeDifference(this.#suspicion, { first, steps: steps.slice(0, differsAt + 1) })
+    const { method } = verdict.call
+    if ('gap' in verdict) {
+      this.tallyOf(method).gap = verdict.gap
+      return
+    }
+    const { finding } = verdict
+    const earlier = this.#differences.get(method.name) ?? []
+    this.#differences.set(method.name, [...earlier, finding])
+    const isRepeated =
+      finding.severity === 'warning'
+        ? this.findings.some(({ severity }) => severity === 'warning')
+        : isDifferent(finding) && earlier.some(isDifferent)
+    if (!isRepeated) this.#report(finding)
+  }
+}
+
+function gapOf({ gap, compared, returned, obstacle }: Tally): string | null {
+  if (gap !== undefined || returned > 0) return gap ?? null
+  if (compared > 0) return 'every generated call threw an error'
+  return obstacle ?? 'no history had a call of it that peers with different versions both serve'
+}
+
+export async function checkInvisibility(init: InvisibilityInit): Promise<InvisibilityReport> {
+  const { setup } = init
+  const { first, findings, gaps } = await startChain(setup, init.needsHost)
+  if (first === undefined || findings.some(({ severity }) => severity === 'broken'))
+    return { histories: 0, compared: 0, comparedWithRollback: 0, methods: [], findings, intended: [], gaps }
+  const search = new Search(init, first)
+  await search.run()
+  if (search.histories < init.histories && !search.isBroken)
+    gaps.push(`${init.histories - search.histories} of ${init.histories} histories, because the calls are slow`)
+  const methods = setup.versions.slice(first, setup.target + 1).flatMap(({ version, methods }) =>
+    methods.map((method): MethodEvidence => {
+      const tally = search.tallyOf(method)
+      const isTyped = method.result.kind !== 'unknown'
+      return { method: method.name, version, compared: tally.compared, gap: gapOf(tally), isTyped }
+    })
+  )
+  return {
+    histories: search.histories,
+    compared: methods.reduce((sum, one) => sum + (one.gap === null ? one.compared : 0), 0),
+    comparedWithRollback: search.comparedWithRollback,
+    methods,
+    findings: [...findings, ...search.findings],
+    intended: [...search.intended].sort(),
+    gaps
+  }
+}

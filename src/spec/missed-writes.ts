@@ -1,0 +1,138 @@
+/**
+ * Finds data that the new version stores and old callers' writes lack (SPEC Q41): a changed entry without a form, or a new index.
+ * Such a fault is the same wherever the peer upgrades, so no paired history shows it. It shows when the same calls are made once at
+ * the old version and once at the new one. Units may differ between the versions, so only shapes are compared, never values.
+ */
+import type { Generator } from '../prng.ts'
+import type { Value } from '../versions/author-api.ts'
+import { callText, type Finding, historyRows, responseText } from './findings.ts'
+import { GeneratedArguments } from './generated-arguments.ts'
+import {
+  type ChainCall,
+  type ChainMethod,
+  type ChainSetup,
+  INSTALLATION_SEED,
+  type PairedHistory,
+  perform,
+  play,
+  type Response
+} from './paired-histories.ts'
+import { isRecord } from './value-types.ts'
+
+const MAX_WRITES = 3
+
+/** Whether a call of the old method is also a call of the new one. */
+const isAlike = (old: ChainMethod, next: ChainMethod): boolean =>
+  old.name === next.name &&
+  old.kind === next.kind &&
+  old.parameters.length <= next.parameters.length &&
+  next.parameters.every(({ type, isOptional }, at) =>
+    at < old.parameters.length ? JSON.stringify(type) === JSON.stringify(old.parameters[at]!.type) : isOptional
+  )
+
+function shapeOf(value: unknown): string {
+  if (Array.isArray(value)) return value.length === 0 ? '[]' : `[${shapeOf(value[0])}]`
+  if (isRecord(value)) {
+    const names = Object.keys(value).filter((name) => value[name] !== undefined)
+    return `{${names.sort().map((name) => `${name}:${shapeOf(value[name])}`)}}`
+  }
+  return value == null || value === 0 || value === false || Number.isNaN(value) ? 'empty' : typeof value
+}
+
+const prefixOf = (key: string): string => /^[^/:]*[/:]?/.exec(key)![0]
+
+/** @returns what the second state has and the first one lacks */
+function lackOf(old: Readonly<Record<string, Value>>, next: Readonly<Record<string, Value>>): string | undefined {
+  const prefixes = new Set(Object.keys(old).map(prefixOf))
+  for (const [key, value] of Object.entries(next)) {
+    if (!prefixes.has(prefixOf(key))) return `the entry ${JSON.stringify(key)}`
+    const stored = old[key]
+    if (stored === undefined || !isRecord(value)) continue
+    const field = Object.keys(value).find((name) => value[name] !== undefined && !Object.hasOwn(Object(stored), name))
+    if (field !== undefined) return `the field ${JSON.stringify(field)} of the entry ${JSON.stringify(key)}`
+  }
+  return undefined
+}
+
+async function playAndList(setup: ChainSetup, { first, steps }: PairedHistory) {
+  const peer = setup.open()
+  const responses: Response[] = []
+  try {
+    if ((await peer.move(first, INSTALLATION_SEED)).kind === 'none') return undefined
+    for (const step of steps) {
+      responses.push(await perform(peer, step, 0))
+      if (responses.at(-1)!.kind === 'none') return undefined
+    }
+    return { responses, entries: peer.entries() }
+  } finally {
+    await peer.close()
+  }
+}
+
+async function findingOf(
+  setup: ChainSetup,
+  writes: readonly ChainCall[],
+  reads: readonly ChainCall[]
+): Promise<Finding | undefined> {
+  const { target, versions } = setup
+  const upgrade = { do: 'move', levels: [target, target], seed: 1 } as const
+  const old = { first: target - 1, steps: [...writes, upgrade, ...reads] }
+  const next = { first: target, steps: [...writes.map((call) => ({ ...call, level: target })), upgrade, ...reads] }
+  const [one, other] = [await playAndList(setup, old), await playAndList(setup, next)]
+  if (one === undefined || other === undefined) return undefined
+  const [oldShapes, newShapes] = [one, other].map(({ responses }) =>
+    responses.map((got) => (got.kind === 'value' ? shapeOf(got.value) : got.kind))
+  ) as [string[], string[]]
+  // A write that one version accepts and the other one rejects has a new meaning.
+  if (writes.some((_, at) => oldShapes[at] !== newShapes[at])) return undefined
+  const lack = lackOf(one.entries, other.entries)
+  const read = reads.find((_, at) => oldShapes[writes.length + 1 + at] !== newShapes[writes.length + 1 + at])
+  if (lack === undefined || read === undefined) return undefined
+  if (reads.length > 1) return await findingOf(setup, writes, [read])
+  for (let at = 0; writes.length > 1 && at < writes.length; at++) {
+    const shorter = await findingOf(setup, writes.toSpliced(at, 1), reads)
+    if (shorter !== undefined) return shorter
+  }
+  const [from, to] = [versions[target - 1]!.version, versions[target]!.version]
+  const names = [...new Set(writes.map(({ method }) => method.name))]
+  return {
+    severity: 'different',
+    rule: 'stored',
+    text: `${names.join(', ')} at version ${to} stores ${lack}, which is missing if the same call is made at version ${from}. ${callText(setup, read)} then returns ${responseText(one.responses.at(-1))} instead of ${responseText(other.responses.at(-1))}`,
+    history: historyRows(setup, old, [one.responses]),
+    fix: 'Describe a changed entry in the form of the class. For a new index, build it in the migration and let the adapter for old callers write it.',
+    declare: [read.method.name]
+  }
+}
+
+/** @param isCallable whether a method is used @returns the finding with the fewest writes among some short histories */
+export async function findMissedWrites(
+  setup: ChainSetup,
+  draws: Generator,
+  histories: number,
+  isCallable: (level: number, method: ChainMethod) => boolean
+): Promise<Finding | undefined> {
+  const { target, versions, known } = setup
+  const methodsAt = (level: number) => versions[level]!.methods.filter((one) => isCallable(level, one))
+  const next = methodsAt(target)
+  const shared = methodsAt(target - 1).filter((old) => old.kind === 'mutator' && next.some((one) => isAlike(old, one)))
+  const observers = next.filter(({ kind }) => kind === 'observer')
+  for (let made = 0; made < histories && shared.length > 0 && observers.length > 0; made++) {
+    const generated = new GeneratedArguments(draws, known, false)
+    const callOf = (level: number, method: ChainMethod): ChainCall => {
+      const { args } = generated.next(method.parameters)
+      return { do: 'call', level, method, args, seed: 1 + draws.below(1000) }
+    }
+    const length = 1 + Math.floor((made * MAX_WRITES) / histories)
+    const writes: ChainCall[] = []
+    while (writes.length < length) {
+      writes.push(callOf(target - 1, draws.pick(shared)))
+      const response = (await play(setup, { first: target - 1, steps: writes }, 0)).at(-1)
+      if (response?.kind === 'value') generated.learn(response.value)
+    }
+    const reads = [...observers, ...observers].map((method) => callOf(target, method))
+    const found = await findingOf(setup, writes, reads)
+    if (found !== undefined) return found
+  }
+  return undefined
+}

@@ -1,0 +1,207 @@
+/**
+ * Turns what a long random history has shown into a finding (SPEC Q41). Each function shortens the history, rules out the causes
+ * for which the upgrade is not to blame, and decides how certain the fault is.
+ */
+import { callText, clipped, type Finding, historyRows, responseText } from './findings.ts'
+import {
+  type ChainCall,
+  type ChainSetup,
+  callsIn,
+  compare,
+  isMutator,
+  isSameResponse,
+  type PairedHistory,
+  type PairedStep,
+  type PeerOptions,
+  play,
+  type Response,
+  shortest,
+  withLevels
+} from './paired-histories.ts'
+import { type Misfit, misfitOf } from './value-types.ts'
+
+/** A finding, or the reason why the responses of a method cannot be compared. */
+export type Verdict = { call: ChainCall } & ({ finding: Finding } | { gap: string })
+
+export interface Suspicion {
+  setup: ChainSetup
+  changes: ReadonlySet<string>
+  /** Whether the new class has a `start` method of its own, which is code that only an upgraded peer has run. */
+  hasNewStart: boolean
+}
+
+const FRESH: PeerOptions = { isFresh: true }
+const routeOf = (response: Response | undefined): string => (response?.kind === 'none' ? '' : (response?.route ?? ''))
+
+const hasInfinity = (value: unknown): boolean =>
+  value === Number.POSITIVE_INFINITY ||
+  (typeof value === 'object' && value !== null && Object.values(value).some(hasInfinity))
+
+async function playBoth(setup: ChainSetup, history: PairedHistory, options?: PeerOptions) {
+  return [await play(setup, history, 0, options), await play(setup, history, 1, options)] as const
+}
+
+/** @param history its last call has different responses */
+export async function judgeDifference(
+  { setup, changes, hasNewStart }: Suspicion,
+  history: PairedHistory
+): Promise<Verdict> {
+  const { method } = history.steps.at(-1) as ChainCall
+  const exemptions = { changes, isKnown: (call: ChainCall) => call.method !== method }
+  const short = await shortest(setup, history, async (one) => {
+    return compare(one, await playBoth(setup, one), exemptions).differsAt
+  })
+  const { steps } = short
+  const call = steps.at(-1) as ChainCall
+  const runs = await playBoth(setup, short, FRESH)
+  const [a, b] = runs.map((run) => run[steps.length - 1])
+  if (compare(short, runs, exemptions).differsAt !== steps.length - 1 || (await dependsOnChance(setup, short, runs)))
+    return { call, gap: 'its responses vary between runs of the same calls' }
+  const replaced = steps.filter(
+    (step, at): step is ChainCall => step.do === 'call' && routeOf(runs[0][at]) !== routeOf(runs[1][at])
+  )
+  const isSameCode = replaced.length === 0
+  if ((isSameCode || call.level < setup.target) && (await dependsOnRestart(setup, short)))
+    return { call, gap: 'a restart of the old version changes its responses too' }
+  const isUnusual = callsIn(short).some((one) => one.isUnusual === true)
+  // JSON cannot express Infinity, so few callers send it.
+  const isFarFetched = isUnusual && (a?.kind !== b?.kind || callsIn(short).some(({ args }) => hasInfinity(args)))
+  const isCertain =
+    isSameCode &&
+    !isUnusual &&
+    !hasNewStart &&
+    runs.flat().every((one) => one.kind !== 'none') &&
+    // A migration may drop what has expired.
+    steps.every((step) => step.do !== 'elapse') &&
+    !(await dependsOnVersionNumber(setup, short))
+  const rollsBack = steps.some((step) => step.do === 'move' && Math.max(...step.levels) > setup.target)
+  const outcome = (one: Response | undefined) => `${one?.kind === 'value' ? 'returns ' : ''}${responseText(one)}`
+  const finding: Finding = {
+    severity: isCertain ? 'broken' : isFarFetched ? 'warning' : 'different',
+    rule: 'response',
+    text: `${callText(setup, call)} depends on when the peer ${rollsBack ? 'upgrades or rolls back' : 'upgrades'}: it ${outcome(a)} on one peer, and ${outcome(b)} on another`,
+    history: historyRows(setup, short, runs),
+    ...(isSameCode && {
+      fix: `The same code ran on both peers, so the state differs. Correct the form or the migration${rollsBack ? ' of the rollback' : ''}, or write adapters for the callers whose classes no longer fit the stored entries ("past", and withOlderAdapters in docs/classes.md). If those versions are retired, give --retired.`
+    }),
+    declare: [...new Set([...replaced.filter(isMutator), call].map((one) => one.method.name))]
+  }
+  return { call, finding }
+}
+
+/** Whether the last response changes with the random numbers that starts and migrations draw, or without any cause. */
+async function dependsOnChance(setup: ChainSetup, { first, steps }: PairedHistory, runs: readonly Response[][]) {
+  const reseeded = steps.map((step) => (step.do === 'move' ? { ...step, seed: step.seed + 1 } : step))
+  const again = await playBoth(setup, { first, steps: reseeded }, FRESH)
+  return again.some((run, side) => !isSameResponse(run.at(-1), runs[side]!.at(-1)))
+}
+
+/** Whether the last response changes if a peer that never takes the new version restarts at the same moments. */
+async function dependsOnRestart(setup: ChainSetup, { first, steps }: PairedHistory): Promise<boolean> {
+  let level = first
+  const restarts = new Set<PairedStep>()
+  const restarting = steps.map((step): PairedStep => {
+    if (step.do !== 'move') return step
+    const before = level
+    if (step.levels[0] === step.levels[1] && step.levels[0] < setup.target) level = step.levels[0]
+    const move = { ...step, levels: [level, level] as const }
+    if (level === before) restarts.add(move)
+    return move
+  })
+  const running = restarting.filter((step) => !restarts.has(step))
+  const one = await play(setup, { first, steps: restarting }, 0, FRESH)
+  const other = await play(setup, { first, steps: running }, 0, FRESH)
+  return !isSameResponse(one.at(-1), other.at(-1))
+}
+
+/** The calls at the version of the last call, on a peer that runs only that version. */
+function alone(history: PairedHistory): PairedHistory {
+  const { level } = history.steps.at(-1) as ChainCall
+  return { first: level, steps: callsIn(history).filter((call) => call.level === level) }
+}
+
+/** A rollback runs the old class under a new version number, which the class may return. */
+async function dependsOnVersionNumber(setup: ChainSetup, history: PairedHistory): Promise<boolean> {
+  const one = await play(setup, alone(history), 0)
+  const other = await play(setup, alone(history), 0, { renumbered: 1 })
+  return !isSameResponse(one.at(-1), other.at(-1))
+}
+
+export function misfitAt(step: PairedStep, response: Response | undefined): Misfit | undefined {
+  return step.do === 'call' && response?.kind === 'value' ? misfitOf(response.value, step.method.result) : undefined
+}
+
+/** The history of one of the two peers. */
+export const ofOnePeer = ({ first, steps }: PairedHistory, side: 0 | 1, last: number): PairedHistory => ({
+  first,
+  steps: withLevels(steps.slice(0, last + 1), (levels) => [levels[side], levels[side]])
+})
+
+const indexOrNone = (at: number): number | undefined => (at < 0 ? undefined : at)
+
+/** @param history of one peer, whose last response does not fit its type @returns undefined if the upgrade is not the cause */
+export async function judgeMisfit(
+  { setup, hasNewStart }: Suspicion,
+  history: PairedHistory,
+  misfit: Misfit
+): Promise<Finding | undefined> {
+  const { method } = history.steps.at(-1) as ChainCall
+  const showsAt = async (one: PairedHistory) => {
+    const responses = await play(setup, one, 0)
+    const shows = (step: PairedStep, at: number) =>
+      step.do === 'call' && step.method === method && misfitAt(step, responses[at])?.text === misfit.text
+    return indexOrNone(one.steps.findIndex(shows))
+  }
+  const short = await shortest(setup, history, showsAt)
+  const call = short.steps.at(-1) as ChainCall
+  const isNew = (step: PairedStep) =>
+    step.do !== 'elapse' && (step.do === 'call' ? step.level : step.levels[0]) >= setup.target
+  if (!short.steps.some(isNew) || (await showsAt(alone(short))) !== undefined) return undefined
+  const responses = await play(setup, short, 0)
+  const isTyped = callsIn(short).every((one) => !JSON.stringify(one.method.parameters).includes('"kind":"unknown"'))
+  const runsClasses = responses.every((one) => !routeOf(one).includes(WRITTEN_ADAPTER))
+  return {
+    severity: misfit.isMissingField && isTyped && runsClasses && !hasNewStart ? 'broken' : 'different',
+    rule: 'type',
+    text: `${callText(setup, call)} returns ${responseText(responses.at(-1))}, which does not fit its declared type: ${misfit.text}`,
+    history: historyRows(setup, short, [responses]),
+    fix: 'If the stored entries differ between the versions, describe the difference in the form of the class, or convert them in the migration.',
+    declare: [method.name]
+  }
+}
+
+/** Marks the code of a hand-written SO in a route. */
+export const WRITTEN_ADAPTER = 'adapter:'
+
+/** @param history of one peer, in whose last step a conversion threw or an object did not start */
+export async function judgeFailure(
+  { setup }: Suspicion,
+  history: PairedHistory,
+  { obstacle }: Extract<Response, { kind: 'none' }>
+): Promise<Finding | undefined> {
+  const short = await shortest(setup, history, async (one) =>
+    indexOrNone((await play(setup, one, 0)).findIndex((got) => got.kind === 'none' && got.obstacle === obstacle))
+  )
+  const responses = await play(setup, short, 0)
+  const last = responses.at(-1)
+  const isNew = (step: PairedStep) =>
+    step.do !== 'elapse' && (step.do === 'call' ? step.level : step.levels[0]) >= setup.target
+  if (last?.kind !== 'none' || !short.steps.some(isNew)) return undefined
+  const input = callsIn(short).length === 0 ? 'an empty state' : 'generated input'
+  const what =
+    obstacle === 'start'
+      ? `the object does not start after ${input}`
+      : obstacle === 'conversion'
+        ? `a conversion throws on ${input}`
+        : 'a conversion breaks the rules of forms'
+  return {
+    severity: obstacle === 'badConversion' ? 'broken' : 'warning',
+    rule: obstacle === 'start' ? 'start' : 'conversion',
+    text: `${what}: ${obstacle === 'badConversion' ? last.text : clipped(last.text)}`,
+    history: historyRows(setup, short, [responses]),
+    ...(obstacle !== 'badConversion' && {
+      fix: 'If real peers can have such data, handle it. "upstart rehearse" tries the upgrade on a copy of real data.'
+    }),
+    declare: []
+  }
+}

@@ -1,0 +1,97 @@
+/** The declared types of methods as plain data (SPEC Q40). The check generates arguments from them, and compares responses with them. */
+
+export type ValueType =
+  /** `unknown` also stands for a type that is not declared, or that this model cannot express. */
+  | { readonly kind: 'unknown' | 'void' | 'string' | 'number' | 'bigint' | 'boolean' | 'date' | 'bytes' }
+  | { readonly kind: 'literal'; readonly value: string | number | boolean | null | undefined }
+  | { readonly kind: 'list'; readonly of: ValueType }
+  | { readonly kind: 'tuple'; readonly items: readonly Field[] }
+  /** `others` is the type of the fields that are not named, as in a `Record`. */
+  | { readonly kind: 'object'; readonly fields: readonly Field[]; readonly others?: ValueType }
+  | { readonly kind: 'union'; readonly of: readonly ValueType[] }
+
+/** A field of an object, an item of a tuple, or a parameter of a method. */
+export interface Field {
+  readonly name: string
+  readonly type: ValueType
+  readonly isOptional: boolean
+}
+
+export interface Signature {
+  readonly parameters: readonly Field[]
+  readonly result: ValueType
+}
+
+export const UNKNOWN: ValueType = { kind: 'unknown' }
+
+export interface Misfit {
+  /** Names the place and the problem but no value, so that it is the same for all responses with this fault. */
+  readonly text: string
+  /** A required field is missing. Other misfits can result from generated arguments that real callers never send. */
+  readonly isMissingField: boolean
+}
+
+export const isRecord = (value: unknown): value is Record<string, unknown> =>
+  typeof value === 'object' &&
+  value !== null &&
+  !Array.isArray(value) &&
+  !(value instanceof Date) &&
+  !(value instanceof Uint8Array)
+
+const IS_OF_KIND: Readonly<Record<string, (value: unknown) => boolean>> = {
+  string: (value) => typeof value === 'string',
+  number: (value) => typeof value === 'number' && !Number.isNaN(value),
+  bigint: (value) => typeof value === 'bigint',
+  boolean: (value) => typeof value === 'boolean',
+  date: (value) => value instanceof Date,
+  bytes: (value) => value instanceof Uint8Array,
+  list: Array.isArray,
+  tuple: Array.isArray,
+  object: isRecord
+}
+
+/** @returns how a value differs from its type, or undefined if it fits. Fields that the type does not name are allowed. */
+export function misfitOf(value: unknown, type: ValueType, path = 'the response'): Misfit | undefined {
+  const wrong = (problem: string): Misfit => ({ text: `${path} ${problem}`, isMissingField: false })
+  if (IS_OF_KIND[type.kind]?.(value) === false) return wrong(`is not of the type ${type.kind}`)
+  const inside = (name: string): string => (path === 'the response' ? `the field ${name}` : `${path}.${name}`)
+  switch (type.kind) {
+    case 'literal':
+      // Callers receive null where a method returns undefined.
+      return (value ?? null) === (type.value ?? null) ? undefined : wrong(`is not ${JSON.stringify(type.value)}`)
+    case 'list':
+      return firstOf(value as unknown[], (item) =>
+        misfitOf(item, type.of, path === 'the response' ? path : `${path}[]`)
+      )
+    case 'tuple':
+      return firstOf([...type.items.entries()], ([at, { type, isOptional }]) => {
+        const item = (value as unknown[])[at]
+        return isOptional && item === undefined ? undefined : misfitOf(item, type, inside(`[${at}]`))
+      })
+    case 'object': {
+      const record = value as Record<string, unknown>
+      const ofFields = firstOf(type.fields, ({ name, type, isOptional }) => {
+        if (record[name] !== undefined) return misfitOf(record[name], type, inside(name))
+        const isAllowed = isOptional || misfitOf(undefined, type) === undefined
+        return isAllowed ? undefined : { text: `${inside(name)} is missing`, isMissingField: true }
+      })
+      const { others } = type
+      return ofFields ?? (others && firstOf(Object.values(record), (one) => misfitOf(one, others, inside('*'))))
+    }
+    case 'union': {
+      if (type.of.some((one) => misfitOf(value, one, path) === undefined)) return undefined
+      const alike = type.of.filter((one) => IS_OF_KIND[one.kind]?.(value) === true)
+      return alike.length === 1 ? misfitOf(value, alike[0]!, path) : wrong('is of none of the declared types')
+    }
+    default:
+      return undefined
+  }
+}
+
+function firstOf<Item>(items: readonly Item[], test: (item: Item) => Misfit | undefined): Misfit | undefined {
+  for (const item of items) {
+    const found = test(item)
+    if (found !== undefined) return found
+  }
+  return undefined
+}

@@ -1,0 +1,273 @@
+/** SPEC Q39 to Q42: `pack` and `check` test upgrades that have no specification. */
+import assert from 'node:assert/strict'
+import { existsSync } from 'node:fs'
+import type { ChainReport } from '../../../../node/authoring/check/chain-check.ts'
+import { rollbackOf } from '../../forms/packed-versions.ts'
+import { classOf, formed, Project, type Version } from './authored-upgrades.ts'
+
+/** Parcels with a weight in kilograms, and ids and times that the class generates. */
+const PARCELS = classOf(
+  { send: 'mutator', weigh: 'mutator', cancel: 'mutator', parcel: 'observer', all: 'observer' },
+  `send(city: string, kg: number): string {
+    const id = crypto.randomUUID()
+    this.state.put('parcel/' + id, { city, kg, at: Date.now() })
+    return id
+  }
+  weigh(id: string, kg: number): void {
+    const parcel = this.state.get('parcel/' + id)
+    if (parcel === undefined) throw new Error('NotFound: ' + id)
+    this.state.put('parcel/' + id, { ...parcel, kg })
+  }
+  cancel(id: string): void { this.state.delete('parcel/' + id) }
+  parcel(id: string): { city: string; kg: number; at: number } | null { return this.state.get('parcel/' + id) ?? null }
+  all(): string[] { return [...this.state.entries({ prefix: 'parcel/' })].map(([key]) => key.slice(7)) }`
+)
+
+const IN_GRAMS = `send(city: string, grams: number): string {
+    const id = crypto.randomUUID()
+    this.state.put('parcel/' + id, { city, grams, at: Date.now() })
+    return id
+  }
+  weigh(id: string, grams: number): void {
+    const parcel = this.state.get('parcel/' + id)
+    if (parcel === undefined) throw new Error('NotFound: ' + id)
+    this.state.put('parcel/' + id, { ...parcel, grams })
+  }
+  parcel(id: string): { city: string; grams: number; at: number } | null { return this.state.get('parcel/' + id) ?? null }`
+const GRAMS_FORM = `{ 'parcel/': {
+    from: ({ kg, ...rest }) => ({ ...rest, grams: kg * 1000 }),
+    to: ({ grams, ...rest }) => ({ ...rest, kg: grams / 1000 }),
+    examples: { older: [{ city: 'Oslo', kg: 2, at: 1 }] } } }`
+const GRAMS: Version = { code: formed(1, GRAMS_FORM, IN_GRAMS) }
+
+const INDEXED = `static methods = { ...Former.methods, to: 'observer' }
+  send(city: string, kg: number): string {
+    const id = super.send(city, kg)
+    this.state.put('city/' + city + '/' + id, id)
+    return id
+  }
+  to(city: string): string[] { return [...this.state.entries({ prefix: 'city/' + city + '/' })].map(([, id]) => id) }`
+
+const LINES = classOf(
+  { add: 'mutator', lines: 'observer' },
+  `add(text: string): void { this.state.put('lines', [...this.lines(), text]) }
+  lines(): string[] { return this.state.get('lines') ?? [] }`
+)
+const SAME = "export { default } from '../v1/store.ts'"
+const converting = (made: string) =>
+  `export default ({ old, new: next }) => { const lines = old.state.get('lines') ?? []; next.state.put('lines', ${made}) }`
+
+const kinds = ({ findings }: ChainReport) => findings.map(({ severity, rule }) => `${severity} ${rule}`)
+const gaps = ({ methods }: ChainReport) =>
+  methods.filter(({ gap }) => gap !== null).map(({ method, version }) => `${method}@${version}`)
+
+describe('the check without a specification', function () {
+  this.timeout(300_000)
+  let project: Project
+  beforeEach(async () => {
+    project = await Project.create()
+  })
+  afterEach(() => project.remove())
+
+  describe('right upgrades pass', () => {
+    it('Q40: a form, with ids and times that the class generates', async () => {
+      await project.release({ code: PARCELS })
+      const report = await project.check(GRAMS, '--strict')
+      assert.deepEqual([report.ok, report.findings, gaps(report), report.gaps], [true, [], [], []])
+      assert.ok(report.comparedWithRollback > 100)
+    })
+
+    it('Q39: `valid` refuses old callers only after the upgrade, over three versions', async () => {
+      await project.release({ code: PARCELS })
+      await project.release(GRAMS)
+      const valid = "valid(key, parcel) { return !key.startsWith('parcel/') || parcel.grams <= 2000 }"
+      const report = await project.check({ code: formed(2, '{}', valid) }, '--strict')
+      assert.deepEqual([report.ok, report.findings, gaps(report)], [true, [], []])
+      assert.deepEqual([...new Set(report.methods.map(({ version }) => version))], [1, 2, 3])
+    })
+
+    it('Q39: `through` corrects a method for old callers', async () => {
+      await project.release({ code: LINES })
+      const once = 'add(text: string): void { if (!this.lines().includes(text)) super.add(text) }'
+      const report = await project.check({ code: formed(1, "{}, { through: { add: 'add' } }", once) }, '--strict')
+      assert.deepEqual([report.ok, report.findings, report.intended], [true, [], ['add']])
+    })
+
+    it('Q39: a version that comes again after its rollback', async () => {
+      await project.release({ code: PARCELS })
+      await project.release(GRAMS)
+      project.parents.push(await rollbackOf(project.parents[1]!))
+      const report = await project.check({ ...GRAMS, upgrade: 'again: 2,' }, '--strict')
+      assert.deepEqual([report.ok, report.findings, gaps(report)], [true, [], []])
+      assert.deepEqual([...new Set(report.methods.map(({ version }) => version))], [1, 2, 3, 4])
+    })
+
+    it('Q41: a class may return its version number, which a rollback changes', async () => {
+      await project.release({
+        code: classOf({ version: 'observer' }, 'version(): number { return this.context.version }')
+      })
+      const report = await project.check({ code: SAME, fields: "past: 'subtype'" })
+      assert.deepEqual([report.ok, kinds(report)], [true, ['different response']])
+    })
+
+    it('Q41: state that a restart loses is not held against it', async () => {
+      const code = classOf(
+        { hit: 'mutator', note: 'mutator', hits: 'observer', noted: 'observer', id: 'observer', put: 'mutator' },
+        `count = 0
+        instance = Math.random()
+        hit(): void { this.count += 1 }
+        hits(): number { return this.count }
+        note(name: string): void { notes.add(name) }
+        noted(name: string): boolean { return notes.has(name) }
+        id(): number { return this.instance }
+        put(name: string): void { this.state.put('name/' + name, true) }`,
+        'const notes = new Set()'
+      )
+      await project.release({ code })
+      const report = await project.check({ code: formed(1, '{}') }, '--strict')
+      assert.deepEqual([report.ok, report.findings], [true, []])
+      assert.ok(gaps(report).includes('id@1'))
+    })
+  })
+
+  describe('wrong upgrades', () => {
+    it('Q41: pack refuses a forgotten form by the declared types, and writes no file', async () => {
+      await project.release({ code: PARCELS })
+      await project.write({ code: formed(1, '{}', IN_GRAMS) })
+      const { code, error } = await project.run('pack')
+      assert.equal(code, 1)
+      assert.match(error, /^upstart: CheckFailed: .*the field (grams|kg) is missing/s)
+      assert.equal(existsSync(project.path('v2.upgrade')), false)
+      assert.equal((await project.run('pack', '--no-check')).code, 0)
+    })
+
+    it('Q41: a forgotten form without types shows in what the versions store', async () => {
+      const untyped = (code: string) => code.replaceAll(/\): \{ city.*?\| null/g, ')')
+      await project.release({ code: untyped(PARCELS) })
+      const report = await project.check({ code: formed(1, '{}', untyped(IN_GRAMS)) }, '--strict')
+      assert.deepEqual([report.ok, kinds(report)], [false, ['different stored']])
+    })
+
+    it('Q41: an index that old callers bypass, with and without a migration that builds it', async () => {
+      await project.release({ code: PARCELS })
+      const code = formed(1, '{}', INDEXED)
+      assert.deepEqual(kinds(await project.check({ code })), ['different stored'])
+      const transform = `export default ({ old, new: next }) => {
+        for (const [key, parcel] of old.state.entries({ prefix: 'parcel/' })) {
+          next.state.put(key, parcel)
+          next.state.put('city/' + parcel.city + '/' + key.slice(7), key.slice(7))
+        }
+      }`
+      const report = await project.check({ code, fields: "transform: './index.ts'", files: { 'index.ts': transform } })
+      assert.deepEqual([report.ok, kinds(report).at(-1)], [false, 'broken response'])
+    })
+
+    for (const [fault, made, calls] of [
+      ['reorders', 'lines.toSorted()', 2],
+      ['drops', 'lines.slice(0, 5)', 6]
+    ] as const)
+      it(`Q41: a migration that ${fault} entries, with the shortest history`, async () => {
+        await project.release({ code: LINES })
+        const report = await project.check({
+          code: formed(1, '{}'),
+          fields: "transform: './convert.ts'",
+          files: { 'convert.ts': converting(made) }
+        })
+        assert.deepEqual([report.ok, kinds(report)], [false, ['broken response']])
+        assert.equal(report.findings[0]!.history.filter(({ step }) => step.startsWith('add(')).length, calls)
+      })
+
+    it('Q41: a rollback that loses data', async () => {
+      await project.release({ code: LINES })
+      const files = { 'convert.ts': converting('lines'), 'undo/transform.ts': converting('lines.slice(1)') }
+      const report = await project.check({ code: SAME, fields: "transform: './convert.ts', past: 'subtype'", files })
+      assert.equal(report.ok, false)
+      assert.ok(report.findings.at(-1)!.history.some(({ responses }) => responses.includes('rolls back')))
+    })
+
+    it('Q39: a change of keys under the class of a version two steps back, unless that is retired', async () => {
+      await project.release({ code: LINES })
+      await project.release({ code: formed(1, '{}') })
+      const code = `import Former from '../v2/store.ts'
+        export default class Store extends Former {
+          add(text: string): void { this.state.put('log', [...this.lines(), text]) }
+          lines(): string[] { return this.state.get('log') ?? [] }
+        }`
+      const files = {
+        'keys.ts': "export default ({ old, new: next }) => next.state.put('log', old.state.get('lines') ?? [])"
+      }
+      const version = { code, fields: "transform: './keys.ts', past: 'subtype'", files }
+      const report = await project.check(version)
+      assert.deepEqual([report.ok, kinds(report).at(-1)], [false, 'broken response'])
+      const retired = await project.check(version, '--retired', '1', '--strict')
+      assert.deepEqual([retired.ok, retired.findings], [true, []])
+    })
+
+    it('Q41: a version that does not start', async () => {
+      await project.release({ code: LINES })
+      const report = await project.check({ code: formed(1, '{}', "start() { throw new Error('no table') }") })
+      assert.deepEqual([report.ok, kinds(report)], [false, ['broken start']])
+    })
+  })
+
+  it('Q41: a change in replaced code fails only with --strict, until it is declared', async () => {
+    await project.release({ code: LINES })
+    const code = LINES.replace('text])', 'text.toLowerCase()])')
+    await project.write({ code, fields: "past: 'subtype'" })
+    const packed = await project.run('pack')
+    assert.equal(packed.code, 0)
+    assert.match(packed.out, /^difference: Store: lines\(\)@1 .*add\(Ann\)@1.*changes: \['lines'\]/ms)
+    assert.equal((await project.run('pack', '--strict')).code, 1)
+    const report = await project.check({ code, fields: "past: 'subtype', changes: ['add']" }, '--strict')
+    assert.deepEqual([report.ok, report.findings, report.intended], [true, [], ['add']])
+    await project.write({ code, fields: "past: 'subtype', changes: ['ad']" })
+    assert.match((await project.run('pack')).error, /^upstart: Malformed: /)
+  })
+
+  it('Q41: a conversion that throws on generated input is a warning', async () => {
+    await project.release({ code: PARCELS })
+    const picky = GRAMS_FORM.replace(
+      '=> ({ ...rest, grams',
+      "=> rest.city !== 'Oslo' ? rest.zip.code : ({ ...rest, grams"
+    )
+    const report = await project.check({ code: formed(1, picky, IN_GRAMS) }, '--strict')
+    assert.deepEqual([report.ok, kinds(report)], [true, ['warning conversion']])
+    assert.match(report.verdict, /^inconclusive/)
+  })
+
+  it('Q42: methods that loop, wait, call out or write outside are named, and the others are compared', async () => {
+    const outside = project.path('outside.txt')
+    const methods = {
+      spin: 'observer',
+      wait: 'observer',
+      ask: 'observer',
+      save: 'mutator',
+      add: 'mutator',
+      lines: 'observer'
+    } as const
+    const code = classOf(
+      methods,
+      `static calls = { Store: 1 }
+      spin(): void { for (;;); }
+      wait(): Promise<void> { return new Promise(() => {}) }
+      ask(): Promise<unknown> { return this.context.call('Store', 'lines', []) }
+      save(): void { writeFileSync(${JSON.stringify(outside)}, '') }
+      add(text: string): void { this.state.put('lines', [...this.lines(), text]) }
+      lines(): string[] { return this.state.get('lines') ?? [] }`,
+      "import { writeFileSync } from 'node:fs'"
+    )
+    await project.release({ code })
+    const report = await project.check({ code: formed(1, '{}') }, '--strict')
+    assert.deepEqual([report.ok, report.findings], [true, []])
+    assert.deepEqual(gaps(report), ['ask@1', 'save@1', 'spin@1', 'wait@1', 'ask@2', 'save@2', 'spin@2', 'wait@2'])
+    assert.ok(report.compared > 0)
+    assert.equal(existsSync(outside), false)
+  })
+
+  it('Q42: a run that compared nothing says so in its verdict', async () => {
+    await project.release({ code: LINES })
+    const report = await project.check({ code: SAME })
+    assert.deepEqual([report.ok, report.compared], [true, 0])
+    assert.match(report.verdict, /^inconclusive: no responses were compared/)
+  })
+})
