@@ -5,7 +5,7 @@ import { answerOf, HOUR } from './questions.ts'
 describe('docs/simulator.md: questions', function () {
   this.timeout(120_000)
 
-  it('groups with long transforms take the sum of their members, and never lose two', async () => {
+  it('groups with long transforms take the sum of their members, and never lose two @long', async () => {
     const [one] = await answerOf('long-transforms', '--peers', '6')
     assert.deepEqual([one!.upgraded.peers, one!.availability.groupDownMax], [6, 1])
     // Three transforms, of 10 minutes to 2 hours each, one after the other.
@@ -19,7 +19,7 @@ describe('docs/simulator.md: questions', function () {
     assert.ok(bad.failed > 0 && bad.tried === bad.failed && bad.tried < 10, JSON.stringify(bad))
   })
 
-  it('an upgrade that overtakes another spares those that have not begun: half of them', async () => {
+  it('an upgrade that overtakes another spares those that have not begun: half of them @long', async () => {
     const [one] = await answerOf('overtaking', '--peers', '12')
     const [, second, third] = one!.versions
     assert.equal(third!.ran, 12)

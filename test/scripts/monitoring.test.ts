@@ -84,7 +84,7 @@ describe('monitoring', function () {
       }
     })
 
-    it('W14: each thing that needs somebody fires its alert, once for the fleet, and a calm fleet none', async () => {
+    it('W14: each thing that needs somebody fires its alert, once for the fleet, and a calm fleet none @long', async () => {
       const metrics = new Metrics()
       const tell = async (change: (status: Status) => void): Promise<string> => {
         const { status } = new FakeFleet()

@@ -39,7 +39,7 @@ describe('answers of the simulator', () => {
     for (const one of drawn) assert.ok(Math.abs(one.split(',').length - 20) < 14, one)
   })
 
-  it('S47: canaries by a label that no peer has hold the upgrade, and so does a schedule for nobody; the run comes to rest', async () => {
+  it('S47: canaries by a label that no peer has hold the upgrade, and so does a schedule for nobody; the run comes to rest @long', async () => {
     const labels = { ring: { early: 1, late: 3 } }
     const schedules = [
       { canary: { where: { ring: 'erly' }, soak: '1m' } },
@@ -69,7 +69,7 @@ describe('answers of the simulator', () => {
     assert.ok(converged && lateMs >= 0 && lateMs <= 1100, `${lateMs}`)
   })
 
-  it('M18: a fleet that canaries hold comes to rest while clients call its future SOs', async () => {
+  it('M18: a fleet that canaries hold comes to rest while clients call its future SOs @long', async () => {
     const outcome = await play({
       peers: 80,
       'upgrades.0.fails': '50%',
@@ -115,7 +115,7 @@ describe('answers of the simulator', () => {
     assert.ok(!('cost' in regions))
   })
 
-  it('M32: peers that come back after all their neighbours have gone find the fleet by their contacts', () => {
+  it('M32: peers that come back after all their neighbours have gone find the fleet by their contacts @long', () => {
     const [peers, minute] = [16, 60_000]
     const upgrade = { what: 'upgrade', pieces: 2, future: true, past: true, schedule: immediateSchedule } as const
     // All but one go at once, and come back for ten minutes each, one after the other.

@@ -45,7 +45,7 @@ function upgraded(code: ScheduleCode[string], peers = PEERS) {
 describe('code as a schedule, on a simulated fleet of sixty (SPEC S60 to S63)', function () {
   this.timeout(60_000)
 
-  it('S60: a cascade: a node goes when a third of its neighbours have gone; the first ones go by their place', () => {
+  it('S60: a cascade: a node goes when a third of its neighbours have gone; the first ones go by their place @long', () => {
     const { result, served } = upgraded(({ place, neighbours, version }) => {
       const gone = neighbours.filter((one) => one.version >= version).length
       return place < 0.2 || 3 * gone >= neighbours.length ? { go: true } : { wait: `${gone} of ${neighbours.length}` }
@@ -64,7 +64,7 @@ describe('code as a schedule, on a simulated fleet of sixty (SPEC S60 to S63)', 
     assert.ok(asked() <= 8 * PEERS, `${asked()} questions`)
   })
 
-  it('S62: code that throws one time of three delays the roll-out, and nothing else', () => {
+  it('S62: code that throws one time of three delays the roll-out, and nothing else @long', () => {
     const { result, served } = upgraded(({ random }) => {
       if (random() < 1 / 3) throw new Error('an outage of what it asks')
       return { go: true }

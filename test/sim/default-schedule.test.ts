@@ -14,7 +14,7 @@ describe('a version that fails everywhere, by the default schedule, in a fleet o
     assert.equal(countTries({ ...fleet, areFirstOff: true }), 1)
   })
 
-  it('one does if its bundle travels for longer than the deadline', () => {
+  it('one does if its bundle travels for longer than the deadline @long', () => {
     assert.equal(countTries({ ...fleet, isSlow: true }), 1)
   })
 })

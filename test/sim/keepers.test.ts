@@ -74,7 +74,7 @@ describe('keepers in simulated fleets', () => {
     assert.equal(simulator.machines[LATE]!.host.servedVersion('Thingv1'), VERSIONS)
   })
 
-  it('B4: also in a fleet of which its view holds an eighth, where its neighbours keep nothing', () => {
+  it('B4: also in a fleet of which its view holds an eighth, where its neighbours keep nothing @long', () => {
     const { simulator, result } = watch(fleet(150, { limits: { view: 20, degree: 6, degreeMax: 8 } }))
     assert.ok(result.converged)
     assert.equal(simulator.machines[LATE]!.host.servedVersion('Thingv1'), VERSIONS)

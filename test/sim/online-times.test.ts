@@ -68,7 +68,7 @@ describe('sim/online-times', () => {
       }
   })
 
-  it('M65: peers that are off get the upgrade when they come back, and nothing else starts them before', () => {
+  it('M65: peers that are off get the upgrade when they come back, and nothing else starts them before @long', () => {
     const zones = { here: 'UTC', there: 'Asia/Tokyo' }
     const of = fleet('2027-01-11T10:00Z', shop, {
       peers: 12,

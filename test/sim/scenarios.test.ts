@@ -56,7 +56,7 @@ describe('sim/scenarios', () => {
     assert.deepEqual([peers, availability.groupDownMax], [12, 1])
   })
 
-  it('datacentre-10000: canaries, a gradual roll-out, a second upgrade, calls at every version answered throughout', async () => {
+  it('datacentre-10000: canaries, a gradual roll-out, a second upgrade, calls at every version answered throughout @long', async () => {
     const { availability, peers } = await play('datacentre-10000', { peers: 12, 'calls.perSecond': 10 })
     assert.equal(peers, 12)
     assert.ok(
@@ -108,7 +108,7 @@ describe('sim/scenarios', () => {
     assert.ok(endedAtMs >= 5 * 60_000 && endedAtMs < 5.5 * 60_000, `${endedAtMs}`)
   })
 
-  it('schedules: of each the peers upgrade when it says', async () => {
+  it('schedules: of each the peers upgrade when it says @long', async () => {
     const names = ['rolling', 'gradual', 'waves', 'canary']
     const last: number[] = []
     for (const name of names) {

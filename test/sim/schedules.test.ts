@@ -65,7 +65,7 @@ describe('schedules on a simulated fleet (SPEC S11 to S13)', function () {
     assert.equal(within(times.values(), 10 * MINUTE, 10 * MINUTE + 5_000), PEERS)
   })
 
-  it('gradual: evenly over the time, or few at first', () => {
+  it('gradual: evenly over the time, or few at first @long', () => {
     const even = upgraded(gradual({ over: '20m' }))
     assert.equal(even.size, PEERS)
     for (const quarter of [0, 1, 2, 3]) {
@@ -88,7 +88,7 @@ describe('schedules on a simulated fleet (SPEC S11 to S13)', function () {
     assert.equal(within(times.values(), opened, opened + 2 * MINUTE), PEERS)
   })
 
-  it('where and byLabel: follow the sun; the others wait for theirs', () => {
+  it('where and byLabel: follow the sun; the others wait for theirs @long', () => {
     const eu = upgraded(where({ region: 'eu' }), 10 * MINUTE)
     assert.deepEqual(
       [...eu.keys()].sort((a, b) => a - b),
@@ -102,7 +102,7 @@ describe('schedules on a simulated fleet (SPEC S11 to S13)', function () {
     assert.deepEqual(of(2), [])
   })
 
-  it('not, any and deadline: outside of a busy time; the first of two; at the latest then', () => {
+  it('not, any and deadline: outside of a busy time; the first of two; at the latest then @long', () => {
     const start = new Date(EPOCH_MS)
     const busy = window({ cron: `${start.getUTCMinutes()} ${start.getUTCHours()} * * *`, duration: '15m' })
     const quiet = upgraded(not(busy))

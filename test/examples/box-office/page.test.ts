@@ -29,7 +29,7 @@ describe('the page of examples/box-office', function () {
       assert.doesNotMatch(textOf(file), /\bany\b|['"`](sell|refund|order|total|guestIn)\b/)
   })
 
-  it('two guests book seats, and each sees those of the other', async function () {
+  it('two guests book seats, and each sees those of the other @long', async function () {
     const browser: Browser | undefined = await openBrowser()
     if (browser === undefined) return this.skip() // lacks: chromium
     const port = 21_000 + (process.pid % 10_000)

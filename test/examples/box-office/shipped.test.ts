@@ -28,14 +28,14 @@ describe('examples/box-office', function () {
   after(() => rm(directory, { recursive: true, force: true }))
 
   for (const version of [2, 3])
-    it(`the check finds nothing wrong in version ${version}`, async () => {
+    it(`the check finds nothing wrong in version ${version} @long`, async () => {
       const parents = files.slice(0, version - 1).flatMap((file) => ['--parent', file])
       const { code, out } = await runUpstart(['check', join(EXAMPLE, `v${version}`), ...parents, '--effort', 'short'])
       assert.equal(code, 0, out)
       assert.match(out, /nothing wrong was found\n$/)
     })
 
-  it('the check finds a class that keeps a copy of its state in a field', async () => {
+  it('the check finds a class that keeps a copy of its state in a field @long', async () => {
     const copy = await variantOf('box-office', directory, 'v2/box-office.ts', [
       "return (this.context.state.get('total/all') as number | undefined) ?? 0",
       "return (this.sum ??= (this.context.state.get('total/all') as number | undefined) ?? 0)\n  }\n  sum: any\n  other() {"

@@ -63,12 +63,12 @@ describe('examples/files, killed between its own writes', function () {
     return bench
   }
 
-  it('nothing is wrong with the example', async () => {
+  it('nothing is wrong with the example @long', async () => {
     assert.equal(await judgeEach(await bench(), CALLS, cutAnywhere), undefined)
   })
 
   for (const [what, from, to] of DEFECTS)
-    it(`${what}: found so, and not by kills between calls`, async () => {
+    it(`${what}: found so, and not by kills between calls${what === DEFECTS[0]![0] ? '' : ' @long'}`, async () => {
       const broken = await bench(from, to)
       assert.equal(await judgeEach(broken, CALLS, crashAnywhere), undefined)
       const found = await judgeEach(broken, CALLS, cutAnywhere)

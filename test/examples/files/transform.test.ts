@@ -62,7 +62,7 @@ describe('examples/files: the TF', function () {
     return contents
   }
 
-  it('killed when half is done it is run again from what it found, with progress, and makes the same', async () => {
+  it('killed when half is done it is run again from what it found, with progress, and makes the same @long', async () => {
     const tree = (attempt: number) => join(root, String(attempt), 'files/object/tree')
     const before = await contentsOf(tree(1))
     const first = await warm(2)

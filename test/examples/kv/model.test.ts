@@ -220,7 +220,7 @@ describe('examples/kv, any history', () => {
     this.timeout(120_000 + runs * 1000)
     await fc.assert(check(0), { numRuns: runs, endOnFailure: true })
   })
-  it('K7, K8: and while messages are lost', async function () {
+  it('K7, K8: and while messages are lost @long', async function () {
     this.timeout(120_000 + runs * 1000)
     await fc.assert(check(0.15), { numRuns: runs, endOnFailure: true })
   })

@@ -15,7 +15,7 @@ function hasPython(): boolean {
   }
 }
 
-describe('examples/python on real peers', function () {
+describe('examples/python on real peers @long', function () {
   this.timeout(120_000)
   const fleet = LiveFleet.ofEachTest()
   before(function () {

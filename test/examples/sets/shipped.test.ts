@@ -39,7 +39,7 @@ describe('the sets as they are shipped', function () {
     return runUpstart(['check', join(SETS, source), ...options, '--effort', 'short'])
   }
 
-  it('IntSet → ColorSet → FlavorSet: versions 1, 2, 3 pack on each other, and each step is right', async () => {
+  it('IntSet → ColorSet → FlavorSet: versions 1, 2, 3 pack on each other, and each step is right @long', async () => {
     const files = await packed('v1', 'v2', 'v3')
     for (const [source, parents] of [
       ['v2', files.slice(0, 1)],

@@ -25,7 +25,7 @@ describe('adoption of a service that runs (SPEC Z; real peers)', function () {
       assert.equal(readlinkSync(link), target)
     })
 
-    it('Z7: requests that come while the data goes back wait, and the service answers them', async () => {
+    it('Z7: requests that come while the data goes back wait, and the service answers them @long', async () => {
       const { flags, port } = host.service
       assert.equal((await host.adopt(...flags))['state'], 'adopted')
       const { failures } = host.writer
@@ -45,7 +45,7 @@ describe('adoption of a service that runs (SPEC Z; real peers)', function () {
     })
   })
 
-  describe('what goes wrong leaves the service as it was', () => {
+  describe('what goes wrong leaves the service as it was @long', () => {
     before(async () => {
       host = await Host.begin('files')
     })

@@ -219,7 +219,7 @@ describe('backup and restore', () => {
     await save(data, 'backup')
   })
 
-  it('D34, D35: names of any bytes, links and holes are there again; a tool that left links out is noticed', async () => {
+  it('D34, D35: names of any bytes, links and holes are there again; a tool that left links out is noticed @long', async () => {
     const data = makePeer('p1')
     const files = join(data, 'objects/Cart/3/files/object')
     mkdirSync(files, { recursive: true })
@@ -396,7 +396,7 @@ describe('backup and restore', () => {
     await assert.rejects(save(data, 'never', { atMostMs: 0 }), { name: 'Usage', message: /--at-most/ })
   })
 
-  it('D34: two backups at once take turns: neither lets the objects go on while the other copies them', async () => {
+  it('D34: two backups at once take turns: neither lets the objects go on while the other copies them @long', async () => {
     const data = makePeer('p1')
     const written = await startWriter(data)
     const first = await pauseObjects(data)
@@ -414,7 +414,7 @@ describe('backup and restore', () => {
     await until('it goes on', () => written() > before)
   })
 
-  it('D34: objects go on when a slow disk holds the copy up, which is then of no use', async () => {
+  it('D34: objects go on when a slow disk holds the copy up, which is then of no use @long', async () => {
     const data = makePeer('p1')
     const written = await startWriter(data)
     // Longer than a busy host needs to stop them.

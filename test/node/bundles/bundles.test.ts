@@ -172,7 +172,7 @@ describe('the store of bundles', () => {
     assert.ok(bundles.held().every(({ unpacked }) => !unpacked))
   })
 
-  it('D8, D9: kill -9 at any step leaves verified pieces and whole directories only', async function () {
+  it('D8, D9: kill -9 at any step leaves verified pieces and whole directories only @long', async function () {
     this.timeout(60_000)
     for (const [stop, ...options] of [['stored'], ['stored 2'], ['unpacking', '0'], ['unpacking'], ['unpacked']]) {
       const child = spawn(process.execPath, [join(import.meta.dirname, 'storer.ts'), directory, ...options], {

@@ -37,7 +37,7 @@ describe('upstart init', function () {
     await rm(directory, { recursive: true })
   })
 
-  it('C27: a first version, and the next one of it, with a specification that is checked', async () => {
+  it('C27: a first version, and the next one of it, with a specification that is checked @long', async () => {
     const first = await json('init shop --class Cart --class PriceList')
     assert.deepEqual([first.version, first.classes], [1, ['Cart', 'PriceList']])
     const cart = join(directory, 'shop/v1/cart.ts')
@@ -53,7 +53,7 @@ describe('upstart init', function () {
     assert(packed.checked.calls > 1000)
   })
 
-  it('C27, U13: classes that keep all in `context.state` get forms, from which the rest follows', async () => {
+  it('C27, U13: classes that keep all in `context.state` get forms, from which the rest follows @long', async () => {
     await json('init plain --class Cart')
     await json('pack plain/v1 --sign me -o plain1.upgrade')
     const next = await json('init plain --parent plain1.upgrade')
@@ -65,7 +65,7 @@ describe('upstart init', function () {
     await json('pack plain/v3 --parent plain1.upgrade --parent plain2.upgrade --no-check')
   })
 
-  it('C27: also with the transform function that it holds ready', async () => {
+  it('C27: also with the transform function that it holds ready @long', async () => {
     await cp(join(directory, 'shop/v2'), join(directory, 'shop/v2-transformed'), { recursive: true })
     const file = join(directory, 'shop/v2-transformed/upgrade.ts')
     await writeFile(file, (await readFile(file, 'utf8')).replace('// transform:', 'transform:'))
@@ -73,7 +73,7 @@ describe('upstart init', function () {
     assert.equal(report.ok, true)
   })
 
-  it('C26, C27: of what the fleet runs, where its sources are not at hand: the code is that which was shipped', async () => {
+  it('C26, C27: of what the fleet runs, where its sources are not at hand: the code is that which was shipped @long', async () => {
     await json('inject v1.upgrade')
     const [hash] = fleet.upgrades.keys()
     fleet.status.log = fleet.status.log.map((one) => ({ ...one, hash: hash! }))
@@ -88,7 +88,7 @@ describe('upstart init', function () {
     assert.equal(warnings.length, 1, 'that it has no transform function')
   })
 
-  it('C27: a class that extends the shipped code is packed with what it adds', async () => {
+  it('C27: a class that extends the shipped code is packed with what it adds @long', async () => {
     const path = join(directory, 'elsewhere/v2/cart.ts')
     const added = "{ ...Former.methods, size: 'observer' } as const\n  size(): number { return 7 }"
     await writeFile(path, (await readFile(path, 'utf8')).replace('{ ...Former.methods } as const', added))
@@ -131,7 +131,7 @@ describe('upstart init', function () {
     ])
   })
 
-  it('C27: of programs the next version begins with their files, and simulation objects that pass everything on', async () => {
+  it('C27: of programs the next version begins with their files, and simulation objects that pass everything on @long', async () => {
     const at = (name: string) => join(directory, 'tools/v1', name)
     await mkdir(at('lib'), { recursive: true })
     for (const name of ['sum.py', 'well.py', 'list.py', 'lib/serving.py']) await writeFile(at(name), `# ${name}\n`)
@@ -157,7 +157,7 @@ export default defineUpgrade({ version: 1, description: 'tools', classes: {
     assert.match(elsewhere.error, /Usage: class Sum is a program, and its sources are not in other\/v1; copy/)
   })
 
-  it('C27, R2: after an abort the next version replaces what was aborted, and brings a way from what nodes may hold', async () => {
+  it('C27, R2: after an abort the next version replaces what was aborted, and brings a way from what nodes may hold @long', async () => {
     for (const [from, to] of [
       ['shop/v1', 'way/v1'],
       ['shop/v2-transformed', 'way/v2']
@@ -204,14 +204,14 @@ export default ({ to, future, new: next }: TransformContext): void => {
     assert.match(partly.error, /StaleParent: version 2 was aborted, .* give .* all versions as --parent/)
   })
 
-  it('C27, R2: the same of what the fleet runs, where the sources are not at hand', async () => {
+  it('C27, R2: the same of what the fleet runs, where the sources are not at hand @long', async () => {
     const next = await json('init far --running')
     assert.deepEqual(next.replaces, [2])
     assert(next.files.includes('former/transform.js'))
     await json('pack far/v3 --parent far/v1.upgrade --parent far/v2.upgrade --no-check')
   })
 
-  it('C27, R2: the same after a version that works on no peer; where it works on some, the author decides', async () => {
+  it('C27, R2: the same after a version that works on no peer; where it works on some, the author decides @long', async () => {
     const before = fleet.status
     const [first] = fleet.upgrades.keys()
     const [one] = before.log
@@ -254,7 +254,7 @@ export default ({ to, future, new: next }: TransformContext): void => {
     }
   })
 
-  it('C27, R3: where two upgrades dispute a version it says how both are replaced', async () => {
+  it('C27, R3: where two upgrades dispute a version it says how both are replaced @long', async () => {
     const { status } = fleet
     const fork = ['c', 'd'].map((digit) => ({ version: 3, hash: digit.repeat(64) }))
     fleet.status = { ...status, fork }
@@ -265,7 +265,7 @@ export default ({ to, future, new: next }: TransformContext): void => {
     fleet.status = status
   })
 
-  it('C27: what it writes compiles', async () => {
+  it('C27: what it writes compiles @long', async () => {
     const paths = {
       'upstart-peer': [join(ROOT, 'src/index.ts')],
       'upstart-peer/spec': [join(ROOT, 'src/spec/index.ts')],
@@ -289,7 +289,7 @@ export default ({ to, future, new: next }: TransformContext): void => {
     )
   })
 
-  it('C27: writes over nothing, and says what was meant', async () => {
+  it('C27: writes over nothing, and says what was meant @long', async () => {
     const before = await readdir(join(directory, 'shop/v1'))
     const again = await upstart('init shop')
     assert.match(again.error, /^upstart: Usage: shop\/v1 exists; .*--parent/)

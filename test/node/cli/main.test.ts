@@ -14,7 +14,7 @@ import { type Ended, inProcess } from './in-process.ts'
 const BIN = resolve(import.meta.dirname, '../../../node/bin')
 const BOUND_MS = 60_000
 
-describe('upstart and upstart-peer', function () {
+describe('upstart and upstart-peer @long', function () {
   this.timeout(150_000)
   let directory: string
   let peer: ChildProcess

@@ -34,7 +34,7 @@ describe('outputs', function () {
     assert.equal(await codeOf(child), 6)
   })
 
-  it('C1: an answer that does not fit the disk is a failure with a sentence', async function () {
+  it('C1: an answer that does not fit the disk is a failure with a sentence @long', async function () {
     if (!existsSync('/dev/full')) return this.skip() // lacks: a device that is always full
     for (const [program, args] of [
       ['upstart.js', ['help']],
@@ -47,7 +47,7 @@ describe('outputs', function () {
     }
   })
 
-  it('J13: a peer serves on when the readers of its outputs have gone', async () => {
+  it('J13: a peer serves on when the readers of its outputs have gone @long', async () => {
     const flags = ['--data', join(fleet.directory, 'alone'), '--root', join(fleet.directory, 'root.json')]
     const child = spawn(process.execPath, [join(BIN, 'upstart-peer.js'), ...flags, '--sandbox', 'none'], {
       stdio: ['ignore', 'pipe', 'pipe']

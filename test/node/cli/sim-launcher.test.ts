@@ -15,7 +15,7 @@ async function upstart(...args: string[]): Promise<{ code: number; stdout: strin
 }
 
 describe('upstart sim', () => {
-  it('C16: answers with one object as its last line, and with nothing else in a pipe', async () => {
+  it('C16: answers with one object as its last line, and with nothing else in a pipe @long', async () => {
     const { code, stdout, stderr } = await upstart('--json', 'sim', '--peers', '3')
     assert.equal(code, 0)
     assert.equal(stderr, '')
@@ -29,7 +29,7 @@ describe('upstart sim', () => {
     assert.match(stderr, /^upstart: Usage: .*--peers/)
   })
 
-  it('C16: a run that violates a rule is a failure', async () => {
+  it('C16: a run that violates a rule is a failure @long', async () => {
     const { code, stdout } = await upstart('sim', '--peers', '3', '--duration', '5s', '--json')
     assert.equal(code, 1)
     assert.deepEqual(

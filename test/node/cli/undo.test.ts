@@ -57,7 +57,7 @@ describe('upstart undo', function () {
     removeDirectory(directory)
   })
 
-  it('U12: a way back that breaks its specification, or replaces nothing, is refused when the upgrade is packed', async () => {
+  it('U12: a way back that breaks its specification, or replaces nothing, is refused when the upgrade is packed @long', async () => {
     const wrong = WAY_BACK['transform.ts'].replace(/past\.state\.put.*/, '')
     await write({ ...WAY_BACK, 'transform.ts': wrong })
     const pack = 'pack v2 --parent v1.upgrade --sign alice --sign bob -o v2.upgrade'
@@ -111,7 +111,7 @@ export default class IntSet extends Former { start() { throw new Error('a stale 
     removeDirectory(join(directory, 'v3'))
   })
 
-  it('C37: the old code has the state of the newer one, whose callers go on', async () => {
+  it('C37: the old code has the state of the newer one, whose callers go on @long', async () => {
     await write(WAY_BACK)
     const packed = await upstart('pack v2 --parent v1.upgrade --sign alice --sign bob -o v2.upgrade')
     assert.match(packed, /undo\/bundle\.tar/)

@@ -88,7 +88,7 @@ describe('calls that fail, in the record of a real peer (SPEC S24)', function ()
   this.timeout(90_000)
   const fleet = LiveFleet.ofEachTest()
 
-  it('S24: a neighbour receives the failure rates before and after an upgrade', async () => {
+  it('S24: a neighbour receives the failure rates before and after an upgrade @long', async () => {
     const [busy, other] = [await fleet.embed('busy', null), await fleet.embed('other', null)]
     const client = await fleet.client()
     await client.injectUpgrade(await fleet.pack('', await fleet.variant('v1', 'v1', [])))

@@ -16,5 +16,7 @@ killInSteps([
   { phase: 'proving', gate: 'health', victims: ['all', 'new'] },
   { phase: 'draining', gate: 'hold', victims: ['all'], isPlain: true },
   { phase: 'proving', gate: 'start', victims: ['daemon', 'new'], isPlain: true },
+  { phase: 'proving', gate: 'health', victims: ['all'], isPlain: true },
+  { phase: 'returning', gate: 'return', victims: ['daemon'] },
   { phase: 'returning', gate: 'return', victims: ['daemon', 'old'] }
 ])

@@ -1,8 +1,4 @@
-/** SPEC L3, L20: all that can be lost in an upgrade, and in the way back from one; the other steps are in crash-steps.long.test.ts. */
+/** SPEC L3, L20: all processes are killed during the migration. The other steps are in crash-steps.long.test.ts. */
 import { killInSteps } from './crash-steps.ts'
 
-killInSteps([
-  { phase: 'transforming', gate: 'transform', victims: ['all'] },
-  { phase: 'proving', gate: 'health', victims: ['all'], isPlain: true },
-  { phase: 'returning', gate: 'return', victims: ['daemon'] }
-])
+killInSteps([{ phase: 'transforming', gate: 'transform', victims: ['all'] }])

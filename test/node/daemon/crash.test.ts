@@ -73,7 +73,7 @@ describe('a daemon that dies (real processes)', function () {
     for (let x = 0; x < acknowledged; x++) assert.ok(found.has(x), `${x} was acknowledged and is lost`)
   })
 
-  it('L8: a future SO that was started is there again after kill -9, with its state', async () => {
+  it('L8: a future SO that was started is there again after kill -9, with its state @long', async () => {
     await client.injectStatement(fleet.statement({ what: 'pause', target: null }))
     await client.injectUpgrade(await fleet.pack('', join(FIXTURES, 'v2')))
     await call(2, 'insertColor', 5, 'red')
@@ -86,7 +86,7 @@ describe('a daemon that dies (real processes)', function () {
     assert.equal(await call(2, 'getColor', 6), 'blue')
   })
 
-  it('L3: kill -9 in the middle of the TF: the next start goes on in a fresh attempt, and what v2 callers wrote through the future SO is there', async () => {
+  it('L3: kill -9 in the middle of the TF: the next start goes on in a fresh attempt, and what v2 callers wrote through the future SO is there @long', async () => {
     // The test before left version 2 waiting, with 5 red.
     await call(2, 'insertColor', 3, 'red')
     const elements = (await call(1, 'all')) as number[]

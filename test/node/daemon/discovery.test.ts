@@ -20,7 +20,7 @@ describe('discovery on the local network (SPEC N17)', () => {
     assert.match(one!, /^_[a-z0-9]{1,15}\._udp\.local$/)
   })
 
-  it('N17: peers of one fleet find each other, those of another stay among themselves', async function () {
+  it('N17: peers of one fleet find each other, those of another stay among themselves @long', async function () {
     const network = await TwoSides.create()
     if (network === undefined) return this.skip() // lacks: the right to make network namespaces
     const fleets = await Promise.all([LiveFleet.create(), LiveFleet.create(100)])

@@ -73,7 +73,7 @@ describe('calls while their object stops, transforms and starts (SPEC D23, D29, 
     return folder
   }
 
-  it('D29: a call longer than the bound is cut, without effect, and said so; what waited behind it is executed once, later', async () => {
+  it('D29: a call longer than the bound is cut, without effect, and said so; what waited behind it is executed once, later @long', async () => {
     await begin(300, 'in processes')
     await open('transform')
     await open('start')
@@ -229,7 +229,7 @@ describe('calls while their object stops, transforms and starts (SPEC D23, D29, 
     assert.equal(await call('get', 'x'), 5)
   })
 
-  it('N8: large arguments and results pass through an upgrade whole, under the window, each call once', async () => {
+  it('N8: large arguments and results pass through an upgrade whole, under the window, each call once @long', async () => {
     await begin(20_000, 'in processes')
     const body = (at: number) => new Uint8Array(3 * MIB).fill(at)
     const echoes = Array.from({ length: 6 }, (_, at) => call('echo', body(at)))

@@ -44,7 +44,7 @@ describe('listeners for HTTP', function () {
     assert.match(await ask('nine'), refused)
   })
 
-  it('J1 listeners open and close as the configuration file changes', async () => {
+  it('J1 listeners open and close as the configuration file changes @long', async () => {
     const file = join(fleet.directory, 'peer.yaml')
     const configure = async (name: string) => await writeFile(file, `proxy: ['${listener(name, 1)}']\n`)
     await configure('first')

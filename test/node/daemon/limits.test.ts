@@ -9,7 +9,7 @@ describe('what operators allow to hosted code (real peer)', function () {
   this.timeout(60_000)
   const fleet = LiveFleet.ofSuite()
 
-  it('H12: an object that works without end is held to --cpu-limit, and still answers', async () => {
+  it('H12: an object that works without end is held to --cpu-limit, and still answers @long', async () => {
     const daemon = await fleet.spawn('p0', 'g0', [], { flags: ['--cpu-limit', '0.1'] })
     const client = await fleet.client()
     await client.injectUpgrade(await fleet.pack('', join(FIXTURES, 'busy1')))

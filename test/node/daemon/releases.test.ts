@@ -307,7 +307,7 @@ for (const name of releases) {
 }
 
 for (const name of later) {
-  describe(`sources and upgrade files of release ${name} (SPEC J3)`, function () {
+  describe(`sources and upgrade files of release ${name} (SPEC J3)${name === releases.at(-1) ? '' : ' @long'}`, function () {
     this.timeout(120_000)
     let release: FrozenRelease
     let peer: RunningPeer | undefined

@@ -57,7 +57,7 @@ describe('the way on: an aborted upgrade, and one that replaces it (SPEC R; real
     for (const peer of peers) assert.deepEqual(at(peer).failed, [])
   })
 
-  it('R3: an entry that replaces both branches ends a fork; both ends go on, from whatever they ran', async () => {
+  it('R3: an entry that replaces both branches ends a fork; both ends go on, from whatever they ran @long', async () => {
     const left = await fleet.embed('left', null)
     const atLeft = await fleet.client(left.addresses())
     const first = await fleet.pack('', join(FIXTURES, 'v1'))

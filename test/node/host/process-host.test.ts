@@ -21,8 +21,12 @@ import { caller, links, moduleOf, Place, scheduleFacts, until, World } from './f
 const compiledDirectory = mkdtempSync(join(tmpdir(), 'upstart-compiled-'))
 after(() => removeDirectory(compiledDirectory))
 
-// Fleets of the other tests transform in processes all the time; process-host.long.test.ts has the whole contract for them.
-hostContract('child process', (options) => new ProcessHost({ sandbox: 'none', compiledDirectory, ...options }), false)
+// The quick suite runs this contract on the inline host. process-host.long.test.ts adds the part about migrations.
+hostContract(
+  'child process @long',
+  (options) => new ProcessHost({ sandbox: 'none', compiledDirectory, ...options }),
+  false
+)
 
 describe('host, child process alone', () => {
   let place: Place
@@ -96,14 +100,14 @@ describe('host, child process alone', () => {
     return { answers: JSON.parse(stdout || JSON.stringify(stderr)), stderr }
   }
 
-  it('H4 at the limit on open files no request waits for a connection that cannot arrive', () => {
+  it('H4 at the limit on open files no request waits for a connection that cannot arrive @long', () => {
     const { answers, stderr } = withFewFiles('connect-at-limit')
     const [first, code, second, third] = answers
     assert.deepEqual([first, code, third], ['connected', 'EMFILE', 'connected'], stderr)
     assert.match(second, /may open no more files/)
   })
 
-  it('L20 at the limit on open files a start fails with that, and what runs is left alone', () => {
+  it('L20 at the limit on open files a start fails with that, and what runs is left alone @long', () => {
     const { answers, stderr } = withFewFiles('at-limit')
     const [first, code, second, third, left] = answers
     assert.deepEqual([first, code, third, left], ['started', 'EMFILE', 'started', '2 running'], stderr)
@@ -239,7 +243,7 @@ describe('host, child process alone', () => {
     assert.match(await object.ended, /MiB of memory; 300 are allowed/)
   })
 
-  it('H6 also after a rest, in which its memory is looked at less often', async () => {
+  it('H6 also after a rest, in which its memory is looked at less often @long', async () => {
     await host.close()
     host = make({ maxResidentBytes: 300 * 1024 * 1024 })
     const object = await serve()
@@ -247,7 +251,7 @@ describe('host, child process alone', () => {
     await assert.rejects(caller(object)(1, 'hog'), { name: 'OutcomeUnknown', message: /MiB of memory/ })
   })
 
-  it('H12 a process in a busy loop is stopped, goes on, and is stopped again; it can be ended while it is', async () => {
+  it('H12 a process in a busy loop is stopped, goes on, and is stopped again; it can be ended while it is @long', async () => {
     await host.close()
     // The least there is: on a loaded machine a busy loop gets little more by itself.
     host = make({ maxProcessors: 0.1, stopGraceMs: 100 })
@@ -265,7 +269,7 @@ describe('host, child process alone', () => {
     assert.ok(!existsSync(`/proc/${pid}`))
   })
 
-  it('H12 a process that a backup has stopped does not go on', async () => {
+  it('H12 a process that a backup has stopped does not go on @long', async () => {
     await host.close()
     host = make({ maxProcessors: 0.1, stopGraceMs: 100 })
     const object = await serve()
@@ -357,7 +361,7 @@ describe('host, child process alone', () => {
     assert.deepEqual(recorded(), [])
   }).timeout(30_000)
 
-  it('H5 a child that is in a busy loop when its daemon is killed is ended by the next, before it opens state', async () => {
+  it('H5 a child that is in a busy loop when its daemon is killed is ended by the next, before it opens state @long', async () => {
     const daemon = spawn(process.execPath, [moduleOf('host/daemon'), place.directory], {
       stdio: ['ignore', 'pipe', 'inherit']
     })

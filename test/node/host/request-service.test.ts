@@ -218,7 +218,7 @@ describe('connections to simulation objects', () => {
   })
 
   for (const name of releases)
-    it(`J3 a simulation object of release ${name} answers, beside present ones`, async function () {
+    it(`J3 a simulation object of release ${name} answers, beside present ones${name === releases.at(-1) ? '' : ' @long'}`, async function () {
       this.timeout(60_000)
       const directory = mkdtempSync(join(tmpdir(), 'release-'))
       closing.push(() => removeDirectory(directory))

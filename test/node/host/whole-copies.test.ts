@@ -71,7 +71,7 @@ describe('whole copies', () => {
   }
 
   for (let seed = 1; seed <= 6; seed++) {
-    it(`Z4: a changing tree is copied whole, and returns (seed ${seed})`, async () => {
+    it(`Z4: a changing tree is copied whole, and returns (seed ${seed})${seed === 1 ? '' : ' @long'}`, async () => {
       const [from, to] = [at('from'), at('to')]
       const tree = makeTree(from, seed)
       const copied = seed % 2 === 0 ? new CopiedFiles() : undefined
@@ -86,7 +86,7 @@ describe('whole copies', () => {
     })
   }
 
-  it('Z4: a copy that was cut before any of its steps is completed by the next one', async () => {
+  it('Z4: a copy that was cut before any of its steps is completed by the next one @long', async () => {
     const [from, to] = [at('from'), at('to')]
     const tree = new RandomTree(from, new Generator(3))
     mkdirSync(from)

@@ -50,7 +50,7 @@ describe('the page of a peer, in a real browser', function () {
     await fleet?.close()
   })
 
-  it('W10: shows a live upgrade of six peers, brings what is dropped on it, and can be used by everybody', async () => {
+  it('W10: shows a live upgrade of six peers, brings what is dropped on it, and can be used by everybody @long', async () => {
     const peers = fleet!
     for (let i = 0; i < 6; i++)
       await peers.embed(`p${i}`, i < 3 ? 'shop' : 'stock', i === 0 ? { http: '127.0.0.1:0' } : {})

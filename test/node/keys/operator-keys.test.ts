@@ -47,7 +47,7 @@ describe('keys at rest and elsewhere', () => {
     assert(!text.includes(Buffer.from(await readSeed(at('sealed'))).toString('hex')))
   })
 
-  it('C21: a file that was changed anywhere, and another passphrase, are refused', async () => {
+  it('C21: a file that was changed anywhere, and another passphrase, are refused @long', async () => {
     const value = JSON.parse(await readFile(at('sealed'), 'utf8'))
     const flipped = (hex: string): string => `${hex[0] === '0' ? '1' : '0'}${hex.slice(1)}`
     for (const field of ['public', 'sealed']) {
@@ -74,7 +74,7 @@ describe('keys at rest and elsewhere', () => {
     await assert.rejects(readSigner(at('openssl')), { name: 'WrongPassphrase' })
   })
 
-  it('C21: where nobody can be asked the refusal says what to set; the environment serves, and is not handed on', async () => {
+  it('C21: where nobody can be asked the refusal says what to set; the environment serves, and is not handed on @long', async () => {
     delete process.env['UPSTART_PASSPHRASE_FILE']
     const environment = Object.fromEntries(Object.entries(process.env).filter(([name]) => !VARIABLES.includes(name)))
     const upstart = (env: object, ...args: string[]) =>

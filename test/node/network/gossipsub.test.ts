@@ -48,7 +48,7 @@ async function until(holds: () => boolean, what: () => string): Promise<void> {
 
 const mean = (all: readonly number[]) => all.reduce((sum, one) => sum + one, 0) / all.length
 
-describe('gossip: the library and its model', () => {
+describe('gossip: the library and its model @long', () => {
   const all = [...Array(PEERS).keys()]
   const pairs = new Generator(3).shuffle(all.flatMap((a) => all.filter((b) => a < b).map((b) => [a, b] as const)))
   let nodes: Node[] = []

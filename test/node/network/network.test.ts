@@ -65,7 +65,7 @@ describe('network: libp2p', () => {
     assert.deepEqual(a.disconnected, [])
   })
 
-  it('N1: thirty peers of one host connect at once, and one message reaches all', async function () {
+  it('N1: thirty peers of one host connect at once, and one message reaches all @long', async function () {
     this.timeout(60_000)
     const peers: Recorded[] = []
     for (let count = 0; count < 30; count++) {

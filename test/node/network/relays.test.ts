@@ -112,7 +112,7 @@ describe('network: relays (SPEC N24, N26)', () => {
     assert.ok(server.network.relays!.report().relayed!.bytes >= relayed!.bytes)
   })
 
-  it('a relay reads no faster than the slower end does', async () => {
+  it('a relay reads no faster than the slower end does @long', async () => {
     let open = (): void => undefined
     const gate = new Promise<void>((resolve) => {
       open = resolve
@@ -143,7 +143,7 @@ describe('network: relays (SPEC N24, N26)', () => {
     await until('all are taken', () => taken === pieces, 60_000)
   })
 
-  it('data above the rate limit is delayed, not lost', async () => {
+  it('data above the rate limit is delayed, not lost @long', async () => {
     const server = await relay({ bytesPerSecond: 8 * MIB })
     const [a, b] = await apart(server)
     await reach(b, a)

@@ -35,7 +35,7 @@ describe('file calls', () => {
     return stdout + stderr
   }
 
-  it('H8: without koffi, attributes and holes arrive by calls of node', () => {
+  it('H8: without koffi, attributes and holes arrive by calls of node @long', () => {
     const [from, to] = [join(place, 'from'), join(place, 'to')]
     mkdirSync(from)
     const tree = new RandomTree(from, new Generator(7))

@@ -22,7 +22,7 @@ require('node:http').createServer((request, response) => {
 describe('archives at earlier releases (real processes)', function () {
   this.timeout(120_000)
   for (const name of releases)
-    it(`Y20: ${name} unpacks and runs a service, and goes on with its data`, async () => {
+    it(`Y20: ${name} unpacks and runs a service, and goes on with its data${name === releases.at(-1) ? '' : ' @long'}`, async () => {
       const fleet = await LiveFleet.create()
       const release = new FrozenRelease(name, {})
       try {

@@ -49,7 +49,7 @@ END
 
 for (const [name, { programs, start, atLeast }] of Object.entries(SERVICES))
   for (const sandbox of ['none', 'bwrap'] as const)
-    describe(`${name} in the background of an object, sandbox ${sandbox}`, function () {
+    describe(`${name} in the background of an object, sandbox ${sandbox} @long`, function () {
       this.timeout(120_000)
       let place: Place
       let daemon: ChildProcess

@@ -34,7 +34,7 @@ describe('a disk that fails (SPEC D5; real files)', function () {
     ['pwrite64', 'EIO'],
     ['fsync', 'EIO']
   ] as const)
-    it(`${call} fails: it is said by name and file, nothing acknowledged is lost, and the file goes on when the disk does`, () => {
+    it(`${call} fails: it is said by name and file, nothing acknowledged is lost, and the file goes on when the disk does${call === 'fsync' ? '' : ' @long'}`, () => {
       const file = join(directory, 'peer.sqlite')
       let failures = 0
       for (const turn of TURNS) {

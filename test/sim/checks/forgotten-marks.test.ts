@@ -18,14 +18,14 @@ describe('sim/checks/forgotten-marks (SPEC M76)', () => {
     PeerContext.prototype.report = report
   })
 
-  it('finds nothing in the core as it is', () => assert.equal(firstFound(1), undefined))
+  it('finds nothing in the core as it is @long', () => assert.equal(firstFound(1), undefined))
 
   for (const [forgotten, component] of [
     ['contacts', 'membership|grantReports|objects'],
     ['epoch', 'census'],
     ['bundles', 'objects']
   ])
-    it(`finds that "${forgotten}" is not reported`, () => {
+    it(`finds that "${forgotten}" is not reported${forgotten === 'bundles' ? '' : ' @long'}`, () => {
       PeerContext.prototype.report = function (change) {
         if (change !== forgotten) report.call(this, change)
       }

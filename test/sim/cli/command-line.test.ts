@@ -77,7 +77,7 @@ describe('sim/cli/command-line', () => {
     assert.ok(!('census' in one), 'nobody has a reading so soon: what is not measured is not told')
   })
 
-  it('M1: equal command lines give equal runs, in a thread too', async () => {
+  it('M1: equal command lines give equal runs, in a thread too @long', async () => {
     const args = ['--peers', '4', '--json', '--seeds', '2', '--set', 'upgrades.0.at=5s']
     const [here, there] = [await say(args), await say([...args, '--jobs', '2'])]
     const runs = ({ lines }: Said) => lines.slice(0, 2).map(without)
@@ -203,7 +203,7 @@ describe('sim/cli/command-line', () => {
     assert.match(out, /\np50 \/ p95 of runs +delay=1ms at=5s +delay=9ms at=5s\n/)
   })
 
-  it('M28: a window that goes by UTC where peers have another time is told', async () => {
+  it('M28: a window that goes by UTC where peers have another time is told @long', async () => {
     const args = ['--peers', '3', '--schedule', 'window: { cron: "0 12 * * *", duration: 4h }', '--json']
     assert.match(
       (await say([...args, '--set', 'timezone=Europe/Berlin'])).error,
@@ -386,7 +386,7 @@ describe('sim/cli/command-line', () => {
     assert.deepEqual(written, [])
   })
 
-  it('M29: a reader that goes away is no failure', async () => {
+  it('M29: a reader that goes away is no failure @long', async () => {
     const main = fileURLToPath(new URL('../../../sim/cli/main.ts', import.meta.url))
     const args = [...process.execArgv, main, '--peers', '3', '--seeds', '3', '--json']
     const child = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'pipe'] })

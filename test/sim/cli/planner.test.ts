@@ -40,7 +40,7 @@ describe('answers for planners', function () {
     return JSON.parse((await say(file, '--json', '--seed', String(seed))).out)
   }
 
-  it('M73: the peers of a site share its line, and the site where the upgrade was injected is named', async () => {
+  it('M73: the peers of a site share its line, and the site where the upgrade was injected is named @long', async () => {
     const { sites } = await shops('sites: shop\n')
     assert.deepEqual([sites!.sites, sites!.source!.site], [3, 'ulm'])
     // 2.5 Mbit/s are 312,500 bytes a second.

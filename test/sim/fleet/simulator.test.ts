@@ -60,15 +60,15 @@ describe('sim/fleet/simulator', () => {
     assert.deepEqual(Object.values(waiting), [3])
   })
 
-  it('M41: a canary that is down and ordered to leave gives its place to the next: no violation', () => {
+  it('M41: a canary that is down and ordered to leave gives its place to the next: no violation @long', () => {
     assert.deepEqual(report([runDrawn(798_766_777)]), [])
   })
 
-  it('M41: so does one that is revoked: the next passes the step for good', () => {
+  it('M41: so does one that is revoked: the next passes the step for good @long', () => {
     assert.deepEqual(report([runDrawn(798_933_999)]), [])
   })
 
-  it('M17: an idle fleet of 30 backs off to about a message a peer and minute', () => {
+  it('M17: an idle fleet of 30 backs off to about a message a peer and minute @long', () => {
     // Nobody calls: a steady object's calls are told twice or thrice (S24), whenever it has had so many.
     const result = run(
       scenario({
@@ -86,7 +86,7 @@ describe('sim/fleet/simulator', () => {
     assert.ok(Math.max(...idle) < busy! / 20 && Math.max(...idle) < 4 * 30, `${result.messagesPerMinute}`)
   })
 
-  it('M17: so does one of twelve, whose peers never have many contacts, in each minute of an hour', () => {
+  it('M17: so does one of twelve, whose peers never have many contacts, in each minute of an hour @long', () => {
     const quiet = { writesPerSecond: 0, idleMs: 3_600_000, durationMs: 4_800_000, limits: { keepMs: 30_000 } }
     const most = [1, 3, 4, 6].map((seed) => {
       const { messagesPerMinute } = run(scenario({ seed, peers: 12, groupSize: 0, ...quiet }))
@@ -95,7 +95,7 @@ describe('sim/fleet/simulator', () => {
     assert.ok(Math.max(...most) < 4 * 12, `${most}`)
   })
 
-  it('O2: halves of a fleet that filled up while a partition lasted find each other again', () => {
+  it('O2: halves of a fleet that filled up while a partition lasted find each other again @long', () => {
     const cells = Array.from({ length: 60 }, (_, index) => index % 2)
     const calm = scenario({ seed: 5, peers: 60, groupSize: 0, strict: false, history: 4, durationMs: 4 * 3_600_000 })
     const [install] = calm.actions
@@ -110,7 +110,7 @@ describe('sim/fleet/simulator', () => {
     assert.equal(result.converged, true)
   })
 
-  it('O10, O11, M21: a fleet larger than its views stays one through churn and a long partition, and forgets who went', () => {
+  it('O10, O11, M21: a fleet larger than its views stays one through churn and a long partition, and forgets who went @long', () => {
     const [peers, hourMs] = [100, 3_600_000]
     const seed = 11
     const random = new Generator(seed, 9)

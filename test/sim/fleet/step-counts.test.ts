@@ -29,7 +29,7 @@ function counter(simulator: Simulator) {
 }
 
 describe('what a peer of a fleet larger than its view has to do (SPEC O4, O5, O10, O21)', () => {
-  it('a roll-out over an hour, and hours without anything new, take few wakes and messages', () => {
+  it('a roll-out over an hour, and hours without anything new, take few wakes and messages @long', () => {
     const plan = scenario({
       seed: 1,
       peers: PEERS,

@@ -122,7 +122,7 @@ describe('sim/fleet/warm-start', () => {
     assert.equal(lacking.size, 0)
   })
 
-  it('M32: peers that begin as idle ones are like those that took every step until then', () => {
+  it('M32: peers that begin as idle ones are like those that took every step until then @long', () => {
     const times = {
       fromMinute: 0,
       toMinute: 720,

@@ -34,7 +34,7 @@ describe('sim/kernel/event-queue', () => {
     assert.equal(kernel.pending, 5000 - 1667)
   })
 
-  it('M3: what is cancelled does not come, wherever it waits; all else comes in order, days later too', () => {
+  it('M3: what is cancelled does not come, wherever it waits; all else comes in order, days later too @long', () => {
     const near = fc.double({ min: 0, max: 20, noNaN: true })
     const far = fc.double({ min: 0, max: 40 * 3_600_000, noNaN: true })
     fc.assert(

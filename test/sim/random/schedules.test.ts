@@ -86,7 +86,7 @@ describe('conditions on other peers on a simulated fleet of sixty (SPEC S41 to S
     }
   })
 
-  it('S41: a big flip, half the fleet and then the other; one that fails in the first half stops the second', () => {
+  it('S41: a big flip, half the fleet and then the other; one that fails in the first half stops the second @long', () => {
     const halves = domains({ by: 'region', order: [['eu', 'us'], 'asia'] })
     const flip = roll(halves)
     const [first, second] = [true, false].map((isFirst) =>
@@ -101,7 +101,7 @@ describe('conditions on other peers on a simulated fleet of sixty (SPEC S41 to S
     assert.equal(told.length, 20)
   })
 
-  it('S41: a domain is waited for that has a peer which is down and has not heard of it, for an hour', () => {
+  it('S41: a domain is waited for that has a peer which is down and has not heard of it, for an hour @long', () => {
     const faults: Fault[] = [{ atMs: INJECTED_MS - 5_000, what: 'crash', node: 0, downMs: 100 * MINUTE }]
     const condition = domains({ by: 'region', order: ['eu', 'us', 'asia'] })
     const before = roll(condition, { faults, durationMs: 110 * MINUTE })
@@ -111,7 +111,7 @@ describe('conditions on other peers on a simulated fleet of sixty (SPEC S41 to S
     assert.ok(first >= 60 * MINUTE && first < 63 * MINUTE, `${first}`)
   })
 
-  it('S42, S44: servers before clients, by one schedule for both classes', () => {
+  it('S42, S44: servers before clients, by one schedule for both classes @long', () => {
     const clients = after({ class: 'Serverv1', version: 2, fraction: 0.9 })
     const when = byClass({ Serverv2: gradual({ over: '10m' }) }, clients)
     const rolled = roll(when, { lineages: ['Client', 'Server'] })
@@ -123,7 +123,7 @@ describe('conditions on other peers on a simulated fleet of sixty (SPEC S41 to S
     assert.ok(done < PEERS, 'and does not wait for all')
   })
 
-  it('S43: nobody sets out before so many hold it ready, then all do, though some are gone again', () => {
+  it('S43: nobody sets out before so many hold it ready, then all do, though some are gone again @long', () => {
     const faults: Fault[] = []
     for (let node = 0; node < 24; node++)
       faults.push({ atMs: INJECTED_MS - 5_000, what: 'crash', node, downMs: 10 * MINUTE + node * 5_000 })
@@ -136,7 +136,7 @@ describe('conditions on other peers on a simulated fleet of sixty (SPEC S41 to S
     }
   })
 
-  it('S44: random spreads over the time, otherwise each time, and is kept by who restarts', () => {
+  it('S44: random spreads over the time, otherwise each time, and is kept by who restarts @long', () => {
     const faults: Fault[] = Array.from({ length: PEERS }, (_, node) => ({
       atMs: 2 * MINUTE,
       what: 'crash',

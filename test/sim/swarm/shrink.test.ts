@@ -35,7 +35,7 @@ describe('sim/swarm/shrink', () => {
     assert.equal(few.runs, 3)
   })
 
-  it('M47: a smaller plan asks for nothing that cannot be', () => {
+  it('M47: a smaller plan asks for nothing that cannot be @long', () => {
     const random = new Generator(47)
     for (let seed = 1; seed <= 10; seed++) {
       const { scenario } = drawScenario(seed)

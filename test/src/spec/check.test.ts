@@ -141,7 +141,7 @@ describe('the check of a class upgrade (SPEC Q)', function () {
     assert.equal(first(await judged(Other)), found)
   })
 
-  it('Q8: a concurrent method that makes two delegate calls is found by two calls at once', async () => {
+  it('Q8: a concurrent method that makes two delegate calls is found by two calls at once @long', async () => {
     class Racy extends PastIntSet {
       static override methods = { ...PastIntSet.methods, insert: { kind: 'mutator', concurrent: true } } as never
     }
@@ -187,7 +187,7 @@ describe('the check of a class upgrade (SPEC Q)', function () {
     assert.equal(await cut(callStep({ side: 'old', method: 'insert', args: [1] })), 4)
   })
 
-  it('Q4: what both SOs refuse is reported as droppable; what a direct design needs is not', async () => {
+  it('Q4: what both SOs refuse is reported as droppable; what a direct design needs is not @long', async () => {
     const all = () => true
     const refusing: Specification = {
       ...spec,
@@ -214,7 +214,7 @@ describe('the check of a class upgrade (SPEC Q)', function () {
     for (const method of Object.keys(refusing.disallows.after)) assert.ok(named.includes(`after ${method}`), method)
   })
 
-  it('Q14: stateless methods come out the same on callers’ nodes; a false claim is found', async () => {
+  it('Q14: stateless methods come out the same on callers’ nodes; a false claim is found @long', async () => {
     const claiming = (insert: object) => {
       class Claiming extends PastIntSet {
         static override methods = {

@@ -14,6 +14,14 @@ import { clock, times } from './designs/times.ts'
 import { values } from './designs/values.ts'
 
 const EFFORT = { calls: 4_000, histories: 300, steps: 60, killed: 0, seed: 1, isTimed: true }
+/** The check of a right design uses all of its effort, and that of these wrong designs nearly does. */
+const SLOW_WRONG = [
+  'a TF counts how often it ran',
+  'new ids in any order, one of them twice',
+  'ids get a prefix, which callers of version 1 see'
+]
+const QUICK_RIGHT = ['an editor learns to redo', 'members in any order', 'orders ask another class for prices']
+const isLong = (what: string, isRight: boolean) => (isRight ? !QUICK_RIGHT.includes(what) : SLOW_WRONG.includes(what))
 
 describe('designs of other types than sets (SPEC Q17)', function () {
   this.timeout(60_000)
@@ -27,7 +35,7 @@ describe('designs of other types than sets (SPEC Q17)', function () {
     ...times,
     ...corrected
   }))
-    it(`${what}: ${design.wrong === null ? 'right' : 'wrong'}`, async () => {
+    it(`${what}: ${design.wrong === null ? 'right' : 'wrong'}${isLong(what, design.wrong === null) ? ' @long' : ''}`, async () => {
       const code = codeOf(design)
       const report = await check(design.spec, code, { main: stageOf(code, design.spec, clock) }, EFFORT)
       const found = report.passes.flatMap(({ violation }) => (violation === null ? [] : [violation.text]))

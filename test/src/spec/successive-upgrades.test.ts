@@ -54,7 +54,7 @@ const call = (version: number, method: string, ...args: string[]): TowerStep => 
 describe('a chain of five versions (SPEC Q13, V14)', function () {
   this.timeout(60_000)
 
-  it('is right pair by pair: knowing only two versions', async () => {
+  it('is right pair by pair: knowing only two versions @long', async () => {
     for (const version of steps) {
       const code = codeTo(version)
       const report = await check(
@@ -94,7 +94,7 @@ describe('a chain of five versions (SPEC Q13, V14)', function () {
     assert.match(violation!.text, /emits no effects/)
   })
 
-  it('effects that tell too little are found, by a short history', async () => {
+  it('effects that tell too little are found, by a short history @long', async () => {
     class Forgetful extends futureOf(2) {
       override async effects(): Promise<any> {
         return []

@@ -82,7 +82,7 @@ describe('piece tables', () => {
     }
   })
 
-  it('U3: the largest bundles are cut into at most 512 pieces, too, whatever they hold', () => {
+  it('U3: the largest bundles are cut into at most 512 pieces, too, whatever they hold @long', () => {
     for (const bundle of [new Uint8Array(200 * 2 ** 20), Buffer.alloc(200 * 2 ** 20, 'same ')]) {
       const { lengths, most } = cutByContent(bundle)
       assert.ok(lengths.length <= MAX_PIECES && lengths.every((one) => one <= most))

@@ -29,7 +29,7 @@ createServer(async (request, response) => {
 /** Version 2 takes requests of version 1 unchanged, versions 3 and 4 have simulation objects for them. */
 const PAST = ['', "past: 'subtype', ", "past: './past.ts', ", "past: './past.ts', "]
 
-describe('a service that is upgraded under its clients', function () {
+describe('a service that is upgraded under its clients @long', function () {
   this.timeout(180_000)
   let fleet: LiveFleet
   let host: RunningPeer

@@ -110,7 +110,7 @@ describe('long requests across an upgrade', function () {
     assert.equal((value as string).length, 2 * LONG.length + more)
   })
 
-  it('Y9: what takes longer than the drain is cut, and says so', async () => {
+  it('Y9: what takes longer than the drain is cut, and says so @long', async () => {
     await begin(300)
     const answer = text(await download(far))
     const { sent, answer: cut } = asked(near, '/set', 'POST')

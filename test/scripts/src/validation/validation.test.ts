@@ -44,7 +44,7 @@ describe('validation: the simulated protocol', function () {
   this.timeout(60_000)
   const PEERS = 200
 
-  it('M34: a broadcast to 200 peers with fan-out 3 follows the formula within the expected deviation', () => {
+  it('M34: a broadcast to 200 peers with fan-out 3 follows the formula within the expected deviation @long', () => {
     const { rounds, degree } = broadcast(1, PEERS, meshOfFour, ofFour)
     assert.equal(degree, FANOUT + 1)
     assert.ok(
@@ -61,7 +61,7 @@ describe('validation: the simulated protocol', function () {
     assert.ok(ratio(0.99) >= 0.7 && ratio(0.99) <= 1.3, String(ratio(0.99)))
   })
 
-  it('M34: rounds of anti-entropy alone stay below log₂ N + ln N, and take some', () => {
+  it('M34: rounds of anti-entropy alone stay below log₂ N + ln N, and take some @long', () => {
     const rounds = exchanged(1, PEERS).at(-1)! / 1000
     assert.ok(rounds < pushRounds(PEERS) && rounds > pushRounds(PEERS) / 4, `${rounds} rounds`)
   })
@@ -71,7 +71,7 @@ describe('validation: the simulated protocol', function () {
     assert.ok(last >= bound && last <= 5 * bound, `${last} uploads, ${bound} at least`)
   })
 
-  it('M34: sketches err as their size says, and a fleet counts what one sketch of it counts', () => {
+  it('M34: sketches err as their size says, and a fleet counts what one sketch of it counts @long', () => {
     const ratio = rmsError(10_000, 60) / sketchError(REGISTERS)
     assert.ok(ratio > 0.75 && ratio < 1.3, String(ratio))
     const { measured, ideal } = fleetError(1, 60)

@@ -129,7 +129,7 @@ describe('annexes between peers (SPEC O29)', () => {
     assert.match(fleet.blamed.pop()!, /^peerOne: WrongSignature/)
   })
 
-  it('in a fleet larger than the view annexes are stored where records are, and cause no extra rounds', () => {
+  it('in a fleet larger than the view annexes are stored where records are, and cause no extra rounds @long', () => {
     const names = Array.from({ length: 24 }, (_, index) => `member${String(index).padStart(2, '0')}`)
     const limits = { view: 12, strangers: 12 }
     for (const name of names) fleet.add(name, '1.2.0', { limits })

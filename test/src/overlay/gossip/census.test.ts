@@ -190,7 +190,7 @@ describe('census (SPEC O21 to O24)', () => {
     assert.equal(fleet.counts('peer-7', 1)![0], 0)
   })
 
-  it('O21: in a large fleet an hour of changes costs each peer few messages, and reaches all', () => {
+  it('O21: in a large fleet an hour of changes costs each peer few messages, and reaches all @long', () => {
     const fleet = settled(1000)
     fleet.grow()
     let sent = 0

@@ -251,7 +251,7 @@ describe('two processes with one identity (SPEC I)', () => {
     assert.deepEqual([one.role, other.role], ['staying', 'stopped'])
   })
 
-  it('I3: exactly one of any number of processes stays, for any order of questions, with lost and repeated answers', () => {
+  it('I3: exactly one of any number of processes stays, for any order of questions, with lost and repeated answers @long', () => {
     for (let seed = 1; seed <= 300; seed++) {
       world = new World(UNSIGNED)
       const random = new Generator(seed)

@@ -187,7 +187,7 @@ describe('permits (SPEC P)', () => {
   })
 
   for (const { states, ...setting } of SETTINGS) {
-    it(`P1 to P12: never more than k hold, in every state within the bound: ${setting.title}`, () => {
+    it(`P1 to P12: never more than k hold, in every state within the bound: ${setting.title}${setting.title === SETTINGS[2]!.title ? '' : ' @long'}`, () => {
       const found = explore(setting, permits, states)
       assert.deepEqual(found.violation, undefined)
       assert.ok(found.complete || found.states >= states)
@@ -196,7 +196,7 @@ describe('permits (SPEC P)', () => {
   }
 
   for (const setting of WALKS) {
-    it(`P1 to P12: nor in long random histories, in which permits are held: ${setting.title}`, () => {
+    it(`P1 to P12: nor in long random histories, in which permits are held: ${setting.title}${setting === WALKS[0] ? '' : ' @long'}`, () => {
       let held = 0
       for (const seed of SEEDS) {
         const one = walk(setting, permits, seed, 200)
