@@ -1,6 +1,7 @@
 /** What authors of objects, simulation objects and transform functions see (SPEC V). */
 import type { ScheduleAnswer, ScheduleContext } from '../schedule/custom-api.ts'
 import type { MethodDeclaration } from '../upgrade/manifest.ts'
+import type { StoreOf } from './typed-state.ts'
 
 /** Plain values, for calls and for the key-value store. */
 export type Value =
@@ -126,14 +127,15 @@ export type Declared<Class> = 0 extends 1 & Class
       : Pick<Called<Self>, Named<Statics> & keyof Called<Self>>
     : Called<Class>
 
-export interface ObjectContext<Self = any> {
+/** `Entries` optionally types `state` by key prefix, such as `{ 'order/': Order; 'total/': number }`. */
+export interface ObjectContext<Self = any, Entries = unknown> {
   readonly peer: string
   readonly group: string | null
   /** The version that this code came with. */
   readonly version: number
   /** A directory for files of this object. It outlives restarts. */
   readonly directory: string
-  readonly state: KeyValueStore
+  readonly state: StoreOf<Self, Entries, KeyValueStore>
   /** The running call's stable id, or undefined outside of a call. */
   readonly callId: string | undefined
   /**
@@ -151,7 +153,7 @@ export interface ObjectContext<Self = any> {
   log(message: string, fields?: Record<string, Value>): void
 }
 
-export interface SimulationContext<Delegate = any> extends ObjectContext {
+export interface SimulationContext<Delegate = any, Entries = unknown> extends ObjectContext<any, Entries> {
   /** The next link toward the current object, at its own version (name its class as the type). Calls share the lock that the running call holds. */
   readonly delegate: Declared<Delegate>
 }

@@ -15,6 +15,8 @@ export interface GradualConversion {
   note(key: string): void
   /** Converts again what was noted, one entry with each step. */
   follow(): Iterable<unknown>
+  /** The old state has all changes, those of files included. Throws if the result must not be used. */
+  finish?(): void
 }
 
 export type MakeConversion = (context: TransformContext) => GradualConversion

@@ -81,7 +81,9 @@ export class Link {
    */
   findRelease(links: readonly Link[]): void {
     const { methods } = this.interface
-    const isLinked = hasFormMethods(methods) || HTTP_METHOD in methods || 'replicaVote' in methods
+    // The hand-written SO of a rollback may pass the methods of forms on without being derived from a form.
+    const isDerived = hasFormMethods(methods) && !(Symbol.for('upstart-peer/forms/passes') in Object(this.instance))
+    const isLinked = isDerived || HTTP_METHOD in methods || 'replicaVote' in methods
     const isIntercepted = links.some((one) => one.version <= this.version && one.intercepts.size > 0)
     if (this.role !== 'past' || isLinked || isIntercepted || this.#init.hasFiles?.() === true) return
     const [stored] = this.space.entries({ limit: 1 })

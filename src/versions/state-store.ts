@@ -29,6 +29,15 @@ export function checkedKey(key: string): string {
   )
 }
 
+/** Side rows of forms have keys that begin with the last character of Unicode (SPEC V17). */
+export const RESERVED = '\u{10FFFF}'
+
+/** @throws TypeError for a key that belongs to side rows */
+export function checkUnreserved(key: string): void {
+  if (String(key).startsWith(RESERVED))
+    throw new TypeError('keys that begin with U+10FFFF are reserved; choose another key')
+}
+
 export type LinkRole = 'past' | 'current' | 'future'
 
 /**

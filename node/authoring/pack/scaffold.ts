@@ -255,41 +255,27 @@ function programSimulation(
   delegate: number
 ): string {
   const named = Object.entries(methods).filter(([method]) => method !== HTTP_METHOD)
-  const declared = named.map(([method, one]) => `    ${method}: ${declarationOf(one)}`).join(',\n')
+  if (!http)
+    return `import { adapterOf } from 'upstart-peer'\n\n${adapterText(`${when}${name}`, named, roleText(when, delegate))} {}\n`
   const passed = named.map(
     ([method]) => `
   ${method}(...args: Value[]): Promise<Value> {
     return this.context.delegate.${method}(...args)
   }`
   )
-  const imports = [
-    ...(http ? [`import { HttpSimulation } from 'upstart-peer/http'`] : []),
-    ...(named.length === 0 ? [] : [`import type { ${http ? '' : 'SimulationContext, '}Value } from 'upstart-peer'`])
-  ]
-  const fetch = `
+  const statics = `
+  static override methods = {
+    ...HttpSimulation.methods,
+${named.map(([method, one]) => `    ${method}: ${declarationOf(one)}`).join(',\n')}
+  } as const`
+  return `import { HttpSimulation } from 'upstart-peer/http'${named.length === 0 ? '' : "\nimport type { Value } from 'upstart-peer'"}
+
+/** ${roleText(when, delegate)} */
+export default class ${when}${name} extends HttpSimulation {${named.length === 0 ? '' : statics}
   /** \`next\` sends the request to the program of version ${delegate}. */
   async fetch(request: Request): Promise<Response> {
     return await this.next(request)
-  }`
-  const context = `
-  readonly context: SimulationContext
-  constructor(context: SimulationContext) {
-    this.context = context
-  }`
-  const statics = http
-    ? `
-  static override methods = {
-    ...HttpSimulation.methods,
-${declared}
-  } as const`
-    : `
-  static methods = {
-${declared}
-  } as const`
-  return `${imports.join('\n')}
-
-/** ${roleText(when, delegate)} */
-export default class ${when}${name}${http ? ' extends HttpSimulation' : ''} {${named.length === 0 ? '' : statics}${http ? fetch : context}${passed.join('')}
+  }${passed.join('')}
 }
 `
 }
@@ -301,30 +287,27 @@ export function simulation(
   delegate: number,
   module: string
 ): string {
-  const named = Object.entries(methods).map(([method, one]) => `    ${method}: ${declarationOf(one)}`)
-  const passed = Object.keys(methods).map(
-    (method) => `  ${method}(...args: Parameters<${name}['${method}']>) {
-    return this.context.delegate.${method}(...args)
-  }`
-  )
-  return `import type { SimulationContext } from 'upstart-peer'
+  return `import { adapterOf, type SimulationContext } from 'upstart-peer'
 import type ${name} from '${module}'
 
-/** ${roleText(when, delegate)} \`delegate\` is the object of version ${delegate}. */
-export default class ${when}${name} {
-  /** \`stateless\`: stores nothing and calls its delegate at most once. Remove it from methods that change this. */
-  static methods = {
-${named.join(',\n')}
-  } as const
-  readonly context: SimulationContext<${name}>
-  constructor(context: SimulationContext<${name}>) {
-    this.context = context
-  }
-
-${passed.join('\n')}
+${adapterText(`${when}${name}`, Object.entries(methods), `${roleText(when, delegate)} \`delegate\` is the object of version ${delegate}.`)} {
+  declare readonly context: SimulationContext<${name}>
 }
 `
 }
+
+/** An adapter that forwards every method, up to the body of its class. */
+const adapterText = (name: string, methods: readonly [string, MethodDeclaration][], comment: string): string =>
+  `/** \`stateless\`: the method stores nothing and calls its delegate at most once. Remove it where that no longer holds. */
+const methods = {
+${methods.map(([method, one]) => `  ${method}: ${declarationOf(one)}`).join(',\n')}
+} as const
+
+/**
+ * ${comment}
+ * To translate a method, remove it from \`forwards\` and write it in the class.
+ */
+export default class ${name} extends adapterOf({ methods }, { forwards: ${literal(methods.map(([method]) => method))} })`
 
 export const TRANSFORM = `import { cpSync } from 'node:fs'
 import type { TransformContext } from 'upstart-peer'

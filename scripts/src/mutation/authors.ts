@@ -114,15 +114,15 @@ export const authorMutants: readonly AuthorMutant[] = [
     'files/v2/past-perm-fs.ts',
     'remove@1',
     'an adapter forgets to return the answer',
-    'return this.#files.remove(path)',
-    'void this.#files.remove(path)'
+    '  async getMode(',
+    '  async remove(path: string) {\n    await this.context.delegate.remove(path)\n  }\n  async getMode('
   ),
   planted(
     'files/v2/future-acl-fs.ts',
     'setOwner@2',
     'an adapter swaps two arguments of one type',
-    'this.#files.setOwner(path, owner)',
-    'this.#files.setOwner(owner, path)'
+    '  async getAcl(',
+    '  setOwner(path: string, owner: string) {\n    return this.context.delegate.setOwner(owner, path)\n  }\n  async getAcl('
   ),
   planted('kv/v2/past-kv.ts', 'get@1', 'an empty text is taken for no value', '?.value ?? null', '?.value || null')
 ]
