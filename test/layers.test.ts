@@ -34,6 +34,7 @@ const LAYERS = {
     'node/host',
     'node/program',
     'node/server',
+    'node/conversions',
     'node/replicated',
     'node/forms',
     'node/config',

@@ -6,8 +6,10 @@ import { isDeepStrictEqual } from 'node:util'
 import { Refusal } from '../../src/errors.ts'
 import type { Value } from '../../src/versions/author-api.ts'
 import { MAX_KEY_LENGTH } from '../../src/versions/state-store.ts'
-import { checkedConversion, published } from './author-functions.ts'
+import type { WithEntries } from '../../src/versions/typed-state.ts'
+import { checkedConversion, published } from '../conversions/author-functions.ts'
 import { checkUnreserved, RESERVED } from './side-rows.ts'
+import type { EntriesOf, TypedEntryForms } from './typed-form.ts'
 
 /** The entries whose keys begin alike. Without `from` and `to` only the beginning of their keys changes. */
 export interface EntryForm<Older = any, Newer = any> {
@@ -55,18 +57,24 @@ export const DERIVED = Symbol.for('upstart-peer/forms/derived')
 /** How many forms the state of a class has had. */
 export const formNumberOf = ({ form }: StatefulClass): number => (isStateForm(form) ? form.number : 1)
 
+/** The arguments of `nextForm` after the class. */
+export type FormArguments<Older, Newer> = unknown extends Newer
+  ? [entries?: EntryForms, options?: FormOptions]
+  : [entries: TypedEntryForms<Older, Newer>, options?: FormOptions]
+
 /**
- * The form of a version whose state differs from that of the version before.
+ * The form of a version whose state differs from that of the version before. `nextForm<typeof Former, Entries>(…)` types `from` and
+ * `to`, and requires them for every prefix whose type has changed.
  *
  * @param former the class of the version before
  * @param entries beginning of the keys → how their values differ; '' for all keys. Entries that are not named stay as they are
  * @throws Refusal Malformed if a key could belong to two of them
  */
-export function nextForm(
-  former: StatefulClass,
-  entries: EntryForms = {},
-  { through = {} }: FormOptions = {}
-): StateForm {
+export function nextForm<Former extends StatefulClass = StatefulClass, Entries = unknown>(
+  former: Former,
+  ...rules: NoInfer<FormArguments<EntriesOf<Former>, Entries>>
+): StateForm & WithEntries<NoInfer<Entries>> {
+  const [entries = {}, { through = {} } = {}] = rules as FormArguments<unknown, unknown>
   if (typeof former !== 'function')
     throw new Refusal('Malformed', 'nextForm: its first argument is the class of the version before', {
       fix: 'import that'

@@ -4,9 +4,9 @@
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { Value } from '../../src/versions/author-api.ts'
-import { asynchronous, isAsync } from './author-functions.ts'
+import { asynchronous, isAsync } from '../conversions/author-functions.ts'
+import { textOf } from '../conversions/plain-value.ts'
 import { Conversion, type StateForm } from './form.ts'
-import { textOf } from './plain-value.ts'
 
 export interface FormReport {
   /** Values tried. */

@@ -4,9 +4,9 @@
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { KeyValueStore, Value } from '../../src/versions/author-api.ts'
+import { isSame } from '../conversions/same-value.ts'
 import { type Conversion, checkedPlace, misplaced } from './form.ts'
 import { renamedEntries } from './renamed-keys.ts'
-import { isSame } from './same-value.ts'
 import {
   baselineOf,
   checkUnreserved,

@@ -5,7 +5,7 @@
 import type { MethodDeclarationInput, ObjectContext, Value } from '../../src/versions/author-api.ts'
 import { completed, withContext } from '../../src/versions/completed-context.ts'
 import { FORM_METHODS, SAME_AS, versionsLike } from '../../src/versions/form-methods.ts'
-import { refusalBy } from './author-functions.ts'
+import { refusalBy } from '../conversions/author-functions.ts'
 import { isStateForm, type StateForm } from './form.ts'
 import { type LinkState, StoredState, type Validator } from './link-state.ts'
 import { acceptRequests, carriersOf } from './requests.ts'

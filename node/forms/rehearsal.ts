@@ -1,11 +1,12 @@
 /** Converts all entries of a real state there and back (SPEC Q20), to find those for which a form is wrong. */
 import { isDeepStrictEqual } from 'node:util'
 import type { KeyValueStore, TransformFunction, Value } from '../../src/versions/author-api.ts'
-import { type FormedEntry, type Form as ReplicatedForm, valueIn } from '../replicated/form.ts'
+import { textOf } from '../conversions/plain-value.ts'
+import type { Form as ReplicatedForm } from '../replicated/form.ts'
+import { type FormedEntry, valueIn } from '../replicated/formed-entry.ts'
 import { filesIn } from './adapter-state.ts'
 import { Conversion, formNumberOf, isStateForm, type StateForm } from './form.ts'
 import { type AnyClass, authored } from './linked-class.ts'
-import { textOf } from './plain-value.ts'
 import { ownEntries } from './side-rows.ts'
 
 /** The key under which the results are stored. */

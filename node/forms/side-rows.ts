@@ -4,15 +4,10 @@
  */
 import { createHash } from 'node:crypto'
 import type { KeyValueStore, Value } from '../../src/versions/author-api.ts'
-import { MAX_KEY_LENGTH } from '../../src/versions/state-store.ts'
+import { checkUnreserved, MAX_KEY_LENGTH, RESERVED } from '../../src/versions/state-store.ts'
 
-/** The last character there is. Nothing else begins with it. */
-export const RESERVED = '\u{10FFFF}'
-/** @throws TypeError for a key that belongs to side rows */
-export function checkUnreserved(key: string): void {
-  if (String(key).startsWith(RESERVED))
-    throw new TypeError('keys that begin with U+10FFFF are reserved; choose another key')
-}
+export { checkUnreserved, RESERVED }
+
 /** Whether side rows can have this prefix. The reserved character has two code units, and a prefix may end between them. */
 export const reachesRows = (prefix = ''): boolean => prefix === '' || String(prefix)[0] === RESERVED[0]
 /** Behind every key that begins with the text before it. */

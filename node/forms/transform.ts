@@ -12,11 +12,11 @@ import type {
 } from '../../src/versions/author-api.ts'
 import { namingEntry } from '../../src/versions/failed-entry.ts'
 import { CONVERT_GRADUALLY, type GradualConversion, type MakeConversion } from '../../src/versions/gradual-transform.ts'
+import { isSame } from '../conversions/same-value.ts'
 import { checkNothingStored, hasDirectory, MARK } from './adapter-state.ts'
 import { Conversion, type StateForm } from './form.ts'
 import { StateView, StoredState } from './link-state.ts'
 import { type AnyClass, formOf, ownVersionsLike } from './linked-class.ts'
-import { isSame } from './same-value.ts'
 import { baselineOf, entryOf, isStoredBaseline, ownEntries, SideRows, storedBaseline } from './side-rows.ts'
 import { PAST_MARK, spaceOfLast } from './simulation.ts'
 

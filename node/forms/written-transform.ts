@@ -4,11 +4,11 @@
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { KeyValueStore, LinkState, TransformContext, TransformFunction } from '../../src/versions/author-api.ts'
+import { isAbandonedPromise } from '../conversions/plain-value.ts'
+import { isSame } from '../conversions/same-value.ts'
 import { Conversion, isStateForm } from './form.ts'
 import { StateView, StoredState } from './link-state.ts'
 import { type AnyClass, authored, formOf, ownVersionsLike } from './linked-class.ts'
-import { isAbandonedPromise } from './plain-value.ts'
-import { isSame } from './same-value.ts'
 import { baselineOf, checkUnreserved, ownEntries, RESERVED, SideRows, storedBaseline } from './side-rows.ts'
 import { PAST_MARK, spaceOfLast } from './simulation.ts'
 import { STORED, storedIn } from './transform.ts'

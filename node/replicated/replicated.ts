@@ -5,7 +5,7 @@
  * Members of several versions agree by one method, `replicaVote`, which stays as it is in every version: a class names in `calls`,
  * for itself, the oldest version that a member may run, and votes are about values that the voter need not understand. Votes that go
  * through simulation objects would have to be translated, and a translation that loses a detail loses it for the whole group. What
- * differs between versions is in the values, which are written in the forms of both (form.ts).
+ * differs between versions is in the values, which are written in the form of each (formed-entry.ts).
  */
 import { CallError } from '../../src/errors.ts'
 import type { Access } from '../../src/upgrade/access-control.ts'
@@ -20,11 +20,13 @@ import { Acceptor, type Vote } from './acceptor.ts'
 import { askAll, membersOf, PEER_TIMEOUT_MS } from './ask.ts'
 import { Clock, isBallot } from './ballot.ts'
 import { type Form, firstForm } from './form.ts'
+import { USES_FORM_KEYS } from './form-keys.ts'
+import { withAllForms } from './formed-entry.ts'
 import { Member, type MemberPort, type Message, type Question, type Write } from './member.ts'
 import { Register } from './register.ts'
 import { RosterWatch } from './roster-watch.ts'
 import { IDLE_MS, Rounds } from './rounds.ts'
-import { StateCells } from './state-cells.ts'
+import { StateCells, withoutReservedKeys } from './state-cells.ts'
 import {
   absentEntry,
   type Changed,
@@ -82,7 +84,9 @@ export abstract class Replicated<State = any> implements HostedObject {
     const { calls, form, name } = new.target
     const [className] = Object.keys(calls)
     if (className === undefined) throw new Error(`${name} has to name itself first in its static calls`)
-    this.context = context
+    const { state } = context
+    // The context itself is changed, since the constructor of the author's class holds it, too.
+    this.context = Object.assign(context, { state: withoutReservedKeys(state) })
     this.#className = className
     this.#clock = new Clock(context.peer, context.version)
     const ask = (message: Message<StoredEntry>) => askAll(context, (peer) => this.#send(peer, message))
@@ -101,7 +105,7 @@ export abstract class Replicated<State = any> implements HostedObject {
       this.#keeper = delegate
       return
     }
-    const cells = new StateCells<StoredEntry>(context.state, context.group)
+    const cells = new StateCells<StoredEntry>(state, context.group, (entry) => withAllForms(entry, form))
     const member = new Member(cells, new Acceptor(cells, this.#clock), this.#clock, this.#port())
     const rosterOf = () => context.members().map(({ peer }) => peer)
     const watch = new RosterWatch(rosterOf, () => Date.now())
@@ -237,6 +241,8 @@ export abstract class Replicated<State = any> implements HostedObject {
     }
   }
 }
+
+Object.defineProperty(Replicated, USES_FORM_KEYS, { value: true })
 
 function checked(key: string): string {
   if (typeof key === 'string' && key.length > 0 && Buffer.byteLength(key) <= MAX_KEY_BYTES && key.isWellFormed())

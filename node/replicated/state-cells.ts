@@ -1,5 +1,6 @@
 /** Where a replicated class keeps its rows: in the host's key-value store, whose transactions make each vote durable. */
 import type { KeyValueStore, Value } from '../../src/versions/author-api.ts'
+import { checkUnreserved } from '../../src/versions/state-store.ts'
 import type { Entry, Row } from './acceptor.ts'
 import { type Ballot, NO_BALLOT } from './ballot.ts'
 import type { Bounds, MemberCells, Stage } from './member.ts'
@@ -19,16 +20,37 @@ export const groupsIn = (state: KeyValueStore): string[] =>
 /** Whether a key belongs to what a replicated class keeps, and not to its author. */
 export const isOfGroups = (key: string): boolean => key.startsWith(PREFIX)
 
+const RESERVED_PREFIXES = ['row', 'stage', 'reserved', 'bounds'].map((part) => `${PREFIX}${part}/`)
+
+/** The store as the author's code gets it: a write to a member's rows would change a vote that the group relies on. */
+export function withoutReservedKeys(state: KeyValueStore): KeyValueStore {
+  const checked = (key: string): string => {
+    checkUnreserved(key)
+    const prefix = RESERVED_PREFIXES.find((one) => String(key).startsWith(one))
+    if (prefix === undefined) return key
+    throw new TypeError(`keys that begin with '${prefix}' are reserved; choose another key`)
+  }
+  return {
+    get: (key) => state.get(key),
+    put: (key, value) => state.put(checked(key), value),
+    delete: (key) => state.delete(checked(key)),
+    entries: (options) => state.entries(options)
+  }
+}
+
 export class StateCells<E extends Entry> implements MemberCells<E> {
   readonly #state: KeyValueStore
   readonly #space: string
   readonly #rows: string
+  readonly #complete: (entry: E) => E
 
   /**
    * @param group null: a node without one. Each has rows of its own: what a node agreed on elsewhere says nothing about this group,
    * and would replace what the others have agreed on (E5).
+   * @param complete adds to a stored entry what readers need and its writer has left out
    */
-  constructor(state: KeyValueStore, group: string | null) {
+  constructor(state: KeyValueStore, group: string | null, complete: (entry: E) => E = (entry) => entry) {
+    this.#complete = complete
     this.#state = state
     this.#space = group ?? ALONE
     this.#rows = `${PREFIX}row/${this.#space}/`
@@ -43,7 +65,14 @@ export class StateCells<E extends Entry> implements MemberCells<E> {
   }
 
   get(cell: string): Row<E> | undefined {
-    return this.#state.get(this.#rows + cell) as unknown as Row<E> | undefined
+    const stored = this.#state.get(this.#rows + cell)
+    return stored === undefined ? undefined : this.#rowOf(stored)
+  }
+
+  #rowOf(stored: Value): Row<E> {
+    const row = stored as unknown as Row<E>
+    const entry = this.#complete(row.entry)
+    return entry === row.entry ? row : { ...row, entry }
   }
 
   put(cell: string, row: Row<E>): void {
@@ -53,7 +82,7 @@ export class StateCells<E extends Entry> implements MemberCells<E> {
   *rows(prefix: string, after: string): Iterable<[string, Row<E>]> {
     for (let from: string | undefined = after === '' ? undefined : this.#rows + after; ; ) {
       const chunk = [...this.#state.entries({ prefix: this.#rows + prefix, after: from, limit: CHUNK })]
-      for (const [key, row] of chunk) yield [key.slice(this.#rows.length), row as unknown as Row<E>]
+      for (const [key, row] of chunk) yield [key.slice(this.#rows.length), this.#rowOf(row)]
       if (chunk.length < CHUNK) return
       from = chunk.at(-1)![0]
     }

@@ -1,10 +1,12 @@
 /** The values of a group's keys, as one version reads and changes them (SPEC E7, E8, E10, E11). */
 import { isDeepStrictEqual } from 'node:util'
 import type { Value } from '../../src/versions/author-api.ts'
+import { copied, isAbandonedPromise, NotPlain } from '../conversions/plain-value.ts'
 import type { Page, PageQuery } from './acceptor.ts'
 import { type Ballot, timeOf } from './ballot.ts'
 import { type ChangesPort, changedCells } from './changes.ts'
-import { type Form, type FormedEntry, formsOf, valueIn } from './form.ts'
+import type { Form } from './form.ts'
+import { type FormedEntry, slotsAfter, valueIn } from './formed-entry.ts'
 import { collect } from './listing.ts'
 import type { Expiry } from './member.ts'
 import type { Register } from './register.ts'
@@ -53,6 +55,26 @@ export interface Changes<State> {
   deleted: string[]
 }
 
+function checkedChange<Result>(changed: Changed<unknown, Result>): [next: Value, result: Result] {
+  if (isAbandonedPromise(changed))
+    throw new TypeError('the function of "change" returns a promise, but it cannot wait; remove "async"')
+  if (!Array.isArray(changed)) throw new TypeError('the function of "change" must return [new value, result]')
+  return [storable(changed[0], 'a new value'), changed[1]]
+}
+
+/** Without this check every member would refuse the entry, and the caller would be told to retry. */
+function storable(value: unknown, what: string): Value {
+  try {
+    return copied(value)
+  } catch (cause) {
+    if (!(cause instanceof NotPlain)) throw cause
+    throw new TypeError(
+      `the function of "change" returns ${what} with ${cause.message}, which the store cannot keep; return plain objects, arrays, strings, numbers, dates and bytes`,
+      { cause }
+    )
+  }
+}
+
 export class Values<State> {
   readonly #register: Register<StoredEntry>
   readonly #form: Form<State>
@@ -64,7 +86,12 @@ export class Values<State> {
 
   async read(key: string): Promise<State | undefined> {
     const entry = await this.#register.read(key)
-    return entry === null ? undefined : valueIn(entry, this.#form)
+    return entry === null ? undefined : this.#valueIn(entry)
+  }
+
+  /** A copy, since a member may hold the same entry in memory. */
+  #valueIn(entry: StoredEntry): State | undefined {
+    return copied(valueIn(entry, this.#form)) as State | undefined
   }
 
   /** @param id of the call: a change that was made already is answered as the first time */
@@ -78,14 +105,12 @@ export class Values<State> {
       if (before !== undefined) return { result: before as { result: Result } | { error: unknown } }
       try {
         const value = found === null ? undefined : valueIn(found, this.#form)
-        const [next, result] = change(structuredClone(value))
+        const [next, result] = checkedChange(change(copied(value) as State | undefined))
         if (isDeepStrictEqual(next, value)) return { result: { result } }
-        const calls = remember(found ?? { calls: [] }, { id, result: result as Value, at: timeOf(stamp) })
+        const calls = remember(found ?? { calls: [] }, { id, result: storable(result, 'a result'), at: timeOf(stamp) })
         const { passed: _, executed: __, ...kept } = found ?? {}
-        return {
-          entry: { ...kept, stamp, ...calls, ...formsOf(next, stamp, this.#form, found, value) },
-          result: { result }
-        }
+        const forms = slotsAfter(next, stamp, this.#form, found)
+        return { entry: { ...kept, stamp, ...calls, forms }, result: { result } }
       } catch (error) {
         // Thrown below, once no earlier try of this change can come up again.
         return { result: { error } }
@@ -101,14 +126,15 @@ export class Values<State> {
   ): Promise<[key: string, value: State][]> {
     const read = (cell: string) => this.#register.read(cell)
     const found = await collect(query, ask, read, (entry) => valueIn(entry, this.#form) !== undefined)
-    return found.map(([key, entry]) => [key, valueIn(entry, this.#form)!])
+    return found.map(([key, entry]) => [key, this.#valueIn(entry)!])
   }
+
   async changes(query: ChangesQuery, port: Omit<ChangesPort<StoredEntry>, 'read'>): Promise<Changes<State>> {
     const read = (cell: string, seen: Ballot) => this.#register.read(cell, seen)
     const { cells, more, after } = await changedCells(query, { ...port, read })
     const changes: Changes<State> = { after, listAgain: cells === undefined, more, changed: [], deleted: [] }
     for (const [key, entry] of cells ?? []) {
-      const value = entry === null ? undefined : valueIn(entry, this.#form)
+      const value = entry === null ? undefined : this.#valueIn(entry)
       if (value === undefined) changes.deleted.push(key)
       else changes.changed.push([key, value])
     }

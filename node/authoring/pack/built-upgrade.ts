@@ -15,6 +15,7 @@ import {
 } from './derived.ts'
 import { checkOlderVersions, editionsOf, lineageOf, staticsIn } from './earlier-versions.ts'
 import { type BundledFiles, type ClassInForce, formerCode } from './former-code.ts'
+import { addFormKeys } from './replicated-forms.ts'
 import { isService, releasesOf, sharedClassText, sharedServiceText, sharedSimulationText } from './same-release.ts'
 import { checkKeys } from './secrets.ts'
 
@@ -56,8 +57,10 @@ export async function buildUpgrade(
   const { classes } = definition
   const earlier = await earlierVersions(definition, before, files)
   const texts = linkedTexts(definition, before, earlier)
+  const formNotes = await addFormKeys(texts, definition, directory, before, files)
   const modules = modulesOf(classes)
   const built = await buildFiles(directory, modules, 'copied', programsIn(definition, modules), { texts })
+  built.warnings.push(...formNotes)
   // Without it, a package.json above the bundle would decide whether modules are ES modules.
   built.modules.set('package.json', PACKAGE)
   const declared = await readDeclarations(classes, codeOf(built))

@@ -48,7 +48,9 @@ export function readStatics(module: string, statics: Statics): DeclaredClass {
   const implemented = new Set(statics.implemented)
   const missing = Object.keys(found.data.methods).find((name) => !implemented.has(name))
   if (missing !== undefined)
-    throw new Refusal('Malformed', `${module}: "static methods" names ${missing}, which the class does not have`)
+    throw new Refusal('Malformed', `${module}: "static methods" names ${missing}, which the class does not have`, {
+      fix: 'write the method; an adapter can also list it in "forwards" of adapterOf'
+    })
   const effects = implemented.has('effects') ? { effects: true } : {}
   return { interface: found.data, intercepts: parsed.data.intercepts ?? [], ...effects }
 }
@@ -102,6 +104,22 @@ export function checkInterception(which: string, { intercepts }: Pick<Simulation
   )
 }
 
+/** @returns warnings for methods that an adapter forwards although its delegate cannot take them */
+export function forwardingWarnings(
+  which: string,
+  { statics: { forwarded = [] }, interface: { methods } }: { statics: Statics; interface: Interface },
+  delegate: Interface
+): string[] {
+  return forwarded.flatMap((name) => {
+    const target = delegate.methods[name]?.kind
+    if (target === 'observer' || target === methods[name]!.kind) return []
+    const problem = target === undefined ? 'does not have that method' : 'declares that observer as a mutator'
+    return [
+      `${which}: it forwards ${name}, but its delegate ${problem}, so every such call fails; remove it from "forwards", and write the method`
+    ]
+  })
+}
+
 /** Calls that do not pass a simulation object may change what it must answer, so it needs to be told of them. @returns warnings */
 export function interceptionWarnings(
   which: string,
@@ -144,10 +162,6 @@ function checkStack(
     )
   const notes: string[] = []
   const step = from === to ? to : `${from} → ${to}`
-  if (isDerived(before.past) && past !== null && past !== 'subtype' && !isDerived(past))
-    notes.push(
-      `${step}: ${module} is written by hand, and the simulation objects of older versions, which are derived from forms, cannot rest on it: retire these versions before this upgrade, or let its class extend pastOf(${to})`
-    )
   if (before.future === null || future === null) return notes
   const isSilent = future.intercepts.length > 0 && before.future.effects !== true
   const behind = 'so peers that are two versions behind cannot serve this version'

@@ -5,14 +5,16 @@
 import { type ChildProcess, fork } from 'node:child_process'
 import { serialize } from 'node:v8'
 import { Refusal, receivedRefusal } from '../../../src/errors.ts'
+import { forwardedBy } from '../../../src/versions/adapter.ts'
 import { metricsFault } from '../../../src/versions/class-metrics.ts'
 import { versionsLike } from '../../../src/versions/form-methods.ts'
-import { ASYNCHRONOUS_VALID, isAsync } from '../../forms/author-functions.ts'
+import { ASYNCHRONOUS_VALID, isAsync } from '../../conversions/author-functions.ts'
 import { DERIVED, isStateForm, type StateForm } from '../../forms/form.ts'
 import { type FormReport, tryForm } from '../../forms/laws.ts'
 import { adaptersOf, TAKES_ADAPTER } from '../../forms/older-adapters.ts'
 import { ended } from '../../os/process-exit.ts'
 import { statusOf } from '../../os/processes.ts'
+import { type ReplicatedFacts, replicatedFactsOf } from '../../replicated/form-keys.ts'
 import { LOADING } from '../../startup/package.ts'
 
 /** Decides what the default export of a module must be. */
@@ -27,6 +29,10 @@ export interface Statics {
   metricsFault?: string | undefined
   /** Methods that the prototype has. */
   implemented: string[]
+  /** Methods that it passes to its delegate unchanged (`adapterOf`). */
+  forwarded?: string[]
+  /** The forms of a replicated class. */
+  replicated?: ReplicatedFacts | undefined
   /** Whether its code seems to write to `context.state`. This is a guess, and only good for a hint to the author. */
   writesState?: boolean
   /** Earlier versions that are the same release. */
@@ -188,6 +194,8 @@ export function staticsOf(exported: any): Statics {
     intercepts,
     metricsFault: metricsFault(metrics),
     implemented,
+    forwarded: forwardedBy(exported),
+    replicated: replicatedFactsOf(exported),
     writesState: writesState(exported),
     sameAs: versionsLike(exported),
     adapters: Object.fromEntries(

@@ -1,6 +1,5 @@
 /** SPEC E: what a group keeps, and what it forgets, in schedules that went wrong once. */
 import assert from 'node:assert/strict'
-import { type Form, firstForm, formsOf, nextForm, valueIn } from '../../../node/replicated/form.ts'
 import { type RememberedCalls, remember, withoutExpired } from '../../../node/replicated/repetitions.ts'
 import { StateCells } from '../../../node/replicated/state-cells.ts'
 import { absentEntry, type StoredEntry } from '../../../node/replicated/values.ts'
@@ -152,30 +151,6 @@ describe('a replicated group', () => {
         assert.equal(await last.values!.read('k'), 'acknowledged ')
       })()
     )
-  })
-
-  it('E10: what an older version took out does not come back, however often it changes the key', () => {
-    type Guests = Record<string, number>
-    const newer = nextForm<Guests, string[]>(firstForm, {
-      from: (names, last) => Object.fromEntries(names.map((name) => [name, last?.[name] ?? 1])),
-      to: (guests) => Object.keys(guests)
-    })
-    let entry: StoredEntry | null = null
-    let changes = 0
-    const write = <State>(form: Form<State>, value: State) => {
-      const stamp = String(++changes).padStart(6, '0')
-      const { passed: _, ...found } = entry ?? absentEntry(stamp)
-      const last = entry === null ? undefined : valueIn(entry, form)
-      entry = { ...found, stamp, ...formsOf(value, stamp, form, entry, last) }
-      return valueIn(entry, newer)
-    }
-    write(newer, { ann: 3, bob: 2 })
-    assert.deepEqual(write(firstForm, ['bob']), { bob: 2 })
-    assert.deepEqual(write(firstForm, ['ann', 'bob']), { ann: 1, bob: 2 })
-    for (let change = 0; change < 150; change++)
-      assert.equal(write(firstForm, ['ann', 'bob', `guest ${change}`])!.ann, 1, `after ${change} more`)
-    assert.deepEqual(write(newer, { ann: 4 }), { ann: 4 })
-    assert.deepEqual(write(firstForm, ['ann', 'bob']), { ann: 4, bob: 1 })
   })
 
   it('E5: a first start names the member that does not answer', async () => {

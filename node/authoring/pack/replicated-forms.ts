@@ -1,0 +1,144 @@
+/**
+ * Gives the forms of replicated classes their identity (SPEC E10). The position of a form does not identify it, since the version after
+ * a rollback can have a different form at the same position. So a form is stored under a key that names the version that introduced it,
+ * and later versions take that key from the bundle of the version before.
+ */
+import { Refusal } from '../../../src/errors.ts'
+import type { ClassDefinition, UpgradeDefinition } from '../../../src/upgrade/define.ts'
+import type { Manifest } from '../../../src/upgrade/manifest.ts'
+import { openUpgradeFile } from '../../bundles/upgrade-file.ts'
+import { type FormFacts, newFormKey, type ReplicatedFacts } from '../../replicated/form-keys.ts'
+import { buildModules, bundledPath } from './build.ts'
+import { staticsIn } from './earlier-versions.ts'
+import { type BundledFiles, type ClassInForce, formerCode } from './former-code.ts'
+
+/** What decides the keys of a replicated class in one upgrade. */
+export interface FormStep {
+  name: string
+  upgrade: Pick<UpgradeDefinition, 'version' | 'replaces' | 'again'>
+  /** The version that brought the class before. */
+  former: Pick<Manifest, 'version' | 'replaces'>
+  /** The forms that the class had in an earlier version; undefined if no given upgrade file has the class at that version. */
+  formsAt(version: number): Promise<FormFacts[] | undefined>
+  notes: string[]
+}
+
+/**
+ * @param texts the generated modules of the upgrade; those of replicated classes get the keys
+ * @returns notes for the author
+ */
+export async function addFormKeys(
+  texts: Record<string, string>,
+  upgrade: UpgradeDefinition,
+  directory: string,
+  before: ReadonlyMap<string, ClassInForce>,
+  paths: readonly string[]
+): Promise<string[]> {
+  const notes: string[] = []
+  for (const definition of upgrade.classes) {
+    const { from, object, future, past } = definition
+    if (from === null || upgrade.programs[object] !== undefined) continue
+    const former = before.get(from)!
+    if (!Object.hasOwn(former.upgrade.interface.methods, 'replicaVote')) continue
+    const own = await factsOf(bundledPath(object), await buildModules(directory, [object], 'linked'))
+    if (own === undefined || own.forms.length === 1) continue
+    const known = await formsOf(former, paths)
+    if (!own.usesKeys && own.forms.length > known.length)
+      notes.push(
+        `${definition.to}: it extends code that an earlier release packed, which cannot tell its new form from a form that was rolled back; import the sources of the version before instead`
+      )
+    const formsAt = (version: number) => packedForms(version, definition, paths)
+    const step = { name: definition.to, upgrade, former: former.entry.content, formsAt, notes }
+    const keys = own.usesKeys ? await formKeysOf(own.forms, known, step) : []
+    const formerKeys = [...known.map(({ key }) => key), ...keys.slice(known.length)]
+    for (const module of new Set([object, future, past]))
+      if (module !== null && texts[module] !== undefined)
+        texts[module] = keyedText(texts[module], module === object || module === future ? keys : formerKeys)
+  }
+  return notes
+}
+
+const keyedText = (text: string, keys: readonly string[]): string =>
+  `${text.replace('export default ', 'const Linked = ')}import { withFormKeys } from 'upstart-peer/forms/linked'\nexport default withFormKeys(Linked, ${JSON.stringify(keys)})\n`
+
+const factsOf = async (module: string, files: BundledFiles): Promise<ReplicatedFacts | undefined> =>
+  (await staticsIn(module, files)).replicated
+
+const formsOf = async (packed: ClassInForce, paths: readonly string[]): Promise<FormFacts[]> =>
+  (await factsOf(packed.upgrade.object, await formerCode(packed, paths)))?.forms ?? []
+
+async function packedForms(
+  version: number,
+  { from, to }: ClassDefinition,
+  paths: readonly string[]
+): Promise<FormFacts[] | undefined> {
+  for (const path of paths) {
+    const file = await openUpgradeFile(path)
+    await file.close()
+    const { envelope: entry } = file
+    const upgrade = entry.content.classes.find((one) => one.to === to || one.to === from)
+    if (entry.content.version === version && upgrade !== undefined) return await formsOf({ upgrade, entry }, [path])
+  }
+  return undefined
+}
+
+/** @param inForce the forms of the version before */
+export async function formKeysOf(
+  forms: readonly FormFacts[],
+  inForce: readonly FormFacts[],
+  step: FormStep
+): Promise<string[]> {
+  const { version, again } = step.upgrade
+  const broughtAgain = again === undefined ? undefined : await step.formsAt(again)
+  let known = broughtAgain ?? inForce
+  const keys = ['1']
+  for (const [at, form] of forms.entries()) {
+    if (at === 0) continue
+    const { since } = form
+    if (since === version) known = []
+    else if (since !== undefined && known[at]?.since !== since) known = await declaredForms(since, at, step)
+    // A form that rests on another form than before is another form, too.
+    const same = known[at - 1]?.key === keys[at - 1] ? known[at] : undefined
+    if (same === undefined && since === undefined) noteRollback(step)
+    const isDeclared = since !== undefined && since !== same?.since
+    if (same !== undefined && known === inForce && !isDeclared && isEdited(form, same)) noteEdit(form, at, step)
+    keys.push(same?.key ?? newFormKey(version, at + 1))
+  }
+  return keys
+}
+
+async function declaredForms(since: number, at: number, step: FormStep): Promise<FormFacts[]> {
+  const forms = await step.formsAt(since)
+  if (forms?.[at] !== undefined) return forms
+  throw new Refusal(
+    'Malformed',
+    `${step.name}: its form ${at + 1} has "since: ${since}", but no given upgrade file of version ${since} has such a form`,
+    { fix: 'correct the number, or give that upgrade file as --parent' }
+  )
+}
+
+/** The bundler appends digits to names that occur twice in a bundle. */
+const withoutRenaming = (code: string): string =>
+  code.replaceAll(/(?<=\b[A-Za-z_]\w*?)\d+\b|\s/g, '').replaceAll(/\b(\w+):\1\b/g, '$1')
+
+const isEdited = (one: FormFacts, other: FormFacts): boolean =>
+  withoutRenaming(one.code) !== withoutRenaming(other.code)
+
+/** Only the author knows whether edited conversions still store the same values. Where a version is replaced, both are usual. */
+function noteEdit({ since }: FormFacts, at: number, { name, upgrade, former, notes }: FormStep): void {
+  const { version } = former
+  const problem = `${name}: the conversions of its form ${at + 1} differ from those of version ${version}`
+  const different = `if it stores its values differently, write "since: ${upgrade.version}" next to "from"`
+  if (upgrade.replaces.length > 0 && since === undefined)
+    throw new Refusal('Malformed', `${problem}, so it may not be able to read the values of that version`, {
+      fix: `${different}; if they are only corrected, write "since: ${version}"`
+    })
+  notes.push(`${problem}, and are taken for a correction of the same form; ${different}`)
+}
+
+function noteRollback({ name, upgrade, former, notes }: FormStep): void {
+  if (former.replaces === undefined || upgrade.again !== undefined) return
+  notes.push(
+    `${name}: its form is new, so it does not read fields that only a rolled-back version stored; if it is the form of that version, add "since" with the number of that version next to "from"`
+  )
+}
