@@ -4,16 +4,22 @@ import { existsSync } from 'node:fs'
 import { mkdir, writeFile } from 'node:fs/promises'
 import { basename, dirname, join, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
-import type { ClassDefinition } from '../../../src/upgrade/define.ts'
+import type { ClassDefinition, UpgradeDefinition } from '../../../src/upgrade/define.ts'
 import type { LinkPlan } from '../../host/host.ts'
 import { findUpgrade, modulesOf, PACKAGE, readDeclarations, readDefinition } from '../pack/author-modules.ts'
 import { buildFiles, bundledPath } from '../pack/build.ts'
+import { type BuiltUpgrade, buildUpgrade } from '../pack/built-upgrade.ts'
+import { linkedObjectText } from '../pack/derived.ts'
+import { type ClassInForce, classesInForce } from '../pack/former-code.ts'
+import { olderLinks, readParents, sourcePastText } from './past-links.ts'
 
 export interface BuiltClass {
   name: string
   version: number
-  /** The object, and the past SO if there is one. */
+  /** Ascending by version: the past SOs, and the object. */
   links: LinkPlan[]
+  /** So many of the last links are the author's own modules. The class also runs if a link before them does not start. */
+  required: number
 }
 
 export interface BuiltClasses {
@@ -32,41 +38,89 @@ function withAddresses(map: Uint8Array, file: string): { bytes: Uint8Array; file
   return { bytes: new TextEncoder().encode(JSON.stringify({ ...parsed, sources })), files }
 }
 
-/** @param work each build gets a directory of its own there */
-export async function buildClasses(source: string, work: string): Promise<BuiltClasses> {
+type Build = Pick<BuiltUpgrade, 'classes' | 'declared' | 'modules' | 'archives'>
+
+/** Builds the classes without the code of earlier versions. */
+async function buildAlone({ classes: defined, programs }: UpgradeDefinition, directory: string): Promise<Build> {
+  const texts: Record<string, string> = {}
+  const classes = defined.map((one) => {
+    const { from, to, object, past } = one
+    if (programs[object] !== undefined) return one
+    texts[object] = linkedObjectText(object)
+    if (from === null || (past !== null && past !== 'form')) return one
+    const derived = `./${to}.past.js`
+    texts[derived] = sourcePastText(object)
+    return { ...one, past: derived }
+  })
+  const { modules, archives } = await buildFiles(directory, modulesOf(classes), 'copied', programs, { texts })
+  modules.set('package.json', PACKAGE)
+  const declared = await readDeclarations(classes, new Map([...modules].filter(([path]) => !archives.has(path))))
+  return { classes, declared, modules, archives }
+}
+
+/**
+ * @param work each build gets a directory of its own there
+ * @param paths upgrade files of earlier versions; with them the adapters are those that `pack` would make
+ */
+export async function buildClasses(source: string, work: string, paths: readonly string[] = []): Promise<BuiltClasses> {
   const upgrade = await findUpgrade(source)
   const directory = dirname(upgrade)
-  const { version, classes, programs } = await readDefinition(upgrade)
-  const named = modulesOf(classes)
-  const { modules, archives } = await buildFiles(directory, named, 'copied', programs)
+  const definition = await readDefinition(upgrade)
+  const parents = (await readParents(paths)).filter(({ envelope }) => envelope.content.version < definition.version)
+  const before = classesInForce(parents.map(({ envelope }) => envelope))
+  const hasParents = parents.length > 0 && definition.classes.every(({ from }) => from === null || before.has(from))
+  const build = await (hasParents
+    ? buildUpgrade(definition, directory, before, paths)
+    : buildAlone(definition, directory))
+  const { modules } = build
   const read = [upgrade]
+  const hash = createHash('sha256')
   for (const [path, contents] of modules) {
     const file = join(directory, path)
     const { bytes, files } = path.endsWith('.js.map')
       ? withAddresses(contents, file)
       : { bytes: contents, files: [file] }
     modules.set(path, bytes)
+    hash.update(path).update(bytes)
     read.push(...files)
   }
-  modules.set('package.json', PACKAGE)
-  const declared = await readDeclarations(classes, new Map([...modules].filter(([path]) => !archives.has(path))))
-  const hash = createHash('sha256')
-  for (const [path, bytes] of modules) hash.update(path).update(bytes)
   const built = join(work, hash.digest('hex').slice(0, 16))
   if (!existsSync(built)) await writeModules(built, modules)
-  const linkOf = (role: LinkPlan['role'], of: number, className: string, module: string): LinkPlan => {
-    const { interface: methods, intercepts } = declared.get(module)!
-    return { role, version: of, className, module: join(built, bundledPath(module)), interface: methods, intercepts }
+  const classes: BuiltClass[] = []
+  for (const [at, one] of build.classes.entries()) {
+    const former = hasParents && one.from !== null ? before.get(one.from) : undefined
+    const { current, past } = linksOf(one, definition.version, former, build, built)
+    const older = past === undefined || former === undefined ? [] : await olderLinks(former, parents, work)
+    const isWritten = past !== undefined && definition.classes[at]!.past?.startsWith('./') === true
+    const links = [...older, ...(past === undefined ? [] : [past]), current]
+    classes.push({ name: one.to, version: definition.version, links, required: isWritten ? 2 : 1 })
   }
-  const linksOf = ({ from, to, object, past }: ClassDefinition): LinkPlan[] => [
-    ...(from === null || past === null || past === 'subtype' ? [] : [linkOf('past', version - 1, from, past)]),
-    linkOf('current', version, to, object)
-  ]
   const isOwn = (path: string): boolean => existsSync(path) && !path.includes('/node_modules/')
+  return { classes, sources: [...new Set(read.map((file) => dirname(file)))].filter(isOwn), hash: basename(built) }
+}
+
+/** @param former undefined without upgrade files @param directory of the built modules */
+function linksOf(
+  { from, to, object, past }: ClassDefinition,
+  version: number,
+  former: ClassInForce | undefined,
+  { declared }: Build,
+  directory: string
+): { current: LinkPlan; past?: LinkPlan } {
+  const codeOf = (module: string) => {
+    const { interface: methods, intercepts } = declared.get(module)!
+    return { module: join(directory, bundledPath(module)), interface: methods, intercepts }
+  }
+  const current: LinkPlan = { role: 'current', version, className: to, ...codeOf(object) }
+  if (from === null || past === null || past === 'form') return { current }
+  const code =
+    past === 'subtype'
+      ? { module: null, interface: former?.upgrade.interface ?? current.interface, intercepts: [] }
+      : codeOf(past)
+  if (Object.keys(code.interface.methods).length === 0) return { current }
   return {
-    classes: classes.map((one) => ({ name: one.to, version, links: linksOf(one) })),
-    sources: [...new Set(read.map((file) => dirname(file)))].filter(isOwn),
-    hash: basename(built)
+    current,
+    past: { role: 'past', version: former?.entry.content.version ?? version - 1, className: from, ...code }
   }
 }
 

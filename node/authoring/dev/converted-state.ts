@@ -2,9 +2,9 @@
 import { rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
-import { openUpgradeFile } from '../../bundles/upgrade-file.ts'
 import { pack } from '../pack/pack.ts'
 import { rehearse } from '../rehearse/rehearse.ts'
+import { readParents } from './past-links.ts'
 
 export interface ConvertedStateInit {
   /** Directory of `upgrade.ts`. */
@@ -23,14 +23,7 @@ export async function convertState(
   { source, state, parents, work, say }: ConvertedStateInit,
   place: (className: string) => string
 ): Promise<void> {
-  const earlier = await Promise.all(
-    parents.map(async (path) => {
-      const file = await openUpgradeFile(path)
-      await file.close()
-      return file.envelope
-    })
-  )
-  earlier.sort((a, b) => a.content.version - b.content.version)
+  const earlier = (await readParents(parents)).map(({ envelope }) => envelope)
   const fleet = earlier[0]?.content.fleet
   if (fleet === undefined)
     throw new Refusal('Usage', '--state needs the code of the versions before', {

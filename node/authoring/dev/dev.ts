@@ -12,6 +12,7 @@ import { pino } from 'pino'
 import { CallError, Refusal } from '../../../src/errors.ts'
 import { HTTP_METHOD } from '../../../src/http-method.ts'
 import type { CallRequest, Value } from '../../../src/versions/author-api.ts'
+import { asCalled, withoutFormMethods } from '../../../src/versions/form-methods.ts'
 import { encodeArguments, MAX_TIMEOUT_MS } from '../../calls/call.ts'
 import type { Outward } from '../../host/host.ts'
 import { createApplication } from '../../http/base-server.ts'
@@ -31,6 +32,8 @@ export interface DevInit {
   data: string | undefined
   /** A copy of real state to begin with, which the upgrade converts first. @default none */
   state?: { directory: string; parents: readonly string[] } | undefined
+  /** Upgrade files of earlier versions, whose callers are then served, too. @default those of `state` */
+  parents?: readonly string[] | undefined
   /** Port for calls to the first class; the next ones follow. @default 4400, or free ones */
   port: number | undefined
   /** Port of the debugger of the first class; the next ones follow. Every user of the host reaches them. @default no debugger */
@@ -101,6 +104,8 @@ class Session {
   readonly #init: DevInit
   readonly #work: string
   readonly #running = new Map<string, RunningClass>()
+  /** CLASS@VERSION of each port. */
+  readonly #opened = new Set<string>()
   readonly #servers: Server[] = []
   readonly #services: Gateway[] = []
   readonly #budget = new MemoryBudget()
@@ -155,7 +160,8 @@ class Session {
   }
 
   async #build(): Promise<void> {
-    const { classes, sources, hash } = await buildClasses(this.#init.source, join(this.#work, 'built'))
+    const { source, state, parents = state?.parents } = this.#init
+    const { classes, sources, hash } = await buildClasses(source, join(this.#work, 'built'), parents)
     if (this.#isClosed) return
     this.#watch(sources)
     if (hash === this.#hash) return
@@ -164,12 +170,14 @@ class Session {
     for (const built of classes) {
       const running = this.#running.get(built.name)
       if (running === undefined) await this.#add(built)
-      else if (running.version === built.version) await running.reload(built.links)
+      else if (running.version === built.version) await running.reload(built)
       else
         throw new Refusal('Usage', `${built.name} was started as version ${running.version}`, {
           fix: 'start "upstart dev" again'
         })
     }
+    // These ports come last, so that the ports of the classes do not depend on how many older versions there are.
+    for (const running of this.#running.values()) await this.#open(running, running.versions)
     if (!isFirst) this.#init.say('reloaded')
   }
 
@@ -200,16 +208,25 @@ class Session {
     })
     this.#running.set(built.name, running)
     await running.started()
-    for (const version of running.versions.toReversed())
+    await this.#open(running, running.versions.slice(0, built.required))
+  }
+
+  /** Opens a port for each of the versions that has none yet. */
+  async #open(running: RunningClass, versions: readonly number[]): Promise<void> {
+    for (const version of versions) {
+      const link = `${running.name}@${version}`
+      if (this.#opened.has(link) || this.#isClosed) continue
+      this.#opened.add(link)
       this.#init.ready({
-        class: built.name,
+        class: running.name,
         version,
         url: await this.#listen(running, version),
-        methods: Object.keys(running.interfaceOf(version)!.methods).filter(
+        methods: Object.keys(withoutFormMethods(running.interfaceOf(version)!.methods)).filter(
           (name) => name !== HTTP_METHOD && !(name in Replicated.methods)
         ),
-        inspector: inspector ?? null
+        inspector: running.inspector ?? null
       })
+    }
   }
 
   /** Opens the same routes as `--gateway` of a peer. */
@@ -224,7 +241,10 @@ class Session {
     const log = pino({ level: 'silent' })
     const app = createApplication({ place, flag: 'gateway', log, headersMs: HEADERS_MS, requestMs: 0 })
     const call = (request: CallRequest): Promise<Value> => this.#call(request)
-    const interfaceOf = (_: string, of: number) => running.interfaceOf(of)
+    const interfaceOf = (_: string, of: number) => {
+      const found = running.interfaceOf(of)
+      return found && asCalled(found)
+    }
     addCalls(app, { class: running.name, version, place }, { call, interfaceOf }, this.#budget)
     await app.ready()
     await openPort(app.server, place, 'gateway')

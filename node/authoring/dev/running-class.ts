@@ -29,8 +29,11 @@ export const PEER = 'dev'
 export class RunningClass {
   readonly name: string
   readonly version: number
+  readonly inspector: number | undefined
   readonly #init: RunningClassInit
   readonly #host: ProcessHost
+  #built: BuiltClass
+  /** The links that run. */
   #links: LinkPlan[]
   #process: Promise<ObjectProcess>
   /** Processes that are not ready yet. */
@@ -41,12 +44,14 @@ export class RunningClass {
     const { built, work, inspector } = init
     this.name = built.name
     this.version = built.version
+    this.inspector = inspector
     this.#init = init
+    this.#built = built
     this.#links = built.links
     // The code is its author's, who may want to debug it or to reach other programs, so it is not confined.
     const debugged = inspector === undefined ? {} : { inspector }
     this.#host = new ProcessHost({ directory: join(work, built.name), sandbox: 'none', ...debugged })
-    this.#process = this.#start(built.links)
+    this.#process = this.#start(built)
   }
 
   /** That of the newest code. */
@@ -59,8 +64,9 @@ export class RunningClass {
     await this.#process
   }
 
+  /** The versions that it serves, the newest first. */
   get versions(): number[] {
-    return this.#links.map((link) => link.version)
+    return this.#links.map((link) => link.version).reverse()
   }
 
   interfaceOf(version: number): Interface | undefined {
@@ -76,21 +82,21 @@ export class RunningClass {
   }
 
   /** Stops the object, and starts it with other code; if that does not start, with the code that it had. */
-  async reload(links: LinkPlan[]): Promise<void> {
-    const [before, former] = [this.#process, this.#links]
+  async reload(built: BuiltClass): Promise<void> {
+    const [before, former] = [this.#process, this.#built]
     const changed = (async () => {
       await before.then(
         (process) => process.stop(STOP_MS),
         () => undefined // reported by `reload` or `started`, when it did not start
       )
-      return await this.#start(links)
+      return await this.#start(built)
     })()
-    this.#links = links
+    this.#built = built
     this.#process = changed
     try {
       await changed
     } catch (error) {
-      this.#links = former
+      this.#built = former
       this.#process = this.#start(former)
       await this.#process
       throw error
@@ -110,10 +116,21 @@ export class RunningClass {
     void this.#host.close()
   }
 
-  async #start(links: LinkPlan[]): Promise<ObjectProcess> {
+  /** Leaves out the oldest adapters while it does not start with them, since their versions may be retired. */
+  async #start({ links, required }: BuiltClass): Promise<ObjectProcess> {
     this.#starting += 1
+    const reasons: string[] = []
     try {
-      return await this.#startWith(links)
+      for (let running = links; ; running = running.slice(1))
+        try {
+          const process = await this.#startWith(running)
+          this.#links = running
+          for (const reason of reasons) this.#init.outward.log(reason, {})
+          return process
+        } catch (error) {
+          if (running.length <= required || this.#isClosed) throw error
+          reasons.push(`callers of version ${running[0]!.version} are not served: ${(error as Error).message}`)
+        }
     } finally {
       this.#starting -= 1
     }
@@ -146,7 +163,7 @@ export class RunningClass {
     const [current] = await Promise.allSettled([this.#process])
     if (this.#isClosed || current.status === 'rejected' || current.value !== process) return
     this.#init.outward.log(`${this.name} has ended: ${reason}; it starts again`, {})
-    const again = delay(RESTART_MS).then(() => this.#start(this.#links))
+    const again = delay(RESTART_MS).then(() => this.#start(this.#built))
     this.#process = again
     const [outcome] = await Promise.allSettled([again])
     if (outcome.status === 'rejected') this.#init.outward.log(`${this.name} did not start: ${outcome.reason}`, {})
