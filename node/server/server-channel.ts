@@ -72,6 +72,10 @@ export class ServerChannel {
     return stagedSchema.parse(await this.hosted.conversation.request('stage'))
   }
 
+  async install(): Promise<void> {
+    await this.hosted.conversation.request('install')
+  }
+
   async inspect(staged: StagedFiles | undefined): Promise<void> {
     await this.hosted.conversation.request('inspect', staged ?? null)
   }

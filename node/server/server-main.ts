@@ -32,6 +32,7 @@ const conversation: IpcChannel = new IpcChannel(new Socket({ fd: PIPE, readable:
     },
     stage: () => server.stage().catch(blameDisk),
     inspect: ([staged]: [StagedFiles | null]) => server.inspect(staged ?? undefined).catch(blameDisk),
+    install: () => server.install().catch(blameDisk),
     launch: () => {
       launched = server.launch().catch(blameDisk)
       return launched

@@ -135,6 +135,11 @@ export class ServerRuntime {
     makeView(this.#hookDirectory, this.#directory, staged ?? { unpacked, kept: [], removed: [] })
   }
 
+  /** Installs the files without starting the server, for a rehearsal. */
+  async install(): Promise<void> {
+    await this.#files.install()
+  }
+
   /** Installs the files and starts the server. Called only after the commit. */
   async launch(): Promise<void> {
     await this.#files.install()
