@@ -14,8 +14,6 @@ import type { Call, CallSignal } from '../calls/call.ts'
 import type { Target } from '../calls/router.ts'
 import type { Encoded } from '../encoding/encoded-value.ts'
 import type { Returned } from '../http1/lent-connection.ts'
-import type { HostedProcess } from './hosted-process.ts'
-import type { Handlers } from './ipc.ts'
 
 /** Argument of hosted processes that log the values with which failed calls were made. */
 export const LOG_ARGUMENTS = '--log-arguments'
@@ -74,20 +72,6 @@ export interface TransformPlan {
   needs?: Needs | undefined
   /** The state is that of a server, so the limit on memory is that of servers. */
   isForServer?: boolean
-}
-
-/** A hosted process that runs a server or its hooks (`node/server`). */
-export interface ServerLaunch {
-  object: string
-  /** Its name in the output of the object. */
-  title: string
-  /** The argument of its first request, `load`. */
-  plan: { version: number; module: string; attemptDirectory: string }
-  /** False: it can only read the directory of the attempt. */
-  isWriting: boolean
-  needs: Needs | undefined
-  log(message: string, fields: Record<string, Value>): void
-  handlers: Handlers
 }
 
 /** The fields of a call that an object's process needs. */
@@ -252,8 +236,6 @@ export interface Host {
     plan: TransformPlan,
     log?: (message: string, fields: Record<string, Value>) => void
   ): Promise<TransformProcess>
-  /** Starts the process, and returns it with its response to `load`. Absent in hosts without processes. */
-  startServer?(launch: ServerLaunch): Promise<[HostedProcess, unknown]>
   /** Starts a process with the SOs, constructed and ready for calls. */
   warmGuest(plan: GuestPlan, outward: GuestOutward): Promise<GuestProcess>
   /** Runs the code of a custom schedule in a separate process with a time limit (SPEC S62). Throws the errors of that code. */

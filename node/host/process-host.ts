@@ -19,14 +19,12 @@ import type {
   GuestOutward,
   GuestPlan,
   GuestProcess,
-  Host,
   HostCall,
   LentClient,
   LinkPlan,
   ObjectPlan,
   ObjectProcess,
   Outward,
-  ServerLaunch,
   Started,
   TransformPlan,
   TransformProcess
@@ -38,6 +36,7 @@ import { HOST_DEFAULTS, type HostOptions } from './options.ts'
 import { endSurvivors, ProcessRecords } from './orphans.ts'
 import type { OutputLog } from './output-log.ts'
 import { type Reach, sandboxOf } from './sandbox.ts'
+import type { ServerHost, ServerLaunch } from './server-host.ts'
 import { makeDurableDirectory } from './state-files.ts'
 
 const RETRY_AFTER_MS = 500
@@ -111,7 +110,7 @@ const KEPT_AT_ONCE = 20_000
 
 const NOTHING: Reach = { writable: [], readable: [], network: false }
 
-export class ProcessHost implements Host {
+export class ProcessHost implements ServerHost {
   #settings: Settings
   readonly #records: ProcessRecords
   readonly #running = new Set<HostedProcess>()

@@ -12,14 +12,8 @@ import { type Condition, MAX_CONSTRAINTS, type Schedule, scheduleSchema, whenSch
 import { type Access, accessSchema } from './access-control.ts'
 import { MAX_CLASSES, MAX_METHODS, MAX_REPLACED, type MethodDeclaration } from './manifest.ts'
 import { type Needs, needsSchema } from './permissions.ts'
-import {
-  needsWith,
-  type ObjectProgram,
-  objectProgramSchema,
-  type Program,
-  type TransformProgram,
-  transformProgramSchema
-} from './program.ts'
+import { needsWith, type ObjectProgram, objectProgramSchema, type Program, type TransformProgram } from './program.ts'
+import { transformProgramSchema } from './program-fields.ts'
 import { moduleOfRelease } from './same-release.ts'
 import { describeServer, type ServerProgram, type ServerRecipe, serverProgramSchema } from './server.ts'
 

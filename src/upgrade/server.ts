@@ -6,7 +6,7 @@ import { z } from 'zod'
 import { sha256 } from '../canonical-json.ts'
 import { DURATION_FORM, parseDuration } from '../schedule/duration.ts'
 import { MAX_PORT, MAX_PORTS, type Schedule, type ServerConstraint } from '../schedule/schedule.ts'
-import { commandSchema, filesSchema, transformProgramSchema } from './program.ts'
+import { commandSchema, filesSchema, transformProgramSchema } from './program-fields.ts'
 
 /** A program with its arguments, or one line for `/bin/sh`, which can use pipes and variables. */
 export type ServerCommand = string[] | string
