@@ -3,6 +3,7 @@ import type { Components } from './components.ts'
 import { countsOf } from './gossip/census-line.ts'
 import type { RecordContent } from './gossip/self-record.ts'
 import type { ObjectRecord } from './protocol/record.ts'
+import type { HostedObject } from './rollout/object-upgrade.ts'
 
 /** Members of the group receive at once what they act on. Other changes go with the next round, which they may bring forward. */
 export function announce(peer: Components, now: number): void {
@@ -19,12 +20,16 @@ export function announce(peer: Components, now: number): void {
   // In a large fleet only neighbours know this peer's record well, so they receive at once what they count.
   const isCounted = !fleet.awaitsEveryChange && view.judged.isReadinessNews(present)
   if (present.left || isCounted) antiEntropy.push(neighbours, ownRecord.seal())
-  else if (change.forGroup && context.group !== null) antiEntropy.push(membership.groupNeighbours(), ownRecord.seal())
+  else if (context.group !== null && (change.forGroup || peer.objects.all.some(isServer)))
+    antiEntropy.push(membership.groupNeighbours(), ownRecord.seal())
   else if (neighbours.length === 0) ownRecord.seal()
   // In a large fleet other peers wait only for failures, new addresses, and records of judged peers.
   const isAwaited = change.forAll || view.judged.isAwaited(context.self)
   if (isAwaited || fleet.awaitsEveryChange) antiEntropy.wake(now, isAwaited ? [context.self] : [])
 }
+
+/** The members of a cluster also act on each other's versions, log heads and reasons (SPEC X6, X8). */
+const isServer = ({ server }: HostedObject): boolean => server !== undefined
 
 function contentOf({ context, host }: Components): RecordContent {
   const { log, addresses, annex, hosted } = context

@@ -78,6 +78,10 @@ export interface ObjectState {
   progressOf?: string
   /** A server was stopped for an upgrade and has not been ready since, so the permit stays taken (X4). */
   awaitsReady?: true
+  /** With `awaitsReady`: the upgrade was committed, so it is the new version that has never been ready here. */
+  isUnproven?: true
+  /** Hashes of the entries that have run on the data and restrict downgrades, oldest first (X8). */
+  restricted?: string[]
   /** Hash of the entry whose `finish` hook has succeeded here (X9). */
   finished?: string
 }

@@ -114,7 +114,9 @@ export class Decision {
       return { ...paused, reason: { ...paused.reason, statement: pause.hash } }
     }
     if (!verdict.go && !isHastened) return verdict
-    if (host.departure.isOrdered) return wait('turn', 'this peer is leaving the fleet')
+    // A member leaves only after it has released its permit, and a stranded member releases it only after the rollback.
+    const mustRecover = isStranded && state.awaitsReady === true
+    if (host.departure.isOrdered && !mustRecover) return wait('turn', 'this peer is leaving the fleet')
     if (now < this.#notBefore) return wait('turn', this.#obstacle, this.#notBefore - now)
     const obstacle = this.#owner.obstacle(target.version)
     if (obstacle !== undefined) return wait('turn', obstacle)

@@ -585,7 +585,8 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   #commit(now: number): void {
     const { target, attempt } = this.#attempt()
     this.#current.onCommitted([...new Set([...this.#warmPast, ...this.pastOf(target)])])
-    this.persistState(commit(this.state, this.#inPlace.inPlace))
+    const committed = commit(this.state, this.#inPlace.inPlace)
+    this.persistState(this.server?.withCommit(committed) ?? committed)
     this.#onVersion(now)
     this.run({ command: 'serve', object: this.state.object, attempt, version: target })
   }

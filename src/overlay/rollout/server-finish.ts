@@ -1,13 +1,12 @@
 /**
- * The end of a server's upgrade (SPEC X8, X9): until when a member may be downgraded, and when the `finish` hook runs.
+ * When the `finish` hook of a server runs (SPEC X9).
  *
  * A member that has stored the operator's `finish` statement says so in its annex, and `finish` runs only when all members have. From then
- * on such a member is downgraded only if it sees a *witness*: a member that knows the rollback and does not run the new version. A witness
- * never starts the new version, so it proves that the cluster is still mixed and that `finish` has run nowhere.
+ * on such a member is downgraded only if another member proves that it will never agree (`server-downgrade.ts`).
  */
 import type { ServerConstraint } from '../../schedule/schedule.ts'
 import type { Reason } from '../../schedule/verdict.ts'
-import { findDowngrade, finishTarget } from '../../upgrade/server.ts'
+import { finishTarget } from '../../upgrade/server.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
 import type { FinishStep } from '../protocol/annex.ts'
 import type { Event } from '../protocol/events.ts'
@@ -47,35 +46,13 @@ export class ServerFinish {
     return this.#owner.state.finished === this.#current.entry.hash
   }
 
-  /** Why this member must not leave its version for `target`; undefined if it may. */
-  obstacle(target: LineageVersion): Reason | undefined {
+  /** Why this member must not leave its version yet; undefined if it may. */
+  obstacle(): Reason | undefined {
     const { version, entry, upgrade } = this.#current
-    const older = findDowngrade(target.upgrade)
-    if (older !== undefined && older < version) {
-      const why = this.#forbidDowngrade(older, target.version)
-      return why === undefined ? undefined : { kind: 'downgrade', sentence: `refuses the rollback: ${why}` }
-    }
     const isPending = this.#server.finish === true && upgrade.from !== null && !this.#isFinished
     if (!isPending || this.#owner.host.log.schema.replaced.has(entry.hash)) return undefined
     const sentence = `waits until version ${version} is finished: upstart finish ${version}`
     return this.#reason ?? { kind: 'unfinished', sentence }
-  }
-
-  #forbidDowngrade(older: number, rollback: number): string | undefined {
-    const { version } = this.#current
-    if (this.#server.undo === 'never') return `the author of version ${version} has ruled out a downgrade`
-    if (this.#isFinished) return `version ${version} is finished`
-    if (this.#server.undo !== 'while-mixed' && !this.#isRequested) return undefined
-    const { host, state } = this.#owner
-    const isWitness = ({ record }: FellowMember): boolean => {
-      const runs = record?.objects[state.object]?.version ?? 0
-      return runs > 0 && record!.head.version >= rollback && (runs <= older || runs >= rollback)
-    }
-    if (host.fellowMembers(state.object).some(isWitness)) return undefined
-    const rule = this.#isRequested
-      ? `"upstart finish ${version}" was given`
-      : `version ${version} can be undone only while the cluster is mixed`
-    return `${rule}, and no member is known to run the older version`
   }
 
   /**
@@ -107,12 +84,14 @@ export class ServerFinish {
     const { object } = this.#owner.state
     const { version } = this.#current
     const state = record?.objects[object]
-    if (record === undefined) return false
+    // A member that does not know the version may yet install an older one.
+    if (record === undefined || record.head.version < version) return false
     // The class is not installed on that member.
     if (state === undefined || (state.version === 0 && state.target === 0)) return true
     const said: FinishStep | undefined = annex.finish?.[object]
-    // A member leaves a version that is not replaced only after it has finished it.
-    return state.serving && (said?.version === version || (state.version > version && !isReplaced))
+    if (state.version <= version) return state.serving && said?.version === version
+    // A member leaves a version that is not replaced only after it has finished it. A version that is not known here may be a rollback.
+    return state.serving && !isReplaced && state.version <= this.#owner.host.log.head.version
   }
 
   onDone({ ok, declined, reason, version }: Extract<Event, { type: 'done' }>, now: number): void {

@@ -9,8 +9,11 @@ import type { Reason, Wait } from '../../schedule/verdict.ts'
 import { findServer } from '../../upgrade/server.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
 import type { Event } from '../protocol/events.ts'
-import { BEGUN } from '../protocol/lifecycle.ts'
+import { BEGUN, type ObjectState } from '../protocol/lifecycle.ts'
 import type { FutureSosOwner } from './future-sos.ts'
+import { shortPeer } from './permits.ts'
+import type { FellowMember } from './rollout-components.ts'
+import { forbidDowngrade, listRestricted } from './server-downgrade.ts'
 import { ServerFinish } from './server-finish.ts'
 import { type ReadinessEvent, ServerReadiness } from './server-readiness.ts'
 import { ServerTurn } from './server-turn.ts'
@@ -45,6 +48,13 @@ export class ServerMember {
           }
   }
 
+  /** Adds what the rules of servers have to remember to the state that a commit is about to store. */
+  withCommit(state: ObjectState): ObjectState {
+    const { version, entry } = state.current!
+    const restricted = listRestricted(this.#owner, this.#owner.host.log.schemaOf(entry).at(state.object, version)!)
+    return { ...state, restricted, ...(state.awaitsReady === true ? { isUnproven: true } : {}) }
+  }
+
   /** Whether the object counts as up for the other members. */
   get isReady(): boolean {
     return this.#owner.isServing && (this.#running?.readiness.isReady ?? true)
@@ -66,7 +76,7 @@ export class ServerMember {
 
   /** Gives up the permit once the member is ready, and takes the steps of `finish`. Returns when to run again, ms. */
   advance(now: number): number {
-    const { awaitsReady, ...state } = this.#owner.state
+    const { awaitsReady, isUnproven: _, ...state } = this.#owner.state
     const isStaying = !BEGUN.has(state.phase.name)
     if (awaitsReady === true && isStaying && this.isReady) this.#owner.persistState(state)
     if (this.#running === undefined) return Number.POSITIVE_INFINITY
@@ -88,12 +98,37 @@ export class ServerMember {
   obstacle(target: LineageVersion, now: number): Reason | undefined {
     const { host, state } = this.#owner
     if (state.current === null) return undefined
-    const forbidden = this.#running?.finish.obstacle(target)
-    if (forbidden !== undefined || this.isStranded(target, now)) return forbidden
-    if (state.awaitsReady === true) return { kind: 'ready', sentence: 'waits until its last upgrade is complete' }
+    const forbidden = forbidDowngrade(this.#owner, target)
+    if (forbidden !== undefined) return { kind: 'downgrade', sentence: `refuses the rollback: ${forbidden}` }
+    const unfinished = this.#running?.finish.obstacle()
+    if (unfinished !== undefined || this.isStranded(target, now)) return unfinished
+    // After an attempt that did not commit, the next one may use the same permit: the old version may be one that never gets ready.
+    if (state.awaitsReady === true && (state.isUnproven === true || host.permit.mayGoOn(now) !== true))
+      return { kind: 'ready', sentence: 'waits until its last upgrade is complete' }
+    const peers = this.#findMembersBehind()
+    if (peers.length > 0) {
+      const sentence = `waits until ${peers.map(shortPeer).join(', ')} run version ${state.current.version}, so that the cluster never mixes three versions`
+      return { kind: 'turn', sentence, peers }
+    }
     if (findServer(target.upgrade)?.leader !== true || !host.lacksGroup) return undefined
     const sentence = 'its server has a leader, but this peer has no group; start every member with the same --group'
     return { kind: 'permit', sentence }
+  }
+
+  /**
+   * The members that have yet to reach the version that runs here. Vendors support a mix of two consecutive versions only, so no member
+   * goes further ahead. A version that is replaced is left at once, because the others will never run it.
+   */
+  #findMembersBehind(): string[] {
+    const { host, state } = this.#owner
+    const { version, entry } = state.current!
+    if (this.#running === undefined || host.log.schema.replaced.has(entry)) return []
+    const isBehind = ({ record }: FellowMember): boolean => {
+      const { version: runs = 0, why } = record?.objects[state.object] ?? {}
+      // The schedule of the version is for other peers.
+      return runs > 0 && runs < version && why?.kind !== 'where' && why?.kind !== 'never'
+    }
+    return host.fellowMembers(state.object).flatMap((member) => (isBehind(member) ? [member.peer] : []))
   }
 
   /** Why a member whose attempt is prepared does not ask for a permit yet; undefined if it may. */

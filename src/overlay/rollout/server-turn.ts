@@ -46,6 +46,8 @@ export class ServerTurn {
   #leads: { is: boolean; at: number; failure: string } | undefined
   /** The attempt in which the `leader` hook is running. */
   #asking: number | undefined
+  /** Whether the stop waits for that run of the hook. */
+  #isAnswerNeeded = false
   #deferringSince: number | undefined
   #refusal: { kind: 'beforeStop' | 'hook'; sentence: string; until: number } | undefined
 
@@ -75,9 +77,14 @@ export class ServerTurn {
   /** The member holds its permit. Runs the first hook that has to agree to the stop, and returns false if there is none. */
   begin(attempt: number, now: number): boolean {
     // Leadership may have moved here while this member waited for its permit.
-    if (this.#findEarlierMembers(now).length === 0) return this.#handOver(attempt)
-    this.#askLeader(attempt)
-    return true
+    if (this.#findEarlierMembers(now).length > 0) {
+      this.#askLeader(attempt)
+      this.#isAnswerNeeded = true
+      return true
+    }
+    // The result of a `leader` hook that is still running must not start `beforeStop` a second time.
+    this.#isAnswerNeeded = false
+    return this.#handOver(attempt)
   }
 
   /** A hook has exited. @param isStopping whether the hook follows `begin` */
@@ -87,7 +94,7 @@ export class ServerTurn {
     this.#asking = undefined
     const isFollower = event.declined === true
     this.#leads = { is: !isFollower, at: now, failure: event.ok || isFollower ? '' : event.reason }
-    if (!isStopping) return 'pending'
+    if (!isStopping || !this.#isAnswerNeeded) return 'pending'
     if (!isFollower && this.#findEarlierMembers(now).length > 0) return 'wait'
     return this.#handOver(event.attempt) ? 'pending' : 'stop'
   }

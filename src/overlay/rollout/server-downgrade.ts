@@ -1,0 +1,57 @@
+/**
+ * Until when a member of a cluster may be downgraded (SPEC X8).
+ *
+ * The rules of every version that has run on the member's data apply, not only those of the current one: a rollback may reach back over
+ * several versions, or follow a repair. `restricted` in the object's state lists those versions.
+ *
+ * Some downgrades need a *witness*: a member that knows the rollback and has not kept the version. A witness never starts that version, so
+ * it proves that the cluster is still mixed and that `finish` has run nowhere.
+ */
+import { findDowngrade, findServer, finishTarget } from '../../upgrade/server.ts'
+import type { LineageVersion } from '../../upgrade/version-schema.ts'
+import type { ObjectState } from '../protocol/lifecycle.ts'
+import type { FutureSosOwner } from './future-sos.ts'
+import type { FellowMember } from './rollout-components.ts'
+
+/** Bounds the stored list. A rollback reaches back over a few versions at most. */
+const MAX_RESTRICTED = 32
+
+type Owner = Pick<FutureSosOwner, 'state' | 'host'>
+
+/** The versions that restrict downgrades once `committed` runs on the data, as hashes of their entries. */
+export function listRestricted({ state, host }: Owner, committed: LineageVersion): ObjectState['restricted'] {
+  const older = findDowngrade(committed.upgrade) ?? committed.version
+  const kept = (state.restricted ?? []).filter((hash) => (host.log.get(hash)?.version ?? 0) <= older)
+  const server = findServer(committed.upgrade)
+  const isRestricted = server?.undo !== undefined || server?.finish === true
+  return (isRestricted ? [...kept, committed.entry.hash] : kept).slice(-MAX_RESTRICTED)
+}
+
+/** Why this member must not take `target`, as a clause; undefined if it may, or if `target` is not a rollback. */
+export function forbidDowngrade(owner: Owner, target: LineageVersion): string | undefined {
+  const older = findDowngrade(target.upgrade)
+  if (older === undefined) return undefined
+  const { state, host } = owner
+  for (const hash of state.restricted?.toReversed() ?? []) {
+    const version = host.log.get(hash)?.version ?? 0
+    if (version <= older) continue
+    const server = findServer(host.log.schemaOf(hash).at(state.object, version)?.upgrade)
+    if (server?.undo === 'never') return `the author of version ${version} has ruled out a downgrade`
+    if (state.finished === hash) return `version ${version} is finished`
+    const isGivenUp = server?.finish === true && host.statements.approved(finishTarget(hash))
+    if (server?.undo !== 'while-mixed' && !isGivenUp) continue
+    if (host.fellowMembers(state.object).some((member) => isWitness(owner, member, version, target.version))) continue
+    const rule = isGivenUp
+      ? `"upstart finish ${version}" was given`
+      : `version ${version} can be undone only while the cluster is mixed`
+    return `${rule}, and no member is known to run the older version`
+  }
+  return undefined
+}
+
+function isWitness({ state, host }: Owner, { record }: FellowMember, undone: number, rollback: number): boolean {
+  const runs = record?.objects[state.object]?.version ?? 0
+  if (runs === 0 || record!.head.version < rollback) return false
+  // A version that this peer does not know yet may replace the rollback, so a member that runs it need not have been downgraded.
+  return runs < undone || (runs >= rollback && runs <= host.log.head.version)
+}

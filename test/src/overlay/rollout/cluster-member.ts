@@ -1,0 +1,139 @@
+/** One real member of a cluster of three servers. The test plays its host and the other two members, which grant every permit. */
+import assert from 'node:assert/strict'
+import type { Annex } from '../../../../src/overlay/protocol/annex.ts'
+import type { HostCommandName } from '../../../../src/overlay/protocol/events.ts'
+import type { ObjectRecord } from '../../../../src/overlay/protocol/record.ts'
+import type { Constraint, Schedule, ServerConstraint } from '../../../../src/schedule/schedule.ts'
+import type { Entry } from '../../../../src/upgrade/manifest.ts'
+import { finishTarget } from '../../../../src/upgrade/server.ts'
+import { LonePeer, OBJECT } from '../lone-peer.ts'
+
+export const [B, C] = ['peer-b', 'peer-c']
+const GROUP = 'cluster'
+
+type Recipe = Omit<ServerConstraint, 'kind'>
+/** `head` is the newest version that the member knows. It defaults to the newest one that exists. */
+type Fellow = Partial<ObjectRecord> & { head?: number; finish?: Annex['finish'] }
+
+export const because = (kind: string): Fellow => ({ phase: 'waiting', why: { kind, peers: [] } })
+
+export class ClusterMember extends LonePeer {
+  readonly #fellows = new Map<string, Fellow>([B, C].map((peer) => [peer, { version: 1 }]))
+  #counter = 0
+
+  /** Version 1 is installed and ready on all members. */
+  constructor() {
+    super({ group: GROUP })
+    this.past = false
+    this.state({ what: 'roster', group: GROUP, number: 1, members: ['peer-a', B, C] })
+    this.inject({ when: { kind: 'immediately' }, constraints: [{ kind: 'server' }] })
+    this.answerAll('warm', 'transform', 'prove', 'serve', 'clean')
+    this.#connect()
+    this.probe(true)
+  }
+
+  get shown(): ObjectRecord {
+    return this.peer.objectRecords[OBJECT]!
+  }
+  get pending(): HostCommandName[] {
+    return this.commands.map(({ command }) => command)
+  }
+  get holdsPermit(): boolean {
+    return this.peer.permit.holding
+  }
+
+  /** Injects the next version. With `downgradeTo` it is a rollback. */
+  release(recipe: Recipe = {}, replaces?: Entry[], downgradeTo?: number): Entry {
+    const constraints: Constraint[] = [
+      { kind: 'rolling', by: 'group', unavailable: 1 },
+      { kind: 'server', ...recipe }
+    ]
+    if (downgradeTo !== undefined) constraints.push({ kind: 'downgrade', to: downgradeTo })
+    const schedule: Schedule = { when: { kind: 'immediately' }, constraints }
+    const entry = this.inject(schedule, replaces)
+    this.exchange()
+    return entry
+  }
+
+  /** Takes a version without hooks up to the start of its server, which is not ready yet. */
+  install(): void {
+    this.prepare()
+    this.answerAll('warm', 'drain', 'transform', 'prove', 'serve', 'clean')
+  }
+
+  /** Completes the step that comes before the request for a permit. */
+  prepare(): void {
+    this.answer('copy')
+    this.exchange()
+  }
+
+  /** Injects a version without hooks for the stop, and runs it until it is ready. */
+  upgrade(recipe: Recipe = {}, replaces?: Entry[]): Entry {
+    const entry = this.release(recipe, replaces)
+    this.install()
+    this.probe(true)
+    return entry
+  }
+
+  probe(ready: boolean): void {
+    this.step({ type: 'readiness', object: OBJECT, version: this.shown.version, ready, overdue: false, reason: '' })
+    this.exchange()
+  }
+
+  /** The oldest command is this hook, and it responds "no". */
+  decline(hook: HostCommandName): void {
+    const outcome = { ok: false, declined: true, reason: 'no' }
+    this.answer(hook, outcome)
+    this.exchange()
+  }
+
+  orderFinish({ hash }: Entry): void {
+    this.state({ what: 'approve', target: finishTarget(hash) })
+  }
+
+  /** Replaces what these members say of themselves. */
+  fellows(said: Fellow, peers = [B, C]): void {
+    for (const peer of peers) this.#fellows.set(peer, said)
+    this.exchange()
+  }
+
+  /** Restarts the peer, which starts its server. */
+  reboot(): void {
+    this.restart()
+    this.answerAll('clean', 'start')
+    this.#connect()
+  }
+
+  /** The other members send their records, with a grant if this member asks for one. */
+  exchange(): void {
+    for (const [peer, { head: known, finish, ...said }] of this.#fellows) {
+      const { asking, askedUnder } = this.peer.permit
+      const grant = { holder: 'peer-a', attempt: asking, roster: askedUnder, unavailable: 1, own: true }
+      const idle = { asking: 0, askedUnder: 0, unavailable: 1, holding: false, released: 0 }
+      const permit = { group: GROUP, adopted: 1, active: 1, ...idle, grants: asking === 0 ? [] : [grant] }
+      const newest = this.world.entries.length
+      const head = { version: known ?? newest, hash: this.world.entries[(known ?? newest) - 1]?.hash ?? 'unknown' }
+      const version = said.version ?? 1
+      const target = version < newest ? newest : 0
+      const plain = { entry: '', lowest: version, highest: version, phase: 'idle' as const, reason: '', failed: [] }
+      const object = { ...plain, version, target, serving: true, ...said }
+      const objects = Object.fromEntries(head.version === 0 ? [] : [[OBJECT, object]])
+      const counter = ++this.#counter
+      this.hear(peer, { group: GROUP, counter, head, permit, objects }, peer)
+      const annex = this.world.authorityOf(() => undefined).sealAnnex({ peer, incarnation: 1, counter, finish })
+      const delta = { kind: 'delta' as const, entries: [], statements: [], records: [], annexes: [annex], more: false }
+      this.step({ type: 'message', from: peer, message: delta })
+    }
+  }
+
+  /** Asserts that the host has nothing to do, and what the member says that it waits for. */
+  assertWaits(kind: string, peers?: string[]): void {
+    assert.deepEqual([this.pending, this.shown.why?.kind], [[], kind], this.shown.reason)
+    if (peers !== undefined) assert.deepEqual(this.shown.why?.peers, peers)
+  }
+
+  #connect(): void {
+    for (const peer of this.#fellows.keys()) this.step({ type: 'connected', peer })
+    this.exchange()
+  }
+}

@@ -1,0 +1,228 @@
+/** When a member of a cluster stops, and how long it counts as down. */
+import assert from 'node:assert/strict'
+import { OBJECT } from '../lone-peer.ts'
+import { B, because, C, ClusterMember } from './cluster-member.ts'
+
+describe('overlay/rollout: a server is down until it is ready', () => {
+  it('X4: it keeps its permit and does not serve until it is ready, however long that takes', () => {
+    const member = new ClusterMember()
+    member.release()
+    member.install()
+    member.passes(3_600_000)
+    assert.deepEqual([member.shown.version, member.shown.serving, member.holdsPermit], [2, false, true])
+    member.assertWaits('ready')
+    member.probe(true)
+    assert.deepEqual([member.shown.serving, member.holdsPermit], [true, false])
+  })
+
+  it('X4: it keeps its permit across restarts of the peer and of the server', () => {
+    const member = new ClusterMember()
+    member.release()
+    member.install()
+    member.reboot()
+    assert.deepEqual([member.shown.serving, member.holdsPermit], [false, true])
+    member.step({ type: 'died', object: OBJECT, attempt: 2, reason: 'it exited' })
+    member.answer('start')
+    assert.deepEqual([member.shown.serving, member.holdsPermit], [false, true])
+    member.probe(true)
+    assert.equal(member.holdsPermit, false)
+  })
+
+  it('X4: it does not stop while another member is running but not ready', () => {
+    const member = new ClusterMember()
+    member.fellows({ serving: false }, [B])
+    member.release()
+    member.prepare()
+    member.assertWaits('permit', [B])
+  })
+
+  it('X4: a version that has never been ready halts the versions that follow it', () => {
+    const member = new ClusterMember()
+    member.release()
+    member.install()
+    member.fellows({ version: 2 })
+    member.release()
+    member.passes(60_000)
+    member.assertWaits('ready')
+  })
+
+  it('X4: after an attempt that did not commit it tries again, although the old version never gets ready', () => {
+    const member = new ClusterMember()
+    member.probe(false)
+    member.release()
+    member.prepare()
+    member.answerAll('warm', 'drain')
+    member.answer('transform', { ok: false, again: true, reason: 'the disk is full' })
+    member.answerAll('abandon', 'start', 'clean')
+    member.passes(30_000)
+    member.install()
+    assert.deepEqual([member.shown.version, member.holdsPermit], [2, true])
+  })
+
+  it('X4: it does not take a third version into the cluster', () => {
+    const member = new ClusterMember()
+    member.upgrade()
+    member.fellows({ version: 2 }, [B])
+    member.release()
+    member.assertWaits('turn', [C])
+    member.fellows({ version: 2 })
+    assert.deepEqual(member.pending, ['copy'])
+  })
+})
+
+describe('overlay/rollout: a stranded server', () => {
+  it('X5: it takes a replacing version without a permit and without hooks, once it has not been ready for 10 s', () => {
+    const member = new ClusterMember()
+    const bad = member.upgrade()
+    member.fellows({ version: 2, serving: false })
+    member.probe(false)
+    member.release({ leader: true, beforeStop: true }, [bad])
+    member.prepare()
+    member.passes(9_999)
+    assert.deepEqual(member.pending, [])
+    member.passes(1)
+    member.answerAll('warm', 'drain', 'transform', 'prove', 'serve')
+    assert.deepEqual([member.shown.version, member.holdsPermit], [3, false])
+  })
+
+  it('X5: it needs a permit again if it gets ready before it stops', () => {
+    const member = new ClusterMember()
+    const bad = member.release()
+    member.install()
+    member.fellows({ serving: false }, [B])
+    member.release({}, [bad])
+    member.probe(true)
+    member.answer('warm')
+    assert.deepEqual([member.shown.phase, member.pending.includes('drain')], ['waiting', false])
+  })
+
+  it('X5: it needs a permit for a version that replaces nothing', () => {
+    const member = new ClusterMember()
+    member.fellows({ serving: false })
+    member.probe(false)
+    member.release()
+    member.prepare()
+    member.passes(60_000)
+    assert.deepEqual(member.pending, [])
+  })
+
+  it('X5: it takes the rollback although it is ordered to leave, because it cannot leave with its permit', () => {
+    const member = new ClusterMember()
+    const bad = member.release()
+    member.install()
+    member.release({}, [bad], 1)
+    member.state({ what: 'leave', peer: 'peer-a' })
+    member.answerAll('warm', 'drain')
+  })
+})
+
+describe('overlay/rollout: the leader goes last', () => {
+  function leading(): ClusterMember {
+    const member = new ClusterMember()
+    member.release({ leader: true })
+    member.prepare()
+    member.answer('leader')
+    return member
+  }
+
+  it('X6: the leader waits for the others without a permit', () => {
+    const member = leading()
+    member.assertWaits('leader', [B, C])
+    assert.equal(member.peer.permit.asking, 0)
+    member.fellows({ version: 2 })
+    member.exchange()
+    member.answerAll('warm', 'drain')
+  })
+
+  it('X6: it goes at once when it has lost the leadership, and steps back if it regains it before its stop', () => {
+    const member = leading()
+    member.passes(1000)
+    member.decline('leader')
+    member.answerAll('warm', 'leader', 'copy')
+    assert.deepEqual([member.shown.why?.kind, member.holdsPermit], ['leader', false])
+  })
+
+  it('X6: it does not wait for a member that is held, or on which the version has failed', () => {
+    const member = leading()
+    member.fellows(because('pause'), [B])
+    member.assertWaits('leader', [C])
+    member.fellows({ target: 0 }, [C])
+    member.exchange()
+    member.answerAll('warm', 'drain')
+  })
+
+  it('X6: it does not wait for an excluded member', () => {
+    const member = leading()
+    member.state({ what: 'exclude', peer: B, group: 'cluster', roster: 1 })
+    member.assertWaits('leader', [C])
+  })
+
+  it('X6: of two members that believe they lead, the one with the lower id goes first', () => {
+    const member = leading()
+    member.fellows(because('leader'))
+    member.exchange()
+    member.answerAll('warm', 'drain')
+  })
+
+  it('X6: it waits only for a minute for members that may be waiting for it', () => {
+    const member = leading()
+    member.fellows(because('canary'))
+    member.assertWaits('leader', [B, C])
+    member.passes(60_000)
+    member.exchange()
+    assert.deepEqual(member.pending, ['warm'])
+  })
+})
+
+describe('overlay/rollout: beforeStop', () => {
+  function handingOver(): ClusterMember {
+    const member = new ClusterMember()
+    member.release({ beforeStop: true })
+    member.prepare()
+    member.answer('warm')
+    return member
+  }
+
+  it('X7: it runs with the permit, while the old version serves', () => {
+    const member = handingOver()
+    assert.deepEqual([member.pending, member.holdsPermit, member.shown.serving], [['hand-over'], true, true])
+    member.answerAll('hand-over', 'drain')
+  })
+
+  for (const [kind, reason, delayMs] of [
+    ['beforeStop', 'not yet', 1000],
+    ['hook', 'it did not exit in time', 30_000]
+  ] as const)
+    it(`X7: after "${reason}" the member releases its permit, and tries again later`, () => {
+      const member = handingOver()
+      if (kind === 'hook') member.answer('hand-over', { ok: false, reason })
+      else member.decline('hand-over')
+      member.answer('copy')
+      member.passes(delayMs - 1)
+      member.assertWaits(kind)
+      assert.deepEqual([member.peer.permit.asking, member.shown.failed], [0, []])
+      member.passes(1)
+      member.exchange()
+      member.answerAll('warm', 'hand-over', 'drain')
+    })
+
+  it('X7: the member does not stop if the hand-over has left another member not ready', () => {
+    const member = handingOver()
+    member.fellows({ serving: false }, [B])
+    member.answerAll('hand-over', 'copy')
+    member.assertWaits('permit', [B])
+  })
+
+  it('X7: a late result of the leader hook does not start it a second time', () => {
+    const member = new ClusterMember()
+    member.release({ leader: true, beforeStop: true })
+    member.prepare()
+    const [slow] = member.commands.splice(0)
+    member.fellows({ version: 2 })
+    member.exchange()
+    member.answer('warm')
+    member.commands.unshift(slow!)
+    member.answer('leader')
+    assert.deepEqual(member.pending, ['hand-over'])
+  })
+})
