@@ -162,6 +162,16 @@ export const calmHost: HostOptions = {
   failures: {}
 }
 
+/** How the servers of a fleet behave, whatever their version. Leaders stay and hooks succeed once faults stop. */
+export interface ServerOptions {
+  /** How long a server takes from its start until it can be ready, ms. */
+  catchUpMs: Range
+  /** Mean time after which leadership moves without a cause, ms. @default it does not */
+  leaderMovesMs?: number
+  /** Probabilities that a run of a hook responds "not yet", fails, or hangs. @default none */
+  hooks?: { notYet?: number; fails?: number; hangs?: number }
+}
+
 /** Processors that peers share, and what each operation takes of one, ms. */
 export interface ProcessorOptions {
   /** Peer i runs on processor i modulo this. */

@@ -21,6 +21,7 @@ import {
   type Places,
   type Price,
   type ProcessorOptions,
+  type ServerOptions,
   type TimeZones,
   type Topology,
   UTC,
@@ -48,6 +49,20 @@ export interface Effort {
   /** Share of the selected peers on which the version does not prove its health; the first selection that matches counts. */
   fails?: { share: number; where: Where }[]
   simulation?: SimulationEffort
+}
+
+/** A version that is a server: which hooks its recipe has, and what is wrong with it. */
+export interface ServerVersion {
+  leader?: boolean
+  beforeStop?: boolean
+  finish?: boolean
+  undo?: 'never' | 'while-mixed'
+  /** @default the data stays in place */
+  migrates?: boolean
+  /** It is a rollback, which brings back the code from before the versions that it replaces. */
+  downgrades?: boolean
+  /** `unready`: it never gets ready. `exits`: it exits soon after each start. `quorum`: no member is ready while a majority runs it. */
+  fault?: 'unready' | 'exits' | 'quorum'
 }
 
 /** The code of custom schedules, by the module that a condition names. It must be pure, so that runs follow from their seeds. */
@@ -82,6 +97,8 @@ export type Action = { atMs: number } & (
       /** Share of the calls that fail because of its objects. */
       errors?: number
       effort?: Effort
+      /** Needs `servers` in the scenario. @default its classes are ordinary objects */
+      server?: ServerVersion
     }
   /** Members by index. @default the whole group */
   | { what: 'roster'; group: number; number: number; members?: number[] }
@@ -97,6 +114,8 @@ export type Action = { atMs: number } & (
   | { what: 'retire'; version: number }
   | { what: 'approve'; upgrade: number }
   | { what: 'hasten'; upgrade: number }
+  /** Lets the `finish` hook of a server run. */
+  | { what: 'finish'; upgrade: number }
   /** At one peer, or at all (null). */
   | { what: 'retry'; upgrade: number; peer: number | null; discardFuture: boolean }
   /** The next root: new keys sign from now on, and it vouches for all that was signed before (T14). */
@@ -209,6 +228,8 @@ export interface Scenario {
   lateMs: number
   network: NetworkOptions
   host: HostOptions
+  /** The fleet has to start empty if version 1 is a server. @default no version is a server */
+  servers?: ServerOptions
   /** Null: what peers compute takes no time. @default null */
   processors: ProcessorOptions | null
   disk: DiskOptions

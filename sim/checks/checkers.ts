@@ -1,5 +1,5 @@
 /**
- * Checks every step of every machine against the rules that must hold at all times (SPEC M12 to M16, M20 to M23, M40 to M49).
+ * Checks every step of every machine against the rules that must hold at all times (SPEC M12 to M16, M20 to M23, M40 to M49, M79, M80).
  * Checkers read effects, durable writes and host commands, and know what the fleet's signers made.
  */
 
@@ -18,6 +18,7 @@ import type { SigningWorld } from '../machine/simulated-signatures.ts'
 import type { Scenario } from '../scenario.ts'
 import { CanaryChecker } from './canary-checker.ts'
 import { RecordChecker } from './record-checker.ts'
+import type { ServerChecker } from './server-checker.ts'
 import { VersionHistory } from './version-history.ts'
 import { type Rule, type Violation, Violations } from './violations.ts'
 
@@ -63,6 +64,8 @@ export class Checkers implements MachineObserver {
   /** Most members of any group that were down for the upgrade at once. */
   groupDownMax = 0
   readonly history: VersionHistory
+  /** Undefined in a fleet without servers. */
+  servers: ServerChecker | undefined
   readonly #violations: Violations
   readonly #world: SigningWorld
   readonly #scenario: Scenario
@@ -101,6 +104,7 @@ export class Checkers implements MachineObserver {
   onStep(machine: ObservedMachine, event: Event | undefined, effects: readonly Effect[]): void {
     const { strict } = this.#scenario
     this.#canaries.onStep(machine)
+    this.servers?.onStep(machine, event, effects)
     if (event !== undefined) this.#violations.recordStep(machine, event, effects)
     if (strict || machine.index % SAMPLED === 0) this.#records.onStep(machine, effects)
     for (const effect of effects) {
@@ -202,6 +206,7 @@ export class Checkers implements MachineObserver {
     current: NonNullable<ObjectState['current']>
   ): void {
     const { name } = state.phase
+    this.servers?.onCommit(machine, state.object, current)
     if (name !== 'activating') this.#illegal(machine, state, `version ${current.version} is committed while ${name}`)
     const skipped = this.#world.entries.slice(old ?? current.version - 1, current.version - 1)
     const replaced = this.#replacedOn(machine)
@@ -278,7 +283,7 @@ export class Checkers implements MachineObserver {
   }
 
   onDown(machine: ObservedMachine, object: string): void {
-    if (machine.group < 0) return
+    if (machine.group < 0 || this.servers?.neededPermit(machine, object) === false) return
     this.#restored.delete(machine.index)
     const objects = this.#downObjects.get(machine.index) ?? new Set<string>()
     this.#downObjects.set(machine.index, objects)
@@ -294,6 +299,11 @@ export class Checkers implements MachineObserver {
 
   onServing(machine: ObservedMachine, object: string, version: number): void {
     this.#canaries.onServing(object, version)
+    if (this.servers?.isServer(version) !== true) this.onUp(machine, object)
+  }
+
+  /** An object no longer counts as down for its upgrade: it serves or, if it is a server, is ready. */
+  onUp(machine: ObservedMachine, object: string): void {
     const objects = this.#downObjects.get(machine.index)
     if (objects?.delete(object) && objects.size === 0) {
       this.#down[machine.group]!--
@@ -302,6 +312,7 @@ export class Checkers implements MachineObserver {
   }
 
   onRestored(machine: ObservedMachine): void {
+    this.servers?.onRestored(machine)
     if ((this.#downObjects.get(machine.index)?.size ?? 0) > 0) this.#restored.add(machine.index)
   }
 

@@ -24,6 +24,9 @@ export type Rule =
   | 'M50' // no peer passes over a domain without peers
   | 'M49' // no peer begins an upgrade that it knows to be paused
   | 'M76' // changes are reported to the components that read them
+  | 'M78' // state that a server has run on is never discarded
+  | 'M79' // no version is both finished and downgraded, and the author's rule for downgrades holds
+  | 'M80' // a stable leader upgrades last
 
 export interface Violation {
   rule: Rule

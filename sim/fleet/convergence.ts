@@ -203,6 +203,8 @@ export class Convergence {
     const { scenario, world } = this.#fleet
     if (machine.departed) return undefined
     if (!machine.up && !machine.isSwitchedOff) return 'is off'
+    const { servers } = this.#fleet.checkers
+    if (servers?.isHalted(machine) === true) return undefined
     const isLeaver = this.#leavers.has(machine.index)
     // The power was cut between its last write and its end: it had left, and was started again.
     if (isLeaver && machine.durable.has('left')) return undefined
@@ -216,6 +218,8 @@ export class Convergence {
     const isInformed = machine.knownVersion >= target
     const noReason = isInformed ? '' : `: it does not know version ${target}`
     for (const [name, object] of objects) {
+      const pending = machine.isSwitchedOff ? undefined : servers?.whyNotDone(machine, name)
+      if (pending !== undefined) return pending
       if (this.#isUpgraded(machine, name)) continue
       // Of a machine that is off at this time of the day it counts what it will serve when it comes back.
       const served = machine.isSwitchedOff ? object.version : machine.host.servedVersion(name)
@@ -226,14 +230,17 @@ export class Convergence {
       const isWaiting = served === object.version && object.phase === 'waiting'
       const isHeld =
         isWaiting &&
-        (this.#isHeldByGroup(machine) ||
-          this.#isHeldByOthers(object) ||
-          this.#isHeldByName(object.reason) ||
-          this.#isForOthers(machine, name, object.target))
-      if (isSettled || isHeld) continue
+        (this.#isHeldByGroup(machine) || this.#isHeldByOthers(object) || this.#isHeldBySchedule(machine, name, object))
+      // What may hold a cluster of servers was decided above.
+      if (servers === undefined ? isSettled || isHeld : isWaiting && this.#isHeldBySchedule(machine, name, object))
+        continue
       return `${name} is ${object.phase} at version ${object.version} (served ${served}, target ${object.target})${object.reason === '' ? noReason : `: ${object.reason}`}`
     }
     return undefined
+  }
+
+  #isHeldBySchedule(machine: Machine, name: string, { target, reason }: { target: number; reason: string }): boolean {
+    return this.#isHeldByName(reason) || this.#isForOthers(machine, name, target)
   }
 
   #isForOthers({ index }: Machine, object: string, target: number): boolean {

@@ -7,6 +7,7 @@ import type { Effect } from '../../src/overlay/protocol/events.ts'
 import type { Generator } from '../../src/prng.ts'
 import type { Statement } from '../../src/statements/statement.ts'
 import type { Entry } from '../../src/upgrade/manifest.ts'
+import { finishTarget } from '../../src/upgrade/server.ts'
 import { listedPeer, membersOf } from '../inventory.ts'
 import { EventKind } from '../kernel/event-queue.ts'
 import type { SimulatedRoot } from '../machine/bytes.ts'
@@ -298,6 +299,8 @@ export class Operator {
       case 'hasten':
       case 'forget':
         return world.makeStatement({ ...common, what: action.what, target: targetOf(action.upgrade) })
+      case 'finish':
+        return world.makeStatement({ ...common, what: 'approve', target: finishTarget(targetOf(action.upgrade)) })
       case 'retry': {
         const { upgrade, peer, discardFuture } = action
         const said = { peer: peer === null ? null : peerName(peer), ...(discardFuture ? { discardFuture } : {}) }

@@ -57,12 +57,15 @@ export function lastsUntilMs({ actions, faults, lateMs }: Pick<Scenario, 'action
 const lengthOf = (fault: Fault): number => ('downMs' in fault ? fault.downMs : 'forMs' in fault ? fault.forMs : 0)
 
 /** Bundle, transform and the other commands on the slowest peer. */
-function installMs({ effort, pieces, pieceBytes = 0 }: Upgrade, { bandwidth, faults, host }: Scenario): number {
+function installMs(
+  { effort, pieces, pieceBytes = 0 }: Upgrade,
+  { bandwidth, faults, host, servers }: Scenario
+): number {
   const slow = faults.reduce((most, one) => (one.what === 'slow' ? Math.max(most, one.factor) : most), 1)
   const usual = Object.values(host.durationsMs).reduce((sum, [, most]) => sum + most, 0)
   const own = Object.values(effort?.times ?? {}).reduce((sum, curve) => sum + curve.at(-1)![1], 0)
   const slowest = Math.min(...bandwidth.flatMap((one) => [one.upBytesPerMs, one.downBytesPerMs]))
-  return (usual + own) * slow + (FETCHES * pieces * pieceBytes) / slowest
+  return (usual + own) * slow + (servers?.catchUpMs[1] ?? 0) + (FETCHES * pieces * pieceBytes) / slowest
 }
 
 function scheduleMs({ schedule, schedules, atMs }: Upgrade, { startsAtMs, calls }: Scenario): number {

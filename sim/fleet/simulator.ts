@@ -15,6 +15,7 @@ import { Checkers } from '../checks/checkers.ts'
 import { ForgottenMarks } from '../checks/forgotten-marks.ts'
 import { Measures, percentiles, type Reached } from '../checks/measures.ts'
 import { type Shape, shapeOf } from '../checks/overlay-metrics.ts'
+import { ServerChecker } from '../checks/server-checker.ts'
 import type { VersionCount } from '../checks/version-history.ts'
 import type { Violation } from '../checks/violations.ts'
 import type { HostOptions } from '../environment.ts'
@@ -37,6 +38,7 @@ import type { Scenario } from '../scenario.ts'
 import { spanOf } from '../span.ts'
 import { ByzantinePeers } from './byzantine.ts'
 import { type Availability, Clients } from './clients.ts'
+import { Clusters } from './clusters.ts'
 import { CHECK_MS, Convergence, type Halt } from './convergence.ts'
 import { Downtime, type MostDown, type ServedTime } from './downtime.ts'
 import { applyFault } from './fault-injection.ts'
@@ -151,6 +153,8 @@ export class Simulator implements Fleet {
   readonly operator: Operator
   readonly byzantine: ByzantinePeers
   readonly clients: Clients
+  /** Undefined in a fleet without servers. */
+  readonly clusters: Clusters | undefined
   readonly presence: Presence
   readonly convergence: Convergence
   readonly alarms: Record<string, number> = {}
@@ -182,6 +186,10 @@ export class Simulator implements Fleet {
     this.world.isPrivate = scenario.private === true
     if (scenario.powerCuts !== undefined) this.power = new PowerCuts(new Generator(seed, 41), scenario.powerCuts)
     this.checkers = new Checkers(this.world, scenario, kernel)
+    if (scenario.servers !== undefined) {
+      this.clusters = new Clusters(this, scenario.servers, new Generator(seed, 62))
+      this.checkers.servers = new ServerChecker(this, this.clusters)
+    }
     if (scenario.processors !== null)
       this.processors = new CpuContention(kernel, scenario.processors, peers, this.world)
     this.links = new Links(kernel, scenario, this.world, this.processors)
@@ -302,7 +310,10 @@ export class Simulator implements Fleet {
       case EventKind.operator:
         return this.operator.act(about)
       case EventKind.fault:
-        return applyFault(this, this.scenario.faults[about]!, about)
+        applyFault(this, this.scenario.faults[about]!, about)
+        return this.clusters?.onFault(this.scenario.faults[about]!)
+      case EventKind.cluster:
+        return (kernel.payload as () => void)()
       case EventKind.call:
         return about === 0 ? this.#write() : this.clients.act(kernel.payload)
       case EventKind.form:
@@ -398,6 +409,7 @@ export class Simulator implements Fleet {
       power,
       disk,
       host: this.hosts,
+      clusters: this.clusters,
       strict,
       timers: new Timers(kernel, scenario.peers),
       random: new Generator(scenario.seed, 12),
@@ -406,7 +418,10 @@ export class Simulator implements Fleet {
         ((init, authority, snapshot) =>
           this.#marks?.makePeer(init, authority, snapshot) ?? new Peer(init, authority, snapshot)),
       authority: world.authorityOf((signed) => this.#onSealed(signed), scenario.startsAtMs - originMs),
-      command: (host, command) => host.run(command),
+      command: (host, command, node) => {
+        checkers.servers?.onCommand(node, command)
+        host.run(command)
+      },
       indexOf: (peer) => this.indexOf(peer),
       addressOf,
       onAnswer: (node, answer) => operator.onAnswer(node, answer),
@@ -427,6 +442,7 @@ export class Simulator implements Fleet {
       onShown: (node, objects) => measures.onShown(node, objects),
       onStopped: (node, object) => {
         this.clients.onStopped(node, object)
+        this.clusters?.onStopped(this.machines[node]!, object)
         if (this.machines[node]!.isSwitchedOff) downtime.onSwitchedOff(node)
         else downtime.onStopped(node, object)
       },

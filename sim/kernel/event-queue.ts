@@ -40,7 +40,9 @@ export const EventKind = {
   /** A machine is switched on or off by the time of the day. */
   presence: 18,
   /** The last part of a piece has left its sender. */
-  pieceLeft: 19
+  pieceLeft: 19,
+  /** A timer of a cluster of servers. The payload is the function to call. */
+  cluster: 20
 } as const
 export type EventKind = (typeof EventKind)[keyof typeof EventKind]
 

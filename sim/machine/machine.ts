@@ -24,6 +24,7 @@ import { type Acquaintance, assumeRest } from '../../src/overlay/warm-start.ts'
 import type { Generator } from '../../src/prng.ts'
 import { SmallMap } from '../../src/small-map.ts'
 import type { DiskOptions, HostOptions, Range } from '../environment.ts'
+import type { Clusters } from '../fleet/clusters.ts'
 import { LayeredMap } from '../kernel/compact-tables.ts'
 import { type Clock, EventKind } from '../kernel/event-queue.ts'
 import type { Timers } from '../kernel/timers.ts'
@@ -54,11 +55,13 @@ export interface MachineContext {
   readonly random: Generator
   readonly disk: DiskOptions
   readonly host: HostOptions
+  /** Undefined in a fleet without servers. */
+  readonly clusters: Clusters | undefined
   readonly strict: boolean
   /** Cuts the power at durable steps; undefined: never. */
   readonly power: PowerCuts | undefined
   /** Has a host carry out a command. */
-  command(host: SimulatedHost, command: HostCommand): void
+  command(host: SimulatedHost, command: HostCommand, node: number): void
   indexOf(peer: string): number | undefined
   addressOf(node: number): string
   onAnswer(node: number, answer: EffectOf<'answer'>): void
@@ -277,7 +280,7 @@ export class Machine implements ObservedMachine, HostContext {
       case 'remove-bundle':
         return this.disk.removeBundle(effect.bundle)
       case 'run':
-        return this.#context.command(this.host, effect.command)
+        return this.#context.command(this.host, effect.command, this.index)
       case 'ask-schedule':
         return this.#completeLater(world.answerOf(effect))
       case 'answer':
@@ -547,6 +550,9 @@ export class Machine implements ObservedMachine, HostContext {
   }
   get hostOptions(): HostOptions {
     return this.#context.host
+  }
+  get clusters(): Clusters | undefined {
+    return this.#context.clusters
   }
   isBroken(version: number): boolean {
     return this.#context.world.breaks(version, this.init)

@@ -29,7 +29,7 @@ export interface ObservedMachine {
 }
 
 /** Rules of docs/internals/specification.md that the machine and its host check themselves. */
-export type MachineRule = 'M13' | 'M14' | 'M19'
+export type MachineRule = 'M13' | 'M14' | 'M19' | 'M78'
 
 export interface MachineObserver {
   violation(rule: MachineRule, machine: ObservedMachine, text: string): void

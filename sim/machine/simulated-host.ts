@@ -7,6 +7,7 @@ import { CallFailureRate } from '../../src/overlay/protocol/call-failure-rate.ts
 import type { Event, HostCommand, HostCommandName } from '../../src/overlay/protocol/events.ts'
 import type { Generator } from '../../src/prng.ts'
 import type { HostOptions } from '../environment.ts'
+import type { Clusters, HookCommand } from '../fleet/clusters.ts'
 import { type Clock, EventKind } from '../kernel/event-queue.ts'
 import type { Curve } from '../scenario.ts'
 import type { MachineRule } from './observer.ts'
@@ -30,6 +31,8 @@ export interface HostContext {
   readonly kernel: Clock
   readonly hostOptions: HostOptions
   readonly random: Generator
+  /** Undefined in a fleet without servers. */
+  readonly clusters: Clusters | undefined
   /** Number of the peer's process, and how many times slower than others the machine is. */
   readonly process: number
   readonly slowFactor: number
@@ -60,6 +63,9 @@ export interface HostContext {
 /** Commands that run in a process, which can be killed. */
 const KILLABLE: ReadonlySet<HostCommandName> = new Set(['start', 'copy', 'warm', 'transform', 'prove', 'simulate'])
 
+const isHook = (command: HostCommand): command is HookCommand =>
+  command.command === 'leader' || command.command === 'hand-over' || command.command === 'finish'
+const isInPlace = (command: HostCommand): boolean => 'inPlace' in command
 const attemptOf = (command: HostCommand): number => ('attempt' in command ? command.attempt : 0)
 const versionOf = (command: HostCommand): number => ('version' in command ? command.version : 0)
 
@@ -147,12 +153,15 @@ export class SimulatedHost {
     }
   }
 
-  /** Kills all processes of an object: the one that serves or is about to, and those that carry out a command. */
-  kill(object: string): void {
+  /**
+   * Kills all processes of an object: the one that serves or is about to, and those that carry out a command.
+   * @param isOwnFault only the process that serves exits, and does so by itself
+   */
+  kill(object: string, isOwnFault = false): void {
     if (this.#objects.get(object) === undefined) return
     const hosted = this.#objects.edit(object)
     for (const one of hosted.inFlight) {
-      if (!KILLABLE.has(one.command.command)) continue
+      if (isOwnFault || !KILLABLE.has(one.command.command)) continue
       one.killed = true
       this.#context.kernel.after(0, EventKind.hostDone, this.#context.index, this.#context.process, one)
     }
@@ -161,7 +170,8 @@ export class SimulatedHost {
     const { attempt } = hosted.open
     hosted.open = null
     hosted.died = attempt
-    this.#context.onEvent({ type: 'died', object, attempt, interrupted: true, reason: 'killed by the simulator' })
+    const reason = isOwnFault ? 'it exited' : 'killed by the simulator'
+    this.#context.onEvent({ type: 'died', object, attempt, interrupted: !isOwnFault, reason })
   }
 
   run(command: HostCommand): void {
@@ -170,12 +180,16 @@ export class SimulatedHost {
     if (problem !== undefined) this.#context.violation('M13', `${describe(command)}: ${problem}`)
     const inFlight: InFlight = { command, cancelled: false, killed: false }
     hosted.inFlight.add(inFlight)
-    const empty = command.command === 'transform' && command.from === null
+    const timeoutMs = isHook(command) ? this.#context.clusters?.beginHook() : undefined
+    if (timeoutMs !== undefined) inFlight.hangs = true
+    const empty = command.command === 'transform' && (command.from === null || isInPlace(command))
     const curve = empty ? undefined : this.#context.durationOf(command.command, versionOf(command))
-    const [least, most] = this.#context.hostOptions.durationsMs[command.command]
+    // Data that stays in place is neither copied nor converted.
+    const isInstant = empty && isInPlace(command)
+    const [least, most] = this.#context.hostOptions.durationsMs[isInstant ? 'serve' : command.command]
     const point = this.#context.random.fraction()
     const baseMs = curve === undefined ? least + point * (most - least) : quantile(curve, point)
-    const durationMs = baseMs * this.#context.slowFactor
+    const durationMs = timeoutMs ?? baseMs * this.#context.slowFactor
     this.#context.kernel.after(durationMs, EventKind.hostDone, this.#context.index, this.#context.process, inFlight)
   }
 
@@ -184,14 +198,24 @@ export class SimulatedHost {
     const { command } = inFlight
     const hosted = this.#objects.edit(command.object)
     if (!hosted.inFlight.delete(inFlight)) return
+    if (isHook(command)) return this.#finishHook(command, inFlight)
     const { random, hostOptions } = this.#context
     const isRandom = random.chance(hostOptions.failures[command.command as 'start'] ?? 0)
-    const fails = isRandom || (command.command === 'prove' && this.#context.isBroken(command.version))
+    // A server whose data stays in place is checked while the old version runs.
+    const isChecked = command.command === 'prove' || isInPlace(command)
+    const fails = isRandom || (isChecked && this.#context.isBroken(versionOf(command)))
     const { cancelled, killed } = inFlight
     const reason = cancelled ? 'abandoned' : killed ? 'killed' : fails ? 'failed at random' : this.#end(hosted, command)
     if (reason !== '') this.#undo(hosted, command)
     this.#done(command, reason, killed && !cancelled)
     this.#objects.share(command.object)
+  }
+
+  #finishHook(hook: HookCommand, { cancelled, hangs }: InFlight): void {
+    const { clusters, index } = this.#context
+    const failure = { reason: cancelled ? 'abandoned' : 'the hook did not exit in time', declined: false }
+    const outcome = cancelled || hangs === true ? failure : clusters!.endHook(index, hook)
+    this.#context.onEvent({ type: 'done', ...hook, ...outcome, ok: outcome.reason === '' })
   }
 
   #done(command: HostCommand, reason: string, interrupted: boolean): void {
@@ -234,6 +258,7 @@ export class SimulatedHost {
       case 'serve':
         return this.#beginServe(hosted, command)
       case 'abandon':
+        this.#checkSeen(hosted, command, (attempt) => attempt === command.attempt)
         return this.#abandon(hosted, command.attempt)
       case 'simulate':
         this.#context.onRuns(command.version)
@@ -241,8 +266,56 @@ export class SimulatedHost {
       case 'remove':
         return command.versions.includes(hosted.open?.version ?? 0) ? 'it removes the current object' : undefined
       case 'clean':
+        this.#checkSeen(hosted, command, (attempt) => attempt !== command.keep)
         return this.#clean(hosted, command.keep)
+      case 'leader':
+      case 'hand-over':
+      case 'finish':
+        return this.#beginHook(hosted, command)
     }
+  }
+
+  #beginHook(hosted: SimulatedObject, { command, attempt }: HookCommand): string | undefined {
+    if (command !== 'finish' && attempt !== hosted.copied) return 'its attempt is not prepared'
+    const isSame = (one: InFlight): boolean => one.command.command === command && attemptOf(one.command) === attempt
+    // A member may leave a version while its `finish` still runs, and the next version may keep the directory.
+    return command !== 'finish' && [...hosted.inFlight].some(isSame) ? 'the hook is running already' : undefined
+  }
+
+  /** M78: a directory on which a server has run may be deleted only if the committed one has taken over all of its writes. */
+  #checkSeen({ attempts }: SimulatedObject, command: HostCommand, isDeleted: (attempt: number) => boolean): void {
+    if (this.#context.clusters === undefined) return
+    const committed = this.#context.committedAttempt(command.object) ?? 0
+    const heir = isDeleted(committed) ? undefined : attempts.get(committed)
+    for (const [attempt, { isSeen, contents }] of attempts) {
+      if (isSeen !== true || !isDeleted(attempt) || (heir?.contents.writes ?? -1) >= contents.writes) continue
+      this.#context.violation('M78', `${describe(command)} discards attempt ${attempt}, on which a server has run`)
+    }
+  }
+
+  /** A server writes to its directory as soon as it runs, for example its vote in an election. */
+  #launch(hosted: SimulatedObject, object: string, { attempt, version }: Links & { attempt: number }): void {
+    const directory = hosted.attempts.get(attempt)
+    if (directory === undefined || this.#context.committedAttempt(object) !== attempt)
+      return this.#context.violation(
+        'M78',
+        `the server of ${object} runs on attempt ${attempt}, which may be discarded`
+      )
+    directory.isSeen = true
+    directory.contents.write(version)
+    hosted.acknowledged.write(version)
+  }
+
+  /** Whether a version is a server without a migration. */
+  #keepsData(version: number): boolean {
+    const recipe = this.#context.clusters?.recipeOf(version)
+    return recipe !== undefined && recipe.migrates !== true
+  }
+
+  /** After the commit the files of such a version are installed next to the data, which resumes after a crash. */
+  #installInPlace(hosted: SimulatedObject, attempt: number, version: number): void {
+    const directory = hosted.attempts.get(attempt)
+    if (directory !== undefined && directory.version < version && this.#keepsData(version)) directory.version = version
   }
 
   #drain(object: string, hosted: SimulatedObject, open: NonNullable<SimulatedObject['open']>): void {
@@ -261,6 +334,7 @@ export class SimulatedHost {
   #beginStart(hosted: SimulatedObject, command: Extract<HostCommand, { command: 'start' }>): string | undefined {
     const { attempt, version } = command
     for (const one of [version, ...needs(command.past), ...command.future]) this.#context.onRuns(one)
+    this.#installInPlace(hosted, attempt, version)
     const directory = hosted.attempts.get(attempt)
     if (hosted.open !== null) return `attempt ${hosted.open.attempt} is open (${hosted.open.state})`
     const transforms = [...hosted.inFlight].some((one) => one.command.command === 'transform' && !one.cancelled)
@@ -295,8 +369,10 @@ export class SimulatedHost {
     if (from !== null) this.#context.onDown(command.object)
     const reused = attempt < hosted.highestAttempt || hosted.attempts.has(attempt)
     hosted.highestAttempt = Math.max(hosted.highestAttempt, attempt)
-    hosted.attempts.set(attempt, { version, contents: new Contents(), complete: false })
+    if (!isInPlace(command)) hosted.attempts.set(attempt, { version, contents: new Contents(), complete: false })
     if (reused) return 'its attempt number was used before'
+    if (command.inPlace !== (this.#keepsData(version) ? from?.attempt : undefined))
+      return 'the data must stay in place exactly if the version has no migration'
     if (hosted.open !== null) return `attempt ${hosted.open.attempt} is open (${hosted.open.state}); drain it first`
     if (from === null)
       return hosted.acknowledged.writes > 0
@@ -304,6 +380,7 @@ export class SimulatedHost {
         : undefined
     const old = hosted.attempts.get(from.attempt)
     if (old === undefined || !old.complete) return `attempt ${from.attempt} that it reads is not a whole state`
+    this.#installInPlace(hosted, from.attempt, from.version)
     return old.version === from.version ? undefined : `attempt ${from.attempt} is of version ${old.version}`
   }
 
@@ -312,17 +389,28 @@ export class SimulatedHost {
     for (const one of [version, ...needs(command.past), ...command.future]) this.#context.onRuns(one)
     if (hosted.open !== null) return `attempt ${hosted.open.attempt} is open (${hosted.open.state})`
     hosted.open = { attempt, version, past: command.past, future: command.future, state: 'proving' }
-    return hosted.attempts.get(attempt)?.complete ? undefined : 'its TF has not ended'
+    return hosted.attempts.get(command.inPlace ?? attempt)?.complete ? undefined : 'its TF has not ended'
   }
 
   #beginServe(hosted: SimulatedObject, command: Extract<HostCommand, { command: 'serve' }>): string | undefined {
     const { attempt, object } = command
     const committed = this.#context.committedAttempt(object)
-    if (committed !== attempt) return `the durable commit names attempt ${committed ?? 'none'}`
+    const isKept = committed !== undefined && !hosted.attempts.has(attempt) && this.#keepsData(command.version)
+    if (committed !== attempt && !isKept) return `the durable commit names attempt ${committed ?? 'none'}`
     if (hosted.open === null && hosted.died === attempt) return undefined
-    return hosted.open?.attempt === attempt && hosted.open.state === 'proven'
-      ? undefined
-      : 'it has not proved its health'
+    if (hosted.open?.attempt !== attempt || hosted.open.state !== 'proven') return 'it has not proved its health'
+    hosted.open.attempt = committed!
+    this.#installInPlace(hosted, committed!, command.version)
+    return undefined
+  }
+
+  /** Whether the process that a command has opened, or is about to let serve, still exists. */
+  #isOpenFor(
+    { open }: SimulatedObject,
+    command: Extract<HostCommand, { command: 'start' | 'prove' | 'serve' }>
+  ): boolean {
+    if (open?.attempt === command.attempt) return true
+    return command.command === 'serve' && open?.state === 'proven' && open.version === command.version
   }
 
   #abandon(hosted: SimulatedObject, attempt: number): string | undefined {
@@ -354,15 +442,18 @@ export class SimulatedHost {
     switch (command.command) {
       case 'start':
       case 'serve':
-        if (hosted.open?.attempt !== command.attempt) return 'its process ended'
+        if (hosted.open === null || !this.#isOpenFor(hosted, command)) return 'its process ended'
         hosted.open.state = 'serving'
         this.#checkWrites(hosted, command.object)
+        if (this.#context.clusters?.recipeOf(command.version)) this.#launch(hosted, command.object, hosted.open)
+        this.#context.clusters?.onLaunched(this.#context.index, command.object, command.version)
         this.#context.onServing(command.object, command.version)
         return ''
       case 'drain':
         hosted.open = null
         return ''
       case 'transform': {
+        if (isInPlace(command)) return ''
         const made = hosted.attempts.get(command.attempt)
         if (made === undefined) return 'its directory is gone'
         made.complete = true
@@ -396,7 +487,7 @@ export class SimulatedHost {
   /** Undoes the first effect of a command that failed. */
   #undo(hosted: SimulatedObject, command: HostCommand): void {
     const opens = command.command === 'start' || command.command === 'prove' || command.command === 'serve'
-    if (opens && hosted.open?.attempt === command.attempt) hosted.open = null
+    if (opens && this.#isOpenFor(hosted, command)) hosted.open = null
   }
 
   /** Removes SOs with their state: retired past ones, or future ones that an operator discarded. */

@@ -14,6 +14,8 @@ export interface Attempt {
   contents: Contents
   /** Whether the whole state was synced; false after a TF that failed or was interrupted. */
   complete: boolean
+  /** A server has run on it, so clients and other members may have seen it. */
+  isSeen?: true
 }
 
 /** A command that the host carries out. */
@@ -22,6 +24,8 @@ export interface InFlight {
   cancelled: boolean
   /** Its process was killed from outside. */
   killed: boolean
+  /** It is a hook that runs until the host kills it. */
+  hangs?: true
 }
 
 export class SimulatedObject {
@@ -52,8 +56,8 @@ export class SimulatedObject {
   /** What a copy of the machine's data directory has of the object: no process. */
   copyDirectories(): SimulatedObject {
     const copy = new SimulatedObject()
-    for (const [attempt, { version, contents, complete }] of this.attempts)
-      copy.attempts.set(attempt, { version, contents: contents.copy(), complete })
+    for (const [attempt, directory] of this.attempts)
+      copy.attempts.set(attempt, { ...directory, contents: directory.contents.copy() })
     copy.highestAttempt = this.highestAttempt
     copy.acknowledged = this.acknowledged.copy()
     return copy

@@ -9,7 +9,7 @@ import type { Authority, Effect, Event, Trusted } from '../../src/overlay/protoc
 import type { PeerInit } from '../../src/overlay/protocol/peer-defaults.ts'
 import type { PeerRecord, SignedRecord } from '../../src/overlay/protocol/record.ts'
 import { contextOf } from '../../src/schedule/custom-api.ts'
-import type { Condition, Schedule } from '../../src/schedule/schedule.ts'
+import type { Condition, Constraint, Schedule } from '../../src/schedule/schedule.ts'
 import type { Statement, StatementBody } from '../../src/statements/statement.ts'
 import { StatementIndex } from '../../src/statements/statement-index.ts'
 import type { Ticket } from '../../src/trust/ticket.ts'
@@ -18,7 +18,7 @@ import { type Entry, MIN_PIECE_BYTES } from '../../src/upgrade/manifest.ts'
 import type { Needs } from '../../src/upgrade/permissions.ts'
 import { hash53, hash64 } from '../names.ts'
 import { matches } from '../network/topology.ts'
-import type { Effort, ScheduleCode } from '../scenario.ts'
+import type { Effort, ScheduleCode, ServerVersion } from '../scenario.ts'
 import { bytesOf, type Kind, type Opened, OtherBytes, RecordBytes, type SimulatedRoot, simulated } from './bytes.ts'
 
 export interface SimulatedBundle {
@@ -51,7 +51,12 @@ export interface EntryRequest {
   past: boolean
   /** Entries that it replaces (SPEC R). */
   replaces?: Entry[]
+  /** @default its classes are ordinary objects */
+  server?: ServerVersion | undefined
 }
+
+const transformOf = ({ server }: EntryRequest): string | null =>
+  server === undefined || server.migrates === true ? 'transform.js' : null
 
 /** Trust in a chain of roots; peers that know the same roots share it. */
 class SimulatedTrust implements Trusted {
@@ -181,6 +186,8 @@ export class SigningWorld {
   readonly schedules = new Map<string, ScheduleCode>()
   /** Version → share of the peers on which its objects do not prove their health. */
   readonly broken = new Map<number, number>()
+  /** The versions that are servers. */
+  readonly servers = new Map<number, ServerVersion>()
   readonly efforts = new Map<number, Effort>()
   /** Version → share of the calls that its objects let fail. */
   readonly errors = new Map<number, number>()
@@ -292,6 +299,7 @@ export class SigningWorld {
       this.#pieceHashes.set(piece, hash)
       return piece
     })
+    if (request.server !== undefined) this.servers.set(version, request.server)
     if (request.code !== undefined) this.schedules.set(sha256, request.code)
     this.bundles.set(sha256, { sha256, version, pieces, pieceBytes: entry.manifest.bundle.pieceLength, bytes })
     return entry
@@ -427,10 +435,24 @@ export class SigningWorld {
   }
 
   /** Transforms from every earlier entry, since peers may be that far behind. */
-  #waysOf({ replaces }: EntryRequest): { ways?: { entry: string; transform: string }[] } {
-    if (replaces === undefined) return {}
+  #waysOf(request: EntryRequest): { ways?: { entry: string; transform: string | null }[] } {
+    if (request.replaces === undefined) return {}
     const held = [...this.entries, ...this.rivals].slice(-32)
-    return { ways: held.map((one) => ({ entry: one.hash, transform: 'transform.js' })) }
+    return { ways: held.map((one) => ({ entry: one.hash, transform: transformOf(request) })) }
+  }
+
+  /** The schedule with the constraints that `pack` adds for a server. */
+  #scheduleOf(lineage: string, { schedules, schedule: usual, server, replaces = [] }: EntryRequest): Schedule {
+    const schedule = schedules?.[lineage] ?? usual
+    if (server === undefined) return schedule
+    const hooks = (['leader', 'beforeStop', 'finish'] as const).filter((hook) => server[hook] === true)
+    const undo = server.undo === undefined ? {} : { undo: server.undo }
+    const added: Constraint[] = [{ kind: 'server', ...Object.fromEntries(hooks.map((hook) => [hook, true])), ...undo }]
+    const isKept = (entry: Entry): boolean =>
+      !replaces.includes(entry) && !this.entries.some(({ manifest }) => manifest.replaces?.includes(entry.hash))
+    const older = server.downgrades === true ? this.entries.findLast(isKept) : undefined
+    if (older !== undefined) added.push({ kind: 'downgrade', to: older.version })
+    return { ...schedule, constraints: [...schedule.constraints, ...added] }
   }
 
   #callsOf(lineages: readonly string[] = [], version: number): Record<string, number> {
@@ -458,10 +480,10 @@ export class SigningWorld {
           to: `${lineage}v${version}`,
           object: 'object.js',
           interface: { ...made, calls: this.#callsOf(request.calls?.[lineage], version) },
-          transform: version === 1 ? null : 'transform.js',
+          transform: version === 1 ? null : transformOf(request),
           future: request.future && version > 1 ? simulation('future.js') : null,
           past: request.past && version > 1 ? simulation('past.js') : null,
-          schedule: request.schedules?.[lineage] ?? request.schedule,
+          schedule: this.#scheduleOf(lineage, request),
           ...(request.needs === undefined ? {} : { needs: request.needs }),
           ...(request.simulate === undefined || !request.future ? {} : { simulate: request.simulate }),
           ...this.#waysOf(request)

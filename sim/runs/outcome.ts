@@ -4,6 +4,7 @@ import { type CensusError, censusError } from '../checks/census-error.ts'
 import { type Percentiles, type Point, quantilesOf, type Reached } from '../checks/measures.ts'
 import { type Result, Simulator } from '../fleet/simulator.ts'
 import { drawScenario } from '../random/scenario.ts'
+import { drawServerScenario } from '../random/servers.ts'
 import type { Scenario } from '../scenario.ts'
 import type { Enclosed } from '../scenario-file/attachments.ts'
 import { compile } from '../scenario-file/compile.ts'
@@ -26,7 +27,7 @@ export interface Place {
 export type Task = { variant: Variant; seed: number; commit: string; scenario: string; run?: Place } & (
   | { document: Document; enclosed: Enclosed }
   /** A scenario drawn from the seed; undefined peers: the size, too. `rechecks`: as in `RunOptions`. */
-  | { faults: true; peers: number | undefined; rechecks?: number }
+  | { faults: true; peers: number | undefined; rechecks?: number; servers?: boolean }
 )
 
 /**
@@ -118,7 +119,8 @@ const MAX_STUCK = 8
 
 export function perform(task: Task, watch?: (progress: RunProgress) => void): Run {
   const { commit, seed, variant } = task
-  const plan = 'faults' in task ? drawScenario(seed, task.peers) : undefined
+  const plan =
+    'faults' in task ? (task.servers === true ? drawServerScenario : drawScenario)(seed, task.peers) : undefined
   const scenario = 'document' in task ? compile(task.document, task.enclosed, seed) : plan!.scenario
   const endMs = expectedEndMs(scenario) + scenario.idleMs
   const begunMs = performance.now()

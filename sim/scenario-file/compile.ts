@@ -26,6 +26,7 @@ import { checkApprovals, operatorActions } from './operator.ts'
 import { functionOf } from './schedule-code.ts'
 import { bare, takesArguments, type WrittenSchedule } from './schedules.ts'
 import type { Document, DocumentUpgrade } from './schema.ts'
+import { serverOf, serversOf } from './servers.ts'
 import { parseLocalTime, parseTimeOfDay } from './times-of-day.ts'
 import { FieldError } from './yaml-parser.ts'
 
@@ -84,6 +85,7 @@ export function compile(document: Document, enclosed: Enclosed, seed: number): S
     lateMs: late?.at ?? 0,
     network: networkOf(document),
     host: hostOf(document),
+    ...serversOf(document),
     processors: processorsOf(document),
     disk: { syncMs: disk.sync, storeMs: disk.store },
     calls: callsOf(document),
@@ -148,9 +150,9 @@ const mapValues = <A, B>(map: Record<string, A>, of: (value: A) => B): Record<st
 type UpgradeAction = Extract<Action, { what: 'upgrade' }>
 
 /** A scenario that says how version 1 comes is to show that; else the upgrades are the question, and the fleet runs already. */
-function startingOf({ start, install }: Document): 'formed' | number {
+function startingOf({ start, install, servers }: Document): 'formed' | number {
   const isInstalled = Object.values(install).some((one) => one !== undefined && one !== false)
-  return start ?? (isInstalled ? STARTS_WITHIN_MS : 'formed')
+  return start ?? (isInstalled || servers !== undefined ? STARTS_WITHIN_MS : 'formed')
 }
 
 /** When each version is injected, ms. Versions are numbered in the order of the file, so their times must ascend. */
@@ -209,7 +211,8 @@ function upgradeAction(
     ...(one.replaces === undefined ? {} : { replaces: one.replaces - 1 }),
     ...(one.broken ? { broken: 1 } : {}),
     ...(one.errors === undefined ? {} : { errors: one.errors }),
-    effort: effortOf(one, enclosed)
+    effort: effortOf(one, enclosed),
+    ...serverOf(document, one, path)
   }
 }
 
@@ -227,7 +230,7 @@ const usualConstraints = ({ groups }: Document): Constraint[] =>
 
 /** The default schedule of docs/schedules.md, with as many members of a group down as the scenario allows. */
 function productsDefault(document: Document, isRepair: boolean): Schedule {
-  const { when, constraints } = defaultSchedule(isRepair)
+  const { when, constraints } = defaultSchedule(isRepair || document.servers !== undefined)
   return { when, constraints: [...usualConstraints(document), ...constraints.filter(({ kind }) => kind !== 'rolling')] }
 }
 

@@ -64,6 +64,7 @@ function actionOf(one: Written, fleet: Scenario, pause: number): Action {
     case 'abort':
     case 'approve':
     case 'hasten':
+    case 'finish':
     case 'forget':
       return { atMs, what: one.do, upgrade: one.version - 1 }
     case 'retry': {

@@ -118,7 +118,14 @@ export const upgradeSchema = fields({
   /** What an SO of it adds to a call, and the share of calls that it refuses. */
   simulation: fields({ cost: duration.default(0), disallows: share.default(0) }).optional(),
   /** The version that it replaces. */
-  replaces: version.optional()
+  replaces: version.optional(),
+  /** Needs `servers`. The data stays in place unless the upgrade has a `transform`. */
+  server: fields({
+    finish: z.boolean().default(false),
+    undo: z.enum(['never', 'while-mixed']).optional(),
+    downgrades: z.boolean().default(false),
+    fault: z.enum(['unready', 'exits', 'quorum']).optional()
+  }).optional()
 }).refine(({ broken, fails }) => !broken || fails === undefined, {
   path: ['broken'],
   error: '"fails" says already where its objects fail; leave one of the two out'
@@ -143,6 +150,7 @@ const operatorSchema = z.discriminatedUnion(
     fields({ at, do: z.literal('approve'), version }),
     fields({ at, do: z.literal('hasten'), version }),
     fields({ at, do: z.literal('abort'), version }),
+    fields({ at, do: z.literal('finish'), version }),
     fields({ at, do: z.literal('retry'), version, node: whole.optional(), discardFuture: z.boolean().default(false) }),
     fields({ at, do: z.literal('forget'), version }),
     fields({ at, do: z.literal('retire'), version }),
@@ -446,6 +454,12 @@ export const documentSchema = fields({
   price: price.optional(),
   disk: fields({ sync: range.default([0.5, 3]), store: range.default([2, 10]) }).prefault({}),
   host: hostSchema.prefault({}),
+  /** Makes every version a server with the hooks `leader` and `beforeStop`, and every group a cluster. */
+  servers: fields({
+    catchUp: range.default([1000, 5000]),
+    leaderMoves: duration.refine((ms) => ms >= 100, 'write at least 100ms').optional(),
+    notYet: share.default(0)
+  }).optional(),
   /** Without them computing costs no time. */
   processors: processorsSchema.optional(),
   limits: limitsSchema.default({}),

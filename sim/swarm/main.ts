@@ -8,6 +8,7 @@ import { Command, InvalidArgumentError } from 'commander'
 import { Refusal } from '../../src/errors.ts'
 import { type Result, run } from '../fleet/simulator.ts'
 import { drawScenario, freshSeed } from '../random/scenario.ts'
+import { drawServerScenario } from '../random/servers.ts'
 import { commitOf } from '../runs/git-commit.ts'
 import type { Outcome } from '../runs/outcome.ts'
 import { performAll } from '../runs/parallel-runs.ts'
@@ -25,6 +26,7 @@ interface Options {
   out: string
   replay?: string
   first: boolean
+  servers: boolean
 }
 
 /** Stretches of each run in which forgotten marks are looked for (SPEC M76). */
@@ -45,10 +47,14 @@ const program = new Command('scripts/swarm')
   .option('--seeds <n>', 'number of seeds', whole, 100)
   .option('--jobs <n>', 'runs at a time, in threads', whole, 2)
   .option('--peers <n>', 'size of the fleets, which have whole groups (default: drawn)', whole)
+  .option('--servers', 'turns the classes of each scenario into clusters of servers', false)
   .option('--shrink <n>', 'most runs to reduce a scenario that fails; 0: none', whole, 150)
   .option('--out <directory>', 'where scenarios that fail are written', join(tmpdir(), 'upstart-swarm'))
   .option('--replay <file>', 'runs a scenario that was written there')
   .option('--first', 'ends at the first seed that fails, and prints it as JSON (null: none fails)', false)
+
+const draw = (seed: number, { peers, servers }: Options): Scenario =>
+  (servers ? drawServerScenario : drawScenario)(seed, peers).scenario
 
 function report(title: string, commit: string, { violations, stuck }: Pick<Result, 'violations' | 'stuck'>): void {
   for (const one of violations) {
@@ -58,10 +64,11 @@ function report(title: string, commit: string, { violations, stuck }: Pick<Resul
   for (const { peer, why } of stuck.slice(0, 8)) console.log(`    stuck: ${peer}: ${why}`)
 }
 
-async function reduce(outcome: Outcome, peers: number | undefined, { shrink: runs, out }: Options): Promise<void> {
+async function reduce(outcome: Outcome, options: Options): Promise<void> {
+  const { shrink: runs, out } = options
   const { seed, commit, violations } = outcome
   const { rule } = violations[0]!
-  const { scenario } = drawScenario(seed, peers)
+  const scenario = draw(seed, options)
   const breaksRule = (candidate: Scenario) => run(candidate, { rechecks: RECHECKS }).violations[0]?.rule === rule
   const small = shrink(scenario, breaksRule, runs)
   const result = run(small.scenario, { rechecks: RECHECKS })
@@ -86,9 +93,9 @@ async function replay(file: string): Promise<boolean> {
 }
 
 async function sweep(options: Options): Promise<boolean> {
-  const { seed = freshSeed(Date.now()), seeds, jobs, peers } = options
+  const { seed = freshSeed(Date.now()), seeds, jobs, peers, servers } = options
   const commit = commitOf()
-  const task = { variant: {}, commit, scenario: 'faults', faults: true as const, peers, rechecks: RECHECKS }
+  const task = { variant: {}, commit, scenario: 'faults', faults: true as const, peers, servers, rechecks: RECHECKS }
   const tasks = Array.from({ length: seeds }, (_, index) => ({ ...task, seed: seed + index }))
   console.log(`seeds ${seed} to ${seed + seeds - 1}, commit ${commit}`)
   const display = progressOn(process.stderr, tasks.length)
@@ -113,7 +120,7 @@ async function sweep(options: Options): Promise<boolean> {
   const seconds = (ms: number) => `${(ms / 1000).toFixed(1)} s`
   const took = `${events} events in ${seconds(performance.now() - begunMs)}, ${seconds((user + system) / 1000)} of processor`
   console.log(`${seeds - failed.length} of ${seeds} seeds hold; ${took}`)
-  if (options.shrink > 0) for (const outcome of failed.slice(0, MAX_SHRUNK)) await reduce(outcome, peers, options)
+  if (options.shrink > 0) for (const outcome of failed.slice(0, MAX_SHRUNK)) await reduce(outcome, options)
   return failed.length > 0
 }
 
@@ -126,10 +133,11 @@ export interface FirstFailure {
   text: string
 }
 
-function findFirst({ seed = freshSeed(Date.now()), seeds, peers }: Options): FirstFailure | null {
+function findFirst(options: Options): FirstFailure | null {
+  const { seed = freshSeed(Date.now()), seeds } = options
   for (let index = 0; index < seeds; index++) {
     // Without histories: a defect may cause endless events, and with them endless memory.
-    const { scenario } = drawScenario(seed + index, peers)
+    const scenario = draw(seed + index, options)
     const [first] = run({ ...scenario, history: 0 }, { rechecks: RECHECKS }).violations
     if (first !== undefined) return { seeds: index + 1, seed: seed + index, rule: first.rule, text: first.text }
   }

@@ -47,12 +47,14 @@ function isComplete(action: Action, kept: readonly Action[], all: readonly Actio
   switch (action.what) {
     case 'upgrade':
       if (action === all[0]) return true
-      if (action.broken !== undefined || action.rival === true) return isReplaced()
+      if (action.broken !== undefined || action.rival === true || action.server?.fault !== undefined)
+        return isReplaced()
       return !isManual(action.schedule.when) || kept.some((one) => one.what === 'approve' && one.upgrade === at)
     case 'abort':
       return has(action.upgrade) && kept.some((one) => one.what === 'upgrade' && one.replaces === action.upgrade)
     case 'approve':
     case 'hasten':
+    case 'finish':
     case 'retry':
     case 'forget':
       return has(action.upgrade)

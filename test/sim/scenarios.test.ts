@@ -25,6 +25,7 @@ describe('sim/scenarios', () => {
       ready.map((one) => one.name),
       [
         'bad-version',
+        'cluster',
         'datacentre-10000',
         'global-1000000',
         'hardware-fault',

@@ -95,12 +95,47 @@ const DEFECTS: readonly (readonly [what: string, from: string, to: string])[] = 
   ['roots are not sent', 'roots: this.#roots.missingAt(digest.root),', 'roots: [],']
 ]
 
-export const coreMutants: readonly Mutant[] = DEFECTS.map(([what, from, to]) => ({ what, within: 'src', from, to }))
+/** These show only in scenarios with servers. */
+const SERVER_DEFECTS: typeof DEFECTS = [
+  ['a server counts as ready once it runs', '(this.#running?.readiness.isReady ?? true)', 'true'],
+  [
+    'a server releases its permit before it is ready',
+    '(BEGUN.has(phase.name) || awaitsReady === true)',
+    'BEGUN.has(phase.name)'
+  ],
+  [
+    'a ready server takes a replacing version without a permit',
+    'if (this.#owner.server?.isStranded(target, now) === true) return null',
+    'if (this.#owner.server !== undefined && target.entry.manifest.replaces !== undefined) return null'
+  ],
+  [
+    'the cleanup deletes the data that a server keeps in place',
+    'keep: this.state.current!.attempt',
+    'keep: this.state.attempts'
+  ],
+  [
+    'a failed attempt of a server deletes the data that is in place',
+    'attempt, ...this.#adopted })',
+    'attempt: this.#inPlace.inPlace ?? attempt, ...this.#adopted })'
+  ],
+  ['a server finishes before all members have agreed', 'this.#hasAgreed(one, isReplaced) ?', 'one.isConnected ?'],
+  ['a server is downgraded after all members ran it', 'return runs < undone ||', 'return runs <= undone ||'],
+  ['the leader of the servers does not wait', 'if (server.leader !== true || !isReady()) return []', 'return []']
+]
+
+export interface CoreMutant extends Mutant {
+  needsServers?: boolean
+}
+
+export const coreMutants: readonly CoreMutant[] = [DEFECTS, SERVER_DEFECTS].flatMap((defects) =>
+  defects.map(([what, from, to]) => ({ what, within: 'src', from, to, needsServers: defects === SERVER_DEFECTS }))
+)
 
 /** Runs the swarm on the core with the defect. @returns what the first of these seeds finds; null: none does */
-export async function findBySwarm(mutant: Mutant, seed: number, count: number): Promise<FirstFailure | null> {
+export async function findBySwarm(mutant: CoreMutant, seed: number, count: number): Promise<FirstFailure | null> {
   return await withMutant(mutant, ['src', 'sim'], async (root) => {
     const args = [join(root, 'sim/swarm/main.ts'), '--first', '--seed', String(seed), '--seeds', String(count)]
+    if (mutant.needsServers === true) args.push('--servers')
     const { stdout } = await promisify(execFile)(process.execPath, args, { timeout: BOUND_MS })
     return JSON.parse(stdout) as FirstFailure | null
   })

@@ -1,18 +1,22 @@
 import assert from 'node:assert/strict'
 import { run } from '../../../sim/fleet/simulator.ts'
 import { drawScenario, freshSeed } from '../../../sim/random/scenario.ts'
+import { drawServerScenario } from '../../../sim/random/servers.ts'
 
-/** Some twenty seconds' worth. */
+/** Some twenty seconds' worth. Every fourth scenario has servers. */
 const SEEDS = 40
 
 describe('sim/swarm: seeds that nobody tried before', () => {
   const first = freshSeed(Date.now())
 
-  for (let seed = first; seed < first + SEEDS; seed++)
-    it(`M11, M18: seed ${seed}: safe at every event, and everything converges; again: scripts/swarm --seed ${seed} --seeds 1`, () => {
-      const { violations, stuck } = run(drawScenario(seed).scenario)
+  for (let seed = first; seed < first + SEEDS; seed++) {
+    const hasServers = seed % 4 === 0
+    const again = `scripts/swarm --seed ${seed} --seeds 1${hasServers ? ' --servers' : ''}`
+    it(`M11, M18: seed ${seed}: safe at every event, and everything converges; again: ${again}`, () => {
+      const { violations, stuck } = run((hasServers ? drawServerScenario : drawScenario)(seed).scenario)
       const said = violations.map(({ rule, peer, text, history }) => `${rule} ${peer}: ${text}\n${history.join('\n')}`)
       const waits = stuck.map(({ peer, why }) => `stuck: ${peer}: ${why}`)
-      assert.equal([...said, ...waits].join('\n'), '', `scripts/swarm --seed ${seed} --seeds 1 makes it small`)
+      assert.equal([...said, ...waits].join('\n'), '', `${again} makes it small`)
     }).timeout(60_000)
+  }
 })

@@ -1,0 +1,231 @@
+/**
+ * Checks the rules of servers that concern a whole cluster (SPEC M15, M18, M79, M80). It judges by what members have committed and by what
+ * their hosts have reported, and never by the state of the code under test. Seen state is checked by each host (M78).
+ */
+import type { Effect, Event, HostCommand } from '../../src/overlay/protocol/events.ts'
+import type { ObjectState } from '../../src/overlay/protocol/lifecycle.ts'
+import { findDowngrade, finishTarget } from '../../src/upgrade/server.ts'
+import type { Clusters } from '../fleet/clusters.ts'
+import type { Fleet } from '../fleet/fleet.ts'
+import type { Machine } from '../machine/machine.ts'
+import type { ObservedMachine } from '../machine/observer.ts'
+import type { Scenario } from '../scenario.ts'
+
+/** A member that has been the leader for this long had the time to find that out, ms. */
+const STABLE_MS = 5000
+
+/** What the checker knows of one object on one machine. */
+interface Member {
+  /** The process of the peer that was last told that the server is ready; 0 if it was told otherwise since. */
+  readyIn: number
+  /** Whether its last stop was one that needs no permit. */
+  wasStranded: boolean
+  /** The versions whose traces are in its data: those that it has committed, less those that a downgrade has undone. */
+  ran: number[]
+}
+
+/** What the checker knows of one object in one group. */
+interface History {
+  /** Versions that all members have run at the same time, and versions whose `finish` hook has started somewhere. */
+  readonly unmixed: Set<number>
+  readonly finished: Set<number>
+}
+
+const stateOf = ({ durable }: ObservedMachine, object: string): ObjectState | undefined =>
+  durable.get(`object/${object}`) as ObjectState | undefined
+
+/** Whether nothing in a scenario could make a leader go before another member. */
+function isUndisturbed({ faults, actions, servers, network, host, lateShare, powerCuts }: Scenario): boolean {
+  const isHarmless = (what: string): boolean => ['upgrade', 'roster', 'finish', 'retry', 'stop'].includes(what)
+  const rates = [...Object.values(servers?.hooks ?? {}), ...Object.values(host.failures), network.loss, lateShare]
+  return [...faults, ...actions].every(({ what }) => isHarmless(what)) && !rates.some(Boolean) && !powerCuts
+}
+
+export class ServerChecker {
+  readonly #fleet: Fleet
+  readonly #clusters: Clusters
+  readonly #isUndisturbed: boolean
+  readonly #members = new Map<string, Member>()
+  readonly #histories = new Map<string, History>()
+  /** Groups in which a machine was restored from a copy. Its operator has downgraded it then, whatever the rules say. */
+  readonly #restoredGroups = new Set<number>()
+
+  constructor(fleet: Fleet, clusters: Clusters) {
+    this.#fleet = fleet
+    this.#clusters = clusters
+    this.#isUndisturbed = isUndisturbed(fleet.scenario)
+  }
+
+  /** Notes what the peer knew when it decided to stop a server. */
+  onStep(machine: ObservedMachine, event: Event | undefined, effects: readonly Effect[]): void {
+    if (event?.type === 'readiness') this.#memberOf(machine, event.object).readyIn = event.ready ? machine.process : 0
+    if (event?.type === 'died') this.#memberOf(machine, event.object).readyIn = 0
+    if (event?.type !== 'done' || !['warm', 'leader', 'hand-over'].includes(event.command)) return
+    const puts = effects.flatMap((effect) => (effect.type === 'persist' ? effect.put : []))
+    const state = puts.findLast(([key]) => key === `object/${event.object}`)?.[1] as ObjectState | undefined
+    if (state?.current == null || (state.phase.name !== 'draining' && state.phase.name !== 'transforming')) return
+    const member = this.#memberOf(machine, event.object)
+    const isReplacing = this.#fleet.world.entryOf(state.phase.entry)?.manifest.replaces !== undefined
+    const isServer = this.#clusters.recipeOf(state.current.version) !== undefined
+    member.wasStranded = isServer && isReplacing && member.readyIn !== machine.process
+    member.readyIn = 0
+  }
+
+  /** Whether the object is down for a stop that needed a permit. A member that was not ready takes a replacing version without one. */
+  neededPermit(machine: ObservedMachine, object: string): boolean {
+    return !this.#memberOf(machine, object).wasStranded
+  }
+
+  isServer(version: number): boolean {
+    return this.#clusters.recipeOf(version) !== undefined
+  }
+
+  onRestored({ group }: ObservedMachine): void {
+    this.#restoredGroups.add(group)
+  }
+
+  onCommit(machine: ObservedMachine, object: string, { version, entry }: { version: number; entry: string }): void {
+    const member = this.#memberOf(machine, object)
+    const older = this.#downgradeOf(entry) ?? version
+    const forbidden = this.#forbidDowngrade(machine, object, older)
+    if (forbidden !== undefined && !this.#restoredGroups.has(machine.group))
+      this.#fleet.checkers.violation(
+        'M79',
+        machine,
+        `${object} is downgraded to version ${older}, although ${forbidden}`
+      )
+    member.ran = [...member.ran.filter((one) => one <= older), version]
+    if (this.#fellowsOf(machine).every((one) => this.#memberOf(one, object).ran.includes(version)))
+      this.#historyOf(machine, object).unmixed.add(version)
+  }
+
+  #downgradeOf(entry: string): number | undefined {
+    return findDowngrade(this.#fleet.world.entryOf(entry)!.manifest.classes[0]!)
+  }
+
+  #forbidDowngrade(machine: ObservedMachine, object: string, older: number): string | undefined {
+    const { unmixed, finished } = this.#historyOf(machine, object)
+    for (const version of this.#memberOf(machine, object).ran.filter((one) => one > older)) {
+      const undo = this.#clusters.recipeOf(version)?.undo
+      if (finished.has(version)) return `"finish" has run for version ${version}`
+      if (undo === 'never') return `version ${version} can never be undone`
+      if (undo === 'while-mixed' && unmixed.has(version)) return `all members have run version ${version}`
+    }
+    return undefined
+  }
+
+  /** The host receives a command. */
+  onCommand(node: number, command: HostCommand): void {
+    const machine = this.#fleet.machines[node]!
+    if (command.command === 'finish') this.#onFinish(machine, command.object, command.version)
+    // A hand-over moves the leadership, so the leader has stopped as far as the order is concerned.
+    if (this.#isUndisturbed && (command.command === 'hand-over' || command.command === 'drain'))
+      this.#checkOrder(machine, command.object)
+  }
+
+  #onFinish(machine: Machine, object: string, version: number): void {
+    const { world, checkers } = this.#fleet
+    this.#historyOf(machine, object).finished.add(version)
+    if (this.#restoredGroups.has(machine.group)) return
+    const statements = world.made.about('approve', finishTarget(stateOf(machine, object)!.current!.entry))
+    const hasAgreed = (one: Machine): boolean => {
+      const { ran } = this.#memberOf(one, object)
+      // A member without data has nothing to give up, provided that it will not install an older version.
+      if (ran.length === 0) return one.knownVersion >= version
+      if (ran[0]! > version) return true
+      return ran.includes(version) && statements.some(({ hash }) => one.durable.has(`statement/${hash}`))
+    }
+    const other = this.#fellowsOf(machine).find((one) => !this.#isDismissed(one) && !hasAgreed(one))
+    if (other !== undefined)
+      checkers.violation('M79', machine, `it finishes version ${version} of ${object}, which ${other.id} may not keep`)
+  }
+
+  /** Whether a statement has taken the machine out of its cluster. */
+  #isDismissed({ id, index, departed }: Machine): boolean {
+    const { world, scenario } = this.#fleet
+    const isLeaver = scenario.actions.some((action) => action.what === 'leave' && action.node === index)
+    return departed || isLeaver || world.made.about('exclude', id).length > 0
+  }
+
+  #checkOrder(machine: Machine, object: string): void {
+    const { world, checkers } = this.#fleet
+    const { phase } = stateOf(machine, object)!
+    if (!('entry' in phase) || (this.#clusters.leadsForMs(machine, object) ?? 0) < STABLE_MS) return
+    const { version, manifest } = world.entryOf(phase.entry)!
+    const isPlain = ['immediately', 'lock'].includes(manifest.classes[0]!.schedule.when.kind)
+    const isReplaced = world.entries.some((entry) => entry.manifest.replaces?.includes(phase.entry))
+    if (this.#clusters.recipeOf(version)?.leader !== true || !isPlain || isReplaced) return
+    if (!this.#clusters.isReady(machine, object) || this.#downgradeOf(phase.entry) !== undefined) return
+    const later = this.#fellowsOf(machine).find((one) => {
+      const { current, failures = [] } = stateOf(one, object) ?? {}
+      return one !== machine && current != null && current.version < version && failures.length === 0
+    })
+    if (later !== undefined)
+      checkers.violation('M80', machine, `${object} is the leader, and stops for version ${version} before ${later.id}`)
+  }
+
+  /** Why a server that runs the last version is not done with it; undefined if it is. */
+  whyNotDone(machine: Machine, object: string): string | undefined {
+    const { current, awaitsReady, finished } = stateOf(machine, object) ?? {}
+    if (current == null || !this.isServer(current.version)) return undefined
+    const reason = machine.objects[object]?.reason ?? ''
+    if (!this.#clusters.isReady(machine, object) || awaitsReady === true) return `${object} is not ready: ${reason}`
+    const isDue = this.#clusters.recipeOf(current.version)!.finish === true && this.#isFinishStated(current.entry)
+    return isDue && finished !== current.entry ? `${object} has not finished: ${reason}` : undefined
+  }
+
+  #isFinishStated(entry: string): boolean {
+    return this.#fleet.world.made.about('approve', finishTarget(entry)).length > 0
+  }
+
+  /** Whether a machine's cluster rightly waits for an operator, who does nothing more in this scenario. */
+  isHalted(machine: Machine): boolean {
+    const members = this.#fellowsOf(machine).filter(({ departed }) => !departed)
+    return members.some((one) => Object.keys(one.objects).some((object) => this.#needsOperator(one, object)))
+  }
+
+  #needsOperator(machine: Machine, object: string): boolean {
+    const { world } = this.#fleet
+    const { current, phase, failures = [] } = stateOf(machine, object) ?? {}
+    const isLive = (hash: string): boolean => !world.entries.some((one) => one.manifest.replaces?.includes(hash))
+    const isRetried = (hash: string, retries: number): boolean => world.made.about('retry', hash).length > retries
+    if (failures.some(({ entry, retries }) => isLive(entry) && !isRetried(entry, retries))) return true
+    if (current == null || phase === undefined) return false
+    const recipe = this.#clusters.recipeOf(current.version)
+    if (recipe?.fault !== undefined && isLive(current.entry)) return true
+    const kind = machine.objects[object]?.why?.kind
+    if (kind === 'unfinished') return !this.#isFinishStated(current.entry)
+    const older = kind === 'downgrade' && 'entry' in phase ? this.#downgradeOf(phase.entry) : undefined
+    return older !== undefined && this.#mayRefuse(machine, object, older)
+  }
+
+  /** A member may also refuse a downgrade if `finish` was ordered and no member is left on the older version. */
+  #mayRefuse(machine: Machine, object: string, older: number): boolean {
+    if (this.#restoredGroups.has(machine.group) || this.#forbidDowngrade(machine, object, older) !== undefined)
+      return true
+    const members = this.#fellowsOf(machine).filter((one) => !this.#isDismissed(one))
+    return this.#memberOf(machine, object).ran.some((version) => {
+      const { undo, finish } = this.#clusters.recipeOf(version) ?? {}
+      const isGivenUp = finish === true && this.#isFinishStated(this.#fleet.world.entries[version - 1]!.hash)
+      const isUnmixed = members.every((one) => this.#memberOf(one, object).ran.includes(version))
+      return version > older && isUnmixed && (undo === 'while-mixed' || isGivenUp)
+    })
+  }
+
+  /** All members of a machine's cluster, the machine included. */
+  #fellowsOf({ index }: ObservedMachine): Machine[] {
+    return this.#clusters.machinesOf(this.#fleet.machines[index]!)
+  }
+
+  #memberOf({ index }: ObservedMachine, object: string): Member {
+    const key = `${index} ${object}`
+    if (!this.#members.has(key)) this.#members.set(key, { readyIn: 0, wasStranded: false, ran: [] })
+    return this.#members.get(key)!
+  }
+
+  #historyOf({ group, id }: ObservedMachine, object: string): History {
+    const key = `${group < 0 ? id : group} ${object}`
+    if (!this.#histories.has(key)) this.#histories.set(key, { unmixed: new Set(), finished: new Set() })
+    return this.#histories.get(key)!
+  }
+}

@@ -1,0 +1,247 @@
+/**
+ * The servers of a simulated fleet (SPEC M8, M78). The servers of one object in one group form a cluster, which works like a Raft group: a
+ * member is ready when it has caught up and can reach a majority that has a leader. Peers learn of that only through probes and hooks, so
+ * what they know is always somewhat late. A fleet without servers has no instance of this class.
+ */
+import type { HostCommand } from '../../src/overlay/protocol/events.ts'
+import type { Generator } from '../../src/prng.ts'
+import type { Range, ServerOptions } from '../environment.ts'
+import { membersOf } from '../inventory.ts'
+import { EventKind } from '../kernel/event-queue.ts'
+import type { Machine } from '../machine/machine.ts'
+import type { Fault, ServerVersion } from '../scenario.ts'
+import type { Fleet } from './fleet.ts'
+
+/** How long a change of readiness stays unnoticed, ms. */
+const PROBE_MS: Range = [20, 1000]
+/** How long a cluster is without a leader after it has lost one, ms. */
+const ELECTION_MS: Range = [100, 3000]
+/** How long a server with the fault `exits` runs, ms. */
+const EXIT_MS: Range = [100, 8000]
+/** After this time the host reports it as a fault that a server is not ready, ms. */
+const OVERDUE_MS = 60_000
+/** The host kills a hook that hangs after this time, ms. */
+const HOOK_TIMEOUT_MS = 60_000
+
+export type HookCommand = Extract<HostCommand, { command: 'leader' | 'hand-over' | 'finish' }>
+
+export interface HookOutcome {
+  /** Empty if the hook has succeeded. */
+  reason: string
+  declined: boolean
+}
+
+/** One run of a server's process. */
+interface Member {
+  readonly machine: Machine
+  readonly version: number
+  /** Undefined for an ordinary program, which takes part in its cluster but is not probed. */
+  readonly recipe: ServerVersion | undefined
+  hasCaughtUp: boolean
+  /** What the host has last told the peer. */
+  isReportedReady: boolean
+  isProbed: boolean
+  /** Counts the reports, so that a timer can tell whether it is outdated. */
+  reports: number
+}
+
+interface Cluster {
+  readonly object: string
+  /** All machines that belong to it, whether their servers run or not. */
+  readonly machines: readonly Machine[]
+  readonly running: Map<Machine, Member>
+  leader: Member | undefined
+  leaderSince: number
+  isElecting: boolean
+}
+
+const SUCCESS: HookOutcome = { reason: '', declined: false }
+
+export class Clusters {
+  readonly #fleet: Fleet
+  readonly #random: Generator
+  readonly #clusters = new Map<string, Cluster>()
+  #options: ServerOptions
+  /** The cell of each machine during a partition. */
+  #cells: readonly number[] | undefined
+
+  constructor(fleet: Fleet, options: ServerOptions, random: Generator) {
+    this.#fleet = fleet
+    this.#options = options
+    this.#random = random
+  }
+
+  /** Undefined if that version is not a server. */
+  recipeOf(version: number): ServerVersion | undefined {
+    return this.#fleet.world.servers.get(version)
+  }
+
+  /** The machines of the cluster that a machine belongs to. A peer without a group is a cluster by itself. */
+  machinesOf(machine: Machine): Machine[] {
+    const { scenario, machines } = this.#fleet
+    return machine.group < 0 ? [machine] : membersOf(scenario, machine.group).map((node) => machines[node]!)
+  }
+
+  isReady(machine: Machine, object: string): boolean {
+    return this.#clusterOf(machine, object).running.get(machine)?.isReportedReady === true
+  }
+
+  /** For how long a member has been the leader, ms; undefined if it is not the leader. */
+  leadsForMs(machine: Machine, object: string): number | undefined {
+    const { leader, leaderSince } = this.#clusterOf(machine, object)
+    return leader?.machine === machine ? this.#fleet.kernel.now - leaderSince : undefined
+  }
+
+  onLaunched(node: number, object: string, version: number): void {
+    const machine = this.#fleet.machines[node]!
+    const cluster = this.#clusterOf(machine, object)
+    const recipe = this.recipeOf(version)
+    const member = { machine, version, recipe, hasCaughtUp: false, isReportedReady: false, isProbed: false, reports: 0 }
+    cluster.running.set(machine, member)
+    this.#whileRunning(cluster, member, this.#draw(this.#options.catchUpMs), () => {
+      member.hasCaughtUp = true
+      this.#update(cluster)
+    })
+    if (recipe?.fault === 'exits')
+      this.#whileRunning(cluster, member, this.#draw(EXIT_MS), () => machine.host.kill(object, true))
+    if (recipe !== undefined) this.#watchOverdue(cluster, member)
+    this.#update(cluster)
+  }
+
+  /** @param object undefined if all servers of the machine have stopped */
+  onStopped(machine: Machine, object: string | undefined): void {
+    for (const name of object === undefined ? machine.host.objects() : [object]) {
+      const cluster = this.#clusterOf(machine, name)
+      cluster.running.delete(machine)
+      this.#update(cluster)
+    }
+  }
+
+  /** Called after each fault of the scenario. */
+  onFault(fault: Fault): void {
+    if (fault.what === 'partition') this.#cells = fault.cells
+    if (fault.what === 'heal' || fault.what === 'stop') this.#cells = undefined
+    if (fault.what === 'stop') this.#options = { catchUpMs: this.#options.catchUpMs }
+    for (const cluster of this.#clusters.values()) this.#update(cluster)
+  }
+
+  /** A hook starts. Returns after how long the host kills it if it hangs, ms; otherwise undefined. */
+  beginHook(): number | undefined {
+    return this.#random.chance(this.#options.hooks?.hangs ?? 0) ? HOOK_TIMEOUT_MS : undefined
+  }
+
+  /** A hook that did not hang exits. */
+  endHook(node: number, { command, object }: HookCommand): HookOutcome {
+    const machine = this.#fleet.machines[node]!
+    const cluster = this.#clusterOf(machine, object)
+    const { fails = 0, notYet = 0 } = this.#options.hooks ?? {}
+    if (machine.host.servedVersion(object) === 0) return { reason: 'the server is not running', declined: false }
+    if (this.#random.chance(fails)) return { reason: 'the hook failed at random', declined: false }
+    const isLeader = cluster.leader?.machine === machine
+    if (command === 'leader') return isLeader ? SUCCESS : { reason: 'it is not the leader', declined: true }
+    if (this.#random.chance(notYet)) return { reason: 'not yet', declined: true }
+    if (command === 'hand-over' && isLeader) this.#moveLeader(cluster)
+    return SUCCESS
+  }
+
+  #clusterOf(machine: Machine, object: string): Cluster {
+    const key = `${machine.group < 0 ? machine.id : machine.group} ${object}`
+    const known = this.#clusters.get(key)
+    if (known !== undefined) return known
+    const machines = this.machinesOf(machine)
+    const cluster = { object, machines, running: new Map(), leader: undefined, leaderSince: 0, isElecting: false }
+    this.#clusters.set(key, cluster)
+    this.#planLeaderMove(cluster)
+    return cluster
+  }
+
+  /** The members that can reach a majority of their cluster. Machines that are gone for good have been removed from it. */
+  #findQuorum({ machines, running }: Cluster): Member[] {
+    const majority = Math.floor(machines.filter(({ departed }) => !departed).length / 2) + 1
+    const voters = [...running.values()].filter(({ recipe }) => (recipe?.fault ?? 'quorum') === 'quorum')
+    if (voters.filter(({ recipe }) => recipe?.fault === 'quorum').length >= majority) return []
+    const cells = Map.groupBy(voters, ({ machine }) => this.#cells?.[machine.index])
+    return [...cells.values()].find((cell) => cell.length >= majority) ?? []
+  }
+
+  #isReady(cluster: Cluster, member: Member): boolean {
+    return member.hasCaughtUp && cluster.leader !== undefined && this.#findQuorum(cluster).includes(member)
+  }
+
+  /** Starts an election if the leader is lost, and lets the hosts notice what has changed. */
+  #update(cluster: Cluster): void {
+    const quorum = this.#findQuorum(cluster)
+    if (cluster.leader !== undefined && !quorum.includes(cluster.leader)) cluster.leader = undefined
+    if (cluster.leader === undefined && quorum.length > 0 && !cluster.isElecting) {
+      cluster.isElecting = true
+      this.#after(this.#draw(ELECTION_MS), () => {
+        cluster.isElecting = false
+        this.#elect(cluster, this.#findQuorum(cluster))
+      })
+    }
+    for (const member of cluster.running.values()) {
+      if (member.recipe === undefined || member.isProbed) continue
+      if (member.isReportedReady === this.#isReady(cluster, member)) continue
+      member.isProbed = true
+      this.#whileRunning(cluster, member, this.#draw(PROBE_MS), () => this.#probe(cluster, member))
+    }
+  }
+
+  #elect(cluster: Cluster, candidates: readonly Member[]): void {
+    if (candidates.length === 0) return
+    cluster.leader = this.#random.pick(candidates)
+    cluster.leaderSince = this.#fleet.kernel.now
+    this.#update(cluster)
+  }
+
+  #moveLeader(cluster: Cluster): void {
+    const isSuccessor = (member: Member): boolean => member !== cluster.leader && member.hasCaughtUp
+    if (cluster.leader !== undefined) this.#elect(cluster, this.#findQuorum(cluster).filter(isSuccessor))
+  }
+
+  #planLeaderMove(cluster: Cluster): void {
+    const { leaderMovesMs } = this.#options
+    if (leaderMovesMs === undefined) return
+    this.#after(this.#draw([0, 2 * leaderMovesMs]), () => {
+      if (this.#options.leaderMovesMs !== undefined) this.#moveLeader(cluster)
+      this.#planLeaderMove(cluster)
+    })
+  }
+
+  #probe(cluster: Cluster, member: Member): void {
+    member.isProbed = false
+    const isReady = this.#isReady(cluster, member)
+    if (isReady === member.isReportedReady) return
+    member.isReportedReady = isReady
+    member.reports += 1
+    if (isReady) this.#fleet.checkers.onUp(member.machine, cluster.object)
+    else this.#watchOverdue(cluster, member)
+    this.#report(cluster, member, false)
+  }
+
+  #watchOverdue(cluster: Cluster, member: Member): void {
+    const { reports } = member
+    this.#whileRunning(cluster, member, OVERDUE_MS, () => {
+      if (member.reports === reports) this.#report(cluster, member, true)
+    })
+  }
+
+  #report({ object }: Cluster, { machine, version, isReportedReady: ready }: Member, overdue: boolean): void {
+    const reason = ready ? '' : 'it has no leader, or has not caught up'
+    machine.onEvent({ type: 'readiness', object, version, ready, overdue, reason })
+  }
+
+  #whileRunning({ running }: Cluster, member: Member, delayMs: number, act: () => void): void {
+    this.#after(delayMs, () => {
+      if (running.get(member.machine) === member) act()
+    })
+  }
+
+  #after(delayMs: number, act: () => void): void {
+    this.#fleet.kernel.after(delayMs, EventKind.cluster, 0, 0, act)
+  }
+
+  #draw([least, most]: Range): number {
+    return least + this.#random.fraction() * (most - least)
+  }
+}

@@ -1,0 +1,121 @@
+/**
+ * Random scenarios with servers (SPEC M11). Each is the ordinary scenario of its seed, with all of its faults and statements, whose classes
+ * are turned into servers. Seeds therefore keep their meaning for fleets without servers.
+ */
+import { Generator } from '../../src/prng.ts'
+import { calmHost, calmNetwork, type Range, type ServerOptions } from '../environment.ts'
+import type { Action, Scenario, ServerVersion } from '../scenario.ts'
+import { withActions } from '../swarm/parts.ts'
+import { drawScenario, type RandomScenario } from './scenario.ts'
+
+type Upgrade = Extract<Action, { what: 'upgrade' }>
+
+const isUpgrade = (action: Action): action is Upgrade => action.what === 'upgrade'
+
+/** @param peers size of the fleet, which has whole groups only. @default random */
+export function drawServerScenario(seed: number, peers?: number): RandomScenario {
+  const random = new Generator(seed, 61)
+  const { scenario: drawn, summary } = drawScenario(seed, peers)
+  const untilMs = drawn.faults.find(({ what }) => what === 'stop')!.atMs
+  const isCalm = random.chance(0.15)
+  const base = isCalm ? withoutFaults(drawn) : drawn
+  const actions = [...base.actions]
+  if (!actions.some((one) => isUpgrade(one) && one.replaces !== undefined) && random.chance(0.7))
+    addReplacement(random, actions, actions.findLastIndex(isUpgrade))
+  const repair = actions.findLast((one) => isUpgrade(one) && one.replaces !== undefined) as Upgrade | undefined
+  // An operator whose rollback is refused, or is bad itself, goes forward instead.
+  if (repair !== undefined && random.chance(0.4))
+    addReplacement(random, actions, random.pick([repair.replaces!, actions.indexOf(repair)]))
+  makeServers(random, actions)
+  addStatements(random, actions, untilMs)
+  const powerCuts = isCalm ? 0 : random.pick([0, 0, 0.01, 0.05])
+  return {
+    summary: `servers, ${isCalm ? `${base.peers} peers without faults` : summary}`,
+    scenario: {
+      ...base,
+      actions,
+      servers: drawOptions(random, isCalm),
+      calls: { ...base.calls, perSecond: 0 },
+      writesPerSecond: 1,
+      ...(powerCuts === 0 ? {} : { powerCuts })
+    }
+  }
+}
+
+/** The order of the members is checked only in such runs (M80). */
+function withoutFaults(scenario: Scenario): Scenario {
+  const isPlain = (one: Action): boolean =>
+    (isUpgrade(one) && one.rival !== true) || (one.what === 'roster' && one.members === undefined)
+  const actions = scenario.actions.map((one) =>
+    isUpgrade(one) ? { ...one, schedule: { ...one.schedule, when: { kind: 'immediately' as const } } } : one
+  )
+  return {
+    ...withActions({ ...scenario, actions }, actions.filter(isPlain)),
+    faults: scenario.faults.filter(({ what }) => what === 'stop'),
+    network: calmNetwork,
+    host: calmHost,
+    lateShare: 0
+  }
+}
+
+/** Appends an upgrade that replaces the one with this index, and all later ones. */
+function addReplacement(random: Generator, actions: Action[], replaces: number): void {
+  const upgrades = actions.filter(isUpgrade)
+  if (upgrades.length < 2) return
+  const atMs = Math.max(...upgrades.map((one) => one.atMs)) + random.between(1000, random.pick([10_000, 90_000]))
+  const schedule = { ...upgrades.at(-1)!.schedule, when: { kind: 'immediately' as const } }
+  actions.push({ atMs, what: 'upgrade', pieces: 1, future: false, past: false, schedule, replaces })
+}
+
+function makeServers(random: Generator, actions: Action[]): void {
+  const replaced = new Set(actions.flatMap((one) => (isUpgrade(one) ? (one.replaces ?? []) : [])))
+  const hooks = { leader: random.chance(0.8), beforeStop: random.chance(0.6) }
+  for (const [index, action] of actions.entries()) {
+    // Some clusters begin as ordinary programs.
+    if (!isUpgrade(action) || (index === 0 && random.chance(0.1))) continue
+    const server: ServerVersion = { ...hooks, finish: index > 0 && random.chance(0.4), migrates: random.chance(0.3) }
+    const undo = random.pick([undefined, undefined, 'while-mixed', 'while-mixed', 'never'] as const)
+    if (undo !== undefined) server.undo = undo
+    if (action.replaces !== undefined) server.downgrades = random.chance(0.6)
+    const { broken, rival, simulate: _, ...rest } = action
+    const isFaulty = replaced.has(index) && random.chance(0.5)
+    if (isFaulty) server.fault = random.pick(['unready', 'exits', 'quorum', 'quorum'] as const)
+    // A repair that waits for a canary would wait for ever in a cluster without a quorum.
+    const when = action.replaces === undefined ? action.schedule.when : { kind: 'immediately' as const }
+    actions[index] = {
+      ...rest,
+      ...(broken === undefined || isFaulty ? {} : { broken }),
+      ...(rival === true && random.chance(0.2) ? { rival } : {}),
+      schedule: { ...action.schedule, when },
+      future: false,
+      past: false,
+      server
+    }
+  }
+}
+
+/** The operator finishes each version at any time, and retries each after the faults, so that no random failure excuses a deadlock. */
+function addStatements(random: Generator, actions: Action[], untilMs: number): void {
+  for (const [upgrade, action] of [...actions.entries()]) {
+    if (!isUpgrade(action)) continue
+    if (action.server?.finish === true)
+      actions.push({ atMs: action.atMs + random.below(60_000), what: 'finish', upgrade })
+    if (action.atMs < untilMs + 120_000)
+      actions.push({ atMs: untilMs + 120_000, what: 'retry', upgrade, peer: null, discardFuture: false })
+  }
+}
+
+function drawOptions(random: Generator, isCalm: boolean): ServerOptions {
+  const catchUpMs = random.pick<Range>([
+    [10, 200],
+    [500, 5000],
+    [2000, 30_000]
+  ])
+  if (isCalm) return { catchUpMs }
+  const rate = (): number => random.pick([0, 0, 0.1, 0.4])
+  return {
+    catchUpMs,
+    hooks: { notYet: rate(), fails: rate() / 2, hangs: rate() / 4 },
+    ...(random.chance(0.6) ? { leaderMovesMs: random.pick([500, 5000, 30_000]) } : {})
+  }
+}

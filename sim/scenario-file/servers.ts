@@ -1,0 +1,38 @@
+/** The servers of a scenario file (SPEC M28). */
+import type { Scenario, ServerVersion } from '../scenario.ts'
+import type { Document, DocumentUpgrade } from './schema.ts'
+import { FieldError } from './yaml-parser.ts'
+
+/** @throws FieldError */
+export function serversOf({ servers, start }: Document): Pick<Scenario, 'servers'> {
+  if (servers === undefined) return {}
+  if (start === 'formed')
+    throw new FieldError(
+      ['start'],
+      'servers have to elect a leader first, so their fleet cannot start formed; write 1s'
+    )
+  const { catchUp: catchUpMs, leaderMoves: leaderMovesMs, notYet } = servers
+  return { servers: { catchUpMs, hooks: { notYet }, ...(leaderMovesMs === undefined ? {} : { leaderMovesMs }) } }
+}
+
+/** The fields that make an upgrade a server. A server has no adapters. @throws FieldError */
+export function serverOf(
+  { servers }: Document,
+  { server, transform, replaces, file }: DocumentUpgrade,
+  path: (string | number)[]
+): { server: ServerVersion; future: false; past: false } | undefined {
+  if (servers === undefined) {
+    if (server === undefined) return undefined
+    throw new FieldError([...path, 'server'], 'the scenario has no servers; add "servers: {}" at its top level')
+  }
+  if (file !== undefined)
+    throw new FieldError(
+      [...path, 'file'],
+      'a packed upgrade cannot be simulated as a server; describe it under "server"'
+    )
+  const { undo, fault, finish = false, downgrades = false } = server ?? {}
+  if (downgrades && replaces === undefined)
+    throw new FieldError([...path, 'server', 'downgrades'], 'name the version that it undoes in "replaces"')
+  const recipe = { leader: true, beforeStop: true, finish, downgrades, migrates: transform !== undefined }
+  return { server: { ...recipe, ...(undo && { undo }), ...(fault && { fault }) }, future: false, past: false }
+}

@@ -1,0 +1,26 @@
+/** Random scenarios with servers, among them those in which a defect was once found, and the planted defects of servers. */
+import assert from 'node:assert/strict'
+import { coreMutants, findBySwarm } from '../../scripts/src/mutation/core.ts'
+import { run } from '../../sim/fleet/simulator.ts'
+import { drawServerScenario } from '../../sim/random/servers.ts'
+
+describe('sim: clusters of servers, many seeds', function () {
+  this.timeout(300_000)
+
+  // 15: a rollback reached back over a version that could never be undone.
+  const named = [[15, 5]] as const
+  const small = Array.from({ length: 24 }, (_, index) => [index + 1, 3] as const)
+  for (const [seed, peers] of [...named, ...small])
+    it(`M15, M18, M78, M79, M80: scripts/swarm --servers --seed ${seed} --seeds 1 --peers ${peers}`, () => {
+      assert.deepEqual(run(drawServerScenario(seed, peers).scenario).violations, [])
+    })
+
+  for (const [what, rule] of [
+    ['a server counts as ready once it runs', 'M15'],
+    ['the cleanup deletes the data that a server keeps in place', 'M78']
+  ])
+    it(`M48: the swarm finds that ${what}`, async () => {
+      const mutant = coreMutants.find((one) => one.what === what)!
+      assert.equal((await findBySwarm(mutant, 1, 10))?.rule, rule)
+    })
+})

@@ -1,0 +1,45 @@
+/** Clusters of servers in the simulator, by the shipped scenario. */
+import assert from 'node:assert/strict'
+import { run, Simulator } from '../../sim/fleet/simulator.ts'
+import { compile } from '../../sim/scenario-file/compile.ts'
+import { loadScenario } from '../../sim/scenario-file/files.ts'
+import type { ObjectState } from '../../src/overlay/protocol/lifecycle.ts'
+
+const MINUTE_MS = 60_000
+
+async function cluster(fields: Record<string, unknown> = {}) {
+  const overrides = Object.entries({ peers: 3, writes: 0.2, strict: false, ...fields }).map(([path, value]) => ({ option: path, path, value }))
+  const { document, enclosed } = await loadScenario('cluster', overrides)
+  return compile(document, enclosed, 1)
+}
+
+describe('sim: clusters of servers', () => {
+  it('X5, X9: a version that costs the quorum is undone, the next one is finished, and the data stays in place', async () => {
+    const simulator = new Simulator(await cluster(), {})
+    const shown = () =>
+      simulator.machines.map(({ objects }) => [objects['Thingv1']!.version, objects['Thingv1']!.serving])
+    simulator.advance(6 * MINUTE_MS - 1)
+    assert.deepEqual(shown().toSorted(), [
+      [1, false],
+      [2, false],
+      [2, false]
+    ])
+    const { violations, converged, halted, groupDownMax } = simulator.run()
+    assert.deepEqual([violations, converged, halted, groupDownMax], [[], true, undefined, 1])
+    for (const { durable } of simulator.machines) {
+      const { current, finished } = durable.get('object/Thingv1') as ObjectState
+      assert.deepEqual([current!.version, current!.attempt, finished], [4, 1, current!.entry])
+    }
+  })
+
+  it('X8: a rollback that the author has ruled out halts the cluster, and the result says why', async () => {
+    const upgrades = [{ server: { undo: 'never' } }, { at: '5m', replaces: 2, server: { downgrades: true } }]
+    const { violations, halted } = run(await cluster({ upgrades, operator: [] }))
+    assert.deepEqual([violations, halted?.peers], [[], 3])
+  })
+
+  it('M28: fields of servers that cannot work are refused', async () => {
+    await assert.rejects(cluster({ start: 'formed' }))
+    await assert.rejects(cluster({ upgrades: [{ server: { downgrades: true } }], operator: [] }))
+  })
+})
