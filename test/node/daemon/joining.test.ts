@@ -90,7 +90,7 @@ describe('how a peer joins its fleet (SPEC J10, J11, W7)', function () {
     assert.equal(problem!.fix, `write ${port}/p2p/${renewed.id}`)
   })
 
-  it('J11: with a time to join in, a peer that does not is ended, and says why @long', async () => {
+  it('J11: with a time to join in, a peer that does not is ended, and says why', async () => {
     const bootstrap = [`/ip4/127.0.0.1/tcp/9/p2p/${await idOf('nobody')}`]
     const data = join(fleet.directory, 'impatient')
     await assert.rejects(createPeer({ data, root: fleet.keys.rootBytes, bootstrap, joinTimeoutMs: 1_000 }), {

@@ -36,7 +36,7 @@ describe('what a start loads', () => {
     return loaded
   }
 
-  it('D33: the daemon and a command that asks it load libraries from a few files @long', async () => {
+  it('D33: the daemon and a command that asks it load libraries from a few files', async () => {
     const daemon = await fleet.spawn('p0', 'g0', [], { environment: counting('daemon') })
     const root = join(fleet.directory, 'root.json')
     const env = { ...process.env, ...counting('status') }
