@@ -6,6 +6,7 @@ import { join } from 'node:path'
 import { didYouMean } from '../../src/did-you-mean.ts'
 import { Refusal } from '../../src/errors.ts'
 import { releaseOf } from '../../src/upgrade/same-release.ts'
+import { findDowngrade, findServer } from '../../src/upgrade/server.ts'
 import { type ClassInForce, classesInForce } from '../authoring/pack/former-code.ts'
 import {
   type ClientPlan,
@@ -60,7 +61,18 @@ async function writeClients(files: readonly UpgradeFile[], options: ClientOption
   const texts = new Map<string, string>()
   const notes: string[] = []
   const plans: ClientPlan[] = []
-  for (const name of chosen(options.class, [...classes.keys()])) {
+  const names = chosen(options.class, [...classes.keys()])
+  const servers = names.filter((name) => findServer(classes.get(name)!.upgrade) !== undefined)
+  if (servers.length === names.length || (options.class !== undefined && servers.length > 0))
+    throw new Refusal(
+      'Usage',
+      `${servers[0]} is a server, which is not called through a peer, so it has no client here`,
+      {
+        fix: 'connect to it directly, with the client of its vendor'
+      }
+    )
+  for (const name of servers) notes.push(`${name} is left out, because clients connect to a server directly`)
+  for (const name of names.filter((one) => !servers.includes(one))) {
     const { plan, lack } = await planOf(classes.get(name)!, files, work)
     plans.push(plan)
     if (plan.types === undefined) notes.push(`${name}: ${lack}`)
@@ -108,7 +120,7 @@ async function planOf(
 ): Promise<{ plan: ClientPlan; lack: string }> {
   const { version, replaces } = entry.content
   // A rollback has the code of an earlier version, whose bundle has the types.
-  const packed = (replaces === undefined ? undefined : releaseOf(upgrade.object)) ?? version
+  const packed = (replaces === undefined ? undefined : (findDowngrade(upgrade) ?? releaseOf(upgrade.object))) ?? version
   const file = files.find(({ envelope }) =>
     packed === version ? envelope.hash === entry.hash : envelope.content.version === packed
   )

@@ -27,7 +27,7 @@ export interface ServiceOptions {
 }
 
 const HEADING = 'A service that runs already:'
-const NOTHING = 'nothing'
+export const NOTHING = 'nothing'
 const MAX_PORT = 65_535
 
 export function withServiceOptions(command: Command): Command {
@@ -170,11 +170,13 @@ export async function readService(options: ServiceOptions, terminal: Terminal): 
     published: new Set(options.env?.map((one) => one.replace(/=.*/s, ''))),
     included: new Set(options.include?.map((path) => relative(directory, resolve(directory, path))))
   }
-  return { service: checked(service), notes: facts.notes }
+  const { DIRECT_CLIENTS } = await import('../authoring/pack/server-checks.ts')
+  const advice = needsNetwork ? [`${name} may use the network; ${DIRECT_CLIENTS} ("upstart init --server")`] : []
+  return { service: checkService(service), notes: [...facts.notes, ...advice] }
 }
 
 /** `--env NAME=VALUE` sets a variable that the service does not have yet. */
-const givenValues = ({ env = [] }: ServiceOptions): Record<string, string> =>
+export const givenValues = ({ env = [] }: ServiceOptions): Record<string, string> =>
   Object.fromEntries(
     env
       .filter((one) => one.includes('='))
@@ -188,7 +190,7 @@ async function dotenvOf(directory: string, { include = [] }: ServiceOptions): Pr
   return parseEnv(await readFile(file, 'utf8')) as Record<string, string>
 }
 
-function checked(service: RunningService): RunningService {
+export function checkService(service: RunningService): RunningService {
   const { name, command, port, writes } = service
   if (!nameSchema.safeParse(name).success || !/^[A-Z]/.test(name))
     throw new Refusal('Usage', `--class ${name}: write a name like ShoppingCart, of letters and digits`)

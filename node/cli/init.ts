@@ -9,6 +9,7 @@ import { nameSchema } from '../../src/names.ts'
 import type { Envelope } from '../../src/trust/signed-metadata.ts'
 import type { ClassUpgrade, Manifest } from '../../src/upgrade/manifest.ts'
 import { releaseOf } from '../../src/upgrade/same-release.ts'
+import { findDowngrade, findServer } from '../../src/upgrade/server.ts'
 import type { ServiceData } from '../authoring/pack/running-service.ts'
 import type { Running, RunningProgram, Sources } from '../authoring/pack/scaffold.ts'
 import type { HostVariables } from '../authoring/pack/service-variables.ts'
@@ -17,6 +18,7 @@ import { unwritable } from '../os/system-errors.ts'
 import { type Answer, type Terminal, withAction } from './command-output.ts'
 import type { Connect } from './connection.ts'
 import { type History, historyOfFiles, historyOfFleet, type Replacement } from './init-history.ts'
+import type { DescribedServer } from './init-server.ts'
 import { isOfService, readService, type ServiceOptions, withServiceOptions } from './init-service.ts'
 import { collect, outOption, peerOption, rootOption, wholeNumber, withFleet, withSigning } from './options.ts'
 import type { RunningClass } from './previous-sources.ts'
@@ -30,6 +32,7 @@ interface InitOptions extends ServiceOptions {
   repack?: boolean
   client?: string
   replicated?: boolean
+  server?: boolean
   root?: string
   peer?: string[]
 }
@@ -106,11 +109,14 @@ function broughtBack(
   { replaces }: Manifest,
   files: readonly LocatedUpgrade[]
 ): Omit<RunningClass, 'steps'> | undefined {
-  const release = replaces === undefined ? undefined : releaseOf(upgrade.object)
+  const release = replaces === undefined ? undefined : (findDowngrade(upgrade) ?? releaseOf(upgrade.object))
   const file = files.find(({ envelope }) => envelope.content.version === release)
   const found = file?.envelope.content.classes.find(({ to }) => to === upgrade.to)
   if (file === undefined || found === undefined) return undefined
-  return { upgrade: { ...upgrade, object: found.object }, version: release!, path: file.path }
+  // That version may be the rollback of a server itself.
+  const original = findDowngrade(found) === undefined ? undefined : broughtBack(found, file.envelope.content, files)
+  const { object } = original?.upgrade ?? found
+  return { version: release!, path: file.path, ...original, upgrade: { ...upgrade, object } }
 }
 
 async function stepsFrom(files: readonly LocatedUpgrade[], replaced: readonly LocatedUpgrade[]) {
@@ -168,10 +174,13 @@ async function writeNext(service: string, history: History, options: InitOptions
   const wanted = chooseClasses(options, classes, replaced, history.replacement)
   const version = files.at(-1)!.envelope.content.version + 1
   const replaces = replaced.map(({ envelope }) => envelope.content.version)
+  const chosen = wanted.map((name) => classes.get(name)!)
+  if (chosen.some(({ upgrade }) => findServer(upgrade) !== undefined))
+    return await writeNextServers(service, history, { version, replaces }, chosen)
   const shipped: Sources = {}
   const running: Running[] = []
   const programs: RunningProgram[] = []
-  for (const one of wanted.map((name) => classes.get(name)!)) {
+  for (const one of chosen) {
     if (isProgram(one)) programs.push(await programOf(one, service, shipped))
     else running.push(await runningOf(one, service, shipped))
   }
@@ -204,6 +213,32 @@ async function writeNext(service: string, history: History, options: InitOptions
       `version ${since(unlinked)} of ${unlinked} was packed by an earlier release, so callers of version ${version} wait until a peer has upgraded; to serve them before, first release a version that only packs it again: add --repack`
     )
   return answerOf({ directory, version, classes: wanted, files: written, next: commands, replaces, notes })
+}
+
+async function writeNextServers(
+  service: string,
+  history: History,
+  { version, replaces }: Pick<NextClasses, 'version' | 'replaces'>,
+  servers: readonly RunningClass[]
+): Promise<Answer> {
+  const { beginNextServers } = await import('./init-next-server.ts')
+  const begun = await beginNextServers(service, version, servers, replaces)
+  const directory = join(service, `v${version}`)
+  const files = [...(await writeSources(directory, begun.sources)), ...(await begun.copyFiles(directory))]
+  await ensurePackage(service)
+  const parents = history.paths.map((path) => ` --parent ${relative('.', path)}`).join('')
+  const next = [`upstart pack ${directory}${parents} --sign KEYFILE -o v${version}.upgrade`]
+  const replacing = replaces.length === 0 ? [] : [replacementNote(version, replaces, history.replacement)]
+  const notes = [...history.notes, ...replacing, ...begun.notes]
+  return answerOf({
+    directory,
+    version,
+    classes: servers.map(({ upgrade }) => upgrade.to),
+    files,
+    next,
+    replaces,
+    notes
+  })
 }
 
 interface NextClasses {
@@ -250,6 +285,15 @@ async function writeUndo(service: string, history: History): Promise<Answer> {
       'the rollback replaces a version, so all versions are needed: give their upgrade files as --parent, from version 1, or use --running'
     )
   const before = await classesAfter(files.slice(0, -1), [])
+  const server = classes.find((one) => findServer(one) ?? findServer(before.get(one.from ?? '')?.upgrade))
+  if (server !== undefined)
+    throw new Refusal(
+      'Usage',
+      `${server.to} is or was a server, and only "upstart pack" makes the rollback of a server`,
+      {
+        fix: `run "upstart undo"; if version ${version} has no rollback, write the next version with "upstart init --running"`
+      }
+    )
   const found = await undoSources({ service, version, path, classes, before })
   const directory = join(service, `v${version + 1}`)
   const written = await writeSources(directory, found.sources)
@@ -376,16 +420,39 @@ function firstCommands(directory: string, { root }: InitOptions): string[] {
 
 /** Version 1 of a service that runs already. */
 async function writeRunning(upgrades: string, options: InitOptions, terminal: Terminal): Promise<Answer> {
-  const { service, notes: known } = await readService(options, terminal)
-  const [{ hostCommands, serviceSources }, { copyService }, { variablesOf }, { dataOf }] = await Promise.all([
-    import('../authoring/pack/service-scaffold.ts'),
+  const { service, notes } = await readService(options, terminal)
+  const { hostCommands, serviceSources } = await import('../authoring/pack/service-scaffold.ts')
+  const sources = await serviceSources(service)
+  return await writeService(upgrades, options, {
+    service,
+    sources,
+    notes,
+    hasFiles: true,
+    commands: hostCommands(service)
+  })
+}
+
+/** Version 1 of a server, whether it runs already or not. */
+async function writeServer(upgrades: string, options: InitOptions, terminal: Terminal): Promise<Answer> {
+  const { describeServer } = await import('./init-server.ts')
+  const { READY_HOOK } = await import('../authoring/pack/server-scaffold.ts')
+  const directory = join(upgrades, 'v1')
+  const answer = await writeService(upgrades, options, await describeServer(options, directory, terminal))
+  await chmod(join(directory, READY_HOOK), 0o755)
+  return answer
+}
+
+async function writeService(upgrades: string, options: InitOptions, described: DescribedServer): Promise<Answer> {
+  const { service, sources, notes: known, hasFiles, commands } = described
+  const [{ copyService }, { variablesOf }, { dataOf }] = await Promise.all([
     import('../authoring/pack/service-copy.ts'),
     import('../authoring/pack/service-variables.ts'),
     import('../authoring/pack/running-service.ts')
   ])
   const directory = join(upgrades, 'v1')
-  const files = await writeSources(directory, await serviceSources(service))
-  const notes = await copyService(service, directory, upgrades).catch(async (error: unknown) => {
+  const files = await writeSources(directory, sources)
+  const copying = hasFiles ? copyService(service, directory, upgrades) : Promise.resolve<string[]>([])
+  const notes = await copying.catch(async (error: unknown) => {
     // Half of the files would be taken for all of them.
     await rm(directory, { recursive: true, force: true })
     throw error
@@ -397,13 +464,13 @@ async function writeRunning(upgrades: string, options: InitOptions, terminal: Te
     notes.push(
       `${host.names.join(', ')}: each host has the values in ${host.file}, which the user of the peer must be able to read; those that all may know go into the bundle with --env NAME`
     )
-  const { peer, adopt } = hostCommands(service)
+  const { peer, adopt } = commands
   const [inject, ...before] = firstCommands(directory, options).reverse()
   return answerOf({
     directory,
     version: 1,
     classes: [service.name],
-    files: [...files, 'service'],
+    files: hasFiles ? [...files, 'service'] : files,
     next: [...before.reverse(), ...prepared, peer, inject!, ...adopt],
     replaces: [],
     notes: [...known, ...notes],
@@ -423,7 +490,12 @@ async function writeVariables(upgrades: string, { file, text }: HostVariables): 
 
 /** @throws Refusal if options ask for different things, of which all but one would be ignored */
 function checkOneTask(options: InitOptions): void {
-  const tasks = (['client', 'again', 'undo', 'repack'] as const).filter((name) => options[name] !== undefined)
+  const tasks = (['server', 'client', 'again', 'undo', 'repack'] as const).filter((name) => options[name] !== undefined)
+  const other = (['parent', 'running', 'replicated', 'one'] as const).find((name) => options[name] !== undefined)
+  if (options.server === true && other !== undefined)
+    throw new Refusal('Usage', `--server writes version 1 of a server on every peer, so it cannot have --${other}`, {
+      fix: 'give one of them'
+    })
   if (tasks.length > 1)
     throw new Refusal('Usage', `--${tasks[0]} and --${tasks[1]} exclude each other`, { fix: 'give one of them' })
   if (options.class !== undefined && options.again !== undefined)
@@ -456,6 +528,7 @@ export function initCommands(program: Command, terminal: Terminal, connect: Conn
           collect
         )
         .option('--replicated', 'its classes keep their state on a majority of their group')
+        .option('--server', 'write version 1 of a server, to which clients connect directly; also with --unit or --pid')
         .option('--parent <file>', 'write the version after the one in this upgrade file (repeatable)', collect)
         .option('--running', 'write the version after the newest one of the fleet, whose upgrade files it fetches')
         .option('--undo', 'with --parent or --running: roll back to the code before the newest version')
@@ -493,6 +566,7 @@ export function initCommands(program: Command, terminal: Terminal, connect: Conn
           'Usage',
           '--undo needs the versions so far: give --running, or their upgrade files with --parent'
         )
+      if (options.server === true) return await writeServer(service, options, terminal)
       if (isOfService(options)) return await writeRunning(service, options, terminal)
       if (options.parent === undefined) return await writeFirst(service, options, terminal)
       return await write(service, await historyOfFiles(connect, options.parent, options), options)

@@ -126,13 +126,13 @@ async function replacedBefore(
 }
 
 /** @param isRollback it is what this command made: a repeated command means the same version */
-function noWayBack({ version, replaces }: LoggedUpgrade, isRollback: boolean): Refusal {
+function noWayBack({ version, replaces, servers = [] }: LoggedUpgrade, isRollback: boolean): Refusal {
   if (isRollback)
     return new Refusal('Usage', `version ${version} is itself a rollback and has none of its own`, {
       fix: `see its progress with "upstart wait ${version}"; to bring version ${version - 1} again, corrected: upstart init --again ${version - 1}`
     })
   const text = `version ${version} was packed without a rollback`
-  if (replaces.length > 0)
+  if (replaces.length > 0 || servers.length > 0)
     return new Refusal('Usage', text, {
       fix: `stop version ${version} with "upstart abort ${version}", and write a version that replaces it, with the code that you want back: upstart init --running`
     })

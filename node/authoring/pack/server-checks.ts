@@ -12,7 +12,7 @@ export const DIRECT_CLIENTS =
   'if clients or other nodes connect to it directly, make it a server (docs/clusters.md); otherwise an upgrade that fails is rolled back without the writes that they made meanwhile'
 
 export const LOCALHOST_WARNING =
-  'through "ports" the server sees every client as 127.0.0.1, which defeats rules that trust localhost (such as "trust" in pg_hba.conf, or the protected mode of Redis); peers listen on loopback only, unless their operator names another address'
+  'the server then sees every client as 127.0.0.1, which defeats rules that trust localhost (such as "trust" in pg_hba.conf, or the protected mode of Redis); peers listen on loopback only, unless their operator names another address'
 
 /** Tells the author of an ordinary program with access to the network what a server is for. */
 export function adviseServer({ to, object, needs }: ClassUpgrade): string[] {
@@ -39,7 +39,7 @@ export function checkServerUpgrade(
     throw new Refusal('Malformed', `class ${to}: the previous version is a server, and a server has no adapters`, {
       fix: 'remove "future" and "past"'
     })
-  const notes = server?.ports === undefined ? adviseServer(upgrade) : [`${to}: ${LOCALHOST_WARNING}`]
+  const notes = server?.ports === undefined ? adviseServer(upgrade) : [`${to} has "ports", and ${LOCALHOST_WARNING}`]
   if (former === null) return notes
   if (before === undefined)
     notes.push(
@@ -86,4 +86,17 @@ export function checkCommands(directory: string, recipe: ServerProgram, packed: 
       )
     if ((status!.mode & 0o100) === 0) refuse(`${path} is not executable`, `run: chmod +x ${path}`)
   }
+}
+
+/** `dev` stands between a class and its callers, and restarts it at will. Neither is of use for a server. */
+export function refuseServersInDev(classes: readonly ClassDefinition[]): void {
+  const server = classes.find((one) => findServer(one) !== undefined)
+  if (server === undefined) return
+  throw new Refusal(
+    'Usage',
+    `${server.to} is a server, and "upstart dev" runs only classes that are called through a peer`,
+    {
+      fix: 'run its command by hand in a copy of its directory, and try its migration and its check with "upstart rehearse"'
+    }
+  )
 }

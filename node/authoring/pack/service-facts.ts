@@ -8,13 +8,21 @@ import { Refusal } from '../../../src/errors.ts'
 import { isInside } from './file-trees.ts'
 import { interpreterNote } from './interpreter.ts'
 import { commandOf, quoted } from './service-command.ts'
+import type { UnitStop } from './stop-settings.ts'
 
 export interface ServiceFacts {
   /** Absolute path. */
   directory?: string
   /** As in a shell. */
   command?: string
+  /** The process has overwritten its command line with a title, as Redis and nginx do, so `command` is not what started it. */
+  isRetitled?: boolean
+  /** The directory in which its process runs. */
+  runsIn?: string
+  /** The lowest of `ports`. */
   port?: number
+  ports?: readonly number[]
+  stop?: UnitStop
   /** Variables that the command needs. */
   environment: Readonly<Record<string, string>>
   /** The file that has them all, where hosts have one already. */
@@ -62,27 +70,30 @@ export async function factsOfProcess(pid: number, code?: string): Promise<Servic
       fix: 'name the process of the service when that runs'
     })
   const directory = code ?? (place === '/' ? undefined : place)
-  const port = await portOf(of)
+  const ports = await listPorts(of)
+  const [port] = ports
   const begun = (await stat(of)).mtimeMs
   const open = await writtenFiles(of)
   const changed = directory === undefined ? [] : await changedSince(directory, begun)
   const packages = join(directory ?? place, 'node_modules')
-  const words = line.split('\0').slice(0, -1)
+  const words = line.replace(/\0$/, '').split('\0')
   const { text: command, secrets } = commandOf(words, false)
   const program = await readlink(join(of, 'exe')).catch(unlessHidden(null))
   const note = program === null ? undefined : await interpreterNote(pid, program, words[0] ?? '', directory)
   return {
     ...(directory === undefined ? {} : { directory }),
     command,
-    ...(port === undefined ? {} : { port }),
+    isRetitled: (words[0] ?? '').includes(' ') && words.slice(1).every((word) => word === ''),
+    ...(place === '/' ? {} : { runsIn: place }),
+    ...(port === undefined ? {} : { port, ports }),
     environment: { ...(await ownVariables(of, pid, port, directory)), ...secrets },
     writes: [...new Set([...open, ...changed])].filter((path) => !path.startsWith(packages)),
     notes: note === undefined ? [] : [note]
   }
 }
 
-/** The lowest port on which the process listens. */
-async function portOf(of: string): Promise<number | undefined> {
+/** The ports on which the process listens, ascending. */
+async function listPorts(of: string): Promise<number[]> {
   const sockets = new Set<string>()
   for (const name of await readdir(join(of, 'fd'))) {
     const target = await readlink(join(of, 'fd', name)).catch(unlessHidden(''))
@@ -95,7 +106,7 @@ async function portOf(of: string): Promise<number | undefined> {
       const [, local = '', , state, , , , , , inode = ''] = line.trim().split(/\s+/)
       if (state === LISTENING && sockets.has(inode)) ports.push(Number.parseInt(local.split(':')[1]!, 16))
     }
-  return ports.sort((a, b) => a - b)[0]
+  return [...new Set(ports)].sort((a, b) => a - b)
 }
 
 async function writtenFiles(of: string): Promise<string[]> {

@@ -12,7 +12,8 @@ import { factsOfProcess, NO_FACTS, namesInCode, type ServiceFacts } from './serv
 
 const PROPERTIES = [
   ...(['Id', 'FragmentPath', 'WorkingDirectory', 'ExecStart', 'ExecStartPre', 'Environment'] as const),
-  ...(['EnvironmentFiles', 'StateDirectory', 'User', 'MainPID', 'RootDirectory', 'RootImage'] as const)
+  ...(['EnvironmentFiles', 'StateDirectory', 'User', 'MainPID', 'RootDirectory', 'RootImage'] as const),
+  ...(['KillSignal', 'TimeoutStopUSec', 'Type', 'ExecStop'] as const)
 ] as const
 type Shown = Partial<Record<(typeof PROPERTIES)[number], string>>
 
@@ -65,11 +66,18 @@ async function factsInForce(shown: Shown): Promise<ServiceFacts> {
   ]
   // Its port, and what it writes.
   const running = Number(MainPID) > 0 ? await factsOfProcess(Number(MainPID), facts.directory) : NO_FACTS
-  const { port } = running
+  const { port, ports = [], runsIn } = running
   return {
     ...facts,
     unit: Id,
-    ...(port === undefined ? {} : { port }),
+    ...(port === undefined ? {} : { port, ports }),
+    ...(runsIn === undefined ? {} : { runsIn }),
+    stop: {
+      signal: shown.KillSignal,
+      timeout: shown.TimeoutStopUSec,
+      type: shown.Type,
+      hasCommand: Boolean(shown.ExecStop)
+    },
     writes: [...facts.writes, ...running.writes],
     notes: [...notes, ...running.notes]
   }
@@ -97,6 +105,12 @@ async function factsOfFile(unit: string, text: string): Promise<ServiceFacts> {
   })
   return {
     ...facts,
+    stop: {
+      signal: all('KillSignal').at(-1),
+      timeout: all('TimeoutStopSec').at(-1) ?? all('TimeoutSec').at(-1),
+      type: all('Type').at(-1),
+      hasCommand: all('ExecStop').length > 0
+    },
     notes: [...facts.notes, 'systemd does not run this unit here, so its file is taken as it is written']
   }
 }

@@ -1,0 +1,124 @@
+/** The sources that `upstart init` writes for servers (SPEC X14): version 1, and the version after one that exists. */
+import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
+import { HOOKS, type ServerCommand, type ServerProgram, type ServerRecipe } from '../../../src/upgrade/server.ts'
+import { literal, type Running, type Sources, type Step, scheduleField } from './scaffold.ts'
+import { FILES } from './service-copy.ts'
+
+export const READY_HOOK = `${FILES}/ready.sh`
+
+export interface FirstServer {
+  name: string
+  command: ServerCommand
+  environment: ServerRecipe['environment']
+  /** Files in the directory that are packed although they may hold secrets. */
+  files: readonly string[]
+  stop: ServerRecipe['stop']
+  /** The ports on which it listens. There is at least one. */
+  ports: readonly number[]
+  /** Files of the host that it reads. */
+  needs: readonly string[]
+}
+
+/** The fields that have a value, one on each line. */
+const writeFields = (fields: object, indent: string): string =>
+  Object.entries(fields)
+    .filter(([, value]) => value !== undefined)
+    .map(([name, value]) => `${indent}${name}: ${literal(value)},\n`)
+    .join('')
+
+const [OF_CLASS, OF_RECIPE] = [' '.repeat(6), ' '.repeat(8)]
+const unlessEmpty = <Item>(list: readonly Item[] | undefined) => (list?.length ? list : undefined)
+const writeNeeds = (files: readonly string[] | undefined): string =>
+  writeFields({ needs: unlessEmpty(files) && { files } }, OF_CLASS)
+
+export function writeFirstServer({ name, command, environment, files, stop, ports, needs }: FirstServer): Sources {
+  const port = ports[0]!
+  const inner = port < 55_536 ? port + 10_000 : port - 10_000
+  const recipe = writeFields({ command, environment, files: unlessEmpty(files), stop }, OF_RECIPE)
+  const upgrade = `import { defineUpgrade } from 'upstart-peer'
+
+export default defineUpgrade({
+  version: 1,
+  description: '${name}, as a server',
+  classes: {
+    ${name}: {
+      server: {
+        // These files are installed in the state directory. The server runs there, and has to keep its data there.
+        directory: './${FILES}',
+${recipe}        // Review this hook. The next member stops as soon as it succeeds.
+        ready: ['./ready.sh'],
+        // To let the peer hold connections during a restart, move the server to port ${inner} and enable this line.
+        // The server then sees every client as 127.0.0.1, so first remove all rules that trust localhost.
+        // ports: { ${port}: ${inner} },
+        // docs/clusters.md describes the other hooks: check, alive, leader, beforeStop and finish.
+      },
+${writeNeeds(needs)}    }
+  }
+})
+`
+  const ready = `#!/bin/bash
+# Exit with 0 only when this member has caught up with its cluster.
+# This draft only tests whether a port accepts connections, which a server usually does long before it has caught up.
+# Replace it with the health check of your system, such as "etcdctl endpoint health".
+exec 3<>/dev/tcp/127.0.0.1/${port}
+`
+  return { 'upgrade.ts': upgrade, [READY_HOOK]: ready }
+}
+
+export interface NextServer {
+  upgrade: ClassUpgrade
+  recipe: ServerProgram
+  hosts: Running['hosts']
+  /** The older versions that members may run, if the newest one is replaced. */
+  steps: readonly Step[]
+}
+
+export function writeNextServers(
+  version: number,
+  servers: readonly NextServer[],
+  replaces: readonly number[]
+): Sources {
+  const imports = [
+    'defineUpgrade',
+    ...(servers.some(({ hosts }) => hosts?.areGroups) ? ['rolling'] : []),
+    ...(servers.some(({ hosts }) => hosts !== undefined) ? ['where'] : [])
+  ]
+  const upgrade = `import { ${imports.join(', ')} } from 'upstart-peer'
+
+export default defineUpgrade({
+  version: ${version},
+  description: 'what changes',
+${writeFields({ replaces: unlessEmpty(replaces) }, '  ')}  classes: {
+${servers.map(writeNextServer).join(',\n')}
+  }
+})
+`
+  return { 'upgrade.ts': upgrade }
+}
+
+/** The migration, `undo` and `finish` belong to one step from version to version, so they are not carried over. */
+function writeNextServer({ upgrade, recipe, hosts, steps }: NextServer): string {
+  const { directory, command, environment, files, exclude, start, stop, ports, finish } = recipe
+  const hooks = Object.fromEntries(HOOKS.filter((name) => name !== 'finish').map((name) => [name, recipe[name]]))
+  const forwarded = Object.keys(ports).length === 0 ? undefined : ports
+  const fields = { directory, command, environment, files: unlessEmpty(files), exclude, ...hooks, start, stop }
+  const unfinished =
+    finish === undefined
+      ? ''
+      : `${OF_RECIPE}// The previous version had this step. Enable it if this version needs it, too.\n${OF_RECIPE}// finish: ${literal(finish)},\n`
+  // `pack` refuses the sources until this script exists. A null in its place would let the server open data of the wrong format.
+  const ways = steps.map(({ from, transform }) => [from, transform === null ? null : { command: [wayScript(from)] }])
+  const schedule = hosts === undefined ? '' : `${scheduleField({ hosts })}\n`
+  return `    ${upgrade.to}: {
+      server: {
+${writeFields({ ...fields, ports: forwarded }, OF_RECIPE)}${unfinished}      },
+${writeNeeds(upgrade.needs?.files?.filter((file) => file !== environment?.file))}${writeFields({ ways: unlessEmpty(ways) && Object.fromEntries(ways) }, OF_CLASS)}      // The data stays in place. If its format changes, name the migration and the migration back:
+      // transform: { command: ['./migrate.sh'] },
+      // undo: { command: ['./migrate-back.sh'] },
+      // Without "undo", a rollback starts the previous version on this version's data. If the vendor forbids that, write:
+      // undo: 'never',
+${schedule}    }`
+}
+
+/** The migration from an older version, which the author has to write. */
+export const wayScript = (from: number): string => `./migrate-from-${from}.sh`

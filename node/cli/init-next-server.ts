@@ -1,0 +1,80 @@
+/** `upstart init --running` and `--parent` for servers (SPEC X14): the next version begins with the recipe and the files of the last one. */
+import { existsSync } from 'node:fs'
+import { cp } from 'node:fs/promises'
+import { join } from 'node:path'
+import { Refusal } from '../../src/errors.ts'
+import { placesOf } from '../../src/schedule/schedule.ts'
+import { findServer } from '../../src/upgrade/server.ts'
+import { findUpgrade, readDefinition } from '../authoring/pack/author-modules.ts'
+import type { Sources } from '../authoring/pack/scaffold.ts'
+import { type NextServer, wayScript, writeNextServers } from '../authoring/pack/server-scaffold.ts'
+import { unwritable } from '../os/system-errors.ts'
+import type { RunningClass } from './previous-sources.ts'
+
+export interface NextServers {
+  sources: Sources
+  notes: string[]
+  /** Copies the files of the servers to the new sources. @returns their paths */
+  copyFiles(directory: string): Promise<string[]>
+}
+
+/** @param service the directory of all versions @throws Refusal unless all classes are servers whose sources are there */
+export async function beginNextServers(
+  service: string,
+  version: number,
+  classes: readonly RunningClass[],
+  replaces: readonly number[]
+): Promise<NextServers> {
+  const others = classes.filter(({ upgrade }) => findServer(upgrade) === undefined)
+  if (others.length > 0) {
+    const options = (some: readonly RunningClass[]) => some.map(({ upgrade }) => `--class ${upgrade.to}`).join(' ')
+    throw new Refusal(
+      'Usage',
+      'this command writes a version either for servers or for other classes, and there are both',
+      {
+        fix: `give ${options(classes.filter((one) => !others.includes(one)))}, or ${options(others)}`
+      }
+    )
+  }
+  const servers: (NextServer & { source: string })[] = []
+  for (const one of classes) servers.push(await readServer(one, service))
+  const copied = new Map<string, string>()
+  for (const { recipe, source } of servers) {
+    if (recipe.directory === undefined) continue
+    if ((copied.get(join(recipe.directory)) ?? source) !== source)
+      throw new Refusal('Usage', `two servers of different versions have their files in ${recipe.directory}`, {
+        fix: 'write a version for one of them with --class'
+      })
+    copied.set(join(recipe.directory), source)
+  }
+  const notes = servers.flatMap(({ steps }) =>
+    steps
+      .filter(({ transform }) => transform !== null)
+      .map(({ from }) => `members that still run version ${from} need a migration: write ${wayScript(from)}`)
+  )
+  return {
+    sources: writeNextServers(version, servers, replaces),
+    notes,
+    async copyFiles(directory) {
+      for (const [path, source] of copied) {
+        const target = join(directory, path)
+        await cp(join(source, path), target, { recursive: true, verbatimSymlinks: true }).catch(unwritable(target))
+      }
+      return [...copied.keys()]
+    }
+  }
+}
+
+async function readServer({ upgrade, version, steps }: RunningClass, service: string) {
+  const source = join(service, `v${version}`)
+  const definition = existsSync(source) ? await readDefinition(await findUpgrade(source)) : undefined
+  const recipe = definition?.programs[`./${upgrade.object}`]
+  if (recipe?.role !== 'server')
+    throw new Refusal('Usage', `class ${upgrade.to} is a server, and its sources are not in ${source}`, {
+      fix: `copy the sources of version ${version} there`
+    })
+  const places = placesOf(upgrade.schedule.when)
+  // Members of a cluster go one at a time, although their first installation did not.
+  const hosts = places.kind === 'where' ? { labels: places.labels, areGroups: true } : undefined
+  return { upgrade, recipe, hosts, steps, source }
+}

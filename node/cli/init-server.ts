@@ -1,0 +1,213 @@
+/** `upstart init --server` (SPEC X14): describes version 1 of a server from its unit, its process, or the options. */
+import { existsSync, statSync } from 'node:fs'
+import { basename, isAbsolute, join, relative, resolve } from 'node:path'
+import { Refusal } from '../../src/errors.ts'
+import type { ServerCommand } from '../../src/upgrade/server.ts'
+import { isInside } from '../authoring/pack/file-trees.ts'
+import { dataElsewhere, dataOf, outermost, placed, type RunningService } from '../authoring/pack/running-service.ts'
+import type { Sources } from '../authoring/pack/scaffold.ts'
+import { LOCALHOST_WARNING } from '../authoring/pack/server-checks.ts'
+import { READY_HOOK, writeFirstServer } from '../authoring/pack/server-scaffold.ts'
+import { quoted, wordsOf } from '../authoring/pack/service-command.ts'
+import { FILES } from '../authoring/pack/service-copy.ts'
+import { classNameOf, factsOfProcess, NO_FACTS, type ServiceFacts } from '../authoring/pack/service-facts.ts'
+import { variablesOf } from '../authoring/pack/service-variables.ts'
+import { readStop } from '../authoring/pack/stop-settings.ts'
+import { factsOfUnit } from '../authoring/pack/unit-facts.ts'
+import type { Terminal } from './command-output.ts'
+import { checkService, givenValues, NOTHING, type ServiceOptions } from './init-service.ts'
+
+export interface DescribedServer {
+  service: RunningService
+  /** Whether `service.directory` exists and has files that belong into the bundle. */
+  hasFiles: boolean
+  sources: Sources
+  notes: readonly string[]
+  /** The commands that start the peer of a host, and that give it the data there. */
+  commands: { peer: string; adopt: string[] }
+}
+
+/** Confined programs see these directories of the host. */
+const SYSTEM = /^\/(usr|bin|sbin|lib|lib64)\//
+const isDirectory = (path: string): boolean => statSync(path, { throwIfNoEntry: false })?.isDirectory() === true
+
+const RETITLED =
+  'the process has overwritten its command line, and perhaps its variables, too; add those that it needs with --env NAME=VALUE'
+
+/** The unit says how the server is started, and the process says what it has opened since. */
+async function findFacts({ service, pid, unit }: ServiceOptions): Promise<ServiceFacts> {
+  const ofUnit = unit === undefined ? NO_FACTS : await factsOfUnit(unit)
+  const running = pid === undefined ? NO_FACTS : await factsOfProcess(pid, service && resolve(service))
+  const { command, ...seen } = running
+  return {
+    ...(command === undefined || running.isRetitled === true ? {} : { command }),
+    ...seen,
+    ...ofUnit,
+    environment: { ...running.environment, ...ofUnit.environment },
+    writes: [...ofUnit.writes, ...running.writes],
+    notes: [...ofUnit.notes, ...running.notes, ...(running.isRetitled === true && unit === undefined ? [RETITLED] : [])]
+  }
+}
+
+/** Servers often run in the directory of their data. So that directory is packed only if the program lies in it. */
+function findOwnFiles({ service }: ServiceOptions, { directory }: ServiceFacts, program: string): string | undefined {
+  if (service === undefined)
+    return directory !== undefined && program.includes('/') && isInside(directory, resolve(directory, program))
+      ? directory
+      : undefined
+  if (isDirectory(service) && resolve(service) !== '/') return resolve(service)
+  throw new Refusal('Usage', `--service ${service}: this is no directory of a server`, {
+    fix: 'name the directory with its files, or leave the option out if the server is installed on the host'
+  })
+}
+
+/** Asks for what the options and the facts leave open. @throws Refusal that names the missing options, with the guesses */
+async function readAnswers(options: ServiceOptions, facts: ServiceFacts, terminal: Terminal) {
+  const missing: string[] = []
+  const ask = async (question: string, guess: string, flags: string): Promise<string> => {
+    const answer = await terminal.ask?.(question, guess)
+    if (answer === undefined) missing.push(flags)
+    return answer ?? guess
+  }
+  const command = options.command ?? facts.command ?? (await ask('what starts it', 'COMMAND', '--command COMMAND'))
+  const port = options.port ?? facts.port ?? Number(await ask('port on which it listens', 'PORT', '--port PORT'))
+  const program = wordsOf(command)[0] ?? ''
+  const own = findOwnFiles(options, facts, program)
+  const places = [facts.directory, facts.runsIn].filter((path) => path !== undefined).filter((path) => path !== own)
+  const found = outermost([...facts.writes, ...places]).filter(
+    (path) => existsSync(path) && !path.startsWith('/var/log/')
+  )
+  const isRunning = options.unit !== undefined || options.pid !== undefined
+  const guesses = found.length === 0 ? ['PATH'] : found
+  const flags = guesses.map((path) => `--writes ${quoted(path)}`).join(' ')
+  const writes =
+    options.writes ??
+    (isRunning ? (await ask('files and directories with its data', guesses.join(', '), flags)).split(/\s*,\s*/) : [])
+  if (missing.length === 0) return { command, port, program, own, writes: writes.filter((path) => path !== NOTHING) }
+  const why =
+    facts.isRetitled === true && missing[0]!.startsWith('--command')
+      ? ' (the process has overwritten its command line)'
+      : ''
+  throw new Refusal('Usage', `some answers are missing${why}`, {
+    fix: `check and add these options: ${missing.join(' ')}`
+  })
+}
+
+/** @param directory where the sources are written */
+export async function describeServer(
+  options: ServiceOptions,
+  directory: string,
+  terminal: Terminal
+): Promise<DescribedServer> {
+  const facts = await findFacts(options)
+  const { command, port, program, own, writes } = await readAnswers(options, facts, terminal)
+  const service = checkService({
+    name: options.class?.[0] ?? classNameOf(basename(program)),
+    directory: own ?? resolve(directory, FILES),
+    ...{ command, port, isOne: false, needsNetwork: true, unit: facts.unit },
+    writes: outermost(writes.map((path) => resolve(own ?? '.', path))),
+    environment: { ...facts.environment, ...givenValues(options) },
+    variablesFile: facts.variablesFile,
+    published: new Set(options.env?.map((one) => one.replace(/=.*/s, ''))),
+    included: new Set(options.include?.map((path) => relative(own ?? '.', resolve(own ?? '.', path))))
+  })
+  if (own !== undefined && existsSync(join(own, basename(READY_HOOK))))
+    throw new Refusal('Usage', `${own} has a file ready.sh, which is the name of the hook that this command writes`, {
+      fix: 'rename that file, and name it as "ready" afterwards'
+    })
+  const { host } = variablesOf(service)
+  const line = placeCommand(service)
+  const needs = listHostFiles(service)
+  const stopping = facts.stop === undefined ? undefined : readStop(facts.stop)
+  const ports = [...new Set([port, ...(facts.ports ?? [])])]
+  const sources = writeFirstServer({
+    name: service.name,
+    command: line,
+    environment: host === null ? undefined : { file: host.file, names: host.names },
+    files: [...service.included].map((path) => `./${FILES}/${path}`),
+    stop: stopping?.stop,
+    ports,
+    needs
+  })
+  const notes = [
+    `review ${join(directory, READY_HOOK)} before you pack: it only tests that port ${port} accepts connections, so members may stop before the others have caught up`,
+    ...facts.notes,
+    ...(stopping?.notes ?? [
+      'the server will be stopped with SIGTERM, and killed after a minute; if it needs something else, write "stop"'
+    ]),
+    ...adviseOnPlaces(service, program, needs),
+    `the server listens on port ${ports.join(', ')} itself, so it refuses connections while it restarts; "ports" lets the peer hold them, but ${LOCALHOST_WARNING}`
+  ]
+  const allowed = [...needs, ...(host === null ? [] : [host.file])]
+  return { service, hasFiles: own !== undefined, sources, notes, commands: listCommands(service, allowed) }
+}
+
+const PLAIN = /^[\w@%+=:,./-]+( [\w@%+=:,./-]+)*$/
+/** What a shell does beyond starting one program. */
+const OPERATORS = /[;|&<>()`\n]/
+
+/** The command with the paths that it has under a peer, and with the variables whose values are in the bundle. */
+function placeCommand(service: RunningService): ServerCommand {
+  const { command, directory, environment } = service
+  const moved = placed(
+    service,
+    command.startsWith(`${directory}/`) ? `./${command.slice(directory.length + 1)}` : command
+  )
+  // A peer chooses PORT for a program, but not for a server.
+  const port = Object.entries(environment).filter(([name]) => name === 'PORT')
+  const variables = [...variablesOf(service).bundled, ...port].map(
+    ([name, value]) => `${name}=${quoted(placed(service, value))}`
+  )
+  const isAssigning = /^[A-Za-z_]\w*=/.test(moved)
+  if (variables.length === 0 && PLAIN.test(moved) && !isAssigning) return moved.split(' ')
+  const start = OPERATORS.test(moved) || moved.startsWith('exec ') ? moved : `exec ${isAssigning ? 'env ' : ''}${moved}`
+  return variables.length === 0 ? start : `export ${variables.join(' ')}; ${start}`
+}
+
+/** Files that the command names, such as its configuration, which confined code would not see. */
+function listHostFiles(service: RunningService): string[] {
+  const words = [...wordsOf(service.command), ...Object.values(service.environment)]
+  const paths = words.map((word) => placed(service, word).replace(/^-[\w-]+=/, ''))
+  const isFile = (path: string): boolean => existsSync(path) && statSync(path).isFile()
+  return [...new Set(paths.filter((path) => isAbsolute(path) && !SYSTEM.test(path) && isFile(path)))]
+}
+
+function adviseOnPlaces(service: RunningService, program: string, needs: readonly string[]): string[] {
+  const told = [service.command, ...Object.values(service.environment)].join(' ')
+  const notes = dataElsewhere(service)
+    .filter(({ path }) => !told.includes(path))
+    .map(
+      ({ path, name }) =>
+        `the command does not name ${path}, but under a peer that data is in ./${name}; add the option that says so to "command", or the server will not find its data`
+    )
+  if (needs.length > 0)
+    notes.push(
+      `each host has to provide ${needs.join(', ')}; a confined server can write only to its state directory, so check the log, pid and socket files that are configured there`
+    )
+  if (!program.includes('/') || !isInside(service.directory, resolve(service.directory, program)))
+    notes.push(`${program} is installed on each host and is not packed; to ship another build, put it into ./${FILES}`)
+  if (OPERATORS.test(service.command))
+    notes.push(
+      '"command" is a line for the shell; start the server with "exec" there, so that it receives the stop signal'
+    )
+  return [
+    ...notes,
+    'all members get the same "command"; put names and addresses of members into the file of "environment"'
+  ]
+}
+
+function listCommands(service: RunningService, allowed: readonly string[]): DescribedServer['commands'] {
+  const { name, port, unit } = service
+  const from = dataOf(service).map((one) => `--from ${quoted(`${one.path}=${one.name}`)}`)
+  const flags = [
+    ...['network', ...allowed].map((one) => `--allow ${quoted(one)}`),
+    ...(from.length === 0 ? [] : [`--adopt ${name}`])
+  ]
+  return {
+    peer: `upstart-peer --data PEER --root root.json --group GROUP ${flags.join(' ')}`,
+    adopt:
+      from.length === 0
+        ? []
+        : [`upstart adopt ${name} --data PEER ${from.join(' ')} --port ${port} --unit ${unit ?? 'UNIT'}`]
+  }
+}
