@@ -25,7 +25,7 @@ export const wordsOf = (text: string): string[] =>
 
 /** Options whose values are secret. */
 const SECRET_OPTION =
-  /^-+([a-z]\w-]*(?:password|passwd|passphrase|secret|token|api-?key|credential)[\w-]*)(?:=(.*))?$/is
+  /^-+([\w-]*(?:password|passwd|passphrase|requirepass|masterauth|secret|token|api-?key|credential)[\w-]*)(?:=(.*))?$/is
 /** In an address: user, password. */
 const LOGIN = /(:\/\/[^\s/:@]*:)([^\s/@]+)(?=@)/
 

@@ -1,11 +1,15 @@
 import assert from 'node:assert/strict'
 import { hash, randomBytes } from 'node:crypto'
-import { chmodSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { chmodSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { writeWayBack } from '../../../node/authoring/pack/way-back.ts'
+import { openUpgradeFile } from '../../../node/bundles/upgrade-file.ts'
+import { freePort } from '../../harness/daemons.ts'
 import { LiveFleet } from '../../harness/fleet.ts'
 import { ToyOperator } from './toy-operator.ts'
 
 const MIB = 1024 * 1024
+const WEB = `require('node:http').createServer((_, response) => response.end()).listen(process.env.PORT, '127.0.0.1')`
 
 describe('what pack makes of servers (SPEC X; real peers)', function () {
   this.timeout(400_000)
@@ -45,6 +49,63 @@ describe('what pack makes of servers (SPEC X; real peers)', function () {
       sums,
       [next, common, old, next].map((one) => hash('sha256', one))
     )
+  })
+
+  it('X11, X13: a service becomes a server and a service again, and its author is told what that means', async () => {
+    await fleet.embed('p0', 'g0', { hosted: 'in processes' })
+    await fleet.rosters(await fleet.client(), 1)
+    const service = (version: number) => {
+      put(`v${version}/service/web.cjs`, WEB)
+      const object = { command: [process.execPath, 'web.cjs'], directory: './service', listen: 'port', http: true }
+      const upgrade = { version, description: '', classes: { Toy: { object, needs: { network: true } } } }
+      const text = `import { defineUpgrade } from 'upstart-peer'\nexport default defineUpgrade(${JSON.stringify(upgrade)})`
+      put(`v${version}/upgrade.ts`, text)
+      return toy.upstart(toy.packLine(version))
+    }
+    mkdirSync(join(fleet.directory, 'control'))
+    assert.match(await service(1), /note: Toy may use the network; .* make it a server/)
+    await toy.upstart('inject 1.upgrade')
+    await cluster.allRun(1)
+    const { warnings } = await toy.pack(2, { ports: { [await freePort()]: 1 } })
+    assert.deepEqual(
+      warnings.map((text: string) => /localhost|--proxy|no "undo"/.exec(text)?.[0] ?? text),
+      ['localhost', '--proxy', 'no "undo"']
+    )
+    assert.match(await toy.upstart('sign 2.upgrade --key key-2'), /Toy is a server.*forwards port \d+ to 1/)
+    assert.match(await toy.upstart('inject 2.upgrade'), /Toy is a server/)
+    await cluster.allRun(2)
+    assert.match(await toy.undo(), /must name Toy@3/)
+    await cluster.allRun(3)
+    await toy.ship(4)
+    await cluster.allRun(4)
+    await service(5)
+    await toy.upstart('inject 5.upgrade')
+    await cluster.allRun(5)
+    await toy.undo()
+    await cluster.allRun(6)
+    assert.equal(cluster.journal('start 4').length, 2)
+  })
+
+  it('X11: a rollback that is written by hand gets the same marks, and undo: never packs none', async () => {
+    const rollbackIn = async (version: number) => {
+      const file = await openUpgradeFile(join(fleet.directory, `${version}.upgrade`))
+      const init = { upgrade: file.envelope, bundle: file.bundle(), expiresMs: 0, signers: async () => [] }
+      return await writeWayBack({ ...init, out: join(fleet.directory, 'back') }).finally(() => file.close())
+    }
+    const migration = "transform: { command: ['true'] }"
+    await toy.pack(1)
+    assert.match((await toy.pack(2, {}, migration)).warnings.join(), /name the migration back/)
+    assert.deepEqual((await toy.pack(2, {}, `${migration}, undo: 'never'`)).warnings, [])
+    assert.equal(await rollbackIn(2), undefined)
+    const written = cluster.write(3, { finish: 'true', leader: 'true' }, 'ways: { 1: null }', 'replaces: [2],')
+    renameSync(written, join(fleet.directory, 'v2/undo'))
+    assert.match(await toy.refused(toy.packLine(2)), /Malformed: version 2 has undo: 'never'/)
+    await toy.pack(2)
+    assert.deepEqual((await rollbackIn(2))!.classes[0]!.schedule.constraints, [
+      { kind: 'rolling', by: 'group', unavailable: 1 },
+      { kind: 'server', leader: true },
+      { kind: 'downgrade', to: 1 }
+    ])
   })
 
   it('X13: commands that peers could not run are refused', async () => {
