@@ -168,7 +168,8 @@ describe('conversion while the object serves (SPEC H15, L6)', function () {
 
   it('more changes than the object can list are drained while the store is converted @long', async () => {
     const following = transform.following!
-    const [rounds, rows] = [13, 20_000]
+    // The keys of all rounds have more characters than the object lists.
+    const [rounds, rows] = [4, 9_000]
     let left = 0
     const watched: typeof following = {
       ...following,
@@ -178,21 +179,19 @@ describe('conversion while the object serves (SPEC H15, L6)', function () {
         return followed
       },
       convert: async (progress) => {
-        for (let round = 1; round <= rounds; round++) {
-          await call(1, 'fill', rows, `round${round}-`)
-          left = rows
-          await until('the changes are drained', () => left < rows / 2)
-        }
         await put('row/1', 100)
         await remove('row/2')
+        for (let round = 1; round <= rounds; round++) {
+          await call(1, 'churn', rows, `${round}`.repeat(1000))
+          left = rows
+          await until('the changes are drained', () => left <= 5_000)
+        }
         await following.convert(progress)
       }
     }
     copy = new EarlyCopy(object as FollowedObject, watched, HELD_MS)
     await copy.catchUp(() => undefined)
     await object.stop(1000, () => copy.finish().then((reason) => assert.equal(reason, undefined)))
-    for (let round = 1; round <= rounds; round++)
-      for (let at = 0; at < rows; at++) expected.set(`row/round${round}-${at}`, at)
     await complete()
   })
 

@@ -18,14 +18,15 @@ export interface PackedVersion {
 export async function packVersions(
   directory: string,
   sources: readonly string[],
-  before: readonly string[] = []
+  before: readonly string[] = [],
+  fleet = trust.fleet
 ): Promise<PackedVersion[]> {
   const [files, parents]: [string[], Envelope<Manifest>[]] = [[...before], []]
   for (const file of before) parents.push(await envelopeOf(file))
   const packed: PackedVersion[] = []
   for (const source of sources) {
     const out = join(directory, `v${files.length + 1}.upgrade`)
-    const init = { source, fleet: trust.fleet, parents: [...parents], files: [...files], expiresMs: FAR, out }
+    const init = { source, fleet, parents: [...parents], files: [...files], expiresMs: FAR, out }
     const { warnings } = await packWithWayBack(init)
     packed.push({ file: out, warnings })
     files.push(out)
