@@ -8,6 +8,7 @@ import { openUpgradeFile, writeUpgradeFile } from '../bundles/upgrade-file.ts'
 import type { RehearsedForm } from '../forms/rehearsal.ts'
 import { type Answer, type Terminal, withAction } from './command-output.ts'
 import { collect, readBounded } from './options.ts'
+import { describeServerSteps, SERVER_VERDICT } from './rehearse-server.ts'
 
 interface RehearseOptions {
   state?: string
@@ -26,11 +27,15 @@ const MIB = 1024 * 1024
 const mib = (bytes: number): string => `${(bytes / MIB).toFixed(1)} MiB`
 const seconds = (ms: number): string => `${(ms / 1000).toFixed(1)} s`
 
+const stepLines = ({ from, transformMs, startMs }: Rehearsal): string[] => [
+  ...(from === 0 ? [] : [`  transform   ${seconds(transformMs)}, with the copy of the state`]),
+  `  start       ${seconds(startMs)} until the new object and its past SOs were healthy`
+]
+
 function rehearsalText(one: Rehearsal): string {
   const lines = [
     one.from === 0 ? `${one.object}: version ${one.to}, installed` : `${one.object}: version ${one.from} → ${one.to}`,
-    ...(one.from === 0 ? [] : [`  transform   ${seconds(one.transformMs)}, with the copy of the state`]),
-    `  start       ${seconds(one.startMs)} until the new object and its past SOs were healthy`,
+    ...(one.server === undefined ? stepLines(one) : describeServerSteps(one, one.server)),
     `  space       ${mib(one.neededBytes)} of free disk needed; state of ${mib(one.stateBytes)} before, ${mib(one.newStateBytes)} after`,
     `  memory      ${one.peakMemoryBytes === null ? 'not measured on this system' : `${mib(one.peakMemoryBytes)} at most, over all processes`}`
   ]
@@ -74,7 +79,8 @@ function versionsText({ served, retired }: Rehearsal): string {
   return `${served.join(', ')}; not started, since retired: ${retired.join(', ')}`
 }
 
-function verdictOf({ converted }: Rehearsal): string {
+function verdictOf({ converted, server }: Rehearsal): string {
+  if (server !== undefined) return SERVER_VERDICT
   const untried = converted?.rules.filter(({ entries }) => entries === 0).length ?? 0
   if (untried > 0)
     return `no step failed, but ${untried} of the form's ${converted!.rules.length} rules had no entry to try`

@@ -14,6 +14,7 @@ import type { Observers } from '../../../src/spec/judge.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { missingPermissions, type Needs } from '../../../src/upgrade/permissions.ts'
+import { findServer } from '../../../src/upgrade/server.ts'
 import type { Schema } from '../../../src/upgrade/version-schema.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
 import { unpackBundle } from '../../bundles/archive.ts'
@@ -35,6 +36,7 @@ import { inspect } from '../pack/module-exports.ts'
 import { writeWayBack } from '../pack/way-back.ts'
 import { findingIn, rehearsalModule, resultIn } from './form-rehearsal.ts'
 import { compareStatuses, type PlayedRequests, RequestPlayer, type Statuses } from './request-player.ts'
+import { checkIsolation, type RehearsedServer, rehearseServer } from './server-rehearsal.ts'
 import { type FoundState, findState, freshDirectory, type HeldState, logWith, withoutState } from './state.ts'
 import { needsText, unseenBy } from './unseen-needs.ts'
 
@@ -90,6 +92,8 @@ export interface Rehearsal {
   /** The same for the rollback, on the state that the upgrade has left; null without one, with the reason in `noRollback`. */
   rollback: Rehearsal | null
   noRollback: string | null
+  /** Only for a server, which is never started: what was tried. */
+  server?: RehearsedServer
 }
 
 const SAMPLE_MS = 50
@@ -111,6 +115,7 @@ export async function rehearse(init: RehearsalInit): Promise<Rehearsal[]> {
 
 async function rehearseIn(work: string, init: RehearsalInit, files: readonly UpgradeFile[]): Promise<Rehearsal[]> {
   const [upgrade, ...parents] = files.map((one) => one.envelope)
+  await checkIsolation(upgrade!.content, init.sandbox)
   const observers = await readObservers(init)
   const found = await (init.state === undefined
     ? withoutState(upgrade!, parents, work)
@@ -302,7 +307,7 @@ class ObjectRehearsal {
       // What a process has printed is complete when it has ended.
       await host.close()
       const needs = this.#found.log.schemaOf(hash).at(object, content.version)?.upgrade.needs
-      const lacking = await this.#lackingNeeds(needs)
+      const lacking = await this.#lackingNeeds(result.server ? { files: needs?.files ?? [] } : needs)
       const said = [...this.#said.slice(-MAX_SAID), ...lacking]
       result.failure = { step: this.#step, reason: (error as Error).message, said }
     } finally {
@@ -327,14 +332,17 @@ class ObjectRehearsal {
     if (this.#found.retired !== null)
       result.retired = schema.past(object, result.to).filter((one) => !above.past.includes(one))
     const links = await chainLinks(schema, () => schema, object, above, path)
-    if (from === 0) return await this.#install(host, links, schema.at(object, result.to)!.upgrade.needs, fresh, result)
-    const tf = await transformPlan(
-      { old: schema, new: schema },
-      object,
-      { version: from, to: result.to, future: futures },
-      path
-    )
-    const common = { object, peer: PEER, group: null, needs: tf.needs }
+    const { needs, ...upgrade } = schema.at(object, result.to)!.upgrade
+    const versions = { version: from, to: result.to, future: futures }
+    const tf = from === 0 ? undefined : await transformPlan({ old: schema, new: schema }, object, versions, path)
+    if (findServer(upgrade) !== undefined) {
+      const [log, begin] = [this.#say.bind(this), this.#begin.bind(this)]
+      const init = { host, link: links.at(-1)!, needs, migration: tf, copy, fresh, log, begin }
+      this.state = await rehearseServer(init, result)
+      return
+    }
+    if (tf === undefined) return await this.#install(host, links, needs, fresh, result)
+    const common = { object, peer: PEER, group: null, needs }
     this.before ??= await this.#ask(host, common, copy, links.at(-1)!.className, result.to, path)
     const former = (await chainLinks(schema, () => schema, object, { past: [], current: from, future: [] }, path))[0]!
     const current = links.at(-1)!

@@ -1,0 +1,106 @@
+/**
+ * Rehearses what a peer does with a version of a server before its commit: the migration and `check` (SPEC X14). The server itself is
+ * never started, because a second copy of a member could join the real cluster.
+ */
+import { mkdir } from 'node:fs/promises'
+import { Refusal } from '../../../src/errors.ts'
+import type { Manifest } from '../../../src/upgrade/manifest.ts'
+import type { Needs } from '../../../src/upgrade/permissions.ts'
+import { findServer } from '../../../src/upgrade/server.ts'
+import type { LinkPlan, TransformPlan } from '../../host/host.ts'
+import type { Log } from '../../host/log-throttle.ts'
+import { HOST_DEFAULTS } from '../../host/options.ts'
+import type { ProcessHost } from '../../host/process-host.ts'
+import { sandboxOf } from '../../host/sandbox.ts'
+import { sizeOf } from '../../host/state-files.ts'
+import { openInspection, ServerChannel, type ServerVersion } from '../../server/server-channel.ts'
+import type { Rehearsal, RehearsalInit } from './rehearse.ts'
+
+export interface RehearsedServer {
+  /** Whether a migration ran; otherwise the data stays in place. */
+  migrated: boolean
+  /** Whether the recipe has a `check` hook that ran and passed. */
+  checked: boolean
+  /** The commands of the recipe that were not run. */
+  untried: string[]
+}
+
+export interface ServerRehearsalInit {
+  host: ProcessHost
+  link: LinkPlan
+  needs: Needs | undefined
+  /** Undefined for a first version. */
+  migration: Omit<TransformPlan, 'object' | 'peer' | 'group' | 'oldDirectory' | 'newDirectory'> | undefined
+  /** The copy of the state, and a path for the new state. */
+  copy: string
+  fresh: string
+  log: Log
+  begin(step: string): void
+}
+
+const IDENTITY = { peer: 'rehearsal', group: null }
+
+/** @throws Refusal if a migration or `check` would reach the network although nobody has asked for that */
+export async function checkIsolation({ classes }: Manifest, sandbox: RehearsalInit['sandbox']): Promise<void> {
+  const server = classes.find((one) => findServer(one) !== undefined)
+  if (server === undefined || sandbox !== 'auto' || (await sandboxOf(sandbox)).bwrap !== null) return
+  throw new Refusal(
+    'Usage',
+    `this host has no sandbox, so the migration and the check of ${server.to} could reach its cluster`,
+    {
+      fix: 'install bubblewrap, or give --sandbox none on a host that cannot reach the cluster'
+    }
+  )
+}
+
+/** Fills in `result`, also if a step fails. @returns the directory with the new state */
+export async function rehearseServer(init: ServerRehearsalInit, result: Rehearsal): Promise<string> {
+  const { host, link, migration, copy, fresh, log, begin } = init
+  const { object } = result
+  const migrated = migration?.module != null
+  const server: RehearsedServer = { migrated, checked: false, untried: ['command'] }
+  result.server = server
+  if (migration === undefined) await mkdir(fresh)
+  if (migrated) {
+    const plan = { ...migration, ...IDENTITY, object, oldDirectory: copy, newDirectory: fresh }
+    const transform = await host.warmTransform(plan, log)
+    begin('migration')
+    const begun = performance.now()
+    await transform.run(() => undefined)
+    result.transformMs = Math.round(performance.now() - begun)
+  }
+  const attemptDirectory = migrated || migration === undefined ? fresh : copy
+  const { network: _, ...needs } = init.needs ?? {}
+  const { className, version, module } = link
+  const described = { ...IDENTITY, host, object, className, version, module: module!, attemptDirectory, needs, log }
+  const checkMs = await checkAndInstall(described, server, begin)
+  result.newStateBytes = await sizeOf(attemptDirectory)
+  // Without a migration, the check runs while the old version still serves, and nothing is copied.
+  if (migrated) result.startMs = checkMs
+  else result.neededBytes = Math.max(0, result.newStateBytes - result.stateBytes) + HOST_DEFAULTS.reserveBytes
+  return attemptDirectory
+}
+
+/** @returns how long the files and the check took, ms */
+async function checkAndInstall(version: ServerVersion, server: RehearsedServer, begin: (step: string) => void) {
+  begin('files and programs of the server')
+  const channel = await ServerChannel.open(version, 'server')
+  const begun = performance.now()
+  const { hooks } = channel.facts
+  server.untried.push(...hooks.filter((name) => name !== 'check'))
+  const staged = await channel.stage()
+  if (hooks.includes('check')) {
+    begin('check')
+    const checking = await openInspection(version, 'check', staged)
+    const { code, text } = await checking.run('check')
+    await checking.hosted.halt('the check is over')
+    if (code !== 0) throw new Error(text)
+    server.checked = true
+  }
+  const checkMs = Math.round(performance.now() - begun)
+  // The migration back may use these files.
+  begin('installation of the files')
+  await channel.install()
+  await channel.hosted.halt('the rehearsal is over')
+  return checkMs
+}
