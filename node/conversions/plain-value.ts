@@ -22,7 +22,11 @@ function copy(value: unknown, isExact: boolean, depth: number): Value {
   if (depth > MAX_DEPTH) throw new NotPlain(`a value that contains itself or has more than ${MAX_DEPTH} levels`)
   const prototype = Object.getPrototypeOf(value)
   if (prototype !== Object.prototype) {
-    if (Array.isArray(value)) return Array.from(value, (one, at) => copyField(one, at, isExact, depth))
+    if (Array.isArray(value)) {
+      const items = [...value]
+      for (let at = 0; at < items.length; at++) items[at] = copyField(items[at], at, isExact, depth)
+      return items
+    }
     if (value instanceof Uint8Array) return Buffer.isBuffer(value) ? Buffer.from(value) : new Uint8Array(value)
     const tag = Object.prototype.toString.call(value)
     if (tag === '[object Date]') return new Date((value as Date).getTime())
@@ -31,10 +35,12 @@ function copy(value: unknown, isExact: boolean, depth: number): Value {
     if (tag !== '[object Object]' || (isExact && !isPlain))
       throw new NotPlain(`an instance of ${prototype?.constructor?.name || 'a class'}`)
   }
-  const fields: Record<string, Value> = {}
-  for (const name of Object.keys(value)) {
+  // A spread copies the layout of an object at once, which is faster than to add each field.
+  const fields: Record<string, Value> = { ...value }
+  for (const name in fields) {
     if (name === '__proto__') throw new NotPlain('a field named __proto__')
-    fields[name] = copyField((value as Record<string, unknown>)[name], name, isExact, depth)
+    const field = fields[name]
+    if (typeof field !== 'string' && typeof field !== 'number') fields[name] = copyField(field, name, isExact, depth)
   }
   return fields
 }

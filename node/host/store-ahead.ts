@@ -61,7 +61,7 @@ export class CopiedAhead {
 
 export class ConvertedAhead {
   readonly stores: TransformStores
-  readonly #conversion: GradualConversion & { finish?(): void }
+  readonly #conversion: GradualConversion
   readonly #plan: TransformPlan
   readonly #progress: (fraction: number) => void
   readonly #reserveBytes: number

@@ -65,7 +65,7 @@ export function derive(succession: Succession): Derived {
       next.past = `./${to}.past.js`
       if (usesFiles(ownText(codeOf(before, former.files))))
         notes.push(
-          `${to}: the class of version ${before.entry.content.version} uses context.directory, which it does not have when it serves its callers after the upgrade: their calls of such methods fail; write "past" by hand, with a class that extends pastOf(${to})`
+          `${to}: the class of version ${before.entry.content.version} seems to use context.directory, which it does not have when it serves its callers after the upgrade: their calls of such methods fail; write "past" by hand, with a class that extends pastOf(${to})`
         )
       const code = copyModule(`${to}.former`, before.upgrade.object, former.files, files)
       texts[next.past] =

@@ -51,9 +51,9 @@ describe('forms that do not fit the entries', function () {
 
     const throwing = "'order/': { from: (order, _, name) => (name === 'b' ? order.no.field : order), to: (n) => n }"
     await client.injectUpgrade(await packed('v3', third(throwing)))
-    const connection = ['--root', join(fleet.directory, 'root.json'), '--peer', peer.addresses()[0]!]
-    const waited = await runUpstart(['wait', '3', '--for', '2m', ...connection])
-    const status = await runUpstart(['status', ...connection])
+    const connect = () => fleet.client()
+    const waited = await runUpstart(['wait', '3', '--for', '2m'], connect)
+    const status = await runUpstart(['status'], connect)
     for (const { out, error } of [waited, status]) assert.match(out + error, /the entry "order\/b"/)
   })
 })
