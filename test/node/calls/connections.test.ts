@@ -81,7 +81,7 @@ const forms: [string, () => Promise<Network>][] = [
 ]
 
 for (const [name, create] of forms) {
-  describe(`calls: sessions over ${name}`, () => {
+  describe(`calls: sessions over ${name}${name === 'libp2p' ? ' @long' : ''}`, () => {
     let nodes: Node[] = []
 
     const make = async (options: Partial<CallsInit> = {}, isServing = true): Promise<Node> => {

@@ -21,7 +21,7 @@ const BIN = resolve(import.meta.dirname, '../../../node/bin')
 /** Processes at once: a start is most of a case's time, and half of it is waiting. */
 const AT_ONCE = 3
 
-describe('what the programs say when something is wrong (C1, C11)', function () {
+describe('what the programs say when something is wrong (C1, C11) @long', function () {
   this.timeout(240_000)
   let directory: string
   let peer: ChildProcess

@@ -179,7 +179,7 @@ describe('programs as objects', function () {
   })
 
   for (const sandbox of ['none', 'auto'] as const)
-    describe(`killed from outside, sandbox ${sandbox}`, () => {
+    describe(`killed from outside, sandbox ${sandbox}${sandbox === 'none' ? '' : ' @long'}`, () => {
       beforeEach(function () {
         if (process.platform !== 'linux') this.skip() // lacks: proc, by which the program is found
         host = new ProcessHost({
