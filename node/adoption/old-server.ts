@@ -54,7 +54,7 @@ export class OldServer {
     const usedMib = Math.max(0, ...this.#pids.map(residentMib))
     if (server.memoryLimitMib === null || usedMib <= server.memoryLimitMib) return
     const problem = `the service uses ${usedMib} MiB of memory, and the peer kills a server at ${server.memoryLimitMib} MiB`
-    throw new Refusal('Usage', problem, { fix: 'restart the peer with a higher --server-memory-limit-mib' })
+    throw new Refusal('Usage', problem, { fix: 'restart the peer with a higher --server-memory-limit' })
   }
 
   /** What changes for the clients of the service. */
@@ -105,7 +105,9 @@ function residentMib(pid: number): number {
 export function checkUntouched(name: string, paths: readonly string[], sinceMs: number): void {
   const findWritten = (path: string): string | undefined => {
     const status = lstatSync(path, { throwIfNoEntry: false })
-    if (status?.isDirectory() !== true) return status?.isFile() === true && status.mtimeMs > sinceMs ? path : undefined
+    // A new owner or mode changes only the ctime, and a file may have come with an mtime in the future.
+    if (status?.isDirectory() !== true)
+      return status?.isFile() === true && Math.min(status.mtimeMs, status.ctimeMs) > sinceMs ? path : undefined
     for (const entry of readdirSync(path)) {
       const written = findWritten(join(path, entry))
       if (written !== undefined) return written

@@ -416,12 +416,12 @@ function keptAnswer(run: Run): Answer {
   return answerOf(run, 'adopted', lines.join('\n'), server === undefined ? {} : { server })
 }
 
-function readinessLines({ name }: Run, server: Outcome['server']): string[] {
+function readinessLines({ name, options }: Run, server: Outcome['server']): string[] {
   if (server === undefined) return []
   if (server.ready) return [`${name} is ready`]
   return [
     `${name} is not ready yet${server.reason === '' ? '' : ` (${server.reason})`}`,
-    'if the other members are running, do not adopt the next one until "upstart status" shows that this one is ready'
+    `if the other members are running, wait before you adopt the next one: upstart ready --data ${quoted(options.data)}`
   ]
 }
 

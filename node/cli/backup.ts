@@ -3,6 +3,7 @@ import { execFile } from 'node:child_process'
 import { resolve } from 'node:path'
 import { promisify } from 'node:util'
 import { Refusal } from '../../src/errors.ts'
+import { describeAmnesia } from '../backup/amnesia.ts'
 import { backUp } from '../backup/backup.ts'
 import { type About, readAbout } from '../backup/contents.ts'
 import { type RestoredObject, restore } from '../backup/restore.ts'
@@ -48,10 +49,6 @@ export async function backupCommand(to: string, { data, atMost }: BackupOptions,
 const serversIn = ({ objects }: Pick<About, 'objects'>): string[] =>
   Object.keys(objects).filter((name) => objects[name]!.server === true)
 
-/** SPEC X16. The peer cannot tell whether a server takes part in a consensus protocol. */
-const describeAmnesia = (name: string): string =>
-  `the server ${name} has forgotten every vote and write since the backup. If it is a member of a consensus cluster, such as etcd, starting it like this can make the cluster lose acknowledged writes. While the other members have a quorum, replace the member by the vendor's procedure instead`
-
 export interface RestoreOptions {
   data: string
   replace?: boolean
@@ -68,7 +65,10 @@ export async function restoreCommand(
   terminal: Terminal
 ): Promise<Answer> {
   const about = readAbout(backup)
-  const notes = [...(await runsElsewhere(connect, about, options)), ...serversIn(about).map(describeAmnesia)]
+  const notes = [
+    ...(await runsElsewhere(connect, about, options)),
+    ...serversIn(about).map((name) => describeAmnesia(name, 'the backup'))
+  ]
   const { objects, merged, owner } = await restore({
     backup: resolve(backup),
     data: resolve(options.data),

@@ -11,6 +11,7 @@ import { type Answer, type Terminal, withAction } from './command-output.ts'
 import { type Connect, type Connection, type ConnectionOptions, connected } from './connection.ts'
 import type { LogsOptions } from './logs.ts'
 import { dataOption, milliseconds, peerOption, readRoot, rootOption, wholeNumber, withFleet } from './options.ts'
+import type { ReadyOptions } from './ready.ts'
 
 interface LockOptions extends ConnectionOptions {
   data: string
@@ -99,7 +100,12 @@ async function returnToFleet({ data, from, discardChanges }: ReturnOptions): Pro
   if (from !== undefined) {
     const { takeDataBack } = await import('../export/returned-state.ts')
     notes = await takeDataBack({ data: resolve(data), from: resolve(from), isReplaced: discardChanges === true })
-  } else if (existsSync(data)) (await import('../export/export-files.ts')).checkWhole(data)
+  } else if (existsSync(data)) {
+    const { checkWhole, readMark } = await import('../export/export-files.ts')
+    checkWhole(data)
+    const { describeAmnesia } = await import('../backup/amnesia.ts')
+    notes = (readMark(data)?.servers ?? []).map((name) => describeAmnesia(name, 'the export'))
+  }
   const { returnPeer } = await import('../daemon/return-request.ts')
   const state = await returnPeer(data, from === undefined && discardChanges !== true)
   const next = 'to make it a member of its group again, state a roster: upstart roster --group NAME'
@@ -158,7 +164,22 @@ export function localPeerCommands(program: Command, terminal: Terminal, connect:
       return await logs(options, object!, terminal)
     }
   )
+  readyCommand(program, terminal)
   backupCommands(program, terminal, connect)
+}
+
+function readyCommand(program: Command, terminal: Terminal): void {
+  withAction<ReadyOptions>(
+    program
+      .command('ready')
+      .description('wait until the servers of the peer on this host are ready. Exit codes: 0 they are, 6 time is over')
+      .addOption(dataOption().makeOptionMandatory())
+      .addOption(
+        new Option('--for <duration>', 'wait at most this long').argParser(milliseconds).default(1_800_000, '30m')
+      ),
+    terminal,
+    async (options) => (await import('./ready.ts')).waitUntilReady(options, terminal)
+  )
 }
 
 function backupCommands(program: Command, terminal: Terminal, connect: Connect): void {

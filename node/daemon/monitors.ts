@@ -5,6 +5,7 @@ import { Bootstrap, Dials, hasJoinedIn, Joining } from './joining.ts'
 import { OwnAnnex } from './own-annex.ts'
 import type { Resources } from './resources.ts'
 import type { RunningCore } from './running-core.ts'
+import { ServerReportFile } from './server-report.ts'
 import { SettingsMonitor, sourceOf } from './settings-monitor.ts'
 
 export interface Monitors {
@@ -52,6 +53,9 @@ export function createMonitors(below: Resources & RunningCore): Monitors {
   })
   upcalls.on('contested', (addresses) => conflict.onContested(addresses))
   settings.add(() => conflict.problems())
+
+  const servers = new ServerReportFile(core, directory, log)
+  upcalls.on('settled', () => servers.onSettled())
 
   const annex = new OwnAnnex({ core, store, snapshot, directory, log, post, now, problems: () => settings.problems() })
   return { dials, joining, settings, conflict, annex }

@@ -42,6 +42,8 @@ export interface Mark {
   to: string
   /** Their classes. */
   services: string[]
+  /** Those of them that are servers. */
+  servers?: string[]
   /** A copy from `to` into the peer has begun and not ended: the peer has parts of both. */
   isHalfReturned?: boolean
 }
@@ -88,9 +90,9 @@ export function checkWhole(data: string): void {
 
 /** @throws Refusal if the peer returns to data that a service may have changed elsewhere */
 export function checkUnchanged(data: string): void {
-  const { to, at, services } = readMark(data) ?? { services: [] }
+  const { to, at, services, servers = [] } = readMark(data) ?? { services: [] }
   if (services.length === 0) return
   throw new Refusal('Usage', `${services.join(', ')} may have written to ${to} since the export of ${at}`, {
-    fix: `add --from ${to}; or --discard-changes, to go on with the data as it was then`
+    fix: `add --from ${to}; or --discard-changes, to go on with the data as it was then${servers.length === 0 ? '' : ', which is unsafe for a member of a consensus cluster'}`
   })
 }

@@ -146,7 +146,8 @@ export class Export {
     await syncTree(this.#draft)
     checkAway(data, held, await readHeld(data))
     const services = objects.flatMap(({ className, unit }) => (unit === null ? [] : [className]))
-    mark(data, { format: 1, at, to, services })
+    const servers = held.objects.flatMap(({ className, isServer }) => (isServer ? [className] : []))
+    mark(data, { format: 1, at, to, services, ...(servers.length === 0 ? {} : { servers }) })
     renameSync(this.#draft, to)
     syncNow(dirname(to))
     return { objects, notes }
@@ -164,7 +165,7 @@ export class Export {
     this.#copied = await CopiedFiles.in(this.#init.data)
   }
 
-  #plansOf({ objects }: HeldData): Plan[] {
+  #plansOf({ objects, isAway }: HeldData): Plan[] {
     return objects.map((held) => {
       const { className, directory: attempt, bundle, module } = held
       const server = held.isServer ? serverIn(join(bundle, module)) : undefined
@@ -173,8 +174,9 @@ export class Export {
       const owner = this.#ownerOf(held)
       const own = filesOf(attempt, spaceOf('current', 0))
       const pair = (from: string, to: string): Pair => ({ from, to, isOptional: true, ...(owner && { owner }) })
+      // Until the peer has left, a migration may still replace the directory.
       if (server !== undefined)
-        return { held, program, server, directory, owner, pairs: [{ ...pair(own, directory), isOptional: false }] }
+        return { held, program, server, directory, owner, pairs: [{ ...pair(own, directory), isOptional: !isAway }] }
       const packages = (program?.packed?.trees ?? []).map((tree) =>
         pair(join(packagesIn(attempt), 'files', tree), join(directory, tree))
       )

@@ -3,7 +3,7 @@
  * which is read without running the module.
  */
 import { readFileSync } from 'node:fs'
-import { dirname } from 'node:path'
+import { dirname, join } from 'node:path'
 import { type ParseResult, parse } from '@babel/parser'
 import { Refusal } from '../../src/errors.ts'
 import { type ObjectProgram, objectProgramSchema } from '../../src/upgrade/program.ts'
@@ -31,10 +31,18 @@ export function programIn(module: string): PackedProgram | undefined {
 
 /** @param module path of the built module of a server @throws Refusal if it has no recipe */
 export function serverIn(module: string): PackedServer {
-  const recipe = find(syntaxOf(module), (node) =>
+  const syntax = syntaxOf(module)
+  const recipe = find(syntax, (node) =>
     node.type === 'ObjectExpression' ? (literal(node) as Partial<PackedServer>).recipe : undefined
   )
   if (recipe !== undefined) return { recipe, bundle: dirname(module) }
+  // The module of a rollback only exports that of the version which it brings back.
+  const former = find(syntax, (node) =>
+    node.type === 'ImportDeclaration' || node.type === 'ExportNamedDeclaration'
+      ? (node as { source?: { value: string } | null }).source?.value
+      : undefined
+  )
+  if (former !== undefined) return serverIn(join(dirname(module), former))
   throw new Refusal('DamagedStore', `${module} does not describe a server`, { fix: 'restore a backup of the peer' })
 }
 

@@ -74,7 +74,8 @@ function checkStopped(about: About, from: string): void {
   const user = units.length === 0 ? undefined : userOf(realpathSync(from))
   if (user !== undefined)
     throw new Refusal('Usage', `${user} in ${from}`, {
-      fix: `stop the service first: systemctl disable --now ${units.join(' ')}`
+      // "disable --now" unlinks the unit first, and systemd then stops it without the unit's signal and time.
+      fix: `stop the service first: systemctl stop ${units.join(' ')} && systemctl disable ${units.join(' ')}`
     })
 }
 

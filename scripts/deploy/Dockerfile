@@ -17,8 +17,10 @@ VOLUME /var/lib/upstart-peer
 # A file, since variables would win over a file of yours. Each of its values is a variable, too: docker run -e UPSTART_PEER_GROUP=shop …
 ENV UPSTART_PEER_CONFIG=/etc/upstart-peer/peer.yaml
 EXPOSE 4001
-# The peer ends on it within five seconds, at any moment.
+# The peer stops within five seconds, plus the time that its servers take ("stop.within" in their recipes). An image cannot set that
+# timeout, so give "docker run" a --stop-timeout that is at least 15 s longer.
 STOPSIGNAL SIGTERM
+# This asks whether the peer is alive, not whether it is ready: no member of a cluster is ready before a quorum runs.
 HEALTHCHECK --interval=30s --timeout=5s --start-period=60s \
   CMD ["node", "-e", "fetch('http://127.0.0.1:7070/healthz').then(({ ok }) => process.exit(ok ? 0 : 1), () => process.exit(1))"]
 ENTRYPOINT ["tini", "--", "upstart-peer"]

@@ -49,8 +49,8 @@ spec:
     metadata:
       labels: { app: upstart-peer }
     spec:
-      # A peer ends within five seconds of SIGTERM.
-      terminationGracePeriodSeconds: 15
+      # A peer stops within five seconds of SIGTERM, plus the time that its servers take. Keep this at least 15 s above every "stop.within".
+      terminationGracePeriodSeconds: 315
       enableServiceLinks: false
       automountServiceAccountToken: false
       securityContext:
@@ -80,6 +80,7 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: { drop: [ALL] }
+          # Only the readiness probe may ask /readyz: no member of a cluster is ready before a quorum runs.
           # After a crash an object may have much to look through.
           startupProbe:
             httpGet: { path: /healthz, port: http }
@@ -123,10 +124,13 @@ metadata:
   name: upstart-peer
 spec:
   maxUnavailable: 1
+  # Without a quorum no pod is ready, and no node could ever be drained.
+  unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels: { app: upstart-peer }
 ---
 # In an open fleet whoever reaches a peer may call it. Add here who else may: callers to 4001, Prometheus to 7070.
+# Add the ports of your servers, too. Members that cannot reach each other never become ready.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

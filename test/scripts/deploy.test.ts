@@ -6,6 +6,8 @@ import { dirname, join } from 'node:path'
 import { parse, parseAllDocuments } from 'yaml'
 import { readConfiguration } from '../../node/config/configuration-loader.ts'
 import type { Configuration } from '../../node/config/settings.ts'
+import { parseDuration } from '../../src/schedule/duration.ts'
+import { serverProgramSchema } from '../../src/upgrade/server.ts'
 import { removeDirectory } from '../harness/removal.ts'
 
 const DEPLOY = join(import.meta.dirname, '../../scripts/deploy')
@@ -145,6 +147,12 @@ describe('what deploys a peer (SPEC J6)', () => {
       assert.equal(peer.readinessProbe.httpGet.path, '/readyz')
       assert.equal(set.spec.podManagementPolicy, 'Parallel')
       assert.equal(ofKind('Service').spec.publishNotReadyAddresses, true)
+    })
+
+    it('X18: no probe kills a member that lacks a quorum, and a server has time to stop', () => {
+      assert.deepEqual([peer.startupProbe.httpGet.path, peer.livenessProbe.httpGet.path], ['/healthz', '/healthz'])
+      const { stop } = serverProgramSchema.parse({ command: 'server', ready: 'true' })
+      assert.ok(pod.terminationGracePeriodSeconds > parseDuration(stop.within)! / 1000 + END_S)
     })
 
     it('J6: everything selects the same pods, which have time to end', () => {

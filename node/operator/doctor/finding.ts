@@ -1,5 +1,6 @@
 /** What `upstart doctor` finds (SPEC J4). */
-import { causeOf, type SettingProblem } from '../../config/setting-problems.ts'
+import { causeOf, type Problem } from '../../config/setting-problems.ts'
+import { KEPT_STATE } from '../../daemon/kept-states.ts'
 
 export interface Finding {
   /** The subject, in one or two words. */
@@ -16,5 +17,11 @@ export const poor = (about: string, text: string, mend: string): Finding => ({ a
 export const bad = (about: string, text: string, mend: string): Finding => ({ about, grade: 'bad', text, mend })
 
 /** Settings that do not work, as the peer itself reports them (SPEC J9). */
-export const settingFindings = (problems: readonly SettingProblem[]): Finding[] =>
-  problems.map((one) => ({ about: 'setting', grade: one.grade, text: causeOf(one), mend: one.fix }))
+export const settingFindings = (problems: readonly Problem[]): Finding[] => problems.map(problemFinding)
+
+export function problemFinding(problem: Problem): Finding {
+  const { source, grade, cause, fix: mend } = problem
+  return source === KEPT_STATE
+    ? { about: source, grade, text: cause, mend }
+    : { about: 'setting', grade, text: causeOf(problem), mend }
+}

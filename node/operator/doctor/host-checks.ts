@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import { Refusal } from '../../../src/errors.ts'
 import { readProblems } from '../../config/setting-problems.ts'
+import { KEPT_STATE } from '../../daemon/kept-states.ts'
 import { roomIn } from '../../daemon/own-annex.ts'
 import { trySandbox } from '../../host/sandbox.ts'
 import { fileCalls, MISSING_LIBRARY } from '../../os/file-calls.ts'
@@ -11,6 +12,7 @@ import { obstacle } from '../../os/system-errors.ts'
 import { ownDirectory, ownerOf, storeFile } from '../../store/data-directory.ts'
 import { ROOM_FIX } from '../peer-status.ts'
 import { bad, type Finding, good, poor, settingFindings } from './finding.ts'
+import { serverFindings } from './server-checks.ts'
 
 const GIB = 2 ** 30
 const SYNCS = 16
@@ -30,6 +32,7 @@ export async function hostFindings(data: string): Promise<Finding[]> {
     userOf(data),
     daemon,
     ...settings,
+    ...(await serverFindings(data)),
     roomOf(data),
     syncOf(data),
     ...copiesOf(),
@@ -88,7 +91,8 @@ function ownershipOf(data: string): Finding {
 
 /** The problems that the peer wrote to its directory, since its port may be unreachable. */
 function settingsOf(data: string, isRunning: boolean): Finding[] {
-  const problems = readProblems(data)
+  // Kept states are read from the disk, because an operator may have deleted them since.
+  const problems = readProblems(data).filter(({ source }) => source !== KEPT_STATE)
   if (isRunning) return settingFindings(problems)
   const refused = problems.find(({ source }) => source === 'start')
   if (refused !== undefined) return [bad('start', `the last start was refused: ${refused.cause}`, refused.fix)]

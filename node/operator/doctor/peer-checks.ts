@@ -9,6 +9,7 @@ import type { Status } from '../status.ts'
 import { type Clock, clockFindings } from './clocks.ts'
 import { bad, type Finding, good, poor, settingFindings } from './finding.ts'
 import { type UnreachedMember, unreachedMembers } from './reachability.ts'
+import { waitFindings } from './server-checks.ts'
 
 const DAY_MS = 24 * 3_600_000
 const DIAL_MS = 3_000
@@ -41,6 +42,7 @@ export async function peerFindings({ own, neighbours, found = [], release }: Ask
     ticketOf(status),
     confinementOf(status),
     bundlesOf(status),
+    ...waitFindings(status),
     ...fleetOf(status),
     ...alarmsOf(status)
   ].filter((finding) => finding !== null)

@@ -2,6 +2,6 @@
 - hosts: all
   remote_user: root
   gather_facts: false
-  # Replicas must not restart together, and a release that does not start ends the play at its first host.
+  # Replicas must not restart together, and the play stops at the first host whose peer does not start or whose servers are not ready.
   serial: 1
   roles: [upstart_peer]

@@ -97,7 +97,7 @@ describe('upstart leave --export, of a service', function () {
     assert.match(await refused('return --data p'), /Shelf may have written to \S+out since .*; add --from/)
     assert.match(
       await refused('return --data p --from out'),
-      /process \d+ .*; stop the service first: systemctl disable --now shelf-exported/
+      /process \d+ .*; stop the service first: systemctl stop shelf-exported/
     )
     service!.kill('SIGTERM')
     await once(service!, 'exit')

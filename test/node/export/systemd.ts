@@ -3,6 +3,7 @@ import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
 import { wordsOf } from '../../../node/authoring/pack/service-command.ts'
+import { parseVariables } from '../../../node/program/host-variables.ts'
 
 export function settingsOf(unit: string): Map<string, string[]> {
   const lines = [...readFileSync(unit, 'utf8').matchAll(/^([A-Z]\w+)=(.*)$/gm)]
@@ -18,6 +19,8 @@ export async function startUnit(path: string): Promise<ChildProcess> {
       return [text.slice(0, text.indexOf('=')), text.slice(text.indexOf('=') + 1)]
     })
   )
+  for (const file of unit.get('EnvironmentFile') ?? [])
+    Object.assign(environment, parseVariables(readFileSync(file, 'utf8')))
   const [program = '', ...args] = wordsOf(unit.get('ExecStart')![0]!).map((word) => word.replaceAll('$$', '$'))
   const child = spawn(program, args, { cwd: unit.get('WorkingDirectory')![0]!, env: environment, stdio: 'inherit' })
   await once(child, 'spawn')

@@ -7,7 +7,7 @@ import { LiveFleet, until } from '../../harness/fleet.ts'
 import { settingsOf, startUnit } from '../export/systemd.ts'
 import { JournalHost } from './journal-host.ts'
 
-describe('servers come in and go out (SPEC X15 to X17; real peers)', function () {
+describe('servers come in and go out (SPEC X; real peers)', function () {
   this.timeout(400_000)
   afterEach(() => host.endOld())
   const fleet = LiveFleet.ofEachTest()
@@ -82,7 +82,9 @@ describe('servers come in and go out (SPEC X15 to X17; real peers)', function ()
 
     const exited = once(host.peer.process, 'exit')
     await host.client.injectStatement(fleet.statement({ what: 'leave', peer: host.peer.peer }))
-    const { objects, notes } = await host.underLoad(() => host.succeeds('leave', '--export', 'out', '--data', 'p0', '--root', 'root.json'))
+    const { objects, notes } = await host.underLoad(() =>
+      host.succeeds('leave', '--export', 'out', '--data', 'p0', '--root', 'root.json')
+    )
     await exited
     assert.deepEqual([objects[0].port, objects[0].ports], [host.inner, { [host.outer]: host.inner }])
     assert.match(notes.join(), new RegExp(`must now use port ${host.inner}`))
@@ -129,6 +131,43 @@ describe('servers come in and go out (SPEC X15 to X17; real peers)', function ()
     const has = (name: string) => existsSync(host.at('out/Journal', name))
     assert.deepEqual([has('only-in-1'), has('only-in-2')], [false, true])
     assert.match(readFileSync(host.at('out/Journal/node_modules/release/index.js'), 'utf8'), /= 2/)
+  })
+
+  it('X15, X17: after a rollback the data can be exported, and can go back to the old service', async () => {
+    await host.start('--adopt', 'Journal')
+    const flags = await host.startOld()
+    await host.inject(1)
+    await host.succeeds(...ADOPT, ...flags)
+    await host.inject(2, { stop: { signal: 'SIGINT', within: '7s' } })
+    await host.untilWritten(2)
+    await host.undo()
+    await host.runs(3)
+    await host.untilWritten(1)
+    await fleet.processes.stop(host.peer, 'SIGTERM')
+    const { objects } = await host.succeeds('leave', '--export', 'out', '--data', 'p0', '--root', 'root.json')
+    assert.deepEqual(settingsOf(objects[0].unit).get('TimeoutStopSec'), ['90s'])
+    assert.match(readFileSync(host.at('out/Journal/node_modules/release/index.js'), 'utf8'), /= 1/)
+    const { notes } = await host.succeeds('return', '--data', 'p0', '--discard-changes')
+    assert.match(notes.join(), /forgotten every vote and write since the export/)
+    await fleet.processes.restart(host.peer)
+    await host.runs(3)
+    assert.equal((await host.succeeds(...ADOPT, '--undo')).state, 'returned')
+    await host.untilWritten(1)
+    host.checkWhole(host.at('old'))
+  })
+
+  it('X15: only the memory limit of servers applies, and the service is compared with it before it stops', async () => {
+    await host.start('--adopt', 'Journal', '--server-memory-limit', '32')
+    const flags = await host.startOld()
+    await host.inject(1)
+    assert.match((await host.upstart(...ADOPT, ...flags)).error.message, /--server-memory-limit/)
+    assert.deepEqual(host.lines(host.at('old'), 'events'), ['start 1'])
+    await fleet.processes.stop(host.peer, 'SIGTERM')
+    await fleet.spawn('p0', 'g0', [], { flags: ['--memory-limit', '32'] })
+    await host.succeeds(...ADOPT, ...flags)
+    await host.succeeds('ready', '--data', 'p0', '--for', '2m')
+    await host.untilWritten(1)
+    assert.deepEqual(host.lines(host.files(), 'events'), ['start 1', 'stop 1', 'start 1'])
   })
 
   it('X16: backups during upgrades in place are each one instant, and each restores to a server that runs', async () => {

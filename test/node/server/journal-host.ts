@@ -12,6 +12,7 @@ import { text } from 'node:stream/consumers'
 import { fileURLToPath } from 'node:url'
 import type { Client } from '../../../node/index.ts'
 import { allAt, type Daemon, type LiveFleet, until } from '../../harness/fleet.ts'
+import { ToyOperator } from './toy-operator.ts'
 
 const ROOT = fileURLToPath(new URL('../../../', import.meta.url))
 
@@ -78,7 +79,10 @@ export class JournalHost {
     writeFileSync(join(directory, 'server.mjs'), PROGRAM)
     writeFileSync(join(directory, `only-in-${version}`), '')
     writeFileSync(join(directory, 'package.json'), '{ "dependencies": { "release": "*" } }')
-    writeFileSync(join(release, 'package.json'), '{ "name": "release", "version": "1.0.0", "type": "module" }')
+    writeFileSync(
+      join(release, 'package.json'),
+      '{ "name": "release", "version": "1.0.0", "type": "module", "main": "index.js" }'
+    )
     writeFileSync(join(release, 'index.js'), `export const VERSION = ${version}\n`)
   }
 
@@ -99,7 +103,15 @@ export class JournalHost {
 export default u.defineUpgrade({ version: ${version}, description: '', ${ofUpgrade}
   classes: { Journal: { server: ${JSON.stringify(server)}, ${ofClass} } } })`
     )
-    await this.client.injectUpgrade(await this.fleet.pack('', source))
+    const operator = new ToyOperator(this.fleet)
+    await operator.upstart(operator.packLine(version))
+    await operator.upstart(`inject ${version}.upgrade --peer ${this.peer.addresses[0]}`)
+  }
+
+  /** Rolls the newest version back with `upstart undo`. */
+  async undo() {
+    const operator = new ToyOperator(this.fleet)
+    await operator.upstart(`undo ${operator.release} --peer ${this.peer.addresses[0]} -o undo.upgrade`)
   }
 
   async record() {

@@ -1,3 +1,9 @@
+- name: find out whether the peer has been set up before
+  ansible.builtin.command: systemctl is-enabled upstart-peer
+  register: before
+  changed_when: false
+  failed_when: false
+
 - name: copy the release
   ansible.builtin.copy:
     src: "{{ fleet }}/{{ item }}"
@@ -78,3 +84,12 @@
     name: upstart-peer
     enabled: true
     state: started
+
+# This also runs if nothing has changed, so that a repeated play does not pass a host at which the last play stopped. A new host is not
+# waited for, because its servers may need the hosts that come after it for a quorum.
+- name: wait until its servers are ready
+  ansible.builtin.command: sh install --wait {{ ready_within | quote }}
+  args:
+    chdir: "~"
+  changed_when: false
+  when: before.rc == 0 and ready_within != ''

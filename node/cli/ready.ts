@@ -1,0 +1,43 @@
+/** `ready` (SPEC X18): waits until the servers of the peer on this host are ready, so that a script may go on to the next host. */
+import { existsSync } from 'node:fs'
+import { setTimeout as delay } from 'node:timers/promises'
+import { Refusal } from '../../src/errors.ts'
+import { formatDuration } from '../../src/schedule/duration.ts'
+import { readServerReport } from '../daemon/server-report.ts'
+import { storeFile } from '../store/data-directory.ts'
+import type { Answer, Terminal } from './command-output.ts'
+
+/** The same exit code as that of `wait`. */
+const TIME_IS_OVER = 6
+const POLL_MS = 200
+
+export interface ReadyOptions {
+  data: string
+  for: number
+}
+
+export async function waitUntilReady({ data, for: boundMs }: ReadyOptions, terminal: Terminal): Promise<Answer> {
+  if (!existsSync(storeFile(data)))
+    throw new Refusal('Usage', `no peer was ever started in ${data}, or this user cannot read that directory`, {
+      fix: 'name the --data directory of the peer, and run the command as root or as the user of the peer'
+    })
+  for (const end = performance.now() + boundMs; ; await delay(POLL_MS)) {
+    const report = await readServerReport(data)
+    // A server that is not installed here yet is no member, so the cluster does not miss it.
+    const installed = Object.entries(report?.servers ?? {}).filter(([, { version }]) => version > 0)
+    const servers = installed.map(([name]) => name)
+    const waits = installed.flatMap(([name, { serving, reason }]) =>
+      serving ? [] : [`${name} is not ready${reason === '' ? '' : ` (${reason})`}`]
+    )
+    const reason = report?.isCurrent === false ? `the peer of ${data} is not running` : waits.join('; ')
+    if (reason === '') {
+      const text = servers.map((name) => `${name} is ready`).join('\n') || 'this peer runs no server'
+      return { json: { outcome: 'done', servers }, text }
+    }
+    if (performance.now() >= end) {
+      const text = `time is over: after ${formatDuration(boundMs)} ${reason}`
+      return { json: { outcome: 'time is over', servers, reason }, text, code: TIME_IS_OVER }
+    }
+    terminal.progress?.(reason)
+  }
+}

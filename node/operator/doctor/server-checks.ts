@@ -1,0 +1,75 @@
+/** Checks of the servers of a peer, and of the states that it has kept (SPEC X18). */
+import { join, resolve } from 'node:path'
+import { splitReason } from '../../../src/errors.ts'
+import { KeptStates } from '../../daemon/kept-states.ts'
+import { type ReportedServer, readServerReport } from '../../daemon/server-report.ts'
+import { holdersOf, isPortTaken } from '../../os/listening-ports.ts'
+import { familyOf } from '../../os/processes.ts'
+import { isCatchingUp, isDown } from '../peer-status.ts'
+import { fixForServer } from '../remedies.ts'
+import type { Status } from '../status.ts'
+import { bad, type Finding, good, poor, problemFinding } from './finding.ts'
+
+type Member = Omit<ReportedServer, 'ports'>
+
+/** By the data directory. Of a peer that is not running only the kept states are known. */
+export async function serverFindings(data: string): Promise<Finding[]> {
+  const kept = [...new KeptStates(join(resolve(data), 'kept'), () => undefined).problems()].map(problemFinding)
+  const report = await readServerReport(data)
+  if (report?.isCurrent !== true) return kept
+  const findings: Finding[] = []
+  for (const [name, server] of Object.entries(report.servers)) {
+    findings.push(...readinessOf(name, server), ...obstacleOf(name, server))
+    // Until its adoption the old service has the ports.
+    if (server.why?.kind !== 'adoption') findings.push(...(await takenPorts(name, server.ports, report.pid)))
+  }
+  return [...findings, ...kept]
+}
+
+/** By the status of a peer, which does not say which objects are servers. Those that are down are among the faults of the fleet. */
+export const waitFindings = ({ objects }: Status): Finding[] =>
+  Object.entries(objects).flatMap(([name, record]) => [
+    ...(isCatchingUp(record) ? readinessOf(name, record) : []),
+    ...obstacleOf(name, record)
+  ])
+
+function readinessOf(name: string, member: Member): Finding[] {
+  const { version, serving, reason } = member
+  if (version === 0) return []
+  if (serving) return [good(name, `the server runs version ${version} and is ready`)]
+  const text = `the server is not ready${reason === '' ? '' : ` (${reason})`}`
+  if (isDown(member))
+    return [bad(name, text, `see its output with "upstart logs ${name}", and check that a quorum of members runs`)]
+  return [poor(name, text, 'stop no other member until it is ready; "upstart ready --data DIR" waits for that')]
+}
+
+/** What keeps the next version from this host until an operator acts, such as a missing `--allow` or a port that is in use. */
+function obstacleOf(name: string, member: Member): Finding[] {
+  const { target, phase, reason, why } = member
+  const [ofServer] = fixForServer(member) ?? []
+  if (ofServer !== undefined) return [poor(name, reason, ofServer)]
+  const { problem, fix } = splitReason(reason)
+  const isOfHost = why === undefined || why.kind === 'turn'
+  if (!isOfHost || fix === undefined || isDown(member) || (phase !== 'waiting' && phase !== 'fetching')) return []
+  return [bad(name, `version ${target} waits: ${problem}`, fix)]
+}
+
+async function takenPorts(name: string, ports: readonly number[], peer: number): Promise<Finding[]> {
+  // Other systems do not show who has a port.
+  if (process.platform !== 'linux') return []
+  const findings: Finding[] = []
+  for (const port of ports) {
+    const [holders, own] = [holdersOf(port), familyOf(peer)]
+    if (holders.some(({ pid }) => own.includes(pid)) || !(await isPortTaken(port))) continue
+    const holder =
+      holders[0] === undefined ? 'a process of another user' : `process ${holders[0].pid} (${holders[0].name})`
+    findings.push(
+      bad(
+        name,
+        `the server needs port ${port}, but ${holder} listens on it`,
+        'stop that process, or change "ports" in the recipe'
+      )
+    )
+  }
+  return findings
+}
