@@ -244,6 +244,7 @@ async function devCommand(
     source,
     data: options.data,
     state: options.state === undefined ? undefined : { directory: options.state, parents: options.parent ?? [] },
+    parents: options.parent,
     port: options.port,
     inspector: options.inspector,
     say,
@@ -282,7 +283,11 @@ export function checkCommands(program: Command, terminal: Terminal): void {
         '--state <dir>',
         'begin with a copy of this data of a stopped peer, or of a backup, upgraded to this version'
       )
-      .option('--parent <file>', 'with --state: upgrade file of an earlier version (repeatable)', collect)
+      .option(
+        '--parent <file>',
+        'upgrade file of an earlier version, whose callers then get a port, too; --state needs it (repeatable)',
+        collect
+      )
       .option('--port <n>', 'port of the first class; the next ones follow (default: 4400, or free ones)', wholeNumber)
       .option(
         '--inspector <n>',

@@ -150,6 +150,7 @@ const WRITE: Record<string, Entry> = {
       'init shop --parent v1.upgrade': 'version 2, with the interface and code of version 1',
       'init shop --again 2': 'after "upstart undo": the corrected version 2, as the next version',
       'init --service /srv/notes': 'version 1 of a service that runs already',
+      'init --server --unit redis-server.service': 'version 1 of a server that clients connect to directly',
       'init --client lib --running': 'modules in lib for programs that call the fleet over a --gateway'
     },
     answer: {
@@ -398,6 +399,17 @@ const MEMBERS: Record<string, Entry> = {
         'with what its services have written since the export'
     },
     answer: { data, state: '`joined`, or `stopped` if the peer is not running', notes }
+  },
+  ready: {
+    summary: 'wait until the servers of this host are ready',
+    examples: {
+      'ready --data /var/lib/upstart-peer/data --for 1h': 'after a restart, before you go on to the next host'
+    },
+    answer: {
+      outcome: '`done` or `time is over`',
+      servers: 'names of the servers of this peer',
+      'reason?': 'why one of them is not ready'
+    }
   },
   backup: {
     summary: 'copy the data of a peer while it runs',

@@ -19,7 +19,7 @@ import { type Declared, findUpgrade, readDefinition } from './author-modules.ts'
 import { type BuiltFile, bundledPath } from './build.ts'
 import { type BuiltUpgrade, buildUpgrade } from './built-upgrade.ts'
 import { type ClassInForce, classesInForce } from './former-code.ts'
-import { checkClass, interceptionWarnings } from './interfaces.ts'
+import { checkClass, forwardingWarnings, interceptionWarnings } from './interfaces.ts'
 import { newPermissions } from './new-permissions.ts'
 import { detourOf } from './same-release.ts'
 import { adviseServer, checkServerUpgrade } from './server-checks.ts'
@@ -247,7 +247,10 @@ function warningsOf(
   const untold = (which: string, module: string | null, delegate: Interface) =>
     module === null || module === 'subtype' || hasFormMethods(declared.get(module)!.interface.methods)
       ? []
-      : interceptionWarnings(`${module}, the ${which} SO`, declared.get(module)!.statics, delegate)
+      : [
+          ...interceptionWarnings(`${module}, the ${which} SO`, declared.get(module)!.statics, delegate),
+          ...forwardingWarnings(`${module}, the ${which} SO`, declared.get(module)!, delegate)
+        ]
   return [
     ...faults,
     ...untold('future', one.future, former.interface),

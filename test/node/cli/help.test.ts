@@ -17,6 +17,7 @@ const ELSEWHERE = [
   'lock',
   'unlock',
   'return',
+  'ready',
   'adopt',
   'logs',
   'dev',
