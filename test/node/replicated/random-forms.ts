@@ -16,6 +16,8 @@ type Shape = { count: number; guests: Record<string, any>[]; [field: string]: an
 
 const KEYS = ['a', 'b']
 const NAMES = ['ann', 'bob', 'cy']
+const ACTIONS = ['count', 'come or go', 'come or go', 'note', 'note'] as const
+type Action = (typeof ACTIONS)[number]
 const STYLES = ['plain', 'edits its arguments', 'shares its default'] as const
 const BAD = ['clock', 'random', 'promise', 'instance', 'nothing'] as const
 
@@ -173,12 +175,11 @@ class History {
   }
 
   /** The value is edited in place, as authors do. */
-  #edit(kind: Kind, isCounting: boolean): (found: Shape | undefined) => Shape {
+  #edit(kind: Kind, action: Action): (found: Shape | undefined) => Shape {
     const [prng, token] = [this.#prng, ++this.#tokens]
     const kinds = lineage(kind).slice(1)
     const [name, field] = [prng.pick(NAMES), kinds.length === 0 ? undefined : prng.pick(kinds).field]
-    const action = isCounting ? 'count' : prng.pick(['count', 'come or go', 'come or go', 'note', 'note'])
-    if (!isCounting) this.steps.push(`  ${action} ${name} ${field ?? ''}`)
+    if (action !== 'count') this.steps.push(`  ${action} ${name} ${field ?? ''}`)
     const made = (guests: Shape['guests']) =>
       kinds.reduce<Shape>((value, one) => from(one, value, undefined), { count: 0, guests })
     return (found) => {
@@ -195,9 +196,10 @@ class History {
     }
   }
 
-  async #write({ number, kind, form }: Version, key: string, isCounting = false): Promise<void> {
-    if (!isCounting) this.steps.push(`version ${number} writes ${key}`)
-    const edit = this.#edit(kind, isCounting)
+  async #write({ number, kind, form }: Version, key: string, action = this.#prng.pick(ACTIONS)): Promise<void> {
+    const step = `version ${number} writes ${key}`
+    if (this.steps.at(-1) !== step) this.steps.push(step)
+    const edit = this.#edit(kind, action)
     await this.#member.change(form, key, edit)
     const values = this.#values.get(key)!
     const written = lineage(kind)
@@ -208,8 +210,10 @@ class History {
   }
 
   async #writeOften(version: Version, key: string): Promise<void> {
-    this.steps.push(`version ${version.number} counts ${key} up, with other writes in between`)
-    for (let count = 0; count < MAX_PASSED + 20; count++) await this.#write(version, key, !this.#prng.chance(0.05))
+    await this.#write(this.#versions.at(-1)!, key, 'note')
+    this.steps.push(`version ${version.number} writes more often than an entry remembers`)
+    for (let count = 0; count < MAX_PASSED + 20; count++)
+      await this.#write(version, key, this.#prng.chance(0.05) ? 'come or go' : 'count')
     for (const slot of Object.values(this.#member.entries.get(key)!.forms))
       assert.ok((slot.passed?.length ?? 0) <= MAX_PASSED, 'the entry is bounded')
   }
