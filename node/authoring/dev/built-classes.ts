@@ -11,6 +11,7 @@ import { buildFiles, bundledPath } from '../pack/build.ts'
 import { type BuiltUpgrade, buildUpgrade } from '../pack/built-upgrade.ts'
 import { linkedObjectText } from '../pack/derived.ts'
 import { type ClassInForce, classesInForce } from '../pack/former-code.ts'
+import { refuseServersInDev } from '../pack/server-checks.ts'
 import { olderLinks, readParents, sourcePastText } from './past-links.ts'
 
 export interface BuiltClass {
@@ -66,6 +67,7 @@ export async function buildClasses(source: string, work: string, paths: readonly
   const upgrade = await findUpgrade(source)
   const directory = dirname(upgrade)
   const definition = await readDefinition(upgrade)
+  refuseServersInDev(definition.classes)
   const parents = (await readParents(paths)).filter(({ envelope }) => envelope.content.version < definition.version)
   const before = classesInForce(parents.map(({ envelope }) => envelope))
   const hasParents = parents.length > 0 && definition.classes.every(({ from }) => from === null || before.has(from))
