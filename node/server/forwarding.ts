@@ -1,26 +1,48 @@
-/** Passes the bytes of one TCP connection to a port on loopback and back, with back-pressure, and keeps a half-closed connection open. */
+/**
+ * Passes the bytes of one TCP connection to a port on loopback and back, with back-pressure, and keeps a half-closed connection open.
+ *
+ * Each direction has one buffer. Nothing is read into it until the kernel has taken all of its previous contents, so no byte is copied or
+ * queued here, and a slow receiver slows the sender down.
+ */
 import { connect, type Socket } from 'node:net'
+import { reusedBuffer, withReusedBuffer } from '../http1/reused-buffer.ts'
+
+const NOTHING = Buffer.alloc(0)
 
 /**
- * @param client a connection from which nothing has been read
+ * @param accepted a connection from which nothing has been read; it must not be used afterwards
  * @param refused the connection to the port could not be opened
  * @returns the client's socket, which is closed when the exchange is over
  */
-export function forward(client: Socket, port: number, refused: (error: Error) => void): Socket {
-  const server = connect({ host: '127.0.0.1', port, allowHalfOpen: true, noDelay: true })
-  let isConnected = false
-  server.once('connect', () => {
-    isConnected = true
-  })
-  // A reset is passed on as a reset. After an orderly close the other side could take a cut response for a whole one.
-  server.on('error', (error) => {
-    if (!isConnected) refused(error)
-    client.resetAndDestroy()
-  })
-  client.once('close', () => {
-    if (!client.readableEnded) server.resetAndDestroy()
-    else server.destroySoon()
-  })
-  client.pipe(server).pipe(client)
+export function forward(accepted: Socket, port: number, refused: (error: Error) => void): Socket {
+  const client: Socket = withReusedBuffer(accepted, (_, bytes) => pass(bytes, client, server))
+  const onread = reusedBuffer((bytes) => pass(bytes, server, client))
+  const server: Socket = connect({ host: '127.0.0.1', port, allowHalfOpen: true, noDelay: true, onread })
+  server.once('error', refused).once('connect', () => server.off('error', refused))
+  passEnding(client, server)
+  passEnding(server, client)
   return client
+}
+
+/** @returns false, because the next read may overwrite the bytes */
+function pass(bytes: Buffer, from: Socket, to: Socket): false {
+  to.write(bytes)
+  if (to.writableLength === 0) return false
+  from.pause()
+  // Most writes are complete at once, and a callback for each of them would cost a turn of the event loop's queue.
+  to.write(NOTHING, (error) => (error ? undefined : from.resume()))
+  return false
+}
+
+function passEnding(from: Socket, to: Socket): void {
+  from.once('end', () => to.end())
+  from.on('error', () => cut(to))
+  from.once('close', () => (from.readableEnded && from.writableFinished ? undefined : cut(to)))
+}
+
+/** Closes a connection by a reset. After an orderly close the other side could take a truncated response for a complete one. */
+export function cut(socket: Socket): void {
+  // Node fails to reset a socket whose shutdown is under way, and then never closes it.
+  if (socket.connecting || socket.writableEnded) socket.destroy()
+  else if (!socket.destroyed) socket.resetAndDestroy()
 }

@@ -7,7 +7,7 @@
 import { createServer, type Server, type Socket } from 'node:net'
 import { holdersOf, isPortTaken } from '../os/listening-ports.ts'
 import { obstacle } from '../os/system-errors.ts'
-import { forward } from './forwarding.ts'
+import { cut, forward } from './forwarding.ts'
 
 export type PortPairs = readonly (readonly [outer: number, inner: number])[]
 
@@ -16,22 +16,28 @@ export interface HeldPortsInit {
   addresses: readonly string[]
   /** The longest wait of a connection, ms. */
   waitMs: number
+  /** How many connections may wait. Each takes a file descriptor, which the peer also needs for its own work. @default 4096 */
+  maxWaiting?: number
+  /**
+   * A server that listens but is not ready gets its connections after this long, ms. It may lack a quorum, and an operator must reach it.
+   * @default 10000
+   */
+  unreadyMs?: number
   /** A connection that waited too long was closed, or the server did not accept one. */
   failed?(reason: string): void
 }
 
-/** A server that runs but is not ready gets its connections after this long, ms. It may lack a quorum, and an operator must reach it. */
-const UNREADY_MS = 10_000
 /** Connections younger than this when the server is about to stop probably carry a single request, so they get this long to finish, ms. */
 const SHORT_MS = 500
-/** Each waiting connection takes a file descriptor, which the peer also needs for its own work. */
-const MAX_WAITING = 4096
+/** The server's own TCP keepalive reaches only the peer, so the peer has to notice clients that have vanished, ms. */
+const KEEP_ALIVE_MS = 60_000
+const BACKLOG = 4096
 const LOOPBACK = ['127.0.0.1', '::1']
 /** Error codes of a host without IPv6. */
 const NO_IPV6: ReadonlySet<unknown> = new Set(['EADDRNOTAVAIL', 'EAFNOSUPPORT'])
 
 export class HeldPorts {
-  readonly #init: HeldPortsInit
+  readonly #init: HeldPortsInit & { maxWaiting: number; unreadyMs: number }
   /** Port of the peer → port of the server. */
   #wanted = new Map<number, number>()
   /** By "address port". */
@@ -45,7 +51,7 @@ export class HeldPorts {
   #onClosed: (() => void) | undefined
 
   constructor(init: HeldPortsInit) {
-    this.#init = init
+    this.#init = { maxWaiting: 4096, unreadyMs: 10_000, ...init }
   }
 
   /**
@@ -80,7 +86,7 @@ export class HeldPorts {
       server.close()
       this.#listeners.delete(key)
     }
-    for (const [client, { port }] of this.#waiting) if (!this.#wanted.has(port)) client.destroy()
+    for (const [client, { port }] of this.#waiting) if (!this.#wanted.has(port)) cut(client)
     await this.reopen()
   }
 
@@ -91,7 +97,8 @@ export class HeldPorts {
         const key = `${address} ${port}`
         if (this.#listeners.has(key)) continue
         const options = { pauseOnConnect: true, allowHalfOpen: true, noDelay: true }
-        const server = createServer(options, (client) => this.#accept(client, port))
+        const keepAlive = { keepAlive: true, keepAliveInitialDelay: KEEP_ALIVE_MS }
+        const server = createServer({ ...options, ...keepAlive }, (client) => this.#accept(client, port))
         this.#listeners.set(key, { port, server })
         const error = await this.#listen(server, address, port)
         if (error === undefined) continue
@@ -113,7 +120,7 @@ export class HeldPorts {
         const isOptional = this.#init.addresses.length === 0 && host === '::1' && NO_IPV6.has(error.code)
         resolve(isOptional ? undefined : error)
       })
-      server.listen({ host, port, ipv6Only: true, backlog: MAX_WAITING }, () => resolve(undefined))
+      server.listen({ host, port, ipv6Only: true, backlog: BACKLOG }, () => resolve(undefined))
     })
   }
 
@@ -124,7 +131,7 @@ export class HeldPorts {
       this.#init.failed?.(`a connection to port ${port} was closed, because ${why}`)
       client.resetAndDestroy()
     }
-    if (this.#waiting.size >= MAX_WAITING) return refuse('too many connections wait for the server')
+    if (this.#waiting.size >= this.#init.maxWaiting) return refuse('too many connections wait for the server')
     const timer = setTimeout(refuse, this.#init.waitMs, 'the server did not start in time')
     this.#waiting.set(client, { port, timer })
     client.once('close', () => {
@@ -175,7 +182,7 @@ export class HeldPorts {
       if (listens.includes(true)) this.release()
       else timer.refresh()
     }
-    const timer = setTimeout(() => void releaseIfListening().catch(() => timer.refresh()), UNREADY_MS).unref()
+    const timer = setTimeout(() => void releaseIfListening().catch(() => timer.refresh()), this.#init.unreadyMs).unref()
     this.#unreadyTimer = timer
   }
 
@@ -193,7 +200,7 @@ export class HeldPorts {
   /** Closes all listeners and connections. `open` may follow. */
   async close(): Promise<void> {
     this.hold()
-    for (const client of this.#passed.keys()) client.destroy()
+    for (const client of this.#passed.keys()) cut(client)
     await this.open([])
   }
 }

@@ -1,0 +1,202 @@
+import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import { connect, createServer, type Server, type Socket } from 'node:net'
+import { buffer, text } from 'node:stream/consumers'
+import { HeldPorts } from '../../../node/server/held-ports.ts'
+import { freePort } from '../../harness/daemons.ts'
+import { until } from '../../harness/fleet.ts'
+
+/** No part of it repeats at the size of a buffer, so that bytes which are overwritten or out of order show. */
+function numbered(bytes: number) {
+  const numbers = new Uint32Array(bytes / 4)
+  for (let at = 0; at < numbers.length; at++) numbers[at] = at
+  return Buffer.from(numbers.buffer)
+}
+const codeOf = async (socket: Socket) => (await once(socket.resume(), 'error'))[0].code
+/** Reads to the end without closing the socket, as its iterator would. */
+const readAll = (socket: Socket) => buffer(socket.iterator({ destroyOnReturn: false }))
+
+describe('the ports of a server (SPEC X10)', () => {
+  let ports: HeldPorts
+  let [outer, inner] = [0, 0]
+  let failures: string[]
+  let accepted: Socket[]
+  const [sockets, servers] = [[] as Socket[], [] as Server[]]
+
+  async function open(init = {}) {
+    ports = new HeldPorts({ addresses: [], waitMs: 60_000, failed: (reason) => failures.push(reason), ...init })
+    await ports.open([[outer, inner]])
+  }
+  async function listen(port = inner) {
+    const server = createServer({ allowHalfOpen: true }, (socket) => accepted.push(socket)).listen(port, '127.0.0.1')
+    servers.push(server)
+    await once(server, 'listening')
+    return server
+  }
+  function dial(host = '127.0.0.1') {
+    sockets.push(connect({ host, port: outer, allowHalfOpen: true }))
+    return sockets.at(-1)!
+  }
+  /** Both ends of a connection through the ports. */
+  async function pair(): Promise<[client: Socket, server: Socket]> {
+    await Promise.all([open(), listen()])
+    ports.release()
+    return [dial(), (await once(servers[0]!, 'connection'))[0]]
+  }
+  const arrived = (count: number) => until(`${count} connections arrive`, () => accepted.length === count)
+
+  beforeEach(async () => {
+    ;[outer, inner, failures, accepted] = [await freePort(), await freePort(), [], []]
+  })
+  afterEach(async () => {
+    for (const socket of [...sockets.splice(0), ...accepted]) socket.destroy()
+    for (const server of servers.splice(0)) server.close()
+    await ports.close()
+  })
+
+  it('bytes pass unchanged in both directions at once', async () => {
+    const [client, server] = await pair()
+    const [up, down] = [numbered(2 ** 23), numbered(2 ** 23).reverse()]
+    client.end(up)
+    server.end(down)
+    const received = await Promise.all([readAll(server), readAll(client)])
+    assert.ok(received[0].equals(up) && received[1].equals(down))
+  })
+
+  for (const first of ['client', 'server'])
+    it(`after the ${first} has closed its half, the other half stays open`, async () => {
+      const [closing, other] = first === 'client' ? await pair() : (await pair()).reverse()
+      closing!.end('request')
+      assert.equal(String(await readAll(other!)), 'request')
+      other!.end('response')
+      assert.equal(await text(closing!), 'response')
+    })
+
+  for (const first of ['client', 'server'])
+    it(`a reset by the ${first} arrives as a reset`, async () => {
+      const [resetting, other] = first === 'client' ? await pair() : (await pair()).reverse()
+      resetting!.write('part')
+      await once(other!, 'data')
+      resetting!.resetAndDestroy()
+      assert.equal(await codeOf(other!), 'ECONNRESET')
+    })
+
+  it('a client that does not read slows the server down, and then receives everything', async () => {
+    const [client, server] = await pair()
+    const piece = numbered(2 ** 20)
+    const PIECES = 64
+    let sent = 0
+    const send = () => (sent === PIECES ? server.end() : server.write(piece, () => (sent += 1) && send()))
+    send()
+    const seen: number[] = []
+    await until('the server is blocked', () => seen.push(sent) > 3 && seen.at(-4) === sent)
+    assert.ok(sent < PIECES / 2, `${sent} MiB were taken`)
+    let at = 0
+    const twice = Buffer.concat([piece, piece])
+    for await (const part of client.iterator({ destroyOnReturn: false }))
+      for (let from = 0; from < part.length; from += piece.length) {
+        const bytes = part.subarray(from, from + piece.length)
+        assert.ok(bytes.equals(twice.subarray(at % piece.length, (at % piece.length) + bytes.length)))
+        at += bytes.length
+      }
+    assert.equal(at, PIECES * piece.length)
+  })
+
+  it('connections wait while no server listens, and reach the next server in their order', async () => {
+    await open()
+    for (const request of ['first', 'second', 'third']) await once(dial().end(request), 'finish')
+    await listen()
+    assert.deepEqual(accepted, [])
+    ports.release()
+    await arrived(3)
+    assert.deepEqual(await Promise.all(accepted.map((one) => text(one))), ['first', 'second', 'third'])
+    assert.deepEqual(failures, [])
+  })
+
+  it('holding stops new connections only, and the stop waits for a young one', async () => {
+    const [client, server] = await pair()
+    ports.hold()
+    await once(dial(), 'connect')
+    const settled = ports.settle()
+    client.end('request')
+    server.end(await readAll(server))
+    assert.equal(await text(client), 'request')
+    await settled
+    assert.equal(accepted.length, 1)
+  })
+
+  it('a connection that stays open does not keep the server from stopping', async () => {
+    const [client] = await pair()
+    await ports.settle()
+    assert.equal(client.readyState, 'open')
+  })
+
+  it('a connection that has waited too long is reset and reported', async () => {
+    await open({ waitMs: 20 })
+    assert.equal(await codeOf(dial()), 'ECONNRESET')
+    assert.equal(failures.length, 1)
+  })
+
+  it('a connection above the limit is reset, and those that wait are kept', async () => {
+    await Promise.all([open({ maxWaiting: 2 }), listen()])
+    for (const _ of [1, 2]) await once(dial(), 'connect')
+    assert.equal(await codeOf(dial()), 'ECONNRESET')
+    ports.release()
+    await arrived(2)
+    assert.equal(failures.length, 1)
+  })
+
+  it('a server that is not ready gets the connections once it listens', async () => {
+    await open({ unreadyMs: 5 })
+    ports.onStarted()
+    await once(dial().end('request'), 'finish')
+    await listen()
+    await arrived(1)
+    assert.deepEqual(failures, [])
+  })
+
+  it('a connection that the server refuses is reset and reported', async () => {
+    await open()
+    ports.release()
+    assert.equal(await codeOf(dial()), 'ECONNRESET')
+    assert.equal(failures.length, 1)
+  })
+
+  it('closing resets open and waiting connections, and frees the port', async () => {
+    const [client, server] = await pair()
+    ports.hold()
+    const waiting = dial()
+    await once(waiting, 'connect')
+    const codes = Promise.all([client, server, waiting].map(codeOf))
+    await ports.close()
+    assert.deepEqual(await codes, ['ECONNRESET', 'ECONNRESET', 'ECONNRESET'])
+    assert.equal(await codeOf(dial()), 'ECONNREFUSED')
+  })
+
+  it('only the named address is opened', async () => {
+    await open({ addresses: ['127.0.0.2'] })
+    await once(dial('127.0.0.2'), 'connect')
+    assert.equal(await codeOf(dial()), 'ECONNREFUSED')
+  })
+
+  it('a port that another program has is found before the stop, unless the old version has it', async () => {
+    ports = new HeldPorts({ addresses: [], waitMs: 1 })
+    const check = (own: number[]) => ports.check([[outer, inner]], async () => own)
+    assert.equal(await check([]), undefined)
+    for (const port of [outer, inner]) {
+      const other = await listen(port)
+      assert.match((await check([]))!, new RegExp(`port ${port}.*process ${process.pid}`))
+      assert.equal(await check([process.pid]), undefined)
+      await once(other.close(), 'close')
+    }
+  })
+
+  it('a port that was taken is opened once it is free', async () => {
+    const other = await listen(outer)
+    await open()
+    assert.match((await ports.reopen())!, new RegExp(`port ${outer}`))
+    await once(other.close(), 'close')
+    assert.equal(await ports.reopen(), undefined)
+    await once(dial(), 'connect')
+  })
+})
