@@ -49,14 +49,17 @@ export class HostedServer {
 
   /** @param isCommitted false while the version may still be discarded */
   async warm(version: number, attemptDirectory: string, isCommitted: boolean): Promise<ServerProcess> {
-    const { object, isRollingOut, post } = this.#init
+    const { object, isRollingOut, log, post } = this.#init
     return await ServerProcess.warm({
       ...(await this.#describe(version, attemptDirectory)),
       server: this.#constraint(version),
       isCommitted,
       ports: this.ports,
       isRollingOut,
-      onReadiness: (readiness) => post({ type: 'readiness', object, version, ...readiness })
+      onReadiness: (readiness) => {
+        if (readiness.ready) log('the server is ready', { version })
+        post({ type: 'readiness', object, version, ...readiness })
+      }
     })
   }
 

@@ -31,6 +31,8 @@ export interface HeldPortsInit {
 const SHORT_MS = 500
 /** The server's own TCP keepalive reaches only the peer, so the peer has to notice clients that have vanished, ms. */
 const KEEP_ALIVE_MS = 60_000
+/** How many waiting connections the server gets at once, and the time without a close after which that number doubles, ms. */
+const [FIRST_RELEASED, DOUBLING_MS] = [16, 250]
 const BACKLOG = 4096
 const LOOPBACK = ['127.0.0.1', '::1']
 /** Error codes of a host without IPv6. */
@@ -48,6 +50,8 @@ export class HeldPorts {
   readonly #passed = new Map<Socket, number>()
   #isHolding = true
   #unreadyTimer: NodeJS.Timeout | undefined
+  /** Identifies the release that is under way. */
+  #releaseTimer: NodeJS.Timeout | undefined
   #onClosed: (() => void) | undefined
 
   constructor(init: HeldPortsInit) {
@@ -126,7 +130,7 @@ export class HeldPorts {
 
   #accept(client: Socket, port: number): void {
     client.on('error', () => client.destroy())
-    if (!this.#isHolding) return this.#pass(client, port)
+    if (!this.#isHolding) return void this.#pass(client, port)
     const refuse = (why: string): void => {
       this.#init.failed?.(`a connection to port ${port} was closed, because ${why}`)
       client.resetAndDestroy()
@@ -140,7 +144,7 @@ export class HeldPorts {
     })
   }
 
-  #pass(client: Socket, port: number): void {
+  #pass(client: Socket, port: number): Socket {
     const inner = this.#wanted.get(port)!
     const passed = forward(client, inner, (error) =>
       this.#init.failed?.(`the server did not accept a connection on port ${inner}: ${obstacle(error)}`)
@@ -150,12 +154,14 @@ export class HeldPorts {
       this.#passed.delete(passed)
       this.#onClosed?.()
     })
+    return passed
   }
 
   /** New connections wait from now on. */
   hold(): void {
     clearTimeout(this.#unreadyTimer)
     this.#unreadyTimer = undefined
+    this.#releaseTimer = undefined
     this.#isHolding = true
   }
 
@@ -186,15 +192,40 @@ export class HeldPorts {
     this.#unreadyTimer = timer
   }
 
-  /** Passes the waiting connections on, in the order of their arrival, and new ones at once. */
+  /** How many connections wait. */
+  get waiting(): number {
+    return this.#waiting.size
+  }
+
+  /**
+   * Passes new connections on at once, and the waiting ones in the order of their arrival. Together these could exceed the server's limit on
+   * connections, which is 100 in PostgreSQL. So only a few are passed at first, and one more whenever one of them is closed. If none is closed
+   * for a while, they probably belong to pools, and the number doubles.
+   */
   release(): void {
+    if (!this.#isHolding) return
     clearTimeout(this.#unreadyTimer)
     this.#isHolding = false
-    for (const [client, { port, timer }] of this.#waiting) {
-      clearTimeout(timer)
-      if (!client.destroyed) this.#pass(client, port)
+    let allowed = FIRST_RELEASED
+    const passNext = (count: number): void => {
+      if (this.#releaseTimer !== doubling) return
+      let left = count
+      for (const [client, { port, timer }] of this.#waiting) {
+        if (left === 0) break
+        clearTimeout(timer)
+        this.#waiting.delete(client)
+        if (client.destroyed) continue
+        left -= 1
+        this.#pass(client, port).once('close', () => passNext(1))
+      }
+      if (this.#waiting.size > 0) doubling.refresh()
     }
-    this.#waiting.clear()
+    const doubling = setTimeout(() => {
+      passNext(allowed)
+      allowed *= 2
+    }, DOUBLING_MS).unref()
+    this.#releaseTimer = doubling
+    passNext(allowed)
   }
 
   /** Closes all listeners and connections. `open` may follow. */

@@ -86,7 +86,11 @@ describe('the ports of a server (SPEC X10)', () => {
     const piece = numbered(2 ** 20)
     const PIECES = 64
     let sent = 0
-    const send = () => (sent === PIECES ? server.end() : server.write(piece, () => (sent += 1) && send()))
+    const send = () => (sent === PIECES ? server.end() : server.write(piece, onSent))
+    const onSent = () => {
+      sent += 1
+      send()
+    }
     send()
     const seen: number[] = []
     await until('the server is blocked', () => seen.push(sent) > 3 && seen.at(-4) === sent)
@@ -111,6 +115,15 @@ describe('the ports of a server (SPEC X10)', () => {
     await arrived(3)
     assert.deepEqual(await Promise.all(accepted.map((one) => text(one))), ['first', 'second', 'third'])
     assert.deepEqual(failures, [])
+  })
+
+  it('waiting connections reach the server a few at a time, and all do although none is closed', async () => {
+    await Promise.all([open(), listen()])
+    for (let count = 0; count < 40; count++) await once(dial(), 'connect')
+    await until('all wait', () => ports.waiting === 40)
+    ports.release()
+    assert.equal(ports.waiting, 24)
+    await arrived(40)
   })
 
   it('holding stops new connections only, and the stop waits for a young one', async () => {
