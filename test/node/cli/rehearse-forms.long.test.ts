@@ -6,6 +6,7 @@ import { allAt, LiveFleet, until } from '../../harness/fleet.ts'
 import { writeSources } from '../authoring/pack/sets.ts'
 import { CENTS, EUROS, upgradeFile } from '../forms/box-office.ts'
 import { packVersions } from '../forms/packed-versions.ts'
+import { inProcess } from './in-process.ts'
 import { runUpstart } from './run-upstart.ts'
 
 const third = (rule: string) => ({
@@ -51,9 +52,9 @@ describe('forms that do not fit the entries', function () {
 
     const throwing = "'order/': { from: (order, _, name) => (name === 'b' ? order.no.field : order), to: (n) => n }"
     await client.injectUpgrade(await packed('v3', third(throwing)))
-    const connect = () => fleet.client()
-    const waited = await runUpstart(['wait', '3', '--for', '2m'], connect)
-    const status = await runUpstart(['status'], connect)
+    const connection = ['--root', 'root.json', '--peer', peer.addresses()[0]!]
+    const waited = await inProcess(fleet.directory, ['wait', '3', '--for', '2m', ...connection], 'upstart')
+    const status = await inProcess(fleet.directory, ['status', ...connection], 'upstart')
     for (const { out, error } of [waited, status]) assert.match(out + error, /the entry "order\/b"/)
   })
 })
