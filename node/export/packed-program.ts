@@ -37,11 +37,10 @@ export function serverIn(module: string): PackedServer {
   )
   if (recipe !== undefined) return { recipe, bundle: dirname(module) }
   // The module of a rollback only exports that of the version which it brings back.
-  const former = find(syntax, (node) =>
-    node.type === 'ImportDeclaration' || node.type === 'ExportNamedDeclaration'
-      ? (node as { source?: { value: string } | null }).source?.value
-      : undefined
-  )
+  const former = find(syntax, (node) => {
+    const path = (node as { source?: { value?: string } | null }).source?.value
+    return path?.startsWith('./') === true ? path : undefined
+  })
   if (former !== undefined) return serverIn(join(dirname(module), former))
   throw new Refusal('DamagedStore', `${module} does not describe a server`, { fix: 'restore a backup of the peer' })
 }
