@@ -31,7 +31,7 @@ export const RETIRED_OPTION = [
 ] as const
 
 /** Histories of the check that needs no specification. Each is played on three or four peers. */
-const CHAIN_HISTORIES: Readonly<Record<string, number>> = { short: 80, normal: 600, long: 10_000 }
+const CHAIN_HISTORIES: Readonly<Record<string, number>> = { short: 50, normal: 500, long: 10_000 }
 
 export const chainEffort = (effort: string, seed: number): ChainEffort => ({
   histories: CHAIN_HISTORIES[effort]!,

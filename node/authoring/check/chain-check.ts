@@ -4,8 +4,9 @@
  */
 import { fork } from 'node:child_process'
 import { mkdir, realpath } from 'node:fs/promises'
+import { getCompileCacheDir } from 'node:module'
 import { tmpdir } from 'node:os'
-import { extname, join } from 'node:path'
+import { dirname, extname, join } from 'node:path'
 import type { InvisibilityReport } from '../../../src/spec/invisibility.ts'
 import { ended } from '../../os/process-exit.ts'
 import { withProcesses, withTemporaryDirectory } from '../../os/temporary-directories.ts'
@@ -74,10 +75,13 @@ async function checkChain(
 
 async function runChild(work: ChainWork, progress: (share: number) => void) {
   const confinement = ['--permission', '--allow-fs-read=*', `--allow-fs-write=${work.directory}`, '--allow-worker']
+  // Node uses its compile cache only if it may write to it. The cache saves about half a second of CPU time.
+  const cache = getCompileCacheDir()
+  if (cache !== undefined) confinement.push(`--allow-fs-write=${dirname(cache)}`)
   const child = fork(CHILD, [], {
     execArgv: [...confinement, ...LOADING],
     // Like a hosted process, the code does not get the variables of the caller, which may hold credentials.
-    env: {},
+    env: cache === undefined ? {} : { NODE_COMPILE_CACHE: dirname(cache) },
     cwd: work.directory,
     // Thousands of calls may each print a line.
     stdio: ['ignore', 'ignore', 'ignore', 'ipc'],

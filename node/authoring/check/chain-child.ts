@@ -1,6 +1,6 @@
 /** The process in which generated calls run (SPEC Q42). `chain-check.ts` starts it for one class, and kills it when it has answered. */
 import fs from 'node:fs'
-import { syncBuiltinESMExports } from 'node:module'
+import { flushCompileCache, syncBuiltinESMExports } from 'node:module'
 import { join } from 'node:path'
 import { setFlagsFromString } from 'node:v8'
 import { checkInvisibility, type InvisibilityReport } from '../../../src/spec/invisibility.ts'
@@ -27,12 +27,14 @@ export interface ChainWork {
 
 export type ChainMessage = { share: number } | { report: InvisibilityReport } | { failed: string }
 
-/** A history takes about 10 ms of CPU time. Code that takes 15 times as long, such as a password hash, gets fewer histories. */
-const CPU_MS_PER_HISTORY = 150
+/** A history takes 10 to 40 ms of CPU time. Code that takes much longer, such as a password hash, gets fewer histories. */
+const CPU_MS_PER_HISTORY = 250
 /** The same limit for code that waits. */
-const WAITING_MS_PER_HISTORY = 2_000
+const WAITING_MS_PER_HISTORY = 5_000
 /** Code that keeps files is slower, and gets this share of the histories. */
 const SHARE_WITH_FILES = 0.4
+/** The longest chains get this share. */
+const LEAST_SHARE = 0.5
 /** A check of so few histories ends before the optimizing compiler has paid for itself. */
 const FEW_HISTORIES = 200
 
@@ -49,6 +51,7 @@ async function skipSyncs(): Promise<void> {
 async function run(work: ChainWork, send: (message: ChainMessage) => void): Promise<InvisibilityReport> {
   const { plan, directory, seed, excluded } = work
   const watchdog = new Watchdog(directory, work.stuckMs)
+  delete process.env['NODE_COMPILE_CACHE']
   await skipSyncs()
   interceptChance()
   detachTimers()
@@ -61,6 +64,8 @@ async function run(work: ChainWork, send: (message: ChainMessage) => void): Prom
     const [cpuMs, waitedMs] = [(user + system) / 1000, process.uptime() * 1000]
     return cpuMs > work.histories * CPU_MS_PER_HISTORY || waitedMs > work.histories * WAITING_MS_PER_HISTORY
   }
+  // A call passes more adapters in a longer chain, and the effort has to stay the same.
+  const histories = Math.ceil(work.histories * Math.max(LEAST_SHARE, 2 / (plan.target + 1)))
   const check = (files: string | undefined, histories: number) =>
     checkInvisibility({
       setup: {
@@ -75,16 +80,21 @@ async function run(work: ChainWork, send: (message: ChainMessage) => void): Prom
       ...{ through, hasNewStart, histories, seed, excluded, isOutOfTime }
     })
   try {
-    return await check(undefined, work.histories)
+    return await check(undefined, histories)
   } catch (error) {
     if (!(error instanceof NeedsDirectory)) throw error
-    return await check(join(directory, 'peer'), Math.ceil(work.histories * SHARE_WITH_FILES))
+    return await check(join(directory, 'peer'), Math.ceil(histories * SHARE_WITH_FILES))
   }
 }
 
 process.once('message', async (work: ChainWork) => {
   const send = (message: ChainMessage) => void process.send!(message)
-  if (work.histories <= FEW_HISTORIES) for (const flag of ['--no-turbofan', '--no-maglev']) setFlagsFromString(flag)
+  // The process is killed at the end, so the code under check, whose paths are new each time, stays out of the cache.
+  flushCompileCache()
+  if (work.histories <= FEW_HISTORIES)
+    for (const flag of ['--no-turbofan', '--no-maglev-inlining']) setFlagsFromString(flag)
+  // Many generated calls throw, and no report shows a stack.
+  Error.stackTraceLimit = 0
   // A timer of the code may throw for generated input. A peer would restart the object, which is no reason to end the check.
   const strays = new Set<string>()
   process.on('uncaughtException', (error) => strays.add(textOf(error)))
