@@ -19,8 +19,8 @@ export interface ReadinessWatchInit {
 }
 
 /** While the server is not ready, the pause between probes is this share of the time that it has taken so far. */
-const PAUSE_SHARE = 0.1
-const [SHORTEST_PAUSE_MS, LONGEST_PAUSE_MS] = [20, 1_000]
+const PAUSE_SHARE = 0.05
+const [SHORTEST_PAUSE_MS, LONGEST_PAUSE_MS] = [5, 1_000]
 /** The interval between probes of a ready server outside of roll-outs, ms. */
 const QUIET_MS = 5_000
 /** A server that was ready may be not ready for this long before that is a fault, ms. Elections take less. */

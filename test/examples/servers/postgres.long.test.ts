@@ -1,0 +1,38 @@
+import { assertNothingLost, assertRelease, exportAll } from './operator.ts'
+import { abortWrongHook, adoptUnderLoad, rollOutUnderFaults, siteOfSuite } from './story.ts'
+import { POSTGRES } from './systems.ts'
+
+describe('examples/postgres: a server loses no acknowledged write', function () {
+  this.timeout(900_000)
+  const site = siteOfSuite(POSTGRES)
+
+  it('when it is adopted', async () => {
+    await adoptUnderLoad(site())
+    await assertRelease(site(), /^15\./)
+  })
+
+  it('when version 18 has served with a wrong hook, and is aborted', async () => {
+    const typo = `server: { ...postgres(v18), ready: v18 + '/pg_isready -h 127.0.0.1 -p 15342' }`
+    await abortWrongHook(site(), (text) => text.replace('server: postgres(v18)', typo))
+    await assertRelease(site(), /^18\./)
+  })
+
+  it('when that version is undone by a dump and a restore', async () => {
+    await site().undo()
+    await site().allRun(3)
+    await assertRelease(site(), /^15\./)
+    await assertNothingLost(site())
+  })
+
+  it('when its peer is killed at each step of the upgrade', async () => {
+    const steps = { warm: 200, drain: 0, transform: 1000, prove: 0, serve: 0, start: 500 }
+    await rollOutUnderFaults(site(), await site().pack('v2', 4), 4, steps)
+    await assertRelease(site(), /^18\./)
+  })
+
+  it('when it is exported', async () => {
+    await exportAll(site())
+    await assertRelease(site(), /^18\./)
+    await assertNothingLost(site())
+  })
+})

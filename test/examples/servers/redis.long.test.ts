@@ -1,0 +1,47 @@
+import assert from 'node:assert/strict'
+import { assertNothingLost, assertRelease, exportAll, findLeader } from './operator.ts'
+import { abortWrongHook, adoptUnderLoad, rollOutUnderFaults, siteOfSuite } from './story.ts'
+import { REDIS, redisCli } from './systems.ts'
+
+describe('examples/redis: a primary and two replicas lose no acknowledged write', function () {
+  this.timeout(900_000)
+  const site = siteOfSuite(REDIS)
+
+  it('when they are adopted', async () => {
+    await adoptUnderLoad(site())
+    await assertRelease(site(), /^7\./)
+  })
+
+  it('when the primary is killed after a failover, before its new role is in its file', async () => {
+    const former = await findLeader(site())
+    await redisCli(former, site(), 'failover')
+    await site().until('it is a replica', async () => /no-failover/.test(await redisCli(former, site(), 'info')))
+    const killed = former.daemon.process
+    killed.kill('SIGKILL')
+    await site().until('its peer is back', () => former.daemon.process !== killed)
+    await site().allRun(1)
+    assert.equal(await REDIS.leads(former, site()), false)
+    await assertNothingLost(site())
+  })
+
+  it('when a version with a wrong hook halts at the first replica, is aborted, and cannot be undone', async () => {
+    const typo = `ready: 'redis-cli ping | grep PING', beforeStop:`
+    const first = await abortWrongHook(site(), (text) => text.replace('beforeStop:', typo))
+    assert.match(await REDIS.release(first, site()), /^8\./)
+    await assert.rejects(site().undo(), /cannot be undone/)
+  })
+
+  it('when the network splits during the corrected upgrade, and the peer of the primary is killed at each step', async () => {
+    const replacing = (text: string) =>
+      text.replace('classes:', 'replaces: [2], classes:').replace('undo:', 'ways: { 1: null }, undo:')
+    const steps = { warm: 200, 'hand-over': 30, drain: 5, transform: 0, prove: 0, serve: 0, start: 500 }
+    await rollOutUnderFaults(site(), await site().pack('v2', 3, replacing), 3, steps)
+    await assertRelease(site(), /^8\./)
+  })
+
+  it('when they are exported', async () => {
+    await exportAll(site())
+    await assertRelease(site(), /^8\./)
+    await assertNothingLost(site())
+  })
+})
