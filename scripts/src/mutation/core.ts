@@ -99,11 +99,6 @@ const DEFECTS: readonly (readonly [what: string, from: string, to: string])[] = 
 const SERVER_DEFECTS: typeof DEFECTS = [
   ['a server counts as ready once it runs', '(this.#running?.readiness.isReady ?? true)', 'true'],
   [
-    'a server releases its permit before it is ready',
-    '(BEGUN.has(phase.name) || awaitsReady === true)',
-    'BEGUN.has(phase.name)'
-  ],
-  [
     'a ready server takes a replacing version without a permit',
     'if (this.#owner.server?.isStranded(target, now) === true) return null',
     'if (this.#owner.server !== undefined && target.entry.manifest.replaces !== undefined) return null'
