@@ -1,5 +1,5 @@
 /** `upstart init --server` (SPEC X14): describes version 1 of a server from its unit, its process, or the options. */
-import { existsSync, statSync } from 'node:fs'
+import { existsSync, readFileSync, statSync } from 'node:fs'
 import { basename, isAbsolute, join, relative, resolve } from 'node:path'
 import { Refusal } from '../../src/errors.ts'
 import type { ServerCommand } from '../../src/upgrade/server.ts'
@@ -14,6 +14,7 @@ import { classNameOf, factsOfProcess, NO_FACTS, type ServiceFacts } from '../aut
 import { variablesOf } from '../authoring/pack/service-variables.ts'
 import { readStop } from '../authoring/pack/stop-settings.ts'
 import { factsOfUnit } from '../authoring/pack/unit-facts.ts'
+import { unlessUnreadable } from '../os/processes.ts'
 import type { Terminal } from './command-output.ts'
 import { checkService, givenValues, NOTHING, type ServiceOptions } from './init-service.ts'
 
@@ -172,14 +173,25 @@ function listHostFiles(service: RunningService): string[] {
   return [...new Set(paths.filter((path) => isAbsolute(path) && !SYSTEM.test(path) && isFile(path)))]
 }
 
+/** A larger file is hardly a configuration. */
+const MAX_SETTINGS_BYTES = 1024 * 1024
+
 function adviseOnPlaces(service: RunningService, program: string, needs: readonly string[]): string[] {
   const told = [service.command, ...Object.values(service.environment)].join(' ')
   const notes = dataElsewhere(service)
     .filter(({ path }) => !told.includes(path))
     .map(
       ({ path, name }) =>
-        `the command does not name ${path}, but under a peer that data is in ./${name}; add the option that says so to "command", or the server will not find its data`
+        `the command does not name ${path}, but under a peer that data is in ./${name}; say so in "command" or in the settings of the server, or it will not find its data`
     )
+  for (const file of needs) {
+    const text =
+      statSync(file).size > MAX_SETTINGS_BYTES ? undefined : unlessUnreadable(() => readFileSync(file, 'utf8'))
+    for (const { path, name } of dataOf(service).filter((one) => text?.includes(one.path)))
+      notes.push(
+        `${file} names ${path}, which a confined server does not see; give the server a copy of that file that says ./${name} instead`
+      )
+  }
   if (needs.length > 0)
     notes.push(
       `each host has to provide ${needs.join(', ')}; a confined server can write only to its state directory, so check the log, pid and socket files that are configured there`

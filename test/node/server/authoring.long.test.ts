@@ -24,7 +24,7 @@ describe('the commands of authors, for servers (SPEC X; real peers)', function (
 
   it('X14: init --server takes the command and the stop from the unit, and the ports from the process', async () => {
     mkdirSync(at('stored'))
-    writeFileSync(at('toy.conf'), '')
+    writeFileSync(at('toy.conf'), `dir ${at('stored')}`)
     const start = `ExecStart=/usr/bin/toyd ${at('toy.conf')} --dir ${at('stored')}`
     writeFileSync(
       at('toy.service'),
@@ -40,6 +40,7 @@ describe('the commands of authors, for servers (SPEC X; real peers)', function (
       const line = `init --server --pid ${child.pid} --unit ./toy.service --writes stored --json`
       const { notes, next } = JSON.parse(await toy.upstart(line))
       assert.match(notes.join('\n'), new RegExp(`port ${ports.join(', ')} .*localhost`))
+      assert.match(notes.join('\n'), /toy.conf names \S+stored/)
       assert.match(next.at(-1), /^upstart adopt Toyd .*stored=stored/)
     } finally {
       child.kill('SIGKILL')
