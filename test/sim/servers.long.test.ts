@@ -8,7 +8,11 @@ describe('sim: clusters of servers, many seeds', function () {
   this.timeout(300_000)
 
   // 15: a rollback reached back over a version that could never be undone.
-  const named = [[15, 5]] as const
+  // 409: a member that had neither a roster nor records of the others ran "finish" by itself.
+  const named = [
+    [15, 5],
+    [409, 3]
+  ] as const
   const small = Array.from({ length: 24 }, (_, index) => [index + 1, 3] as const)
   for (const [seed, peers] of [...named, ...small])
     it(`M15, M18, M78, M79, M80: scripts/swarm --servers --seed ${seed} --seeds 1 --peers ${peers}`, () => {

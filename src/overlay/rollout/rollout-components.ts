@@ -136,6 +136,12 @@ export class ObjectHost {
     return this.#context.group === null && !this.#observing().#membership.isAlone
   }
 
+  /** Whether this peer belongs to a group and knows other peers, but has no roster. It cannot tell then who the members are. */
+  get lacksRoster(): boolean {
+    const { group, statements } = this.#context
+    return group !== null && statements.newestRoster(group) === 0 && !this.isPermitNeedless
+  }
+
   /** The other members of the newest roster that are not excluded. Without a roster: the known peers of the same group that host the object. */
   fellowMembers(object: string): FellowMember[] {
     const { self, group, statements } = this.#context

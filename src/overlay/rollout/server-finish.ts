@@ -69,7 +69,9 @@ export class ServerFinish {
     if (now < this.#retryAt) return this.#retryAt
     const isReplaced = host.log.schema.replaced.has(entry.hash)
     const peers = host.fellowMembers(state.object).flatMap((one) => (this.#hasAgreed(one, isReplaced) ? [] : one.peer))
-    if (peers.length > 0) {
+    if (host.lacksRoster) {
+      this.#reason = { kind: 'finish', sentence: 'runs "finish" once its group has a roster; sign one: upstart roster' }
+    } else if (peers.length > 0) {
       const sentence = `runs "finish" once ${peers.map(shortPeer).join(', ')} are ready at version ${version} and have given up the rollback`
       this.#reason = { kind: 'finish', sentence, peers }
     } else if (isReady) {
