@@ -3,7 +3,7 @@
  * Checkers read effects, durable writes and host commands, and know what the fleet's signers made.
  */
 
-import type { Effect, Event } from '../../src/overlay/protocol/events.ts'
+import type { Effect, Event, HostCommand } from '../../src/overlay/protocol/events.ts'
 import { type ObjectState, TRANSITIONS } from '../../src/overlay/protocol/lifecycle.ts'
 import { type Message, messageSchema } from '../../src/overlay/protocol/messages.ts'
 import { type PeerRecord, PHASES, type PhaseName } from '../../src/overlay/protocol/record.ts'
@@ -18,7 +18,6 @@ import type { SigningWorld } from '../machine/simulated-signatures.ts'
 import type { Scenario } from '../scenario.ts'
 import { CanaryChecker } from './canary-checker.ts'
 import { RecordChecker } from './record-checker.ts'
-import type { ServerChecker } from './server-checker.ts'
 import { VersionHistory } from './version-history.ts'
 import { type Rule, type Violation, Violations } from './violations.ts'
 
@@ -60,12 +59,23 @@ const stepOf = ({ index }: ObservedMachine, { object, phase, attempts }: ObjectS
 /** In a fleet that is not strict the records of one peer in so many are checked, and sizes at one step in so many. */
 const SAMPLED = 16
 
+/** The checks that need to see whole clusters of servers (`sim/fleet/server-checker.ts`). */
+export interface ServerChecks extends Pick<MachineObserver, 'onStep'> {
+  isServer(version: number): boolean
+  neededPermit(machine: ObservedMachine, object: string): boolean
+  onCommit(machine: ObservedMachine, object: string, current: { version: number; entry: string }): void
+  onCommand(node: number, command: HostCommand): void
+  onRestored(machine: ObservedMachine): void
+  whyNotDone(machine: ObservedMachine, object: string): string | undefined
+  isHalted(machine: ObservedMachine): boolean
+}
+
 export class Checkers implements MachineObserver {
   /** Most members of any group that were down for the upgrade at once. */
   groupDownMax = 0
   readonly history: VersionHistory
   /** Undefined in a fleet without servers. */
-  servers: ServerChecker | undefined
+  servers: ServerChecks | undefined
   readonly #violations: Violations
   readonly #world: SigningWorld
   readonly #scenario: Scenario

@@ -3,11 +3,11 @@
  * member is ready when it has caught up and can reach a majority that has a leader. Peers learn of that only through probes and hooks, so
  * what they know is always somewhat late. A fleet without servers has no instance of this class.
  */
-import type { HostCommand } from '../../src/overlay/protocol/events.ts'
 import type { Generator } from '../../src/prng.ts'
 import type { Range, ServerOptions } from '../environment.ts'
 import { membersOf } from '../inventory.ts'
 import { EventKind } from '../kernel/event-queue.ts'
+import type { HookCommand, HookOutcome, HostClusters } from '../machine/cluster-interface.ts'
 import type { Machine } from '../machine/machine.ts'
 import type { Fault, ServerVersion } from '../scenario.ts'
 import type { Fleet } from './fleet.ts'
@@ -22,14 +22,6 @@ const EXIT_MS: Range = [100, 8000]
 const OVERDUE_MS = 60_000
 /** The host kills a hook that hangs after this time, ms. */
 const HOOK_TIMEOUT_MS = 60_000
-
-export type HookCommand = Extract<HostCommand, { command: 'leader' | 'hand-over' | 'finish' }>
-
-export interface HookOutcome {
-  /** Empty if the hook has succeeded. */
-  reason: string
-  declined: boolean
-}
 
 /** One run of a server's process. */
 interface Member {
@@ -57,7 +49,7 @@ interface Cluster {
 
 const SUCCESS: HookOutcome = { reason: '', declined: false }
 
-export class Clusters {
+export class Clusters implements HostClusters {
   readonly #fleet: Fleet
   readonly #random: Generator
   readonly #clusters = new Map<string, Cluster>()
@@ -71,7 +63,6 @@ export class Clusters {
     this.#random = random
   }
 
-  /** Undefined if that version is not a server. */
   recipeOf(version: number): ServerVersion | undefined {
     return this.#fleet.world.servers.get(version)
   }
@@ -125,12 +116,10 @@ export class Clusters {
     for (const cluster of this.#clusters.values()) this.#update(cluster)
   }
 
-  /** A hook starts. Returns after how long the host kills it if it hangs, ms; otherwise undefined. */
   beginHook(): number | undefined {
     return this.#random.chance(this.#options.hooks?.hangs ?? 0) ? HOOK_TIMEOUT_MS : undefined
   }
 
-  /** A hook that did not hang exits. */
   endHook(node: number, { command, object }: HookCommand): HookOutcome {
     const machine = this.#fleet.machines[node]!
     const cluster = this.#clusterOf(machine, object)

@@ -24,12 +24,12 @@ import { type Acquaintance, assumeRest } from '../../src/overlay/warm-start.ts'
 import type { Generator } from '../../src/prng.ts'
 import { SmallMap } from '../../src/small-map.ts'
 import type { DiskOptions, HostOptions, Range } from '../environment.ts'
-import type { Clusters } from '../fleet/clusters.ts'
 import { LayeredMap } from '../kernel/compact-tables.ts'
 import { type Clock, EventKind } from '../kernel/event-queue.ts'
 import type { Timers } from '../kernel/timers.ts'
 import type { Network } from '../network/network.ts'
 import type { Curve } from '../scenario.ts'
+import type { HostClusters } from './cluster-interface.ts'
 import { Disk, detached, type Image, reusedOn, unpackedOn } from './disk.ts'
 import type { MachineObserver, MachineRule, ObservedMachine } from './observer.ts'
 import type { MakePeer, SimulatedPeer } from './peer-interface.ts'
@@ -56,7 +56,7 @@ export interface MachineContext {
   readonly disk: DiskOptions
   readonly host: HostOptions
   /** Undefined in a fleet without servers. */
-  readonly clusters: Clusters | undefined
+  readonly clusters: HostClusters | undefined
   readonly strict: boolean
   /** Cuts the power at durable steps; undefined: never. */
   readonly power: PowerCuts | undefined
@@ -551,7 +551,7 @@ export class Machine implements ObservedMachine, HostContext {
   get hostOptions(): HostOptions {
     return this.#context.host
   }
-  get clusters(): Clusters | undefined {
+  get clusters(): HostClusters | undefined {
     return this.#context.clusters
   }
   isBroken(version: number): boolean {

@@ -7,9 +7,9 @@ import { CallFailureRate } from '../../src/overlay/protocol/call-failure-rate.ts
 import type { Event, HostCommand, HostCommandName } from '../../src/overlay/protocol/events.ts'
 import type { Generator } from '../../src/prng.ts'
 import type { HostOptions } from '../environment.ts'
-import type { Clusters, HookCommand } from '../fleet/clusters.ts'
 import { type Clock, EventKind } from '../kernel/event-queue.ts'
 import type { Curve } from '../scenario.ts'
+import type { HookCommand, HostClusters } from './cluster-interface.ts'
 import type { MachineRule } from './observer.ts'
 import { Contents, countLinks, type Links, linkAt, lost } from './reference-object.ts'
 import { type InFlight, ObjectTable, type SimulatedObject } from './simulated-object.ts'
@@ -32,7 +32,7 @@ export interface HostContext {
   readonly hostOptions: HostOptions
   readonly random: Generator
   /** Undefined in a fleet without servers. */
-  readonly clusters: Clusters | undefined
+  readonly clusters: HostClusters | undefined
   /** Number of the peer's process, and how many times slower than others the machine is. */
   readonly process: number
   readonly slowFactor: number

@@ -5,7 +5,7 @@
 import { Generator } from '../../src/prng.ts'
 import { calmHost, calmNetwork, type Range, type ServerOptions } from '../environment.ts'
 import type { Action, Scenario, ServerVersion } from '../scenario.ts'
-import { withActions } from '../swarm/parts.ts'
+import { withActions } from './parts.ts'
 import { drawScenario, type RandomScenario } from './scenario.ts'
 
 type Upgrade = Extract<Action, { what: 'upgrade' }>

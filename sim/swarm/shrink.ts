@@ -3,8 +3,8 @@
  * simplification after another. Every attempt is a whole run, so their number is bounded.
  */
 import { calmHost, calmNetwork } from '../environment.ts'
+import { isRemovable, withActions, withoutGroup } from '../random/parts.ts'
 import type { Scenario } from '../scenario.ts'
-import { isRemovable, withActions, withoutGroup } from './parts.ts'
 
 export interface Shrunk {
   scenario: Scenario

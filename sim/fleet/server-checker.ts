@@ -5,11 +5,12 @@
 import type { Effect, Event, HostCommand } from '../../src/overlay/protocol/events.ts'
 import type { ObjectState } from '../../src/overlay/protocol/lifecycle.ts'
 import { findDowngrade, finishTarget } from '../../src/upgrade/server.ts'
-import type { Clusters } from '../fleet/clusters.ts'
-import type { Fleet } from '../fleet/fleet.ts'
+import type { ServerChecks } from '../checks/checkers.ts'
 import type { Machine } from '../machine/machine.ts'
 import type { ObservedMachine } from '../machine/observer.ts'
 import type { Scenario } from '../scenario.ts'
+import type { Clusters } from './clusters.ts'
+import type { Fleet } from './fleet.ts'
 
 /** A member that has been the leader for this long had the time to find that out, ms. */
 const STABLE_MS = 5000
@@ -41,7 +42,7 @@ function isUndisturbed({ faults, actions, servers, network, host, lateShare, pow
   return [...faults, ...actions].every(({ what }) => isHarmless(what)) && !rates.some(Boolean) && !powerCuts
 }
 
-export class ServerChecker {
+export class ServerChecker implements ServerChecks {
   readonly #fleet: Fleet
   readonly #clusters: Clusters
   readonly #isUndisturbed: boolean
@@ -165,7 +166,8 @@ export class ServerChecker {
   }
 
   /** Why a server that runs the last version is not done with it; undefined if it is. */
-  whyNotDone(machine: Machine, object: string): string | undefined {
+  whyNotDone({ index }: ObservedMachine, object: string): string | undefined {
+    const machine = this.#fleet.machines[index]!
     const { current, awaitsReady, finished } = stateOf(machine, object) ?? {}
     if (current == null || !this.isServer(current.version)) return undefined
     const reason = machine.objects[object]?.reason ?? ''
@@ -179,7 +181,7 @@ export class ServerChecker {
   }
 
   /** Whether a machine's cluster rightly waits for an operator, who does nothing more in this scenario. */
-  isHalted(machine: Machine): boolean {
+  isHalted(machine: ObservedMachine): boolean {
     const members = this.#fellowsOf(machine).filter(({ departed }) => !departed)
     return members.some((one) => Object.keys(one.objects).some((object) => this.#needsOperator(one, object)))
   }
