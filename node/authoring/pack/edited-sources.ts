@@ -12,12 +12,13 @@ import { buildModules, bundledPath } from './build.ts'
 import { formerCode } from './former-code.ts'
 import { sourceParts } from './source-parts.ts'
 
+/** The compiler keeps some comments, each on lines of its own. */
+const COMMENTS = /^\s*(\/\/.*|\/\*(?:(?!\*\/)[\s\S])*\*\/)$/gm
 /** The compiler numbers names that several modules of a bundle use, and those modules differ between releases of this package. */
+const NUMBERING = /(?<=\b[A-Za-z_$][\w$]*?)\d+\b/g
+
 const comparable = (code: string): string =>
-  code
-    .replaceAll(/(?<=\b[A-Za-z_$][\w$]*?)\d+\b/g, '')
-    .replaceAll(/\s+/g, ' ')
-    .trim()
+  code.replaceAll(COMMENTS, '').replaceAll(NUMBERING, '').replaceAll(/\s+/g, ' ').trim()
 
 const decoded = (bytes: Uint8Array | undefined): string => new TextDecoder().decode(bytes)
 
