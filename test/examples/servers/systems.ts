@@ -120,10 +120,13 @@ export const POSTGRES: System = {
     `mkdir /opt/postgresql-18 && mount --bind ${programs['postgres-18']} /opt/postgresql-18`
   ],
   async prepare(member, site) {
+    // pg_upgrade would skip the rows of a table that was created in single-user mode, because it has the id of a system table.
     const script = `cd ${member.home}
       ${BIN_15}/initdb -U postgres --locale C.UTF-8 --no-sync data
       echo 'host all all 203.0.113.0/24 trust' >> data/pg_hba.conf
-      echo 'CREATE TABLE written (number int PRIMARY KEY)' | ${BIN_15}/postgres --single -D data postgres`
+      ${BIN_15}/pg_ctl start -D data -l log -o "-h 127.0.0.1 -k ''"
+      ${BIN_15}/psql -h 127.0.0.1 -U postgres -c 'CREATE TABLE written (number int PRIMARY KEY)'
+      ${BIN_15}/pg_ctl stop -D data`
     await site.run(site.asServer(member), 'sh', '-ec', script)
   },
   byHand: () => `${BIN_15}/postgres -D data -h '*' -k ''`,
