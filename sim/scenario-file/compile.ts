@@ -5,6 +5,7 @@ import { formatDuration } from '../../src/schedule/duration.ts'
 import type { Constraint, Schedule } from '../../src/schedule/schedule.ts'
 import { withWaveGuard } from '../../src/schedule/wave-guards.ts'
 import { pieceLengthFor } from '../../src/upgrade/piece-table.ts'
+import { findServer } from '../../src/upgrade/server.ts'
 import type { Places, TimeZones, Where } from '../environment.ts'
 import { calmHost, calmNetwork, freeProcessors, type HostOptions, type NetworkOptions } from '../environment.ts'
 import { groupCount } from '../inventory.ts'
@@ -186,6 +187,11 @@ function upgradeAction(
     throw new FieldError(
       [...path, 'file'],
       'it installs version 1, which the fleet has; name the file of a later version'
+    )
+  if (real?.classes.some((each) => findServer(each) !== undefined) === true)
+    throw new FieldError(
+      [...path, 'file'],
+      'a packed server cannot be simulated; describe it in a scenario with "servers", as the scenario "cluster" does'
     )
   const { pieces, pieceBytes } = real ?? piecesOf(one.bundle ?? 1024 ** 2)
   const isRepair = one.replaces !== undefined
