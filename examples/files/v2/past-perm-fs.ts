@@ -3,7 +3,7 @@
  * refused as a policy. `upstart check` reports that this second refusal can be dropped.
  */
 import { adapterOf, CallError, type SimulationContext } from 'upstart-peer'
-import { listOf, type Mode, modeOf } from '../rights.ts'
+import { checkedMode, listOf, type Mode, modeOf } from '../rights.ts'
 import PermFS from '../v1/perm-fs.ts'
 import type AclFS from './acl-fs.ts'
 
@@ -14,6 +14,7 @@ export default class PastPermFS extends adapterOf(PermFS, { forwards, stateless:
 
   /** It is not stateless, because it calls its delegate twice. */
   async setMode(path: string, mode: Mode) {
+    checkedMode(mode)
     if ((await this.getMode(path)) === null) return false
     return await this.context.delegate.setAcl(path, listOf(mode))
   }
