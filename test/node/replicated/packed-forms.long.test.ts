@@ -66,6 +66,7 @@ export default defineUpgrade({ version: ${version}, description: 'a shop', ${fie
   beforeEach(async () => {
     directory = mkdtempSync(join(tmpdir(), 'replicated-forms-'))
     files = []
+    releasedPack = undefined
   })
   async function begin(): Promise<void> {
     await release(0, null)
@@ -90,7 +91,7 @@ export default defineUpgrade({ version: ${version}, description: 'a shop', ${fie
   })
 
   it('E10: values that an earlier release stored in three forms are read by every version', async () => {
-    releasedPack = (await releasedModule(directory, '0.1.0-a584021c', 'authoring/pack/pack.js')).pack
+    releasedPack = (await releasedModule(directory, '0.1.0-a511d902', 'authoring/pack/pack.js')).pack
     await begin()
     await release(2, 'from: (order, last) => ({ order, note: last?.note ?? null }), to: ({ order }) => order')
     const noted = { order: { price: 500, zone: 'stalls' }, note: 'late' }
