@@ -46,7 +46,8 @@ export class ServerReportFile {
 
   /** Called after each step of the core. */
   onSettled(): void {
-    if (this.#started === undefined && ![...this.#core.objects.values()].some(({ server }) => server !== undefined)) return
+    if (this.#started === undefined && ![...this.#core.objects.values()].some(({ server }) => server !== undefined))
+      return
     this.#started ??= startOf(process.pid)
     this.#started
       .then((started) => this.#write({ pid: process.pid, started, servers: this.#servers() }))
