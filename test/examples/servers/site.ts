@@ -8,7 +8,7 @@
 import { type ChildProcess, execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { chmodSync, cpSync, mkdirSync, mkdtempSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
-import { get } from 'node:http'
+import { get, type IncomingMessage } from 'node:http'
 import { join, resolve } from 'node:path'
 import { json } from 'node:stream/consumers'
 import { promisify } from 'node:util'
@@ -272,7 +272,7 @@ export class Site {
   status({ data }: Member): Promise<Status | undefined> {
     return new Promise((resolve) => {
       const down = () => resolve(undefined)
-      const read = (response) =>
+      const read = (response: IncomingMessage) =>
         json(response).then((status) => resolve(response.statusCode === 200 ? (status as Status) : undefined), down)
       get({ socketPath: `${data}.sock`, path: '/api/status', agent: false }, read).on('error', down)
     })

@@ -1,5 +1,6 @@
 /** The parts that the long tests of the three examples of real servers have in common. The tests of a suite continue each other. */
 import assert from 'node:assert/strict'
+import type { ObjectRecord } from '../../../src/overlay/protocol/record.ts'
 import { adopt, assertNothingLost, findLeader, startWithoutPeers, untilWritten } from './operator.ts'
 import { type Member, Site } from './site.ts'
 import type { System } from './systems.ts'
@@ -40,7 +41,7 @@ export async function adoptUnderLoad(site: Site): Promise<void> {
  */
 export async function abortWrongHook(site: Site, edit: (text: string) => string): Promise<Member> {
   await site.upstart(['inject', await site.pack('v2', 2, edit)])
-  const isHalted = (record) => record?.version === 2 && record.reason.includes('"ready" hook')
+  const isHalted = (record: ObjectRecord | undefined) => record?.version === 2 && record.reason.includes('"ready" hook')
   await site.until('a member is not ready', async () => (await site.records()).some(isHalted))
   const first = site.members[(await site.records()).findIndex(isHalted)]!
   // Only the primary of Redis accepts writes, and it is not the first member.
