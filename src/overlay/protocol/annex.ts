@@ -65,6 +65,12 @@ const fields = {
     .optional()
     .catch(undefined),
   faults: z.array(faultSchema).max(MAX_FAULTS).optional().catch(undefined),
+  /** Object → the last rollback of a server that it took with data of an earlier version (SPEC X8). */
+  rolledBack: z
+    .record(nameSchema, versionSchema)
+    .refine((objects) => Object.keys(objects).length <= MAX_CLASSES)
+    .optional()
+    .catch(undefined),
   finish: z
     .record(nameSchema, finishStepSchema)
     .refine((objects) => Object.keys(objects).length <= MAX_CLASSES)
@@ -81,6 +87,7 @@ export interface AnnexFields {
   readonly formerName?: string | undefined
   readonly health?: Readonly<Record<string, ObjectHealth>> | undefined
   readonly faults?: readonly Fault[] | undefined
+  readonly rolledBack?: Readonly<Record<string, number>> | undefined
   readonly finish?: Readonly<Record<string, FinishStep>> | undefined
 }
 

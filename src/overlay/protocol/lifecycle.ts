@@ -82,6 +82,8 @@ export interface ObjectState {
   isUnproven?: true
   /** Hashes of the entries that have run on the data and restrict downgrades, oldest first (X8). */
   restricted?: string[]
+  /** The last rollback of a server that this object took with data of an earlier version (X8). */
+  rolledBack?: number
   /** Hash of the entry whose `finish` hook has succeeded here (X9). */
   finished?: string
 }

@@ -5,7 +5,7 @@
  */
 import { shortHash } from '../../names.ts'
 import { earlier, type Reason, type Wait } from '../../schedule/verdict.ts'
-import { findServer } from '../../upgrade/server.ts'
+import { findDowngrade, findServer } from '../../upgrade/server.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
 import { missingBundle, refusedPermission } from '../bundles/needed-bundles.ts'
 import type { Event, HostCommand } from '../protocol/events.ts'
@@ -308,9 +308,9 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
 
   /** The current version has changed, or is read from the disk. */
   #onVersion(now: number): void {
-    const { current, object } = this.state
+    const { current, object, awaitsReady, rolledBack } = this.state
     const found = current === null ? undefined : this.host.log.schemaOf(current.entry).at(object, current.version)
-    if (findServer(found?.upgrade) !== undefined || this.state.awaitsReady === true)
+    if (findServer(found?.upgrade) !== undefined || awaitsReady === true || rolledBack !== undefined)
       this.server ??= new ServerMember(this)
     this.server?.onVersion(found, now)
   }
@@ -341,7 +341,8 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   /** Fetches what the version needs, and then begins when its schedule says so. */
   #approach(target: LineageVersion, now: number): number {
     const { version, entry } = target
-    if (findServer(target.upgrade) !== undefined) this.server ??= new ServerMember(this)
+    if ((findServer(target.upgrade) ?? findDowngrade(target.upgrade)) !== undefined)
+      this.server ??= new ServerMember(this)
     if (!('entry' in this.state.phase) || this.state.phase.entry !== entry.hash) {
       // A retry has lifted an earlier failure: only the new attempt counts.
       const failures = this.state.failures.filter((one) => one.entry !== entry.hash)

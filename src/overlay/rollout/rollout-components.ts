@@ -162,6 +162,12 @@ export class ObjectHost {
       }))
   }
 
+  /** Says in this peer's annex that an object has taken a rollback, and did not merely join the cluster at that version. */
+  publishRollback(object: string, version: number): void {
+    const { annex } = this.#context
+    this.#context.annex = changedFields(annex, { rolledBack: { ...annex.rolledBack, [object]: version } })
+  }
+
   /** Says in this peer's annex how far a server is with `upstart finish`. */
   publishFinish(object: string, step: FinishStep): void {
     const { annex } = this.#context

@@ -49,9 +49,9 @@ export function forbidDowngrade(owner: Owner, target: LineageVersion): string | 
   return undefined
 }
 
-function isWitness({ state, host }: Owner, { record }: FellowMember, undone: number, rollback: number): boolean {
+function isWitness({ state }: Owner, { record, annex }: FellowMember, undone: number, rollback: number): boolean {
   const runs = record?.objects[state.object]?.version ?? 0
   if (runs === 0 || record!.head.version < rollback) return false
-  // A version that this peer does not know yet may replace the rollback, so a member that runs it need not have been downgraded.
-  return runs < undone || (runs >= rollback && runs <= host.log.head.version)
+  // A member that joined after the rollback was signed also runs it, but says nothing about what the cluster has run before.
+  return runs < undone || annex.rolledBack?.[state.object] === rollback
 }

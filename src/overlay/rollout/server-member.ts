@@ -6,7 +6,7 @@
  * durably, so the phases of the upgrade can end while the server is still catching up.
  */
 import type { Reason, Wait } from '../../schedule/verdict.ts'
-import { findServer } from '../../upgrade/server.ts'
+import { findDowngrade, findServer } from '../../upgrade/server.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
 import type { Event } from '../protocol/events.ts'
 import { BEGUN, type ObjectState } from '../protocol/lifecycle.ts'
@@ -38,6 +38,8 @@ export class ServerMember {
   /** Called at the start of the peer and after each commit. */
   onVersion(current: LineageVersion | undefined, now: number): void {
     const server = findServer(current?.upgrade)
+    const { host, state } = this.#owner
+    if (state.rolledBack !== undefined) host.publishRollback(state.object, state.rolledBack)
     this.#turn = undefined
     this.#running =
       current === undefined || server === undefined
@@ -51,8 +53,14 @@ export class ServerMember {
   /** Adds what the rules of servers have to remember to the state that a commit is about to store. */
   withCommit(state: ObjectState): ObjectState {
     const { version, entry } = state.current!
-    const restricted = listRestricted(this.#owner, this.#owner.host.log.schemaOf(entry).at(state.object, version)!)
-    return { ...state, restricted, ...(state.awaitsReady === true ? { isUnproven: true } : {}) }
+    const committed = this.#owner.host.log.schemaOf(entry).at(state.object, version)!
+    const isRolledBack = this.#owner.state.current !== null && findDowngrade(committed.upgrade) !== undefined
+    return {
+      ...state,
+      restricted: listRestricted(this.#owner, committed),
+      ...(isRolledBack ? { rolledBack: version } : {}),
+      ...(state.awaitsReady === true ? { isUnproven: true } : {})
+    }
   }
 
   /** Whether the object counts as up for the other members. */

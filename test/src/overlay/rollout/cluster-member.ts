@@ -13,7 +13,7 @@ const GROUP = 'cluster'
 
 type Recipe = Omit<ServerConstraint, 'kind'>
 /** `head` is the newest version that the member knows. It defaults to the newest one that exists. */
-type Fellow = Partial<ObjectRecord> & { head?: number; finish?: Annex['finish'] }
+type Fellow = Partial<ObjectRecord> & Pick<Annex, 'finish' | 'rolledBack'> & { head?: number }
 
 export const because = (kind: string): Fellow => ({ phase: 'waiting', why: { kind, peers: [] } })
 
@@ -106,7 +106,7 @@ export class ClusterMember extends LonePeer {
 
   /** The other members send their records, with a grant if this member asks for one. */
   exchange(): void {
-    for (const [peer, { head: known, finish, ...said }] of this.#fellows) {
+    for (const [peer, { head: known, finish, rolledBack, ...said }] of this.#fellows) {
       const { asking, askedUnder } = this.peer.permit
       const grant = { holder: 'peer-a', attempt: asking, roster: askedUnder, unavailable: 1, own: true }
       const idle = { asking: 0, askedUnder: 0, unavailable: 1, holding: false, released: 0 }
@@ -120,7 +120,9 @@ export class ClusterMember extends LonePeer {
       const objects = Object.fromEntries(head.version === 0 ? [] : [[OBJECT, object]])
       const counter = ++this.#counter
       this.hear(peer, { group: GROUP, counter, head, permit, objects }, peer)
-      const annex = this.world.authorityOf(() => undefined).sealAnnex({ peer, incarnation: 1, counter, finish })
+      const annex = this.world
+        .authorityOf(() => undefined)
+        .sealAnnex({ peer, incarnation: 1, counter, finish, rolledBack })
       const delta = { kind: 'delta' as const, entries: [], statements: [], records: [], annexes: [annex], more: false }
       this.step({ type: 'message', from: peer, message: delta })
     }

@@ -35,7 +35,7 @@ describe('overlay/rollout: the downgrade of a server', () => {
     assert.deepEqual(member.pending, ['copy'])
   })
 
-  it('X8: a member that has taken the rollback is such a witness, but one on an unknown later version is not', () => {
+  it('X8: a member that has taken the rollback is such a witness, but one that joined at it or runs an unknown version is not', () => {
     const member = new ClusterMember()
     const undone = member.upgrade({ undo: 'while-mixed' })
     member.fellows({ version: 2 })
@@ -43,6 +43,8 @@ describe('overlay/rollout: the downgrade of a server', () => {
     member.fellows({ version: 4, head: 4 }, [B])
     member.assertWaits('downgrade')
     member.fellows({ version: 3 }, [C])
+    member.assertWaits('downgrade')
+    member.fellows({ version: 3, rolledBack: { [OBJECT]: 3 } }, [C])
     assert.deepEqual(member.pending, ['copy'])
   })
 
@@ -131,6 +133,8 @@ describe('overlay/rollout: finish', () => {
     member.release({}, [entry], 1)
     member.assertWaits('downgrade')
     member.fellows({ version: 3 }, [C])
+    member.assertWaits('downgrade')
+    member.fellows({ version: 3, rolledBack: { [OBJECT]: 3 } }, [C])
     assert.deepEqual(member.pending, ['copy'])
   })
 
