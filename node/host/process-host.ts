@@ -44,6 +44,8 @@ const MIB = 1024 * 1024
 /** Limits for the code of schedules, which needs little. */
 const ASK_RESIDENT_BYTES = 256 * MIB
 const ASK_FRAME_BYTES = MIB
+/** Servers size their caches and threads by it. The allocator of MongoDB 8 aborts without it. */
+const CPU_TOPOLOGY = '/sys/devices/system/cpu'
 
 /** Requests of hosted code. Signatures prove its origin, not its correctness, so its messages are validated. */
 const outwardCallSchema = z.strictObject({
@@ -219,7 +221,7 @@ export class ProcessHost implements ServerHost {
     const { object, title, plan, isWriting, needs } = launch
     if (isWriting) await makeDurableDirectory(plan.attemptDirectory)
     const log = this.#logOf(object, title, launch.log)
-    const [data, code] = [[plan.attemptDirectory], [dirname(plan.module)]]
+    const [data, code] = [[plan.attemptDirectory], [dirname(plan.module), CPU_TOPOLOGY]]
     const places = isWriting ? { writable: data, readable: code } : { writable: [], readable: [...code, ...data] }
     const handlers: Handlers = { ...launch.handlers, log: ([message, fields]) => log(String(message), fields) }
     const role = ['server', object, String(plan.version)]
