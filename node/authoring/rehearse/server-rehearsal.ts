@@ -14,7 +14,6 @@ import type { ProcessHost } from '../../host/process-host.ts'
 import { sandboxOf } from '../../host/sandbox.ts'
 import { sizeOf } from '../../host/state-files.ts'
 import { openInspection, ServerChannel, type ServerVersion } from '../../server/server-channel.ts'
-import type { Rehearsal, RehearsalInit } from './rehearse.ts'
 
 export interface RehearsedServer {
   /** Whether a migration ran; otherwise the data stays in place. */
@@ -38,10 +37,16 @@ export interface ServerRehearsalInit {
   begin(step: string): void
 }
 
+/** The part of a rehearsal's result that this module reads and fills in. */
+type Measured = Record<'transformMs' | 'startMs' | 'stateBytes' | 'neededBytes' | 'newStateBytes', number> & {
+  object: string
+  server?: RehearsedServer
+}
+
 const IDENTITY = { peer: 'rehearsal', group: null }
 
 /** @throws Refusal if a migration or `check` would reach the network although nobody has asked for that */
-export async function checkIsolation({ classes }: Manifest, sandbox: RehearsalInit['sandbox']): Promise<void> {
+export async function checkIsolation({ classes }: Manifest, sandbox: 'none' | 'bwrap' | 'auto'): Promise<void> {
   const server = classes.find((one) => findServer(one) !== undefined)
   if (server === undefined || sandbox !== 'auto' || (await sandboxOf(sandbox)).bwrap !== null) return
   throw new Refusal(
@@ -54,7 +59,7 @@ export async function checkIsolation({ classes }: Manifest, sandbox: RehearsalIn
 }
 
 /** Fills in `result`, also if a step fails. @returns the directory with the new state */
-export async function rehearseServer(init: ServerRehearsalInit, result: Rehearsal): Promise<string> {
+export async function rehearseServer(init: ServerRehearsalInit, result: Measured): Promise<string> {
   const { host, link, migration, copy, fresh, log, begin } = init
   const { object } = result
   const migrated = migration?.module != null

@@ -50,7 +50,7 @@ export default defineUpgrade({ version: ${version}, description: '', ${replaces}
     const state = new ObjectState(join(keptIn('p0'), readdirSync(keptIn('p0'))[0]!))
     assert.equal(state.space('object').get('key'), 'seen')
     state.close()
-    const says = (peer: RunningPeer) => peer.status().concerns.some(({ text }) => text.includes('kept'))
+    const says = (peer: RunningPeer) => peer.status().concerns!.some(({ text }) => text.includes('kept'))
     await until('both peers say so', () => fleet.peers.every(says), 120_000)
   })
 

@@ -39,7 +39,7 @@ describe('a cluster of servers (SPEC X; real peers)', function () {
     await cluster.start(3)
     cluster.set('unready-2')
     await cluster.inject(2, { start: { within: '1s' } })
-    await cluster.until('the fault is reported', () => fleet.peers[0]!.status().headline.state === 'bad')
+    await cluster.until('the fault is reported', () => fleet.peers[0]!.status().headline?.state === 'bad')
     await cluster.until('wait gives up', () => readOutcome(fleet.peers[0]!.status(), '2').outcome === 'waits for you')
     const [first, ...others] = cluster.journal('stop 1')
     assert.deepEqual(others, [])

@@ -61,7 +61,7 @@ describe('the test runner', () => {
   })
 
   it('charges the CPU time of child processes to the file that started them', function () {
-    if (process.platform !== 'linux') this.skip() // lacks: /proc
+    if (process.platform !== 'linux') this.skip() // lacks: Linux
     assert.ok(results['good']!.cpuMs >= 150 && results['good']!.wallMs > 0)
   })
 
