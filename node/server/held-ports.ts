@@ -68,8 +68,10 @@ export class HeldPorts {
       return holders.length > 0 && holders.every(({ pid }) => own.includes(pid))
     }
     const held = new Set([...this.#listeners.values()].map(({ port }) => port))
+    // Finding the owner of a port reads all of /proc, while this member holds its permit. A server that gets the connections owns its ports.
+    const known = new Set([...held, ...(this.#isHolding ? [] : this.#wanted.values())])
     for (const [outer, inner] of pairs) {
-      if (!held.has(inner) && (await isPortTaken(inner)) && !(await isOwn(inner)))
+      if (!known.has(inner) && (await isPortTaken(inner)) && !(await isOwn(inner)))
         return `port ${inner}, which the server needs, is in use${describeHolder(inner)}; free that port`
       for (const address of held.has(outer) ? [] : this.#addresses) {
         const server = createServer()

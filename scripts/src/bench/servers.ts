@@ -14,7 +14,7 @@ const TOPICS = { etcd: measureEtcd, postgres: measurePostgres, ports: measurePor
 const { values } = parseArgs({
   options: {
     only: { type: 'string', default: Object.keys(TOPICS).join() },
-    rounds: { type: 'string', default: '3' },
+    rounds: { type: 'string', default: '2' },
     /** The size of the servers' data. It takes this much free space in /var/tmp. */
     gb: { type: 'string', default: '10' }
   }

@@ -204,6 +204,11 @@ describe('the ports of a server (SPEC X10)', () => {
     }
   })
 
+  it('the ports of a server that serves are not looked up again', async () => {
+    await pair()
+    assert.equal(await ports.check([[outer, inner]], () => assert.fail('its processes were listed')), undefined)
+  })
+
   it('a port that was taken is opened once it is free', async () => {
     const other = await listen(outer)
     await open()
