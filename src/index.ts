@@ -44,7 +44,7 @@ export {
   type UpgradeDefinition
 } from './upgrade/define.ts'
 export type { Interface, Manifest, MethodDeclaration } from './upgrade/manifest.ts'
-export type { ServerCommand, ServerRecipe, StopSignal } from './upgrade/server.ts'
+export type { ServerCommand, ServerRecipe, StopSignal } from './upgrade/server-recipe.ts'
 export { type Adapter, type AdapterClass, type AdapterOptions, adapterOf } from './versions/adapter.ts'
 export type * from './versions/author-api.ts'
 export type { TypedStore } from './versions/typed-state.ts'

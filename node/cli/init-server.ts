@@ -2,7 +2,7 @@
 import { existsSync, readFileSync, statSync } from 'node:fs'
 import { basename, isAbsolute, join, relative, resolve } from 'node:path'
 import { Refusal } from '../../src/errors.ts'
-import type { ServerCommand } from '../../src/upgrade/server.ts'
+import type { ServerCommand } from '../../src/upgrade/server-recipe.ts'
 import { isInside } from '../authoring/pack/file-trees.ts'
 import { dataElsewhere, dataOf, outermost, placed, type RunningService } from '../authoring/pack/running-service.ts'
 import type { Sources } from '../authoring/pack/scaffold.ts'

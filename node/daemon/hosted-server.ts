@@ -3,7 +3,8 @@
  * peer holds for it across all versions. Peers without servers do not load this module.
  */
 import type { Event, HostCommand } from '../../src/overlay/protocol/events.ts'
-import { findServer, type HookName } from '../../src/upgrade/server.ts'
+import { findServer } from '../../src/upgrade/server.ts'
+import type { HookName } from '../../src/upgrade/server-recipe.ts'
 import type { Schema } from '../../src/upgrade/version-schema.ts'
 import type { Host } from '../host/host.ts'
 import type { Log } from '../host/log-throttle.ts'

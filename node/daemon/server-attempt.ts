@@ -4,7 +4,7 @@
  *
  * An attempt with a migration makes its new state like any other attempt. One without a migration has no directory of its own.
  */
-import type { HookName } from '../../src/upgrade/server.ts'
+import type { HookName } from '../../src/upgrade/server-recipe.ts'
 import { NotStarted, type ObjectProcess } from '../host/host.ts'
 import type { HookResult } from '../server/hook.ts'
 import type { ServerChannel } from '../server/server-channel.ts'

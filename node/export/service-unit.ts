@@ -3,7 +3,7 @@ import { accessSync, constants } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import { parseDuration } from '../../src/schedule/duration.ts'
 import type { ObjectProgram } from '../../src/upgrade/program.ts'
-import type { ServerProgram } from '../../src/upgrade/server.ts'
+import type { ServerProgram } from '../../src/upgrade/server-recipe.ts'
 import { PATH } from '../program/process.ts'
 import { commandWords } from '../server/hook.ts'
 

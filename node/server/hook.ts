@@ -1,7 +1,7 @@
 /** Runs one hook of a server (SPEC X2) inside its hosted process, and says how it exited. */
 import { spawn } from 'node:child_process'
 import { exactDuration } from '../../src/schedule/duration.ts'
-import type { HookName, ServerCommand } from '../../src/upgrade/server.ts'
+import type { HookName, ServerCommand } from '../../src/upgrade/server-recipe.ts'
 import { killGroup } from '../os/processes.ts'
 import { isAtLimit } from '../os/system-errors.ts'
 import { OutputTail } from './output-tail.ts'

@@ -1,7 +1,7 @@
 /** The daemon's side of a hosted process that runs `server-main.ts`. Its responses are validated, like those of all hosted code. */
 import { z } from 'zod'
 import type { Needs } from '../../src/upgrade/permissions.ts'
-import { HOOKS, type HookName } from '../../src/upgrade/server.ts'
+import { HOOKS, type HookName } from '../../src/upgrade/server-recipe.ts'
 import { within } from '../host/deadlines.ts'
 import type { HostedProcess } from '../host/hosted-process.ts'
 import { MAX_ERROR_LENGTH } from '../host/ipc.ts'

@@ -2,7 +2,7 @@
 import { flushCompileCache } from 'node:module'
 import { Socket } from 'node:net'
 import { Refusal } from '../../src/errors.ts'
-import type { HookName } from '../../src/upgrade/server.ts'
+import type { HookName } from '../../src/upgrade/server-recipe.ts'
 import { IpcChannel } from '../host/ipc.ts'
 import { lacksSpace } from '../os/system-errors.ts'
 import type { StagedFiles } from './server-files.ts'

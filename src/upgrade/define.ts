@@ -15,7 +15,7 @@ import { type Needs, needsSchema } from './permissions.ts'
 import { needsWith, type ObjectProgram, objectProgramSchema, type Program, type TransformProgram } from './program.ts'
 import { transformProgramSchema } from './program-fields.ts'
 import { moduleOfRelease } from './same-release.ts'
-import { describeServer, type ServerProgram, type ServerRecipe, serverProgramSchema } from './server.ts'
+import { describeServer, type ServerProgram, type ServerRecipe, serverProgramSchema } from './server-recipe.ts'
 
 /** A module beside `upgrade.ts`: './color-set.ts'. It may be TypeScript and import packages; `pack` bundles it. */
 export type ModulePath = `./${string}`

@@ -7,7 +7,7 @@ import { MAX_PORT } from '../schedule/schedule.ts'
 import { methodSchema } from './manifest.ts'
 import type { Needs } from './permissions.ts'
 import { commandSchema, filesSchema, transformProgramSchema } from './program-fields.ts'
-import type { ServerProgram } from './server.ts'
+import type { ServerProgram } from './server-recipe.ts'
 
 const LISTEN = "'socket', 'port', or the number of a port"
 

@@ -7,7 +7,7 @@ import { parse, parseAllDocuments } from 'yaml'
 import { readConfiguration } from '../../node/config/configuration-loader.ts'
 import type { Configuration } from '../../node/config/settings.ts'
 import { parseDuration } from '../../src/schedule/duration.ts'
-import { serverProgramSchema } from '../../src/upgrade/server.ts'
+import { serverProgramSchema } from '../../src/upgrade/server-recipe.ts'
 import { removeDirectory } from '../harness/removal.ts'
 
 const DEPLOY = join(import.meta.dirname, '../../scripts/deploy')

@@ -1,6 +1,6 @@
 /** The sources that `upstart init` writes for servers (SPEC X14): version 1, and the version after one that exists. */
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
-import { HOOKS, type ServerCommand, type ServerProgram, type ServerRecipe } from '../../../src/upgrade/server.ts'
+import { HOOKS, type ServerCommand, type ServerProgram, type ServerRecipe } from '../../../src/upgrade/server-recipe.ts'
 import { literal, type Running, type Sources, type Step, scheduleField } from './scaffold.ts'
 import { FILES } from './service-copy.ts'
 

@@ -1,7 +1,7 @@
 /** How a unit of systemd stops its service, in the terms of a server's recipe (SPEC X14). */
 import { constants } from 'node:os'
 import { exactDuration } from '../../../src/schedule/duration.ts'
-import { type ServerRecipe, serverProgramSchema } from '../../../src/upgrade/server.ts'
+import { type ServerRecipe, serverProgramSchema } from '../../../src/upgrade/server-recipe.ts'
 
 /** Settings as the file of a unit has them, or as `systemctl show` prints them. */
 export interface UnitStop {
