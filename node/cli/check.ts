@@ -114,10 +114,15 @@ export async function checkWayBack(
 ): Promise<ClassReport[]> {
   const { withWayBack } = await import('../authoring/pack/way-back.ts')
   const { parent = [] } = options
-  const reports = await withWayBack(source, parent, async (undo, upgrade) => {
-    const checked = await checkSource(undo, { ...options, parent: [...parent, upgrade] }, progress)
-    return checked.reports
-  })
+  const reports = await withWayBack(
+    source,
+    parent,
+    async (undo, upgrade) => {
+      const checked = await checkSource(undo, { ...options, parent: [...parent, upgrade] }, progress)
+      return checked.reports
+    },
+    options.retired
+  )
   return reports ?? []
 }
 

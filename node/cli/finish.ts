@@ -124,6 +124,7 @@ export function readFinish(status: Status, upgrade: LoggedUpgrade): Reading {
   })
   const counts = { done: members.length - pending.length, of: members.length }
   const share = `version ${version} is finished on ${counts.done} of ${counts.of} member${counts.of === 1 ? '' : 's'}`
+  if (members.length === 0) return { ...counts, outcome: undefined, text: `no known peer runs version ${version}` }
   if (pending.length === 0) return { ...counts, outcome: 'done', text: share }
   if (successor !== undefined)
     return { ...counts, outcome: 'waits for you', text: `${share}, and was replaced by version ${successor.version}` }

@@ -220,6 +220,6 @@ function listCommands(service: RunningService, allowed: readonly string[]): Desc
     adopt:
       from.length === 0
         ? []
-        : [`upstart adopt ${name} --data PEER ${from.join(' ')} --port ${port} --unit ${unit ?? 'UNIT'}`]
+        : [[`upstart adopt ${name} --data PEER --port ${port} --unit ${unit ?? 'UNIT'}`, ...from].join(' ')]
   }
 }

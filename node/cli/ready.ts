@@ -4,6 +4,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal } from '../../src/errors.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
 import { readServerReport } from '../daemon/server-report.ts'
+import { openFilesBelow } from '../os/open-files.ts'
 import { storeFile } from '../store/data-directory.ts'
 import type { Answer, Terminal } from './command-output.ts'
 
@@ -29,7 +30,9 @@ export async function waitUntilReady({ data, for: boundMs }: ReadyOptions, termi
     const waits = installed.flatMap(([name, { serving, reason }]) =>
       serving ? [] : [`${name} is not ready${reason === '' ? '' : ` (${reason})`}`]
     )
-    const reason = report?.isCurrent === false ? `the peer of ${data} is not running` : waits.join('; ')
+    // A peer without servers writes no report, and a restored one has none yet. Trying the store's lock could keep the peer from starting.
+    const isRunning = report?.isCurrent ?? openFilesBelow([storeFile(data)]).length > 0
+    const reason = isRunning ? waits.join('; ') : `the peer of ${data} is not running`
     if (reason === '') {
       const text = servers.map((name) => `${name} is ready`).join('\n') || 'this peer runs no server'
       return { json: { outcome: 'done', servers }, text }

@@ -79,11 +79,13 @@ function versionsText({ served, retired }: Rehearsal): string {
   return `${served.join(', ')}; not started, since retired: ${retired.join(', ')}`
 }
 
-function verdictOf({ converted, server }: Rehearsal): string {
+function verdictOf({ converted, server, observed, requests }: Rehearsal): string {
   if (server !== undefined) return SERVER_VERDICT
   const untried = converted?.rules.filter(({ entries }) => entries === 0).length ?? 0
   if (untried > 0)
     return `no step failed, but ${untried} of the form's ${converted!.rules.length} rules had no entry to try`
+  const compared = (converted?.entries ?? 0) + (observed ?? 0) + (requests?.played ?? 0)
+  if (compared === 0) return 'no step failed, but no values or responses were compared'
   return (converted?.changed ?? 0) > 0 ? 'no step failed, and the changed values were accepted' : 'it went well'
 }
 

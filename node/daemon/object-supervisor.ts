@@ -451,9 +451,10 @@ export class ObjectSupervisor {
   async #clean(hosted: Hosted, keep: number): Promise<void> {
     const directory = join(this.#init.directory, hosted.name)
     makeDirectories(directory)
-    // A later attempt has failed, and the peer was killed before it could abandon that attempt.
-    for (const attempt of (await readdir(directory)).map(Number))
-      if (attempt > keep && attempt !== hosted.next?.number)
+    // The peer may have been killed before it could abandon an attempt. An attempt that was committed has lost its marker since.
+    const attempts = (await readdir(directory)).map(Number).filter(Number.isInteger)
+    for (const attempt of attempts.sort((a, b) => a - b))
+      if (attempt !== keep && attempt !== hosted.next?.number)
         await this.#init.kept?.keepIfChanged(hosted.name, this.#directory(hosted.name, attempt), attempt)
     const names = await readdir(directory)
     const old = names.filter((name) => name !== String(keep) && Number.parseInt(name, 10) !== hosted.next?.number)

@@ -109,6 +109,7 @@ export class ServerAttempt implements Attempt {
 
   async prove(versions: Versions): Promise<void> {
     await this.#stageInPlace()
+    await this.#process?.restage()
     await this.#migration?.prove(versions)
   }
 

@@ -1,6 +1,7 @@
 /** Converts all entries of a real state there and back (SPEC Q20), to find those for which a form is wrong. */
 import { isDeepStrictEqual } from 'node:util'
 import type { KeyValueStore, TransformFunction, Value } from '../../src/versions/author-api.ts'
+import { checkedConversion } from '../conversions/author-functions.ts'
 import { textOf } from '../conversions/plain-value.ts'
 import type { Form as ReplicatedForm } from '../replicated/form.ts'
 import { type FormedEntry, valueIn } from '../replicated/formed-entry.ts'
@@ -69,14 +70,18 @@ function* replicatedEntries({ older }: ReplicatedForm, state: KeyValueStore): It
 const replicatedTrial = (form: ReplicatedForm, state: KeyValueStore): Trial => ({
   prefixes: [''],
   entries: replicatedEntries(form, state),
-  from: (_, value, last) => form.older!.from(value, last),
-  to: (_, value) => form.older!.to(value)
+  from: (_, value, last) => checkedConversion(form.older!.from, 'from')(value, last),
+  to: (_, value) => checkedConversion(form.older!.to, 'to')(value)
 })
 
 /** @returns undefined if the class has no form of its own */
 function trialOf(Newer: AnyClass, Older: AnyClass, state: KeyValueStore): Trial | undefined {
   const { form } = authored(Newer)
-  if (!isStateForm(form)) return isReplicatedForm(form) ? replicatedTrial(form, state) : undefined
+  if (!isStateForm(form)) {
+    const before = authored(Older).form as ReplicatedForm | undefined
+    const isNew = isReplicatedForm(form) && (form.number !== before?.number || form.key !== before.key)
+    return isNew ? replicatedTrial(form, state) : undefined
+  }
   return form.number > formNumberOf(authored(Older)) ? stateTrial(form, state) : undefined
 }
 

@@ -45,7 +45,9 @@ function withoutRows(link: LinkState, derived?: () => void): LinkState {
 export function linkedTransform(
   transform: TransformFunction,
   Newer?: AnyClass,
-  to: 'newer' | 'older' = 'newer'
+  to: 'newer' | 'older' = 'newer',
+  /** For a rollback: the version whose code comes back, and whose own values come back with it. */
+  sameAs?: number
 ): TransformFunction {
   // `pack` names what is wrong with it.
   if (typeof transform !== 'function') return transform
@@ -59,7 +61,7 @@ export function linkedTransform(
     const conversion = hasForm ? new Conversion(formOf(Newer), to) : undefined
     if (!isDerived) carryRows(context, conversion)
     if (conversion === undefined) return
-    const again = to === 'newer' ? ownVersionsLike(Newer!) : []
+    const again = to === 'newer' ? ownVersionsLike(Newer!) : sameAs === undefined ? [] : [sameAs]
     if (!isDerived && again.length > 0) restoreValues(context, conversion, spaceOfLast(again))
     keepFormerValues(context, conversion)
   }

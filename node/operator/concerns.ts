@@ -447,7 +447,10 @@ export function headlineOf(status: Omit<Known, 'health'>, [worst]: readonly Conc
   const unready = peers.filter((peer) => !isGone(peer) && Object.values(peer.objects).some(isCatchingUp))
   if (newest.run >= behind.peers && unready.length > 0) {
     const cause = Object.values(unready[0]!.objects).find(isCatchingUp)!.reason
-    const names = namesIn(status, unready.map(({ peer }) => peer))
+    const names = namesIn(
+      status,
+      unready.map(({ peer }) => peer)
+    )
     return { ...calm, state: 'moving', text: `${name} is installed everywhere, but not ready yet at ${names}`, cause }
   }
   if (newest.run >= behind.peers)
@@ -458,7 +461,8 @@ export function headlineOf(status: Omit<Known, 'health'>, [worst]: readonly Conc
     }
   const text = `${newest.run.toLocaleString('en')} of ${peersText(behind.peers)} run ${name}`
   const records = peers.filter((peer) => !isGone(peer)).flatMap(({ objects }) => objects[behind.object] ?? [])
-  if (records.some((record) => MOVING.has(record.phase) || isCatchingUp(record))) return { ...calm, state: 'moving', text, leftMs: behind.leftMs }
+  if (records.some((record) => MOVING.has(record.phase) || isCatchingUp(record)))
+    return { ...calm, state: 'moving', text, leftMs: behind.leftMs }
   const waiting = records.find(({ phase, reason }) => phase === 'waiting' && reason !== '')
   return { ...calm, state: 'waiting', text, cause: waiting?.reason ?? null }
 }

@@ -65,6 +65,8 @@ interface InstalledFiles {
   sha256: string
   /** Path → fingerprint. */
   files: Record<string, string>
+  /** The files of a server's installation that has begun. The next version may be a rollback, which has to replace them. */
+  pending?: Record<string, string>
 }
 
 /**
@@ -208,7 +210,7 @@ export function installedLinks(directory: string): string[] {
 
 /** Changes nothing. @throws Error if both the service and the new version changed a file */
 export function planInstallation(unpacked: string, { sha256, trees }: PackedFiles, directory: string): Installation {
-  const before = readRecord(directory)
+  const before = readInstalled(directory)
   if (before.sha256 === sha256) return { directories: [], replaced: [], kept: [], removed: [], record: before }
   const found = below(unpacked, new Set(trees))
   const files = found.filter((one) => !one.isDirectory).map(({ path }) => path)
@@ -253,6 +255,8 @@ export async function installByLinks(
   { trees }: PackedFiles,
   directory: string
 ): Promise<void> {
+  if (plan.replaced.length + plan.removed.length > 0)
+    await writeRecord(directory, { sha256: '', files: readInstalled(directory).files, pending: plan.record.files })
   await replaceFiles(plan, unpacked, directory, (from, to) => link(from, to).catch(() => copyDurably(from, to)))
   // The commit is behind, so the record must not become durable before the names that it describes.
   const changed = [...plan.directories, ...plan.replaced, ...plan.removed].map((path) => dirname(join(directory, path)))
@@ -291,6 +295,13 @@ const isCopiedLink = (path: string, found: string, installed = ''): boolean =>
 function readRecord(directory: string): InstalledFiles {
   const file = join(directory, RECORD)
   return existsSync(file) ? JSON.parse(readFileSync(file, 'utf8')) : { sha256: '', files: {} }
+}
+
+/** The record, with the files that an interrupted installation has put in place. */
+function readInstalled(directory: string): InstalledFiles {
+  const { sha256, files, pending = {} } = readRecord(directory)
+  const placed = Object.entries(pending).filter(([path, what]) => fingerprint(join(directory, path)) === what)
+  return { sha256, files: { ...files, ...Object.fromEntries(placed) } }
 }
 
 async function writeRecord(directory: string, record: InstalledFiles): Promise<void> {

@@ -27,14 +27,20 @@ export interface StagedFiles {
   removed: string[]
 }
 
+/** A plan, with the status that the affected files had when it was made. */
+interface Staged {
+  unpacked: string
+  plan: Installation
+  status: string
+}
+
 const PLACE_DIGITS = 16
 
 export class ServerFiles {
   readonly #bundle: string
   readonly #packed: PackedFiles | undefined
   readonly #directory: string
-  /** The plan of `stage`, with the status that the affected files had then. */
-  #staged: { unpacked: string; plan: Installation; status: string } | undefined
+  #staged: Staged | undefined
 
   constructor(bundle: string, packed: PackedFiles | undefined, directory: string) {
     this.#bundle = bundle
@@ -46,12 +52,26 @@ export class ServerFiles {
   async stage(): Promise<StagedFiles> {
     const packed = this.#packed
     if (packed === undefined) return { unpacked: null, kept: [], removed: [] }
+    const { unpacked, plan } = await this.#plan(packed)
+    return { unpacked, kept: plan.kept, removed: plan.removed }
+  }
+
+  /** Plans the installation, unless the last plan is still valid. */
+  async #plan(packed: PackedFiles): Promise<Staged> {
+    const last = this.#staged
+    if (last !== undefined && existsSync(last.unpacked) && last.status === this.#readStatus(last.plan)) return last
     const installed = installedArchive(this.#directory)
-    await this.#removeStaged([packed.sha256, installed])
+    // Without a record, as after an export, the unpacked files may be hard links to files that the server has changed.
+    await this.#removeStaged(installed === '' ? [] : [packed.sha256, installed])
     const unpacked = await unpackDurably(this.#bundle, packed, this.#placeFor(packed.sha256))
     const plan = planInstallation(unpacked, packed, this.#directory)
+    const retyped =
+      plan.directories.find((path) => plan.removed.includes(path)) ??
+      plan.kept.find((path) => plan.removed.some((one) => one.startsWith(`${path}/`)))
+    if (retyped !== undefined)
+      throw new Error(`${retyped} is a directory in only one of the two versions; give it another name in the new one`)
     this.#staged = { unpacked, plan, status: this.#readStatus(plan) }
-    return { unpacked, kept: plan.kept, removed: plan.removed }
+    return this.#staged
   }
 
   /** Installs the files, unless they are installed already. */
@@ -60,11 +80,8 @@ export class ServerFiles {
     if (packed === undefined) return
     // Only packages stay outside of the directory, and a backup does not have them.
     if (installedArchive(this.#directory) === packed.sha256 && packed.trees.length === 0) return
-    const staged = this.#staged
-    const isCurrent =
-      staged !== undefined && existsSync(staged.unpacked) && staged.status === this.#readStatus(staged.plan)
-    if (!isCurrent) await this.stage()
-    await installByLinks(this.#staged!.plan, this.#staged!.unpacked, packed, this.#directory)
+    const { plan, unpacked } = await this.#plan(packed)
+    await installByLinks(plan, unpacked, packed, this.#directory)
   }
 
   /** Removes the unpacked files of the program that ran before this version. */
@@ -75,7 +92,10 @@ export class ServerFiles {
   /** The previous version may have rewritten one of its files since the plan was made, such as its configuration. */
   #readStatus({ replaced, removed }: Installation): string {
     const statusAt = (path: string) => lstatSync(join(this.#directory, path), { bigint: true, throwIfNoEntry: false })
-    return [...replaced, ...removed].map((path) => statusAt(path)?.ctimeNs).join()
+    return [
+      installedArchive(this.#directory),
+      ...[...replaced, ...removed].map((path) => statusAt(path)?.ctimeNs)
+    ].join()
   }
 
   #placeFor(sha256: string): string {

@@ -82,6 +82,11 @@ export class ServerProcess implements ObjectProcess {
     return this.#prepared
   }
 
+  /** The old version may have changed one of its files since `prepare`, also while it stopped. @throws Error if files conflict now */
+  async restage(): Promise<void> {
+    await this.#channel.stage()
+  }
+
   async #stageAndCheck(): Promise<StagedFiles> {
     const staged = await this.#channel.stage()
     if (!this.#channel.facts.hooks.includes('check')) return staged

@@ -111,11 +111,15 @@ export class ServerRuntime {
   }
 
   /** A wrong path would otherwise show only after the commit. */
-  #findPrograms({ unpacked, removed }: StagedFiles): void {
+  #findPrograms({ unpacked, kept, removed }: StagedFiles): void {
     const { recipe } = this.#packed
     const path = this.#environment(this.#directory)['PATH'] ?? PATH
     for (const field of ['command', ...HOOKS] as const) {
       const [name] = commandWords(recipe[field] ?? '')
+      if (name!.includes('/') && kept.includes(join(name!)))
+        throw new Error(
+          `"${field}" runs ${name}, but the server's directory already has a different file of that name; a migration must copy only the data`
+        )
       const data = removed.includes(join(name!)) ? [] : [this.#directory]
       const places = name!.includes('/') ? [...(unpacked === null ? [] : [unpacked]), ...data] : path.split(delimiter)
       if (places.some((place) => isExecutable(resolve(place, name!)))) continue

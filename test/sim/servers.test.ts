@@ -8,7 +8,11 @@ import type { ObjectState } from '../../src/overlay/protocol/lifecycle.ts'
 const MINUTE_MS = 60_000
 
 async function cluster(fields: Record<string, unknown> = {}) {
-  const overrides = Object.entries({ peers: 3, writes: 0.2, strict: false, ...fields }).map(([path, value]) => ({ option: path, path, value }))
+  const overrides = Object.entries({ peers: 3, writes: 0.2, strict: false, ...fields }).map(([path, value]) => ({
+    option: path,
+    path,
+    value
+  }))
   const { document, enclosed } = await loadScenario('cluster', overrides)
   return compile(document, enclosed, 1)
 }

@@ -6,8 +6,9 @@ import type { Signature } from '../../../src/spec/value-types.ts'
 import type { ClassUpgrade, Manifest } from '../../../src/upgrade/manifest.ts'
 import { findServer } from '../../../src/upgrade/server.ts'
 import { unpackBundle } from '../../bundles/archive.ts'
-import { completedRollback, type Hashed, ROLLBACK_BUNDLE, ROLLBACK_MANIFEST } from '../../bundles/rollback.ts'
+import { completedRollback, type Hashed, ROLLBACK_MANIFEST } from '../../bundles/rollback.ts'
 import { openUpgradeFile } from '../../bundles/upgrade-file.ts'
+import { loadRollback } from '../pack/stored-rollback.ts'
 import { methodsForClients, typesFile } from '../types/client-plan.ts'
 import { signaturesIn } from '../types/method-types.ts'
 
@@ -82,7 +83,7 @@ async function rollbackOf(own: Source, directory: string): Promise<Source | unde
   const unpacked = await own.unpacked()
   if (!existsSync(join(unpacked, ROLLBACK_MANIFEST))) return undefined
   const content: Manifest = completedRollback(await readFile(join(unpacked, ROLLBACK_MANIFEST), 'utf8'), own)
-  const unpack = (into: string) => unpackBundle(join(unpacked, ROLLBACK_BUNDLE), into, content.bundle)
+  const unpack = async (into: string) => await unpackBundle(await loadRollback(unpacked, content), into, content.bundle)
   return sourceOf({ hash: 'rollback', content }, directory, unpack)
 }
 

@@ -119,7 +119,7 @@ export default ${text}
       ? module('conversion', `transformBy([${back}])`)
       : module(
           'conversion',
-          "linkedTransform(undo, Newer, 'older')",
+          `linkedTransform(undo, Newer, 'older', ${since})`,
           undefined,
           `import undo from '${copyUndo(from!, undo, copied)}'\n`
         )

@@ -133,9 +133,9 @@ function subtypeNotes(
     })
   if (transform === null) return []
   const fix = `write a past adapter by hand, with one for each older version, and export ${adaptersText(derived)} (docs/classes.md)`
-  if (form !== undefined) return [`${problem} ${transform} writes; if it changes their keys or their format, ${fix}`]
+  if (hasNewForm) return [`${problem} ${transform} writes; if it changes their keys or their format, ${fix}`]
   throw new Refusal('Malformed', `${problem} ${transform} has changed`, {
-    fix: `${fix}; if keys and format stay the same, remove "past" and give the class "static form = nextForm(Former)"`
+    fix: `${fix}; if these versions are retired, give --retired ${derived[0]!.version}; if keys and format stay the same and there is no new index, remove "past" and give the class "static form = nextForm(Former)"`
   })
 }
 

@@ -46,8 +46,12 @@ export interface PackOptions {
   checked?: Manifest['checked']
   /** @default none */
   signers?: readonly Signer[]
-  /** Further files of the bundle, which are made of the upgrade as it is without them. @default none */
-  beside?: (upgrade: Envelope<Manifest>, built: BuiltUpgrade) => Promise<ReadonlyMap<string, Uint8Array>>
+  /** Further files of the bundle, which are made of the upgrade as it is without them. `writeTo` makes an unsigned file of that. @default none */
+  beside?: (
+    upgrade: Envelope<Manifest>,
+    built: BuiltUpgrade,
+    writeTo: (path: string) => Promise<void>
+  ) => Promise<ReadonlyMap<string, Uint8Array>>
   /** Upgrade files of the parents, which have the code that classes with a form follow. @default none */
   files?: readonly string[]
   /** The newest version that the fleet has retired. Its callers need not be served. @default none */
@@ -288,6 +292,13 @@ export async function pack(options: PackOptions): Promise<Packed> {
   )
 }
 
+async function writeWith(path: string, entry: Uint8Array, bundle: Uint8Array): Promise<void> {
+  const whole = (async function* () {
+    yield bundle
+  })()
+  await writeUpgradeFile(path, entry, whole, bundle.length)
+}
+
 /** The same for an upgrade that is built in another way. @param build is given the classes that the upgrade replaces */
 export async function packBuilt(
   options: PackOptions,
@@ -326,7 +337,8 @@ export async function packBuilt(
     options.parents.map((one) => one.content)
   )
   if (options.beside !== undefined) {
-    const files = await options.beside(parseEntry(signEntry(manifest, options.expiresMs, [])), built)
+    const [unsigned, own] = [signEntry(manifest, options.expiresMs, []), bundle]
+    const files = await options.beside(parseEntry(unsigned), built, (path) => writeWith(path, unsigned, own))
     for (const [path, { length }] of files) contents.push({ path, bytes: length, sources: length, packages: {} })
     contents.sort((a, b) => b.bytes - a.bytes || a.path.localeCompare(b.path))
     bundle = await createArchive(new Map([...modules, ...files]))
@@ -336,10 +348,7 @@ export async function packBuilt(
   checkReplaced(parseEntry(entry), options, earlier)
   await options.verify?.({ upgrade: parseEntry(entry), bundle, changes: changesOf(defined, upgrades, options.parents) })
   const { out } = options
-  const whole = (async function* () {
-    yield bundle
-  })()
-  await withUnfinishedFile(`${out}.partial`, () => writeUpgradeFile(out, entry, whole, bundle.length))
+  await withUnfinishedFile(`${out}.partial`, () => writeWith(out, entry, bundle))
   const hash = parseEntry(entry).hash
   const untried = [...built.untried].flatMap(([name, notes]) =>
     options.checked?.classes.includes(name) === true ? [] : notes

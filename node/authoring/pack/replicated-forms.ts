@@ -41,7 +41,7 @@ export async function addFormKeys(
     const former = before.get(from)!
     if (!Object.hasOwn(former.upgrade.interface.methods, 'replicaVote')) continue
     const own = await factsOf(bundledPath(object), await buildModules(directory, [object], 'linked'))
-    if (own === undefined || own.forms.length === 1) continue
+    if (own === undefined || (own.forms.length === 1 && upgrade.replaces.length === 0)) continue
     const known = await formsOf(former, paths)
     if (!own.usesKeys && own.forms.length > known.length)
       notes.push(
@@ -101,7 +101,13 @@ export async function formKeysOf(
     const same = known[at - 1]?.key === keys[at - 1] ? known[at] : undefined
     if (same === undefined && since === undefined) noteRollback(step)
     const isDeclared = since !== undefined && since !== same?.since
-    if (same !== undefined && known === inForce && !isDeclared && isEdited(form, same)) noteEdit(form, at, step)
+    const isInherited = same !== undefined && known === inForce && !isDeclared
+    if (isInherited && isEdited(form, same)) noteEdit(form, at, step)
+    // The text of the conversions does not show an edited helper or constant.
+    else if (isInherited && step.upgrade.replaces.length > 0 && at === inForce.length - 1)
+      step.notes.push(
+        `${step.name}: its form ${at + 1} is taken to be that of the version that it replaces; if it stores its values differently, write "since: ${version}" next to "from"`
+      )
     keys.push(same?.key ?? newFormKey(version, at + 1))
   }
   return keys

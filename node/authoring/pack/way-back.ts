@@ -76,8 +76,15 @@ export async function packWithWayBack(options: PackOptions): Promise<Packed> {
       throw ofWayBack(source, error)
     }
   }
-  if (lack === undefined)
-    return await pack({ ...options, beside: (upgrade, built) => packWayBack(written, upgrade, built, options, source) })
+  // The rollback follows the upgrade, so it may need the upgrade's code as well as that of the parents.
+  const beside: PackOptions['beside'] = (upgrade, built, writeTo) =>
+    withTemporaryDirectory(join(tmpdir(), 'upstart-undo-'), async (work) => {
+      const own = join(work, 'this.upgrade')
+      await writeTo(own)
+      const packIt = (init: PackOptions) => written({ ...init, retired: options.retired })
+      return await packWayBack(packIt, upgrade, built, { ...options, files: [...(options.files ?? []), own] }, source)
+    })
+  if (lack === undefined) return await pack({ ...options, beside })
   const packed = await pack(options)
   return { ...packed, warnings: [...packed.warnings, lack] }
 }
@@ -86,7 +93,8 @@ export async function packWithWayBack(options: PackOptions): Promise<Packed> {
 export async function withWayBack<Result>(
   source: string,
   parents: readonly string[],
-  use: (source: string, upgrade: string) => Promise<Result>
+  use: (source: string, upgrade: string) => Promise<Result>,
+  retired?: number
 ): Promise<Result | undefined> {
   const found = await findWayBack(source)
   if (found === undefined || found.lack !== undefined) return undefined
@@ -97,7 +105,7 @@ export async function withWayBack<Result>(
     const out = join(work, 'this.upgrade')
     // Of version 1 nothing leads back, and `pack` says so.
     const fleet = earlier[0]?.content.fleet ?? THIS_UPGRADE
-    await pack({ source, fleet, parents: earlier, expiresMs: 0, out })
+    await pack({ source, fleet, parents: earlier, files: parents, retired, expiresMs: 0, out })
     return await use(found.source, out)
   })
 }

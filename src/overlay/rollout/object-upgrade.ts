@@ -176,7 +176,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
 
   /** Takes every step that is possible now. Returns when to run again without an event, ms. */
   advance(now: number): number {
-    const steadyAt = this.#current.tick(now)
+    const steadyAt = this.#isChecking ? Number.POSITIVE_INFINITY : this.#current.tick(now)
     this.#futures.withholdStrays()
     const { name } = this.state.phase
     let next = this.server?.advance(now) ?? Number.POSITIVE_INFINITY
@@ -190,7 +190,12 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     this.#current.considerRetirement()
     // The copy has the state of the SOs that are removed: the next run gives it up.
     if (this.#current.isRetiring && this.#copy !== undefined && this.state.phase.name === 'waiting') next = now
-    return Math.min(next, this.#current.restartAt, steadyAt)
+    return Math.min(next, this.#isChecking ? Number.POSITIVE_INFINITY : this.#current.restartAt, steadyAt)
+  }
+
+  /** A server that crashes is not restarted meanwhile. The restart would wait behind the next version's check, and then void its result. */
+  get #isChecking(): boolean {
+    return this.server !== undefined && this.#preparation.name === 'warming'
   }
 
   onWanted(version: number): void {

@@ -106,7 +106,7 @@ describe('upstart rehearse', function () {
     const well = await upstart('rehearse', v1.path, '--sandbox', 'none')
     assert.equal(well.code, 0, well.out + well.error)
     assert.match(well.out, /^PermFS: version 1, installed\n +start /)
-    assert.match(well.out, /it went well/)
+    assert.match(well.out, /no values or responses were compared/)
     const health = "  health() {\n    throw new Error('ill')\n  }\n  flush() {"
     const broken = await changed('perm-fs.ts', '  flush() {', health, 'v1')
     const ill = await upstart('rehearse', (await fleet.packBeside(broken, [])).path, '--sandbox', 'none')

@@ -11,6 +11,7 @@ import { AdoptionRequests, type AdoptionRequestsInit } from '../../../node/daemo
 import { TrialStart } from '../../../node/daemon/trial-start.ts'
 import type { ObjectProcess } from '../../../node/host/host.ts'
 import { markOfProcess, withMark } from '../../../node/host/process-mark.ts'
+import { UpgradeLog } from '../../../src/upgrade/log.ts'
 import { until } from '../../harness/fleet.ts'
 
 describe('Z3: the answers of a peer', () => {
@@ -23,7 +24,13 @@ describe('Z3: the answers of a peer', () => {
 
   it('a peer that starts answers when it knows its objects', async () => {
     const objects = new Map<string, object>()
-    const core = { id: 'a', objects, adoptions: new Map([['Notes', { step: 'returned' }]]), view: { all: () => [] } }
+    const core = {
+      id: 'a',
+      objects,
+      adoptions: new Map([['Notes', { step: 'returned' }]]),
+      view: { all: () => [] },
+      log: new UpgradeLog('fleet')
+    }
     const others = {
       listeners: { isChanging: false, proxiesOf: () => [] },
       returning: new Map(),

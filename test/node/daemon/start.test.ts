@@ -45,8 +45,8 @@ describe('what a start loads', () => {
     const exit = once(daemon.process, 'exit')
     daemon.process.kill('SIGTERM')
     await exit
-    await assertFew('daemon', 295)
-    await assertFew('status', 165)
+    await assertFew('daemon', 305)
+    await assertFew('status', 169)
   })
 
   it('D28: the command line starts for a user without a home, too', async () => {

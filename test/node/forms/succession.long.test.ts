@@ -81,6 +81,20 @@ export default defineUpgrade({ version: ${version}, ${again} description: 'shop'
       })
   })
 
+  it('V18 a hand-written migration back restores the fields that only the older version has', async () => {
+    const sources = {
+      'shop.ts': inCents(100),
+      'transform.ts': mapping("{ cents: value.price * 100, zone: 'hall' }"),
+      'undo/transform.ts': mapping('{ price: value.cents / 100 }')
+    }
+    await withNode(await undone(await next([first], sources, "transform: './transform.ts'")), async (node) => {
+      await node.call(1, 'put', 'order/a', { price: 1, fax: '123' })
+      await node.upgrade()
+      await node.upgrade()
+      assert.deepEqual(await node.call(3, 'get', 'order/a'), { price: 1, fax: '123' })
+    })
+  })
+
   it('C45 values also survive where both migrations are written by hand', async () => {
     const sources = {
       'shop.ts': inCents(100),

@@ -44,7 +44,7 @@ export default class Shop extends Former { ${form === null ? '' : `static form =
 export default defineUpgrade({ version: ${version}, description: 'a shop', ${fields}
   classes: { Shop: { object: './shop.ts', ${version === 1 ? '' : "future: './future.ts', past: './past.ts'"} } } })`
     }
-    mkdirSync(source)
+    mkdirSync(source, { recursive: true })
     for (const [name, text] of Object.entries(sources)) writeFileSync(join(source, name), text)
     if (releasedPack !== undefined) {
       const [out, parents] = [`${source}.upgrade`, await Promise.all(files.map(envelopeOf))]
@@ -77,6 +77,31 @@ export default defineUpgrade({ version: ${version}, description: 'a shop', ${fie
     await node.close()
     removeDirectory(directory)
   })
+
+  for (const forms of [1, 2])
+    it(`E10: a hand-written rollback to a class with ${forms} forms packs, and callers of the undone version keep their fields`, async () => {
+      await release(0, null)
+      if (forms === 2) await release(1, 'from: (euros) => euros, to: (euros) => euros')
+      const version = forms + 1
+      const undo = join(directory, `v${version}/undo`)
+      const simulation = (module: string) =>
+        `import { simulationOf } from 'upstart-peer/replicated'\nimport Shop from '${module}'\nexport default simulationOf(Shop)`
+      const sources = {
+        'shop.ts': `export { default } from '../../v${forms}/shop.ts'`,
+        'future.ts': simulation('./shop.ts'),
+        'past.ts': simulation('../shop.ts'),
+        'upgrade.ts': `import { defineUpgrade } from 'upstart-peer'
+export default defineUpgrade({ version: ${version + 1}, description: 'back', replaces: [${version}],
+  classes: { Shop: { object: './shop.ts', future: './future.ts', past: './past.ts', ways: { ${forms}: null } } } })`
+      }
+      mkdirSync(undo, { recursive: true })
+      for (const [name, text] of Object.entries(sources)) writeFileSync(join(undo, name), text)
+      await release(forms, zoned(100))
+      await node.call(version, 'put', 'a', { price: 200, zone: 'box' })
+      await install(await rollbackOf(files.at(-1)!))
+      assert.deepEqual(await node.call(version, 'get', 'a'), { price: 200, zone: 'box' })
+      assert.equal(await node.call(version + 1, 'get', 'a'), 2)
+    })
 
   it('E10: a different form after a rollback does not read the values of the undone form, whose callers keep them', async () => {
     await begin()

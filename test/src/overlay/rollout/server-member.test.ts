@@ -85,6 +85,19 @@ describe('overlay/rollout: a stranded server', () => {
     assert.deepEqual([member.shown.version, member.holdsPermit], [3, false])
   })
 
+  it('X5: a server that crashes while the rollback is checked is not restarted, so a slow check still ends in the commit', () => {
+    const member = new ClusterMember()
+    const bad = member.release()
+    member.install()
+    member.release({}, [bad])
+    const { attempt } = member.peer.objects.get(OBJECT)!.state.current!
+    member.step({ type: 'died', object: OBJECT, attempt, reason: 'it exited' })
+    member.passes(60_000)
+    assert.deepEqual(member.pending, ['warm'])
+    member.answerAll('warm', 'transform', 'prove', 'serve')
+    assert.equal(member.shown.version, 3)
+  })
+
   it('X5: it needs a permit again if it gets ready before it stops', () => {
     const member = new ClusterMember()
     const bad = member.release()
