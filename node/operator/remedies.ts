@@ -8,7 +8,7 @@ import type { PauseStatus, PeerStatus, Status } from './status.ts'
 /** What `hasten` does not let nodes ignore. */
 const CONSTRAINTS = new Set([
   ...['pause', 'permit', 'turn', 'guard', 'notWhile', 'rolling', 'bundle'],
-  ...['ready', 'leader', 'beforeStop', 'finish', 'hook', 'unfinished', 'downgrade']
+  ...['check', 'ready', 'leader', 'beforeStop', 'finish', 'hook', 'unfinished', 'downgrade']
 ])
 
 /** A peer that others cannot reach, with cause and fix. */
@@ -76,7 +76,7 @@ export function remediesOf(
     else if (about.why?.peers.includes(one.peer)) remedies.push(`…${one.peer.slice(-8)} ${one.text}; ${one.fix}`)
   if (isDown(about))
     remedies.push(
-      `the peer restarts it, and its log has the cause; if version ${current} is faulty: upstart abort ${current}, then replace it (upstart init --running)`
+      `the peer restarts it whenever it exits, and its log has the cause; if version ${current} is faulty: upstart undo, or upstart abort ${current}, then replace it (upstart init --running)`
     )
   for (const { version } of failed) {
     remedies.push(`retry: upstart retry ${version} --node ${peer.slice(-8)}`)

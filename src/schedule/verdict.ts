@@ -14,10 +14,10 @@ export type Progress = Readonly<Record<string, number>>
 type PeerWait = 'clock' | 'pause' | 'permit' | 'bundle' | 'turn' | 'adoption' | 'label'
 
 /**
- * What a member of a cluster waits for (SPEC X). `beforeStop` and `finish`: that hook has answered "not yet", or is about to run.
+ * What a member of a cluster waits for (SPEC X). `check`: it prepares the version. `beforeStop` and `finish`: that hook has answered "not yet", or is about to run.
  * `hook`: one of the two has failed. `unfinished`: an operator has yet to give `upstart finish`.
  */
-type ServerWait = 'ready' | 'leader' | 'beforeStop' | 'finish' | 'hook' | 'unfinished'
+type ServerWait = 'check' | 'ready' | 'leader' | 'beforeStop' | 'finish' | 'hook' | 'unfinished'
 
 /** What a node waits for, as data and as one sentence. */
 export interface Reason {

@@ -76,7 +76,7 @@ const UNPREPARED: Preparation = { name: 'none' }
 
 /** Members of its group need not wait for that, which may take minutes. */
 const COPYING: Reason = { kind: 'turn', sentence: 'its state is copied before its group is asked for a permit' }
-const CHECKING: Reason = { kind: 'turn', sentence: 'the new version is unpacked and checked while the old one runs' }
+const CHECKING: Reason = { kind: 'check', sentence: 'the new version is unpacked and checked while the old one runs' }
 
 /** Shared by most records, and never changed. */
 const NO_FAILURES: ObjectRecord['failed'] = []

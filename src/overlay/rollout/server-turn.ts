@@ -14,7 +14,7 @@ import type { FellowMember, ObjectHost } from './rollout-components.ts'
 const LEADER_POLL_MS = 1_000
 /** Delays before `beforeStop` runs again after it has answered "not yet", and after it has failed, ms. */
 const [NOT_YET_MS, BROKEN_MS] = [1_000, 30_000]
-/** How long the leader waits for members whose own wait may depend on the leader or may never end, ms. */
+/** How long a member waits for others whose own wait may depend on it or may never end, ms. */
 const PATIENCE_MS = 60_000
 
 /** Kinds of reasons with which a member does not upgrade until an operator acts. */
@@ -49,6 +49,7 @@ export class ServerTurn {
   /** Whether the stop waits for that run of the hook. */
   #isAnswerNeeded = false
   #deferringSince: number | undefined
+  #preparedSince: number | undefined
   #refusal: { kind: 'beforeStop' | 'hook'; sentence: string; until: number } | undefined
 
   constructor(init: ServerTurnInit) {
@@ -63,7 +64,7 @@ export class ServerTurn {
       return wait(refusal.kind, {}, refusal.sentence, refusal.until - now)
     const peers = this.#findEarlierMembers(now)
     const leads = this.#leads
-    if (peers.length === 0 || leads?.is === false) return undefined
+    if (peers.length === 0 || leads?.is === false) return this.#awaitPreparations(now)
     const dueMs = leads === undefined ? 0 : leads.at + LEADER_POLL_MS - now
     if (dueMs <= 0) this.#askLeader(attempt)
     if (leads === undefined) return wait('turn', {}, 'runs the "leader" hook to find out whether it is the leader')
@@ -72,6 +73,29 @@ export class ServerTurn {
     const sentence = `${role}, so it upgrades after ${peers.map(shortPeer).join(', ')}`
     const deferred = wait('leader', {}, sentence, dueMs > 0 ? dueMs : undefined)
     return { ...deferred, reason: { ...deferred.reason, peers } }
+  }
+
+  /**
+   * The first member stops only when the others have fetched and checked the version. That keeps the time short in which the cluster is
+   * mixed, and a check that fails on any host halts the roll-out before a member has stopped.
+   */
+  #awaitPreparations(now: number): Wait | undefined {
+    const { host, object, version, isReady } = this.#init
+    this.#preparedSince ??= now
+    const leftMs = this.#preparedSince + PATIENCE_MS - now
+    if (leftMs <= 0 || !isReady()) return undefined
+    const members = host.fellowMembers(object)
+    if (members.some(({ record }) => (record?.objects[object]?.version ?? 0) >= version)) return undefined
+    const isPreparing = ({ record, isConnected }: FellowMember): boolean => {
+      const state = record?.objects[object]
+      if (record === undefined || state === undefined || state.version === 0 || !isConnected) return false
+      const isUnderWay = state.phase === 'fetching' || state.why?.kind === 'check'
+      return record.head.version < version || (state.target === version && isUnderWay)
+    }
+    const peers = members.filter(isPreparing).map(({ peer }) => peer)
+    if (peers.length === 0) return undefined
+    const waits = wait('turn', {}, `waits until ${peers.map(shortPeer).join(', ')} have checked the version`, leftMs)
+    return { ...waits, reason: { ...waits.reason, peers } }
   }
 
   /** The member holds its permit. Runs the first hook that has to agree to the stop, and returns false if there is none. */

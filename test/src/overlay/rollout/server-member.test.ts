@@ -187,6 +187,23 @@ describe('overlay/rollout: the leader goes last', () => {
   })
 })
 
+describe('overlay/rollout: the first member', () => {
+  for (const preparing of [{ phase: 'fetching' }, { phase: 'waiting', why: { kind: 'check', peers: [] } }] as const)
+    it(`X6: it waits for a member that is ${preparing.phase} before its check, but not for ever`, () => {
+      for (const isDone of [true, false]) {
+        const member = new ClusterMember()
+        member.fellows(structuredClone(preparing) as never, [B])
+        member.release()
+        member.prepare()
+        member.assertWaits('turn', [B])
+        if (isDone) member.fellows({}, [B])
+        else member.passes(60_000)
+        member.exchange()
+        assert.deepEqual(member.pending, ['warm'])
+      }
+    })
+})
+
 describe('overlay/rollout: beforeStop', () => {
   function handingOver(): ClusterMember {
     const member = new ClusterMember()
