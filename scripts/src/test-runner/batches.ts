@@ -15,6 +15,8 @@ const TIMED = [
   'test/node/http/',
   'test/node/network/',
   'test/node/program/',
+  'test/node/server/',
+  'test/examples/servers/',
   'test/node/client.test.ts',
   'test/node/cli/init-service.test.ts',
   'test/scripts/',

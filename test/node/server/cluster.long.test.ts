@@ -57,7 +57,7 @@ describe('a cluster of servers (SPEC X; real peers)', function () {
     await cluster.inject(2, { check: 'echo wrong build; exit 3' })
     await cluster.until('it has failed', () => cluster.records[0]!.failed.length === 1)
     assert.match(cluster.records[0]!.failed[0]!.reason, /"check" hook exited with 3: wrong build/)
-    await cluster.inject(3, { ready: ['./redy.sh'] }, 'ways: { 1: null }', 'replaces: [2],')
+    await cluster.inject(3, { ready: ['not-on-this-host'] }, 'ways: { 1: null }', 'replaces: [2],')
     await cluster.until('it has failed', () => cluster.records[0]!.failed.length === 2)
     assert.deepEqual(cluster.journal('stop 1'), [])
     await cluster.inject(
