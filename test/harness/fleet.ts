@@ -320,6 +320,7 @@ export class LiveFleet {
     await Promise.all(this.#crowds.splice(0).map((crowd) => crowd.end()))
     await this.processes.end()
     this.entries.length = 0
+    this.#paths.length = 0
     this.#sequence = 0
     removeDirectory(this.directory)
   }
