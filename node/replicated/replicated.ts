@@ -85,8 +85,11 @@ export abstract class Replicated<State = any> implements HostedObject {
     const [className] = Object.keys(calls)
     if (className === undefined) throw new Error(`${name} has to name itself first in its static calls`)
     const { state } = context
-    // The context itself is changed, since the constructor of the author's class holds it, too.
-    this.context = Object.assign(context, { state: withoutReservedKeys(state) })
+    // The context itself is changed, since the constructor of the author's class holds it, too. A frozen one is extended instead.
+    const guarded = { value: withoutReservedKeys(state), enumerable: true, writable: true, configurable: true }
+    this.context = Reflect.defineProperty(context, 'state', guarded)
+      ? context
+      : Object.create(context, { state: guarded })
     this.#className = className
     this.#clock = new Clock(context.peer, context.version)
     const ask = (message: Message<StoredEntry>) => askAll(context, (peer) => this.#send(peer, message))

@@ -100,6 +100,6 @@ describe('a replicated class in a group under check', function () {
     assert.match(out, /at member \d failed: OutcomeUnknown: no majority/)
     assert.match((await runUpstart(args)).out, /VIOLATES type: histories that failed before/)
     const replayed = await runUpstart([...args, '--replay', /--replay (\w+)\n/.exec(out)![1]!])
-    assert.match(replayed.out, /member-\d: Board@\d puts .*\nviolates type: .* no majority/s)
+    assert.match(replayed.out, /member-\d: Board@\d puts .*\nviolates type: .* no majority/s, replayed.error)
   })
 })

@@ -181,8 +181,11 @@ describe('the check without a specification', function () {
     it('Q41: a rollback that loses data', async () => {
       await project.release({ code: LINES })
       const files = { 'convert.ts': converting('lines'), 'undo/transform.ts': converting('lines.slice(1)') }
-      const report = await project.check({ code: SAME, fields: "transform: './convert.ts', past: 'subtype'", files })
-      assert.equal(report.ok, false)
+      const report = await project.check(
+        { code: SAME, fields: "transform: './convert.ts', past: 'subtype'", files },
+        '--strict'
+      )
+      assert.equal(report.ok, false, JSON.stringify(report))
       assert.ok(report.findings.at(-1)!.history.some(({ responses }) => responses.includes('rolls back')))
     })
 
@@ -198,8 +201,9 @@ describe('the check without a specification', function () {
         'keys.ts': "export default ({ old, new: next }) => next.state.put('log', old.state.get('lines') ?? [])"
       }
       const version = { code, fields: "transform: './keys.ts', past: 'subtype'", files }
-      const report = await project.check(version)
-      assert.deepEqual([report.ok, kinds(report).at(-1)], [false, 'broken response'])
+      await project.write(version)
+      const refused = await project.run('pack', '--json', '--no-check')
+      assert.equal(JSON.parse(refused.out).error.name, 'Malformed')
       const retired = await project.check(version, '--retired', '1', '--strict')
       assert.deepEqual([retired.ok, retired.findings], [true, []])
     })
