@@ -48,9 +48,13 @@ for (const name of releases) {
         const { flags } = other.service
         assert.equal((await other.adopt(...flags))['state'], 'adopted')
         await other.replaceRelease()
-        const { error } = await other.adopt('--undo')
-        assert.match(error?.message, /other users can change the journal.*if this is right, add it: --from .* --start /)
-        assert.equal((await other.adopt('--undo', ...flags))['state'], 'returned')
+        // Later releases keep root's journal where the user of the peer cannot write, so they need no flags again.
+        const isExposed = name === '0.1.0-a584021c'
+        if (isExposed) {
+          const { error } = await other.adopt('--undo')
+          assert.match(error?.message, /other users can change the journal.*if this is right, add it: --from .* --start /)
+        }
+        assert.equal((await other.adopt('--undo', ...(isExposed ? flags : [])))['state'], 'returned')
         await other.check()
       } finally {
         await other.end()
