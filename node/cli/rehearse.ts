@@ -183,7 +183,7 @@ export function rehearseCommands(program: Command, terminal: Terminal): void {
       )
       .option(
         '--accept <prefix>',
-        "do not fail if the form's rule for this prefix of old keys changes values on the way back, or matches no entry (repeatable)",
+        "do not fail if the form's rule for this prefix of old keys changes values in a round trip, or matches no entry (repeatable)",
         collect
       )
       .option('--record', 'write the figures into the upgrade file')
