@@ -74,9 +74,11 @@ export function remediesOf(
   for (const one of unreachable ?? [])
     if (one.peer === peer) remedies.push(`it ${one.text}; ${one.fix}`)
     else if (about.why?.peers.includes(one.peer)) remedies.push(`…${one.peer.slice(-8)} ${one.text}; ${one.fix}`)
+  // The first version has no predecessor to return to.
+  const undo = current > 1 ? 'upstart undo, or ' : ''
   if (isDown(about))
     remedies.push(
-      `the peer restarts it whenever it exits, and its log has the cause; if version ${current} is faulty: upstart undo, or upstart abort ${current}, then replace it (upstart init --running)`
+      `the peer restarts it whenever it exits, and its log has the cause; if version ${current} is faulty: ${undo}upstart abort ${current}, then replace it (upstart init --running)`
     )
   for (const { version } of failed) {
     remedies.push(`retry: upstart retry ${version} --node ${peer.slice(-8)}`)

@@ -298,6 +298,7 @@ describe('status and explain', () => {
     assert.match(await mends(why('permit')), /^if the roster does not match .*upstart roster --group g$/m)
     const fallen = { phase: 'idle', target: 0, serving: false, reason: 'it exited with code 7' }
     assert.match(await mends(fallen), /if version 1 is faulty: upstart abort 1, then replace it/)
+    assert.match(await mends({ ...fallen, version: 2 }), /if version 2 is faulty: upstart undo, or upstart abort 2/)
   })
 
   it('J12: a member that another peer reaches is not to be excluded; one that no peer reaches may be', async () => {
