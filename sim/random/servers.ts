@@ -80,7 +80,7 @@ function makeServers(random: Generator, actions: Action[]): void {
     const { broken, rival, simulate: _, ...rest } = action
     const isFaulty = replaced.has(index) && random.chance(0.5)
     if (isFaulty) server.fault = random.pick(['unready', 'exits', 'quorum', 'quorum'] as const)
-    // A repair that waits for a canary would wait for ever in a cluster without a quorum.
+    // A repair must not wait for a canary, because no canary becomes ready in a cluster without a quorum.
     const when = action.replaces === undefined ? action.schedule.when : { kind: 'immediately' as const }
     actions[index] = {
       ...rest,
