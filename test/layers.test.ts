@@ -23,24 +23,29 @@ const LAYERS = {
   ],
   node: [
     'node/os',
+    'node/files',
     'node/startup',
     'node/encoding',
+    'node/sqlite',
+    'node/http1',
+    'node/host-protocol',
+    'node/library/conversions',
+    'node/library/program',
+    'node/library/replicated',
+    'node/library/forms',
+    'node/runtime',
+    'node/runtime/server',
     'node/store',
     'node/keys',
     'node/network',
     'node/bundles',
     'node/calls',
-    'node/http1',
     'node/host',
-    'node/program',
     'node/server',
-    'node/conversions',
-    'node/replicated',
-    'node/forms',
     'node/config',
-    'node/adoption',
-    'node/backup',
-    'node/export',
+    'node/relocation/adoption',
+    'node/relocation/backup',
+    'node/relocation/export',
     'node/operator',
     'node/http',
     'node/http/gateway',
@@ -49,6 +54,7 @@ const LAYERS = {
     'node',
     'node/authoring/types',
     'node/authoring/pack',
+    'node/authoring/scaffold',
     'node/authoring/check',
     'node/authoring/rehearse',
     'node/authoring/dev',
@@ -70,6 +76,8 @@ const LAYERS = {
     'sim/swarm'
   ]
 }
+/** Folders of `node` that hold no code of the daemon, and that code in any place may use. */
+const SHARED = /^node\/(os|files|encoding|sqlite|http1|host-protocol|library)\//
 /** What a tree offers as a whole is on top of it. */
 const ENTRY_POINTS = ['src/index.ts']
 
@@ -102,6 +110,21 @@ describe('layers', () => {
             .map((target) => `${file} → ${target}`)
         )
       assert.deepEqual(upward, [])
+    })
+
+  for (const [place, folder] of [
+    ['inside the sandbox', 'node/runtime'],
+    ['inside bundles', 'node/library']
+  ] as const)
+    it(`code ${place} imports nothing from the daemon's side`, () => {
+      const loaded = withImported(globSync(`${folder}/**/*.ts`, { cwd: ROOT }))
+      assert.ok(loaded.includes('src/errors.ts'))
+      const isAllowed = (file: string) =>
+        file.startsWith(`${folder}/`) || SHARED.test(file) || /^src\/(?!overlay\/(?!protocol\/))/.test(file)
+      assert.deepEqual(
+        loaded.filter((file) => !isAllowed(file)),
+        []
+      )
     })
 
   it('the tests of the core do not load the simulator', () => {

@@ -12,7 +12,7 @@ import { join } from 'node:path'
 import { Refusal } from '../../src/errors.ts'
 import { type BundleTable, bundleSchema, MAX_PIECES } from '../../src/upgrade/manifest.ts'
 import { pieceRange } from '../../src/upgrade/piece-lookup.ts'
-import { asUnshared, isUnshared } from '../network/frames.ts'
+import { asUnshared, isUnshared } from '../encoding/frames.ts'
 import { Pool } from './pool.ts'
 import { DRAFT, formerName, layoutName, type PieceSource, piecesName, recordName } from './worker-messages.ts'
 

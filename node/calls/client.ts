@@ -1,11 +1,11 @@
 /** The calling end of a wire (SPEC N8, N9): many calls in flight, credit, deadlines, and the outcome of each when the wire breaks. */
 import { CallError, type CallErrorName } from '../../src/errors.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
+import { type Call, nameOf } from '../encoding/call.ts'
 import type { Encoded } from '../encoding/encoded-value.ts'
-import { FrameReader, type Parts, sizeOf } from '../network/frames.ts'
+import { FrameReader, type Parts, sizeOf } from '../encoding/frames.ts'
+import { Deadlines, InFlight } from '../host-protocol/in-flight.ts'
 import type { Wire } from '../network/wire.ts'
-import { type Call, nameOf } from './call.ts'
-import { Deadlines, InFlight } from './in-flight.ts'
 import {
   costOf,
   errorOf,

@@ -4,11 +4,11 @@
  */
 import { CallError } from '../../src/errors.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
+import type { Call } from '../encoding/call.ts'
 import type { Encoded } from '../encoding/encoded-value.ts'
 import type { Wires } from '../network/network.ts'
 import type { Wire } from '../network/wire.ts'
 import { repeat } from '../os/repeating.ts'
-import type { Call } from './call.ts'
 import { CallClient } from './client.ts'
 import type { Admit, CallerQueue, CallServer, Serve } from './server.ts'
 import { type HeadSeen, type HeadSource, LogHeadHeader, type TicketSource } from './write-batch.ts'

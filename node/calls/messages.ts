@@ -6,10 +6,10 @@ import { z } from 'zod'
 import { CALL_ERROR_NAMES, CallError, decodeError, encodeError, Refusal } from '../../src/errors.ts'
 import { headSchema } from '../../src/overlay/protocol/record.ts'
 import { MAX_TICKET_BYTES } from '../../src/trust/ticket.ts'
+import { type Call, faultIn, isWithin, MAX_PAYLOAD_BYTES, MAX_TIMEOUT_MS, nameOf } from '../encoding/call.ts'
 import { decode, decodeFirst } from '../encoding/cbor.ts'
 import { Encoded } from '../encoding/encoded-value.ts'
-import { frameOf, frameWith, type Parts } from '../network/frames.ts'
-import { type Call, faultIn, isWithin, MAX_PAYLOAD_BYTES, MAX_TIMEOUT_MS, nameOf } from './call.ts'
+import { frameOf, frameWith, type Parts } from '../encoding/frames.ts'
 
 export const MAX_FRAME_BYTES = MAX_PAYLOAD_BYTES + 4096
 /** Credit of a wire: the bytes of calls that a caller may have in flight. A callee buffers no more per caller. */

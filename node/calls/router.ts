@@ -9,8 +9,7 @@ import { CallError } from '../../src/errors.ts'
 import { hash53 } from '../../src/overlay/protocol/record-signing.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
 import type { Roster } from '../../src/statements/statement-set.ts'
-import type { CallRequest, CallTarget, GroupTarget, Value } from '../../src/versions/author-api.ts'
-import type { Encoded } from '../encoding/encoded-value.ts'
+import type { CallRequest, GroupTarget, Value } from '../../src/versions/author-api.ts'
 import {
   type Call,
   checkCall,
@@ -18,11 +17,11 @@ import {
   isWithin,
   MAX_CALL_ID_LENGTH,
   nameOf,
-  type ReceivedCall
-} from './call.ts'
+  type ReceivedCall,
+  type Target
+} from '../encoding/call.ts'
+import type { Encoded } from '../encoding/encoded-value.ts'
 import type { Calls } from './connections.ts'
-
-export type Target = NonNullable<CallTarget['to']>
 
 /** A peer that may serve a call, as the directory knows it; its record may be old. */
 export interface Candidate {

@@ -1,11 +1,11 @@
 /** The serving end of a wire (SPEC N8, N9, N11): credit, deadlines, cancellation, and a queue for each caller. */
 import { CallError, Refusal } from '../../src/errors.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
+import type { CallSignal, ReceivedCall } from '../encoding/call.ts'
 import type { Encoded } from '../encoding/encoded-value.ts'
-import { FrameReader, type Parts, PREFIX_BYTES } from '../network/frames.ts'
+import { FrameReader, type Parts, PREFIX_BYTES } from '../encoding/frames.ts'
+import { Deadlines, InFlight } from '../host-protocol/in-flight.ts'
 import type { Wire } from '../network/wire.ts'
-import type { CallSignal, ReceivedCall } from './call.ts'
-import { Deadlines, InFlight } from './in-flight.ts'
 import {
   type CallFrame,
   costOf,

@@ -3,7 +3,7 @@
  * they have changed, the sender's log head and digest of statements (N10), and in a private fleet the caller's ticket (A7).
  */
 import type { Head } from '../../src/upgrade/log.ts'
-import type { Parts } from '../network/frames.ts'
+import type { Parts } from '../encoding/frames.ts'
 import type { Wire } from '../network/wire.ts'
 import { writeFrame } from './messages.ts'
 

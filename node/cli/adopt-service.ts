@@ -4,27 +4,27 @@ import { relative, sep } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { Refusal } from '../../src/errors.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
+import { quoted } from '../authoring/scaffold/service-command.ts'
+import { pinnedOf } from '../config/http-address.ts'
+import type { Source } from '../files/mirror.ts'
+import { removeTreeSync } from '../files/removed-trees.ts'
+import { isPortTaken } from '../os/listening-ports.ts'
+import { sayBytes, shortPeer } from '../os/text-layout.ts'
 import {
   type Outcome,
   type Plan,
   ServiceAdoption,
   type ServiceAdoptionInit,
   type TrialReach
-} from '../adoption/adoption.ts'
-import { asPeer, directoryOf } from '../adoption/adoption-directory.ts'
-import { ClientHold } from '../adoption/client-hold.ts'
-import { type Journal, type KnownJournal, lockAdoption, readJournal } from '../adoption/journal.ts'
-import { OldServer } from '../adoption/old-server.ts'
-import { type Commands, hiddenProcesses } from '../adoption/old-service.ts'
-import { askPeer, type View } from '../adoption/peer-requests.ts'
-import { checkPort } from '../adoption/preconditions.ts'
-import { planUnit } from '../adoption/systemd.ts'
-import { quoted } from '../authoring/pack/service-command.ts'
-import { pinnedOf } from '../config/http-address.ts'
-import type { Source } from '../host/mirror.ts'
-import { isPortTaken } from '../os/listening-ports.ts'
-import { removeTreeSync } from '../os/removed-trees.ts'
-import { sayBytes, shortPeer } from '../os/text-layout.ts'
+} from '../relocation/adoption/adoption.ts'
+import { asPeer, directoryOf } from '../relocation/adoption/adoption-directory.ts'
+import { ClientHold } from '../relocation/adoption/client-hold.ts'
+import { type Journal, type KnownJournal, lockAdoption, readJournal } from '../relocation/adoption/journal.ts'
+import { OldServer } from '../relocation/adoption/old-server.ts'
+import { type Commands, hiddenProcesses } from '../relocation/adoption/old-service.ts'
+import { askPeer, type View } from '../relocation/adoption/peer-requests.ts'
+import { checkPort } from '../relocation/adoption/preconditions.ts'
+import { planUnit } from '../relocation/adoption/systemd.ts'
 import { type Answer, printable, type Terminal } from './command-output.ts'
 
 export interface AdoptOptions extends Partial<Commands> {

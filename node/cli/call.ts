@@ -2,7 +2,7 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import { CallError, Refusal } from '../../src/errors.ts'
 import type { CallRequest, CallTarget, Value } from '../../src/versions/author-api.ts'
-import { fromJson, withAllDigits } from '../program/json-values.ts'
+import { fromJson, withAllDigits } from '../library/program/json-values.ts'
 import { type Answer, type Terminal, withAction } from './command-output.ts'
 import { type Connect, type ConnectionOptions, connected } from './connection.ts'
 import { milliseconds, readRoot, wholeNumber, withFleet } from './options.ts'

@@ -6,8 +6,8 @@ import { parseEnv } from 'node:util'
 import { type Command, Option } from 'commander'
 import { Refusal } from '../../src/errors.ts'
 import { nameSchema } from '../../src/names.ts'
-import type { RunningService } from '../authoring/pack/running-service.ts'
-import type { ServiceFacts } from '../authoring/pack/service-facts.ts'
+import type { RunningService } from '../authoring/scaffold/running-service.ts'
+import type { ServiceFacts } from '../authoring/scaffold/service-facts.ts'
 import type { Terminal } from './command-output.ts'
 import { collect, wholeNumber } from './options.ts'
 
@@ -75,8 +75,8 @@ type Ask = NonNullable<Terminal['ask']>
 
 async function findFacts({ service, pid, unit }: ServiceOptions, ask: Ask | undefined): Promise<Known> {
   const [{ factsOfProcess, guessFacts, NO_FACTS }, { factsOfUnit }] = await Promise.all([
-    import('../authoring/pack/service-facts.ts'),
-    import('../authoring/pack/unit-facts.ts')
+    import('../authoring/scaffold/service-facts.ts'),
+    import('../authoring/scaffold/unit-facts.ts')
   ])
   if (service !== undefined && resolve(service) === '/')
     throw new Refusal('Usage', '--service /: this is the whole host', {
@@ -124,10 +124,10 @@ export interface Described {
 export async function readService(options: ServiceOptions, terminal: Terminal): Promise<Described> {
   const { directory, facts, guessed } = await findFacts(options, terminal.ask)
   const [{ classNameOf }, { isInside }, { quoted }, { outermost }] = await Promise.all([
-    import('../authoring/pack/service-facts.ts'),
+    import('../authoring/scaffold/service-facts.ts'),
     import('../authoring/pack/file-trees.ts'),
-    import('../authoring/pack/service-command.ts'),
-    import('../authoring/pack/running-service.ts')
+    import('../authoring/scaffold/service-command.ts'),
+    import('../authoring/scaffold/running-service.ts')
   ])
   const missing: string[] = []
   /** Without a terminal the flags are missing, and the guess is what they should say. */

@@ -3,8 +3,14 @@ import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { Refusal } from '../../src/errors.ts'
 import type { ClassUpgrade, Simulation } from '../../src/upgrade/manifest.ts'
-import { fileNameOf, type Running, type RunningProgram, type Sources, simulation } from '../authoring/pack/scaffold.ts'
-import { type Former, formerSources } from '../authoring/pack/way-back-scaffold.ts'
+import {
+  fileNameOf,
+  type Running,
+  type RunningProgram,
+  type Sources,
+  simulation
+} from '../authoring/scaffold/scaffold.ts'
+import { type Former, formerSources } from '../authoring/scaffold/way-back-scaffold.ts'
 import { isProgram, moduleFor, programOf, type RunningClass, runningOf } from './previous-sources.ts'
 
 export interface Undone {

@@ -10,9 +10,9 @@ import type { Envelope } from '../../src/trust/signed-metadata.ts'
 import type { ClassUpgrade, Manifest } from '../../src/upgrade/manifest.ts'
 import { releaseOf } from '../../src/upgrade/same-release.ts'
 import { findDowngrade, findServer } from '../../src/upgrade/server.ts'
-import type { ServiceData } from '../authoring/pack/running-service.ts'
-import type { Running, RunningProgram, Sources } from '../authoring/pack/scaffold.ts'
-import type { HostVariables } from '../authoring/pack/service-variables.ts'
+import type { ServiceData } from '../authoring/scaffold/running-service.ts'
+import type { Running, RunningProgram, Sources } from '../authoring/scaffold/scaffold.ts'
+import type { HostVariables } from '../authoring/scaffold/service-variables.ts'
 import { openUpgradeFile } from '../bundles/upgrade-file.ts'
 import { unwritable } from '../os/system-errors.ts'
 import { type Answer, type Terminal, withAction } from './command-output.ts'
@@ -120,7 +120,7 @@ function broughtBack(
 }
 
 async function stepsFrom(files: readonly LocatedUpgrade[], replaced: readonly LocatedUpgrade[]) {
-  const { stepsOn } = await import('../authoring/pack/scaffold.ts')
+  const { stepsOn } = await import('../authoring/scaffold/scaffold.ts')
   const hashes = new Set(replaced.map(({ envelope }) => envelope.hash))
   return stepsOn(
     files.map(({ envelope }) => envelope),
@@ -167,7 +167,7 @@ function chooseClasses(
 async function writeNext(service: string, history: History, options: InitOptions): Promise<Answer> {
   // Loads the compiler, which other commands do without.
   const { copyFiles, isProgram, programOf, runningOf } = await import('./previous-sources.ts')
-  const { canHaveForms } = await import('../authoring/pack/form-scaffold.ts')
+  const { canHaveForms } = await import('../authoring/scaffold/form-scaffold.ts')
   const files = await openAll(history.paths)
   const replaced = versionsToReplace(files, history)
   const classes = await classesAfter(files, replaced)
@@ -253,12 +253,12 @@ async function sourcesOf(
   { version, running, programs, replaces }: NextClasses,
   how: 'repacked' | 'formed' | 'simulated'
 ): Promise<Sources> {
-  const { canHaveForms, formedVersion, repackedVersion } = await import('../authoring/pack/form-scaffold.ts')
+  const { canHaveForms, formedVersion, repackedVersion } = await import('../authoring/scaffold/form-scaffold.ts')
   if (how === 'repacked') return repackedVersion(version, running)
   if (how === 'formed' && canHaveForms(running)) return formedVersion(version, running, replaces)
-  const { isReplicated, nextReplicated } = await import('../authoring/pack/replicated-scaffold.ts')
+  const { isReplicated, nextReplicated } = await import('../authoring/scaffold/replicated-scaffold.ts')
   if (running.some((one) => isReplicated(one.interface))) return nextReplicated(version, running, programs, replaces)
-  const { nextVersion } = await import('../authoring/pack/scaffold.ts')
+  const { nextVersion } = await import('../authoring/scaffold/scaffold.ts')
   return nextVersion(version, running, programs, replaces)
 }
 
@@ -401,8 +401,8 @@ async function writeFirst(service: string, options: InitOptions, terminal: Termi
 }
 
 async function firstSources(names: readonly string[], { replicated }: InitOptions): Promise<Sources> {
-  if (replicated === true) return (await import('../authoring/pack/replicated-scaffold.ts')).firstReplicated(names)
-  return (await import('../authoring/pack/scaffold.ts')).firstVersion(names)
+  if (replicated === true) return (await import('../authoring/scaffold/replicated-scaffold.ts')).firstReplicated(names)
+  return (await import('../authoring/scaffold/scaffold.ts')).firstVersion(names)
 }
 
 function firstCommands(directory: string, { root }: InitOptions): string[] {
@@ -421,7 +421,7 @@ function firstCommands(directory: string, { root }: InitOptions): string[] {
 /** Version 1 of a service that runs already. */
 async function writeRunning(upgrades: string, options: InitOptions, terminal: Terminal): Promise<Answer> {
   const { service, notes } = await readService(options, terminal)
-  const { hostCommands, serviceSources } = await import('../authoring/pack/service-scaffold.ts')
+  const { hostCommands, serviceSources } = await import('../authoring/scaffold/service-scaffold.ts')
   const sources = await serviceSources(service)
   return await writeService(upgrades, options, {
     service,
@@ -435,7 +435,7 @@ async function writeRunning(upgrades: string, options: InitOptions, terminal: Te
 /** Version 1 of a server, whether it runs already or not. */
 async function writeServer(upgrades: string, options: InitOptions, terminal: Terminal): Promise<Answer> {
   const { describeServer } = await import('./init-server.ts')
-  const { READY_HOOK } = await import('../authoring/pack/server-scaffold.ts')
+  const { READY_HOOK } = await import('../authoring/scaffold/server-scaffold.ts')
   const directory = join(upgrades, 'v1')
   const answer = await writeService(upgrades, options, await describeServer(options, directory, terminal))
   await chmod(join(directory, READY_HOOK), 0o755)
@@ -445,9 +445,9 @@ async function writeServer(upgrades: string, options: InitOptions, terminal: Ter
 async function writeService(upgrades: string, options: InitOptions, described: DescribedServer): Promise<Answer> {
   const { service, sources, notes: known, hasFiles, commands } = described
   const [{ copyService }, { variablesOf }, { dataOf }] = await Promise.all([
-    import('../authoring/pack/service-copy.ts'),
-    import('../authoring/pack/service-variables.ts'),
-    import('../authoring/pack/running-service.ts')
+    import('../authoring/scaffold/service-copy.ts'),
+    import('../authoring/scaffold/service-variables.ts'),
+    import('../authoring/scaffold/running-service.ts')
   ])
   const directory = join(upgrades, 'v1')
   const files = await writeSources(directory, sources)

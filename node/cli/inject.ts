@@ -180,7 +180,7 @@ export async function fetchUpgrade(
     }
   }
   // Other commands of this file do without it.
-  const { withUnfinishedFile } = await import('../os/temporary-directories.ts')
+  const { withUnfinishedFile } = await import('../files/temporary-directories.ts')
   await withUnfinishedFile(`${path}.partial`, () => writeUpgradeFile(path, envelope.bytes, bundle(), length))
   const file = await openUpgradeFile(path)
   await file.verify().finally(() => file.close())

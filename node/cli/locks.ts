@@ -98,12 +98,12 @@ async function returnToFleet({ data, from, discardChanges }: ReturnOptions): Pro
   let notes: string[] = []
   // Loads the store, which other commands do without.
   if (from !== undefined) {
-    const { takeDataBack } = await import('../export/returned-state.ts')
+    const { takeDataBack } = await import('../relocation/export/returned-state.ts')
     notes = await takeDataBack({ data: resolve(data), from: resolve(from), isReplaced: discardChanges === true })
   } else if (existsSync(data)) {
-    const { checkWhole, readMark } = await import('../export/export-files.ts')
+    const { checkWhole, readMark } = await import('../relocation/export/export-files.ts')
     checkWhole(data)
-    const { describeAmnesia } = await import('../backup/amnesia.ts')
+    const { describeAmnesia } = await import('../relocation/backup/amnesia.ts')
     notes = (readMark(data)?.servers ?? []).map((name) => describeAmnesia(name, 'the export'))
   }
   const { returnPeer } = await import('../daemon/return-request.ts')

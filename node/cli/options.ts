@@ -11,7 +11,7 @@ import { MAX_ROOTS_BYTES, openTrust, type Trust } from '../../src/trust/trust.ts
 import { readPublicKey, readSigner } from '../keys/operator-keys.ts'
 import { ofFile, unreadable } from '../os/system-errors.ts'
 
-export { writeWhole } from '../os/whole-file.ts'
+export { writeWhole } from '../files/whole-file.ts'
 
 /** Parser of an option that may be repeated. */
 export const collect = (value: string, before: string[] | undefined): string[] => [...(before ?? []), value]

@@ -12,8 +12,8 @@ import type { UpgradeDefinition } from '../../src/upgrade/define.ts'
 import type { ClassUpgrade } from '../../src/upgrade/manifest.ts'
 import { filesOf, type TransformProgram } from '../../src/upgrade/program.ts'
 import { asCalled } from '../../src/versions/form-methods.ts'
-import { formBaseOf } from '../authoring/pack/form-scaffold.ts'
-import { hasRealModel } from '../authoring/pack/real-models.ts'
+import { formBaseOf } from '../authoring/scaffold/form-scaffold.ts'
+import { hasRealModel } from '../authoring/scaffold/real-models.ts'
 import {
   declarationFile,
   fileNameOf,
@@ -23,12 +23,12 @@ import {
   type Step,
   TRANSFORM_DECLARATION,
   type Way
-} from '../authoring/pack/scaffold.ts'
+} from '../authoring/scaffold/scaffold.ts'
 import { typesFile } from '../authoring/types/client-plan.ts'
 import { unpackBundle } from '../bundles/archive.ts'
 import { openUpgradeFile } from '../bundles/upgrade-file.ts'
+import { withTemporaryDirectory } from '../files/temporary-directories.ts'
 import { unwritable } from '../os/system-errors.ts'
-import { withTemporaryDirectory } from '../os/temporary-directories.ts'
 
 /** A class in force, and the upgrade file that has its code. */
 export interface RunningClass {

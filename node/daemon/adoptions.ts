@@ -8,11 +8,11 @@ import type { AdoptionOrder } from '../../src/overlay/protocol/events.ts'
 import { hasLeft } from '../../src/overlay/protocol/record.ts'
 import { adoptedVersion, hasData, notHosted } from '../../src/overlay/rollout/adoptions.ts'
 import { findServer } from '../../src/upgrade/server.ts'
-import type { Request, ServerView, View } from '../adoption/peer-requests.ts'
 import type { Problem } from '../config/setting-problems.ts'
 import type { Configuration } from '../config/settings.ts'
+import { makeDirectories } from '../files/directories.ts'
 import type { Sandbox } from '../host/sandbox.ts'
-import { makeDirectories } from '../os/directories.ts'
+import type { Request, ServerView, View } from '../relocation/adoption/peer-requests.ts'
 import type { EventLoop } from './event-loop.ts'
 import type { LocalListeners } from './local-listeners.ts'
 import type { ObjectSupervisor } from './object-supervisor.ts'
@@ -76,8 +76,8 @@ export class AdoptionRequests {
     if (core.adoptions.size === 0) return
     this.#askedAt = performance.now()
     // Few peers adopt a service, so the others need not load it.
-    const { directoryOf } = await import('../adoption/adoption-directory.ts')
-    this.#isInterrupted = (await import('../adoption/journal.ts')).isInterrupted
+    const { directoryOf } = await import('../relocation/adoption/adoption-directory.ts')
+    this.#isInterrupted = (await import('../relocation/adoption/journal.ts')).isInterrupted
     for (const name of core.adoptions.keys()) makeDirectories(directoryOf(data, name), 0o700)
     await this.#answer()
   }
@@ -121,7 +121,7 @@ export class AdoptionRequests {
 
   async #answer(): Promise<void> {
     const { core, data, log } = this.#init
-    const { answerRequest, POLL_MS } = await import('../adoption/peer-requests.ts')
+    const { answerRequest, POLL_MS } = await import('../relocation/adoption/peer-requests.ts')
     try {
       for (const name of core.adoptions.keys())
         if (await answerRequest(data, name, (request) => this.#obey(name, request))) this.#askedAt = performance.now()
@@ -195,7 +195,7 @@ export class AdoptionRequests {
     await Promise.all([
       import('../http/gateway/proxy-server.ts'),
       import('../os/listening-ports.ts'),
-      import('../adoption/journal.ts')
+      import('../relocation/adoption/journal.ts')
     ])
   }
 
@@ -203,7 +203,7 @@ export class AdoptionRequests {
   async #hold(name: string): Promise<void> {
     const [{ ReturningService }, { isAtWork }] = await Promise.all([
       import('./returning-service.ts'),
-      import('../adoption/journal.ts')
+      import('../relocation/adoption/journal.ts')
     ])
     const returning = new ReturningService()
     this.#init.returning.set(name, returning)
@@ -272,7 +272,7 @@ export class AdoptionRequests {
     const { core, data, listeners } = this.#init
     const [{ isPortTaken }, { isAtWork }] = await Promise.all([
       import('../os/listening-ports.ts'),
-      import('../adoption/journal.ts')
+      import('../relocation/adoption/journal.ts')
     ])
     const ports = listeners.proxiesOf(name).flatMap(({ place }) => ('port' in place ? [place.port] : []))
     const areTaken = async () => (await Promise.all(ports.map(isPortTaken))).includes(true)

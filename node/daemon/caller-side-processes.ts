@@ -5,9 +5,15 @@ import { CallError } from '../../src/errors.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
 import type { PlacedLink, Placement } from '../../src/versions/placement.ts'
 import type { Encoded } from '../encoding/encoded-value.ts'
-import { within } from '../host/deadlines.ts'
-import { type GuestPlan, type GuestProcess, type Host, NotStarted, type PassedDelegateCall } from '../host/host.ts'
 import { Interrupted } from '../host/hosted-process.ts'
+import { within } from '../host-protocol/deadlines.ts'
+import {
+  type GuestPlan,
+  type GuestProcess,
+  type Host,
+  NotStarted,
+  type PassedDelegateCall
+} from '../host-protocol/host.ts'
 import { repeat } from '../os/repeating.ts'
 import type { BundlePath } from './chain-plan.ts'
 

@@ -2,7 +2,7 @@
 import { join } from 'node:path'
 import { findServer } from '../../src/upgrade/server.ts'
 import type { Schema } from '../../src/upgrade/version-schema.ts'
-import type { LinkPlan, TransformPlan } from '../host/host.ts'
+import type { LinkPlan, TransformPlan } from '../host-protocol/host.ts'
 
 /** The directory of an unpacked bundle, verified before its code runs (D10). */
 export type BundlePath = (sha256: string) => Promise<string>

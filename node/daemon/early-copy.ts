@@ -4,9 +4,9 @@
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { exactDuration } from '../../src/schedule/duration.ts'
-import { within } from '../host/deadlines.ts'
-import type { FollowingCopy, ObjectProcess } from '../host/host.ts'
 import { Interrupted } from '../host/hosted-process.ts'
+import { within } from '../host-protocol/deadlines.ts'
+import type { FollowingCopy, ObjectProcess } from '../host-protocol/host.ts'
 import { repeat } from '../os/repeating.ts'
 
 /** So few changes take no time that callers would notice. */

@@ -6,7 +6,7 @@
 import { hash } from 'node:crypto'
 import { existsSync, readFileSync, statSync } from 'node:fs'
 import type { Problem } from '../config/setting-problems.ts'
-import { type Host, NotStarted } from '../host/host.ts'
+import { type Host, NotStarted } from '../host-protocol/host.ts'
 
 /** Imports of a module by relative names, also those that it makes later. Types are not loaded. */
 const IMPORTS = /^import type .*|\b(?:from|import)\s*\(?\s*['"](\.{1,2}\/[^'"\n]+)['"]/gm
@@ -19,7 +19,7 @@ const SOURCES = isBuilt ? 'dist/node/' : 'node/'
 /** The program of objects, what loads its libraries, and the list of these, whose names have their hashes. */
 const ENTRIES = [
   'node/bin/hosted.js',
-  `${SOURCES}host/hosted-main${EXTENSION}`,
+  `${SOURCES}runtime/hosted-main${EXTENSION}`,
   `${SOURCES}startup/bundled-dependencies${EXTENSION}`,
   isBuilt ? 'dist/libraries/index.json' : 'node_modules/.libraries/index.json'
 ]

@@ -9,10 +9,10 @@ import { existsSync, lstatSync, readdirSync, readFileSync, writeFileSync } from 
 import { cp, readdir, rename, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import type { Problem } from '../config/setting-problems.ts'
-import { syncOne } from '../host/file-sync.ts'
-import { filesOf, STORE_CHANGED } from '../host/object-state.ts'
-import { removeTree } from '../host/state-files.ts'
-import { makeDirectories } from '../os/directories.ts'
+import { makeDirectories } from '../files/directories.ts'
+import { syncOne } from '../files/file-sync.ts'
+import { removeTree } from '../files/state-files.ts'
+import { filesOf, STORE_CHANGED } from '../sqlite/object-state.ts'
 
 const MARKER = '.exposed'
 /** The `source` of the problems that `status` shows for kept states. */
@@ -92,7 +92,7 @@ async function hasChanged(attemptDirectory: string, markedNs: bigint): Promise<b
   if (existsSync(join(attemptDirectory, STORE_CHANGED))) return true
   const files = filesOf(attemptDirectory, 'object')
   if (!existsSync(files)) return false
-  const { RECORD, installedLinks } = await import('../program/installation.ts')
+  const { RECORD, installedLinks } = await import('../library/program/installation.ts')
   const installedNs = lstatSync(join(files, RECORD), { bigint: true, throwIfNoEntry: false })?.ctimeNs ?? 0n
   const since = installedNs > markedNs ? installedNs : markedNs
   // Where times have whole seconds, a write in the same second cannot be told from an earlier one, and the state is kept.

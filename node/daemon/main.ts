@@ -76,7 +76,7 @@ async function main(args: string[]): Promise<void> {
       const { configuration, sources, read, target = '' } = request
       const [{ givenAsFile }, { writeWhole }] = await Promise.all([
         import('../config/configuration-file.ts'),
-        import('../os/whole-file.ts')
+        import('../files/whole-file.ts')
       ])
       const text = givenAsFile(configuration, sources, read, /\.json$/i.test(target))
       // Readable for the user that runs the peer, although root writes it. The file names keys and tickets, and has none.

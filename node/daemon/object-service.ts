@@ -3,9 +3,9 @@
 import { CallError } from '../../src/errors.ts'
 import { HTTP_METHOD } from '../../src/http-method.ts'
 import type { Value } from '../../src/versions/author-api.ts'
-import type { CallSignal } from '../calls/call.ts'
+import type { CallSignal } from '../encoding/call.ts'
 import type { Encoded } from '../encoding/encoded-value.ts'
-import type { HostCall, ObjectProcess } from '../host/host.ts'
+import type { HostCall, ObjectProcess } from '../host-protocol/host.ts'
 import { type SlotHolder, SlotPool } from '../network/slot-pool.ts'
 import type { PassedRequests } from './passed-requests.ts'
 

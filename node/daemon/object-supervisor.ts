@@ -14,6 +14,10 @@ import { findServer } from '../../src/upgrade/server.ts'
 import type { Schema } from '../../src/upgrade/version-schema.ts'
 import { spaceOf } from '../../src/versions/state-store.ts'
 import type { Encoded } from '../encoding/encoded-value.ts'
+import { makeDirectories } from '../files/directories.ts'
+import { INPUT, removeTree } from '../files/state-files.ts'
+import { Interrupted } from '../host/hosted-process.ts'
+import { HOST_DEFAULTS } from '../host/options.ts'
 import {
   type GuestPlan,
   type Host,
@@ -23,14 +27,10 @@ import {
   type Outward,
   type Started,
   type TransformProcess
-} from '../host/host.ts'
-import { Interrupted } from '../host/hosted-process.ts'
-import { filesOf, STATE_FILE } from '../host/object-state.ts'
-import { HOST_DEFAULTS } from '../host/options.ts'
-import { INPUT, removeTree } from '../host/state-files.ts'
-import { makeDirectories } from '../os/directories.ts'
+} from '../host-protocol/host.ts'
 import { repeat } from '../os/repeating.ts'
 import type { HeldPortsInit } from '../server/held-ports.ts'
+import { filesOf, STATE_FILE } from '../sqlite/object-state.ts'
 import { type BundlePath, chainLinks, futureLink, transformPlan } from './chain-plan.ts'
 import type { HookCommand, HostedServer } from './hosted-server.ts'
 import type { KeptStates } from './kept-states.ts'
@@ -541,7 +541,7 @@ export class ObjectSupervisor {
 
   /** Where the copied data of a service lies. Few peers adopt one, so the others need not load what moves it. */
   async #adoption(object: string) {
-    const { copyOf, moveDirectory } = await import('../adoption/adoption-directory.ts')
+    const { copyOf, moveDirectory } = await import('../relocation/adoption/adoption-directory.ts')
     return { copy: copyOf(dirname(this.#init.directory), object), moveDirectory }
   }
   #files(object: string, attempt: number): string {

@@ -1,4 +1,4 @@
-import type { CallSignal } from '../calls/call.ts'
+import type { CallSignal } from '../encoding/call.ts'
 
 /** A bounded wait for a state of the core, which is checked after each of its steps. */
 interface Waiter {

@@ -6,9 +6,9 @@ import { closeSync, existsSync, fsyncSync, openSync, rmSync } from 'node:fs'
 import { setTimeout as pause } from 'node:timers/promises'
 import { Refusal } from '../../src/errors.ts'
 import { AWAY, isAwayIn } from '../../src/overlay/rollout/departure.ts'
-import { asPeer } from '../adoption/adoption-directory.ts'
-import { checkUnchanged, removeMark } from '../export/export-files.ts'
-import { openStopped } from '../export/stopped-peer.ts'
+import { asPeer } from '../relocation/adoption/adoption-directory.ts'
+import { checkUnchanged, removeMark } from '../relocation/export/export-files.ts'
+import { openStopped } from '../relocation/export/stopped-peer.ts'
 import { returnRequestFile, storeFile, syncDirectory } from '../store/data-directory.ts'
 
 const POLL_MS = 500

@@ -5,10 +5,10 @@
  * An attempt with a migration makes its new state like any other attempt. One without a migration has no directory of its own.
  */
 import type { HookName } from '../../src/upgrade/server-recipe.ts'
-import { NotStarted, type ObjectProcess } from '../host/host.ts'
-import type { HookResult } from '../server/hook.ts'
+import { NotStarted, type ObjectProcess } from '../host-protocol/host.ts'
+import type { HookResult } from '../runtime/server/hook.ts'
+import type { StagedFiles } from '../runtime/server/server-files.ts'
 import type { ServerChannel } from '../server/server-channel.ts'
-import type { StagedFiles } from '../server/server-files.ts'
 import type { ServerProcess } from '../server/server-process.ts'
 import type { Running } from './object-service.ts'
 import type { Attempt, OldState, UpgradeAttempt, Versions } from './upgrade-attempt.ts'

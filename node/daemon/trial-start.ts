@@ -3,13 +3,13 @@
  * is found before anything is stopped. What it writes is in the copy only, which `upstart adopt` compares with the data again.
  */
 import { join } from 'node:path'
-import { copyOf, moveDirectory, trialCopyOf, trialOf } from '../adoption/adoption-directory.ts'
-import type { Trial } from '../adoption/peer-requests.ts'
-import type { ObjectProcess } from '../host/host.ts'
+import { removeTree } from '../files/state-files.ts'
 import { processesOf } from '../host/orphans.ts'
 import { markOfHost } from '../host/process-mark.ts'
-import { removeTree } from '../host/state-files.ts'
+import type { ObjectProcess } from '../host-protocol/host.ts'
 import { openFilesBelow } from '../os/open-files.ts'
+import { copyOf, moveDirectory, trialCopyOf, trialOf } from '../relocation/adoption/adoption-directory.ts'
+import type { Trial } from '../relocation/adoption/peer-requests.ts'
 
 export interface TrialInit {
   /** The data directory of the peer. */

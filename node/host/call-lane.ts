@@ -7,7 +7,7 @@
  */
 import { CallError } from '../../src/errors.ts'
 import type { Encoded } from '../encoding/encoded-value.ts'
-import type { HostCall } from './host.ts'
+import type { HostCall } from '../host-protocol/host.ts'
 
 /** Calls that the process has and did not begin, until it is known how many it can begin. */
 const FIRST_WINDOW = 64

@@ -9,7 +9,9 @@ import { join } from 'node:path'
 import { setTimeout as delay, setImmediate } from 'node:timers/promises'
 import { z } from 'zod'
 import { Refusal } from '../../src/errors.ts'
-import { makeDirectories } from '../os/directories.ts'
+import { makeDirectories } from '../files/directories.ts'
+import { syncOne } from '../files/file-sync.ts'
+import { removeTree } from '../files/state-files.ts'
 import { openFilesBelow } from '../os/open-files.ts'
 import {
   bootId,
@@ -24,9 +26,7 @@ import {
   userOf
 } from '../os/processes.ts'
 import { lacksSpace } from '../os/system-errors.ts'
-import { syncOne } from './file-sync.ts'
 import { hasMark, isMarked, markOfHost, type ProcessMark, WORK_PREFIX } from './process-mark.ts'
-import { removeTree } from './state-files.ts'
 
 const POLL_MS = 10
 /** Bound on the end of a killed process, which takes milliseconds unless it hangs in the kernel. */

@@ -6,8 +6,8 @@ import { appendFile, type FileHandle, open, readdir, readFile, rename, stat } fr
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Value } from '../../src/versions/author-api.ts'
+import { makeDirectories } from '../files/directories.ts'
 import { escaped } from '../os/control-characters.ts'
-import { makeDirectories } from '../os/directories.ts'
 import { obstacle } from '../os/system-errors.ts'
 
 export interface OutputLine {

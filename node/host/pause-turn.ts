@@ -6,9 +6,9 @@ import { lstatSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal } from '../../src/errors.ts'
-import { refuseLink } from '../os/directories.ts'
-import { canReach, withRightsOf } from '../os/owner-rights.ts'
-import { giveLockToOwner, openDatabase, sqliteCodeOf } from '../store/sqlite.ts'
+import { refuseLink } from '../files/directories.ts'
+import { canReach, withRightsOf } from '../files/owner-rights.ts'
+import { giveLockToOwner, openDatabase, sqliteCodeOf } from '../sqlite/sqlite.ts'
 
 /** Longer than any pause. */
 const TURN_TIMEOUT_MS = 60_000

@@ -12,8 +12,8 @@ import { grantedNeeds, type Needs } from '../../src/upgrade/permissions.ts'
 import type { Value } from '../../src/versions/author-api.ts'
 import { MAX_HELP_LENGTH, MAX_SERIES } from '../../src/versions/class-metrics.ts'
 import { Encoded } from '../encoding/encoded-value.ts'
-import { CallLane } from './call-lane.ts'
-import { within } from './deadlines.ts'
+import { makeDurableDirectory } from '../files/state-files.ts'
+import { within } from '../host-protocol/deadlines.ts'
 import type {
   FollowingCopy,
   GuestOutward,
@@ -28,16 +28,16 @@ import type {
   Started,
   TransformPlan,
   TransformProcess
-} from './host.ts'
+} from '../host-protocol/host.ts'
+import { type Handlers, MAX_ERROR_LENGTH } from '../host-protocol/ipc.ts'
+import { type Log, RateLimit, throttled } from '../host-protocol/log-throttle.ts'
+import { CallLane } from './call-lane.ts'
 import { HostedProcess, type Settings } from './hosted-process.ts'
-import { type Handlers, MAX_ERROR_LENGTH } from './ipc.ts'
-import { type Log, RateLimit, throttled } from './log-throttle.ts'
 import { HOST_DEFAULTS, type HostOptions } from './options.ts'
 import { endSurvivors, ProcessRecords } from './orphans.ts'
 import type { OutputLog } from './output-log.ts'
 import { type Reach, sandboxOf } from './sandbox.ts'
 import type { ServerHost, ServerLaunch } from './server-host.ts'
-import { makeDurableDirectory } from './state-files.ts'
 
 const RETRY_AFTER_MS = 500
 const MIB = 1024 * 1024
@@ -208,8 +208,8 @@ export class ProcessHost implements ServerHost {
   async #completeCopy({ module, oldDirectory, newDirectory }: TransformPlan, unkept: string[], log: Log) {
     // Few states need this, so that a start does not load it.
     const [{ copyForeignRights }, { filesOf }] = await Promise.all([
-      import('./foreign-rights.ts'),
-      import('./object-state.ts')
+      import('../files/foreign-rights.ts'),
+      import('../sqlite/object-state.ts')
     ])
     const [from, to] = [filesOf(oldDirectory, ''), filesOf(newDirectory, '')]
     // What a transform wrote has the rights that it gave.

@@ -1,9 +1,9 @@
 /** What a host offers for servers, in addition to `Host`. Only the host with processes does (SPEC X2). */
 import type { Needs } from '../../src/upgrade/permissions.ts'
 import type { Value } from '../../src/versions/author-api.ts'
-import type { Host } from './host.ts'
+import type { Host } from '../host-protocol/host.ts'
+import type { Handlers } from '../host-protocol/ipc.ts'
 import type { HostedProcess } from './hosted-process.ts'
-import type { Handlers } from './ipc.ts'
 
 /** A hosted process that runs a server or its hooks (`node/server`). */
 export interface ServerLaunch {

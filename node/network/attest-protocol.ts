@@ -15,7 +15,7 @@ import {
 } from '../../src/overlay/protocol/attestation.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
 import { decode } from '../encoding/cbor.ts'
-import { FrameReader, frameOf } from './frames.ts'
+import { FrameReader, frameOf } from '../encoding/frames.ts'
 import type { Wires } from './network.ts'
 import { type SlotHolder, SlotPool } from './slot-pool.ts'
 import { duplexOf, type Wire } from './wire.ts'

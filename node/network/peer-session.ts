@@ -6,7 +6,7 @@
 import { Refusal } from '../../src/errors.ts'
 import { MAX_MESSAGE_BYTES, type Message, type MessageOf, messageSchema } from '../../src/overlay/protocol/messages.ts'
 import { decode } from '../encoding/cbor.ts'
-import { FrameReader, frameAround, frameOf, isUnshared } from './frames.ts'
+import { FrameReader, frameAround, frameOf, isUnshared } from '../encoding/frames.ts'
 import { IncomingPiece, OutgoingPiece, type PartMessage, partOf, RECEIVED } from './piece-parts.ts'
 import { SendWindow } from './send-window.ts'
 import type { Wire } from './wire.ts'

@@ -7,7 +7,7 @@ import { Refusal } from '../../src/errors.ts'
 import { hashSchema } from '../../src/names.ts'
 import { MAX_MESSAGE_BYTES, type MessageOf } from '../../src/overlay/protocol/messages.ts'
 import { MAX_PIECE_BYTES, MAX_PIECES } from '../../src/upgrade/manifest.ts'
-import { frameAround, frameOf, isUnshared, joined } from './frames.ts'
+import { frameAround, frameOf, isUnshared, joined } from '../encoding/frames.ts'
 import type { SendWindow } from './send-window.ts'
 
 type Piece = MessageOf<'piece'>

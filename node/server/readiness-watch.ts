@@ -1,6 +1,6 @@
 /** Runs the `ready` hook of a server for as long as the server runs, and reports changes (SPEC X4). A failure never restarts the server. */
 import { setTimeout as delay } from 'node:timers/promises'
-import type { HookResult } from './hook.ts'
+import type { HookResult } from '../runtime/server/hook.ts'
 
 export interface Readiness {
   ready: boolean

@@ -2,14 +2,14 @@
 import { z } from 'zod'
 import type { Needs } from '../../src/upgrade/permissions.ts'
 import { HOOKS, type HookName } from '../../src/upgrade/server-recipe.ts'
-import { within } from '../host/deadlines.ts'
 import type { HostedProcess } from '../host/hosted-process.ts'
-import { MAX_ERROR_LENGTH } from '../host/ipc.ts'
-import type { Log } from '../host/log-throttle.ts'
 import type { ServerHost } from '../host/server-host.ts'
-import type { HookResult } from './hook.ts'
-import type { StagedFiles } from './server-files.ts'
-import type { ServerFacts, ServerPlan } from './server-runtime.ts'
+import { within } from '../host-protocol/deadlines.ts'
+import { MAX_ERROR_LENGTH } from '../host-protocol/ipc.ts'
+import type { Log } from '../host-protocol/log-throttle.ts'
+import type { HookResult } from '../runtime/server/hook.ts'
+import type { StagedFiles } from '../runtime/server/server-files.ts'
+import type { ServerFacts, ServerPlan } from '../runtime/server/server-runtime.ts'
 
 /** One version of a server on this peer, with the directory of its data. */
 export interface ServerVersion extends ServerPlan {

@@ -5,13 +5,13 @@
  */
 import { CallError } from '../../src/errors.ts'
 import type { ServerConstraint } from '../../src/schedule/schedule.ts'
-import { within } from '../host/deadlines.ts'
-import { NotStarted, type ObjectProcess, type Started } from '../host/host.ts'
+import { within } from '../host-protocol/deadlines.ts'
+import { NotStarted, type ObjectProcess, type Started } from '../host-protocol/host.ts'
+import type { HookResult } from '../runtime/server/hook.ts'
+import type { StagedFiles } from '../runtime/server/server-files.ts'
 import type { HeldPorts } from './held-ports.ts'
-import type { HookResult } from './hook.ts'
 import { type Readiness, watchReadiness } from './readiness-watch.ts'
 import { MARGIN_MS, openInspection, ServerChannel, type ServerVersion } from './server-channel.ts'
-import type { StagedFiles } from './server-files.ts'
 
 export interface ServerProcessInit extends ServerVersion {
   server: ServerConstraint

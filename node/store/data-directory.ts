@@ -18,10 +18,10 @@ import {
 } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import { Refusal } from '../../src/errors.ts'
-import { refuseLink } from '../os/directories.ts'
-import { removeTreeSync } from '../os/removed-trees.ts'
+import { refuseLink } from '../files/directories.ts'
+import { removeTreeSync } from '../files/removed-trees.ts'
 import { obstacle } from '../os/system-errors.ts'
-import { giveLockToOwner, openDatabase } from './sqlite.ts'
+import { giveLockToOwner, openDatabase } from '../sqlite/sqlite.ts'
 
 /** Format of the tables and values. Each change raises it, and earlier formats stay readable. */
 export const FORMAT = 1

@@ -9,6 +9,7 @@ import { Refusal } from '../../src/errors.ts'
 import type { Persist } from '../../src/overlay/protocol/events.ts'
 import { decode, encode } from '../encoding/cbor.ts'
 import { lacksSpace, obstacle } from '../os/system-errors.ts'
+import { foundNoRoom, isDoubtful, openDatabase, SQLITE_INPUT_OUTPUT, sqliteCodeOf } from '../sqlite/sqlite.ts'
 import {
   createDatabase,
   FORMAT,
@@ -20,7 +21,6 @@ import {
   storeFile
 } from './data-directory.ts'
 import { DiskReserve } from './disk-reserve.ts'
-import { foundNoRoom, isDoubtful, openDatabase, SQLITE_INPUT_OUTPUT, sqliteCodeOf } from './sqlite.ts'
 
 export interface Store {
   /** Keys of damaged values that other peers can replace: `read` omits them, and a commit restores them. */

@@ -3,8 +3,8 @@ import { cpSync, existsSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { NodeFiles } from '../../src/spec/memory-stage.ts'
-import { makeDirectories } from '../os/directories.ts'
-import { makeTemporaryDirectory, type TemporaryDirectory } from '../os/temporary-directories.ts'
+import { makeDirectories } from '../files/directories.ts'
+import { makeTemporaryDirectory, type TemporaryDirectory } from '../files/temporary-directories.ts'
 
 export class TestFiles {
   #root: TemporaryDirectory | undefined

@@ -1,1 +1,1 @@
-export * from '../../node/forms/index.ts'
+export * from '../../node/library/forms/index.ts'

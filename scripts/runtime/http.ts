@@ -1,1 +1,1 @@
-export * from '../../node/program/http.ts'
+export * from '../../node/library/program/http.ts'

@@ -1,1 +1,1 @@
-export * from '../../node/replicated/index.ts'
+export * from '../../node/library/replicated/index.ts'

@@ -1,1 +1,1 @@
-export * from '../../node/replicated/voting.ts'
+export * from '../../node/library/replicated/voting.ts'

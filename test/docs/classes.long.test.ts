@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
-import { tryForm } from '../../node/forms/laws.ts'
+import { tryForm } from '../../node/library/forms/laws.ts'
 import { type Block, blocksOf } from './pages.ts'
 import { Reader } from './reader.ts'
 
@@ -36,7 +36,7 @@ describe(PAGE, function () {
     const path = join(reader.directory, 'members.js')
     await writeFile(
       path,
-      `import { nextForm } from '${ROOT}/node/forms/index.ts'\nclass Former {}\n${shown}\nexport { form }\n`
+      `import { nextForm } from '${ROOT}/node/library/forms/index.ts'\nclass Former {}\n${shown}\nexport { form }\n`
     )
     const { form } = await import(path)
     const ann = { mail: 'a@b', fee: 1.5, name: 'Ann Mary Lee', status: 'active' }

@@ -4,7 +4,10 @@
  */
 import type { Socket } from 'node:net'
 import type { Encoded } from '../../node/encoding/encoded-value.ts'
-import { checkAwaited, countdown, untilDeadline, within } from '../../node/host/deadlines.ts'
+import { oversize } from '../../node/encoding/frames.ts'
+import { makeDurableDirectory } from '../../node/files/state-files.ts'
+import { HOST_DEFAULTS, type HostOptions } from '../../node/host/options.ts'
+import { checkAwaited, countdown, untilDeadline, within } from '../../node/host-protocol/deadlines.ts'
 import type {
   GuestOutward,
   GuestPlan,
@@ -18,13 +21,10 @@ import type {
   Started,
   TransformPlan,
   TransformProcess
-} from '../../node/host/host.ts'
-import { asCallError, encoded } from '../../node/host/ipc.ts'
-import { importDefault, makeGuest, ObjectRuntime, runSchedule } from '../../node/host/object-runtime.ts'
-import { HOST_DEFAULTS, type HostOptions } from '../../node/host/options.ts'
-import { makeDurableDirectory } from '../../node/host/state-files.ts'
-import { Transform } from '../../node/host/transform.ts'
-import { oversize } from '../../node/network/frames.ts'
+} from '../../node/host-protocol/host.ts'
+import { asCallError, encoded } from '../../node/host-protocol/ipc.ts'
+import { importDefault, makeGuest, ObjectRuntime, runSchedule } from '../../node/runtime/object-runtime.ts'
+import { Transform } from '../../node/runtime/transform.ts'
 import { CallError } from '../../src/errors.ts'
 import type { ScheduleFacts } from '../../src/schedule/custom-api.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'

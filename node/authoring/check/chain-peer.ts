@@ -8,7 +8,7 @@ import type { ChainCall, ChainPeer, Obstacle, PeerOptions, Response } from '../.
 import { type CheckedCode, NeedsDirectory } from '../../../src/spec/stage.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
 import { textOf } from '../../../src/versions/execution.ts'
-import { RESERVED } from '../../forms/side-rows.ts'
+import { RESERVED } from '../../library/forms/side-rows.ts'
 import { type ChainCode, MigrationFailed } from './chain-code.ts'
 import { codeClock } from './code-clock.ts'
 import { repeatably } from './repeatable.ts'

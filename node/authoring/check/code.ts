@@ -5,8 +5,8 @@
 import { setTimeout } from 'node:timers/promises'
 import type { CheckedCode } from '../../../src/spec/stage.ts'
 import type { Needs } from '../../../src/upgrade/permissions.ts'
-import type { LinkPlan } from '../../host/host.ts'
-import { importDefault } from '../../host/object-runtime.ts'
+import type { LinkPlan } from '../../host-protocol/host.ts'
+import { importDefault } from '../../runtime/object-runtime.ts'
 import type { ClassPlan } from './check-input.ts'
 
 export async function loadCode(plan: ClassPlan): Promise<CheckedCode> {

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { THIS_UPGRADE } from '../../bundles/rollback.ts'
 import { openUpgradeFile } from '../../bundles/upgrade-file.ts'
-import { withTemporaryDirectory } from '../../os/temporary-directories.ts'
+import { withTemporaryDirectory } from '../../files/temporary-directories.ts'
 import type { FinishedUpgrade } from '../pack/pack.ts'
 import { packWithWayBack } from '../pack/way-back.ts'
 

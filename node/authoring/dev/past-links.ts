@@ -7,7 +7,7 @@ import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { unpackBundle } from '../../bundles/archive.ts'
 import { openUpgradeFile } from '../../bundles/upgrade-file.ts'
 import { chainLinks } from '../../daemon/chain-plan.ts'
-import type { LinkPlan } from '../../host/host.ts'
+import type { LinkPlan } from '../../host-protocol/host.ts'
 import type { ClassInForce } from '../pack/former-code.ts'
 
 /** An upgrade file of an earlier version. */

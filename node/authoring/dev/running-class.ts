@@ -5,8 +5,8 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { CallError } from '../../../src/errors.ts'
 import type { Interface } from '../../../src/upgrade/manifest.ts'
 import type { Encoded } from '../../encoding/encoded-value.ts'
-import type { HostCall, LinkPlan, ObjectProcess, Outward } from '../../host/host.ts'
 import { ProcessHost } from '../../host/process-host.ts'
+import type { HostCall, LinkPlan, ObjectProcess, Outward } from '../../host-protocol/host.ts'
 import type { BuiltClass } from './built-classes.ts'
 
 export interface RunningClassInit {

@@ -33,15 +33,17 @@ const ownPackage = (own: Own): Plugin => ({
         : { path: pathToFileURL(join(CORE, path)).href, external: true }
     onResolve({ filter: /^upstart-peer$/ }, () => core(`index${EXTENSION}`))
     onResolve({ filter: /^upstart-peer\/spec$/ }, () => core(`spec/index${EXTENSION}`))
-    onResolve({ filter: /^upstart-peer\/http$/ }, () => core(`../node/program/http${EXTENSION}`))
-    onResolve({ filter: /^upstart-peer\/http\/shared$/ }, () => core(`../node/program/shared-service${EXTENSION}`))
-    onResolve({ filter: /^upstart-peer\/replicated$/ }, () => core(`../node/replicated/index${EXTENSION}`))
-    onResolve({ filter: /^upstart-peer\/forms(\/linked)?$/ }, ({ path }) =>
-      core(`../node/forms/${path.endsWith('linked') ? 'linked' : 'index'}${EXTENSION}`)
+    onResolve({ filter: /^upstart-peer\/http$/ }, () => core(`../node/library/program/http${EXTENSION}`))
+    onResolve({ filter: /^upstart-peer\/http\/shared$/ }, () =>
+      core(`../node/library/program/shared-service${EXTENSION}`)
     )
-    onResolve({ filter: /^upstart-peer\/voting$/ }, () => core(`../node/replicated/voting${EXTENSION}`))
+    onResolve({ filter: /^upstart-peer\/replicated$/ }, () => core(`../node/library/replicated/index${EXTENSION}`))
+    onResolve({ filter: /^upstart-peer\/forms(\/linked)?$/ }, ({ path }) =>
+      core(`../node/library/forms/${path.endsWith('linked') ? 'linked' : 'index'}${EXTENSION}`)
+    )
+    onResolve({ filter: /^upstart-peer\/voting$/ }, () => core(`../node/library/replicated/voting${EXTENSION}`))
     onResolve({ filter: /^upstart-peer\/(object|transform|installation)$/, namespace: 'program' }, ({ path }) =>
-      core(`../node/program/${basename(path)}${EXTENSION}`)
+      core(`../node/library/program/${basename(path)}${EXTENSION}`)
     )
     onResolve({ filter: /^\./, namespace: 'upstart-peer' }, ({ importer, path }) => core(join(dirname(importer), path)))
     // Examples and fixtures of this repository import its sources by path, and must get the same modules.

@@ -13,7 +13,7 @@ import type { ClassUpgrade, Interface, Manifest } from '../../../src/upgrade/man
 import type { Needs } from '../../../src/upgrade/permissions.ts'
 import { moduleOfRelease } from '../../../src/upgrade/same-release.ts'
 import { hasFormMethods, withoutFormMethods } from '../../../src/versions/form-methods.ts'
-import { withTemporaryDirectory } from '../../os/temporary-directories.ts'
+import { withTemporaryDirectory } from '../../files/temporary-directories.ts'
 import { type BuiltTransform, type BuiltUpgrade, buildTexts } from './built-upgrade.ts'
 import { copyModule, linkedTransformText } from './derived.ts'
 import { PASSING_PAST } from './earlier-versions.ts'

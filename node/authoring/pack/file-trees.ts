@@ -7,8 +7,8 @@ import { basename, dirname, join, matchesGlob, relative, resolve } from 'node:pa
 import { type Header, pack as tarPack } from 'tar-stream'
 import { Refusal } from '../../../src/errors.ts'
 import { MAX_BUNDLE_BYTES } from '../../../src/upgrade/manifest.ts'
+import { BORROWED } from '../../library/program/installation.ts'
 import { sayBytes } from '../../os/text-layout.ts'
-import { BORROWED } from '../../program/installation.ts'
 import type { FileRange } from './shared-files.ts'
 
 export interface FoundFile {

@@ -7,7 +7,7 @@ import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { ClassUpgrade, Manifest } from '../../../src/upgrade/manifest.ts'
 import { unpackBundle } from '../../bundles/archive.ts'
 import { openUpgradeFile } from '../../bundles/upgrade-file.ts'
-import { withTemporaryDirectory } from '../../os/temporary-directories.ts'
+import { withTemporaryDirectory } from '../../files/temporary-directories.ts'
 
 /** A class in force, and the entry that brought it. */
 export interface ClassInForce {

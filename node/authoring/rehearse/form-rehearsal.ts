@@ -1,9 +1,9 @@
 /** The module that tries the form of a new class on a real state. It runs where transform functions do, confined. */
 import { writeFile } from 'node:fs/promises'
 import { basename, dirname, join, relative } from 'node:path'
-import { REHEARSED, type RehearsedForm } from '../../forms/rehearsal.ts'
-import { ObjectState } from '../../host/object-state.ts'
-import { OBJECT } from '../../host/transform-stores.ts'
+import { REHEARSED, type RehearsedForm } from '../../library/forms/rehearsal.ts'
+import { OBJECT } from '../../runtime/transform-stores.ts'
+import { ObjectState } from '../../sqlite/object-state.ts'
 import { buildFiles } from '../pack/build.ts'
 
 const NAME = 'rehearsal-of-a-form.js'

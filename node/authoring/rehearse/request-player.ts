@@ -4,7 +4,7 @@
  */
 import { request } from 'node:http'
 import { buffer } from 'node:stream/consumers'
-import type { ObjectProcess } from '../../host/host.ts'
+import type { ObjectProcess } from '../../host-protocol/host.ts'
 import { filledIn, placeholdersIn, type RecordedRequest, readBody, valueIn } from '../../http1/recorded-request.ts'
 
 /** What the requests made of one state of one version. */

@@ -10,7 +10,7 @@ import type { ObjectState } from '../../../src/overlay/protocol/lifecycle.ts'
 import { type Envelope, parseEntry, parseStatement } from '../../../src/trust/signed-metadata.ts'
 import { UpgradeLog } from '../../../src/upgrade/log.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
-import { STATE_FILE } from '../../host/object-state.ts'
+import { STATE_FILE } from '../../sqlite/object-state.ts'
 import { storeFile } from '../../store/data-directory.ts'
 import { openStore } from '../../store/store.ts'
 

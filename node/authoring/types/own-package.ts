@@ -8,10 +8,10 @@ const ENDING = import.meta.filename.endsWith('.ts') ? '.ts' : '.d.ts'
 const ENTRY_POINTS = {
   '': 'src/index',
   '/spec': 'src/spec/index',
-  '/http': 'node/program/http',
-  '/replicated': 'node/replicated/index',
-  '/forms': 'node/forms/index',
-  '/voting': 'node/replicated/voting',
+  '/http': 'node/library/program/http',
+  '/replicated': 'node/library/replicated/index',
+  '/forms': 'node/library/forms/index',
+  '/voting': 'node/library/replicated/voting',
   '/testing': 'node/testing/index',
   '/node': 'node/index'
 }

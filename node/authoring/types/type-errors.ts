@@ -6,7 +6,7 @@ import { writeFile } from 'node:fs/promises'
 import { createRequire } from 'node:module'
 import { tmpdir } from 'node:os'
 import { dirname, join, relative, resolve } from 'node:path'
-import { withProcesses, withTemporaryDirectory } from '../../os/temporary-directories.ts'
+import { withProcesses, withTemporaryDirectory } from '../../files/temporary-directories.ts'
 import { ENTRY_FILES, PACKAGE } from './own-package.ts'
 
 export interface TypeReport {

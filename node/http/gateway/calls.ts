@@ -5,7 +5,13 @@ import type { CallRequest, Value } from '../../../src/versions/author-api.ts'
 import type { Pinned } from '../../config/http-address.ts'
 import { decode, encode } from '../../encoding/cbor.ts'
 import { HttpError } from '../../http1/problem.ts'
-import { CALL_HEADERS, disconnectSignal, MAX_BODY_BYTES, performCall, readBody } from '../../program/http-call.ts'
+import {
+  CALL_HEADERS,
+  disconnectSignal,
+  MAX_BODY_BYTES,
+  performCall,
+  readBody
+} from '../../library/program/http-call.ts'
 import { route } from '../base-server.ts'
 import type { MemoryBudget } from './memory-budget.ts'
 import type { Route, SettledRoute } from './passthrough.ts'

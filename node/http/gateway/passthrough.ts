@@ -7,7 +7,7 @@ import type { SendHandle } from 'node:child_process'
 import { STATUS_CODES } from 'node:http'
 import type { Socket } from 'node:net'
 import { CALL_ERROR_NAMES, CallError, type CallErrorName } from '../../../src/errors.ts'
-import type { LentClient } from '../../host/host.ts'
+import type { LentClient } from '../../host-protocol/host.ts'
 import { ClientPauses } from '../../http1/client-pauses.ts'
 import {
   FramingError,

@@ -1,8 +1,8 @@
 /** What a peer with the class of `notes` must have after a fault: all that was acknowledged, and nothing of other attempts. */
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
-import { STATE_FILE } from '../../../node/host/object-state.ts'
 import type { RunningPeer, Value } from '../../../node/index.ts'
+import { STATE_FILE } from '../../../node/sqlite/object-state.ts'
 import { until } from '../../../test/harness/fleet.ts'
 
 export const NOTES = 'Notes'

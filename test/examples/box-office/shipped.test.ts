@@ -4,8 +4,8 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { runUpstart } from '../../node/cli/run-upstart.ts'
-import { PackedNode } from '../../node/forms/packed-node.ts'
-import { packVersions } from '../../node/forms/packed-versions.ts'
+import { PackedNode } from '../../node/library/forms/packed-node.ts'
+import { packVersions } from '../../node/library/forms/packed-versions.ts'
 import { variantOf } from '../variant.ts'
 
 const EXAMPLE = join(import.meta.dirname, '../../../examples/box-office')

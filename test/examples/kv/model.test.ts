@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict'
 import fc from 'fast-check'
-import { Register } from '../../../node/replicated/register.ts'
+import { Register } from '../../../node/library/replicated/register.ts'
 import { Generator } from '../../../src/prng.ts'
 import { explain, type Operation } from '../../harness/linearizability.ts'
 import { Fleet, type Version } from './fleet.ts'

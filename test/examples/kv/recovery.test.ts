@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { appendFile, readFile, stat, truncate, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { FileCells } from '../../../examples/kv/v1/file-cells.ts'
-import { Register } from '../../../node/replicated/register.ts'
+import { Register } from '../../../node/library/replicated/register.ts'
 import { Fleet, type Version } from './fleet.ts'
 
 const VALUES = 40

@@ -1,7 +1,13 @@
 /** SPEC K3, K8, K16: proposals that no majority accepted, and come up again at the wrong moment. */
 import assert from 'node:assert/strict'
 import { absent, type Entry, hasValue } from '../../../examples/kv/replica.ts'
-import { Clock, collect, type Page as PageOf, Register, type Vote as VoteOf } from '../../../node/replicated/voting.ts'
+import {
+  Clock,
+  collect,
+  type Page as PageOf,
+  Register,
+  type Vote as VoteOf
+} from '../../../node/library/replicated/voting.ts'
 import { Fleet } from './fleet.ts'
 
 type Vote = VoteOf<Entry>

@@ -5,9 +5,9 @@
 import assert from 'node:assert/strict'
 import { readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { backUp } from '../../../node/backup/backup.ts'
-import { restore } from '../../../node/backup/restore.ts'
 import type { Client } from '../../../node/index.ts'
+import { backUp } from '../../../node/relocation/backup/backup.ts'
+import { restore } from '../../../node/relocation/backup/restore.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
 import { allAt, type Daemon, LiveFleet, until } from '../../harness/fleet.ts'
 

@@ -1,6 +1,6 @@
 /** SPEC E: bookings of a group through an upgrade, kills, a lost disk, an old copy and a partition, in memory. */
 import assert from 'node:assert/strict'
-import { Register } from '../../../node/replicated/register.ts'
+import { Register } from '../../../node/library/replicated/register.ts'
 import { MemoryStore } from '../../src/versions/memory-store.ts'
 import { type Member, settled, startGroup } from './members.ts'
 

@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import fc from 'fast-check'
-import { type Call, MAX_PAYLOAD_BYTES, type ReceivedCall } from '../../../node/calls/call.ts'
 import { type Calls, type CallsInit, createCalls } from '../../../node/calls/connections.ts'
 import {
   type CallFrame,
@@ -14,10 +13,11 @@ import {
   writeFrame,
   writeReply
 } from '../../../node/calls/messages.ts'
+import { type Call, MAX_PAYLOAD_BYTES, type ReceivedCall } from '../../../node/encoding/call.ts'
 import { encode } from '../../../node/encoding/cbor.ts'
 import { Encoded } from '../../../node/encoding/encoded-value.ts'
+import { frame } from '../../../node/encoding/frames.ts'
 import { createPeerKey } from '../../../node/keys/peer-key.ts'
-import { frame } from '../../../node/network/frames.ts'
 import { createNetwork, type Network } from '../../../node/network/network.ts'
 import type { Wire } from '../../../node/network/wire.ts'
 import { CallError } from '../../../src/errors.ts'

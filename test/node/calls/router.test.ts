@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
-import type { Call } from '../../../node/calls/call.ts'
 import type { Calls } from '../../../node/calls/connections.ts'
 import { absence, type Candidate, memberOf, Router, type RouterInit } from '../../../node/calls/router.ts'
+import type { Call } from '../../../node/encoding/call.ts'
 import { Encoded } from '../../../node/encoding/encoded-value.ts'
 import { CallError, type CallErrorName } from '../../../src/errors.ts'
 import type { CallRequest, Value } from '../../../src/versions/author-api.ts'

@@ -6,8 +6,8 @@ import { join } from 'node:path'
 import { beginAgain } from '../../../node/cli/init-again.ts'
 import { removeDirectory } from '../../harness/removal.ts'
 import { writeSources } from '../authoring/pack/sets.ts'
-import { PackedNode } from '../forms/packed-node.ts'
-import { packVersions, rollbackOf } from '../forms/packed-versions.ts'
+import { PackedNode } from '../library/forms/packed-node.ts'
+import { packVersions, rollbackOf } from '../library/forms/packed-versions.ts'
 
 describe('init --again', function () {
   this.timeout(60_000)

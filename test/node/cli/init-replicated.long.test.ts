@@ -45,7 +45,7 @@ describe('upstart init, replicated classes under check', function () {
     const paths = {
       'upstart-peer': [join(ROOT, 'src/index.ts')],
       'upstart-peer/spec': [join(ROOT, 'src/spec/index.ts')],
-      'upstart-peer/replicated': [join(ROOT, 'node/replicated/index.ts')]
+      'upstart-peer/replicated': [join(ROOT, 'node/library/replicated/index.ts')]
     }
     const options = {
       ...compilerOptions,

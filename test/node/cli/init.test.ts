@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { promisify } from 'node:util'
 import { openTrust } from '../../../src/trust/trust.ts'
-import { envelopeOf } from '../forms/packed-versions.ts'
+import { envelopeOf } from '../library/forms/packed-versions.ts'
 import { ADDRESS, FakeFleet } from './fake-fleet.ts'
 import { type Ended, inProcess } from './in-process.ts'
 
@@ -269,8 +269,8 @@ export default ({ to, future, new: next }: TransformContext): void => {
     const paths = {
       'upstart-peer': [join(ROOT, 'src/index.ts')],
       'upstart-peer/spec': [join(ROOT, 'src/spec/index.ts')],
-      'upstart-peer/forms': [join(ROOT, 'node/forms/index.ts')],
-      'upstart-peer/http': [join(ROOT, 'node/program/http.ts')]
+      'upstart-peer/forms': [join(ROOT, 'node/library/forms/index.ts')],
+      'upstart-peer/http': [join(ROOT, 'node/library/program/http.ts')]
     }
     const { compilerOptions } = JSON.parse(await readFile(join(ROOT, 'tsconfig.json'), 'utf8'))
     const options = {

@@ -4,8 +4,8 @@ import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'no
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { Encoded } from '../../../node/encoding/encoded-value.ts'
-import type { Host, LinkPlan, ObjectProcess } from '../../../node/host/host.ts'
 import type { HostOptions } from '../../../node/host/options.ts'
+import type { Host, LinkPlan, ObjectProcess } from '../../../node/host-protocol/host.ts'
 import { caller, links, moduleOf, Place, scheduleFacts, until, World } from './fixture.ts'
 import { guests } from './guests.ts'
 

@@ -1,7 +1,7 @@
 /** What every form of a host must do for SOs of its node's calls (SPEC G); a part of the contract. */
 import assert from 'node:assert/strict'
 import { Encoded } from '../../../node/encoding/encoded-value.ts'
-import type { GuestPlan, LinkPlan, PassedDelegateCall } from '../../../node/host/host.ts'
+import type { GuestPlan, LinkPlan, PassedDelegateCall } from '../../../node/host-protocol/host.ts'
 import { CallError } from '../../../src/errors.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
 import type { Surroundings } from './contract.ts'

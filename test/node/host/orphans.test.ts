@@ -14,11 +14,11 @@ import {
 } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { takeRightsOf } from '../../../node/files/owner-rights.ts'
 import { endSurvivors, processesOf } from '../../../node/host/orphans.ts'
 import { takeTurn } from '../../../node/host/pause-turn.ts'
 import { markOfHost } from '../../../node/host/process-mark.ts'
 import { trySandbox } from '../../../node/host/sandbox.ts'
-import { takeRightsOf } from '../../../node/os/owner-rights.ts'
 import { familyOf, idsSince, startTimeOf, unlessGone } from '../../../node/os/processes.ts'
 import { Place, until } from './fixture.ts'
 

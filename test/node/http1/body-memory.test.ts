@@ -7,8 +7,8 @@ import { BodyChunks } from '../../../node/http1/body-chunks.ts'
 import { MAX_PIECE_BYTES, MIN_PIECE_BYTES, waitingBytes } from '../../../node/http1/body-memory.ts'
 import type { Body } from '../../../node/http1/message.ts'
 import { type Answer, forward, HttpTunnels, type Step } from '../../../node/http1/tunnel.ts'
-import { HttpSimulation } from '../../../node/program/http.ts'
-import { ReusedConnections } from '../../../node/program/reused-connections.ts'
+import { HttpSimulation } from '../../../node/library/program/http.ts'
+import { ReusedConnections } from '../../../node/library/program/reused-connections.ts'
 import type { Value } from '../../../src/index.ts'
 
 const [MIB, CLIENTS] = [1024 * 1024, 200]

@@ -4,7 +4,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { type BodyChunk, BodyChunks } from '../../../node/http1/body-chunks.ts'
 import { MIN_PIECE_BYTES, waitingBytes } from '../../../node/http1/body-memory.ts'
 import { HttpTunnels } from '../../../node/http1/tunnel.ts'
-import { answerOf, bodyOf } from '../../../node/program/http.ts'
+import { answerOf, bodyOf } from '../../../node/library/program/http.ts'
 
 const [POST, NOTHING] = [{ method: 'POST', path: '/', headers: [] }, new Uint8Array()]
 const textOf = (bytes: Uint8Array) => new TextDecoder().decode(bytes)

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
 import { encode } from '../../../node/encoding/cbor.ts'
-import { frame } from '../../../node/network/frames.ts'
+import { frame } from '../../../node/encoding/frames.ts'
 import type { Network, NetworkHandlers } from '../../../node/network/network.ts'
 import { type GossipTopic, protocolOf, type Verdict, type Wire } from '../../../node/network/wire.ts'
 import type { Message, MessageOf } from '../../../src/overlay/protocol/messages.ts'

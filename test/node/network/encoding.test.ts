@@ -4,7 +4,7 @@ import { Encoder } from 'cbor-x'
 import fc from 'fast-check'
 import { decodeFields, encodeFields } from '../../../node/encoding/call-fields.ts'
 import { check, decode, decodeFirst, encode, MAX_DEPTH, MAX_OBJECTS } from '../../../node/encoding/cbor.ts'
-import { FrameReader, frame, frameAround, frameOf, isUnshared } from '../../../node/network/frames.ts'
+import { FrameReader, frame, frameAround, frameOf, isUnshared } from '../../../node/encoding/frames.ts'
 import { messageOf } from '../../../node/network/peer-session.ts'
 
 const malformed = { name: 'Malformed' }

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { encode } from '../../../node/encoding/cbor.ts'
+import { frame, frameOf } from '../../../node/encoding/frames.ts'
 import { createPeerKey } from '../../../node/keys/peer-key.ts'
-import { frame, frameOf } from '../../../node/network/frames.ts'
 import type { Wires } from '../../../node/network/network.ts'
 import { createNetwork, type Network } from '../../../node/network/network.ts'
 import {

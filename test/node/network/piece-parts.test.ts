@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { decode } from '../../../node/encoding/cbor.ts'
-import { FrameReader } from '../../../node/network/frames.ts'
+import { FrameReader } from '../../../node/encoding/frames.ts'
 import { Outbound } from '../../../node/network/peer-session.ts'
 import { IncomingPiece, partOf } from '../../../node/network/piece-parts.ts'
 import { SendWindow } from '../../../node/network/send-window.ts'

@@ -1,8 +1,8 @@
 /** Members that cannot dial each other, and a third one that relays between them (SPEC N24). */
 import assert from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
-import type { ReceivedCall } from '../../../node/calls/call.ts'
 import { createCalls } from '../../../node/calls/connections.ts'
+import type { ReceivedCall } from '../../../node/encoding/call.ts'
 import { Encoded } from '../../../node/encoding/encoded-value.ts'
 import { createPeerKey } from '../../../node/keys/peer-key.ts'
 import { createNetwork, type Network, type NetworkHandlers, type NetworkInit } from '../../../node/network/network.ts'

@@ -1,8 +1,8 @@
 /** The transport over libp2p: what its peers tell of themselves, where they listen (SPEC N23, N25), how fast they begin. */
 import assert from 'node:assert/strict'
 import type { Connection } from '@libp2p/interface'
+import { joined } from '../../../node/encoding/frames.ts'
 import { createPeerKey } from '../../../node/keys/peer-key.ts'
-import { joined } from '../../../node/network/frames.ts'
 import { createNetwork, type Network } from '../../../node/network/network.ts'
 import { createNode, type Node } from '../../../node/network/transport.ts'
 import type { Wire } from '../../../node/network/wire.ts'

@@ -4,7 +4,7 @@ import { existsSync, linkSync, lstatSync, readFileSync, renameSync, rmSync, stat
 import { createServer } from 'node:net'
 import { join } from 'node:path'
 import { LiveFleet, until } from '../../harness/fleet.ts'
-import { settingsOf, startUnit } from '../export/systemd.ts'
+import { settingsOf, startUnit } from '../relocation/export/systemd.ts'
 import { JournalHost } from './journal-host.ts'
 
 describe('servers come in and go out (SPEC X; real peers)', function () {

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { chmodSync, chownSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { withRightsOf } from '../../../node/os/owner-rights.ts'
+import { withRightsOf } from '../../../node/files/owner-rights.ts'
 import { enterRestored, restoreDraft } from '../../../node/store/data-directory.ts'
 
 describe('D35: a restored copy', () => {

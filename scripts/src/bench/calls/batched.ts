@@ -3,7 +3,7 @@
  * No deadlines, no credit, no checks. It is what ours are held against.
  */
 import { Encoder } from 'cbor-x'
-import { InFlight } from '../../../../node/calls/in-flight.ts'
+import { InFlight } from '../../../../node/host-protocol/in-flight.ts'
 
 const codec = new Encoder({ useRecords: false, tagUint8Array: false })
 

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { existsSync } from 'node:fs'
 import type { ChainReport } from '../../../../node/authoring/check/chain-check.ts'
-import { rollbackOf } from '../../forms/packed-versions.ts'
+import { rollbackOf } from '../../library/forms/packed-versions.ts'
 import { classOf, formed, Project, type Version } from './authored-upgrades.ts'
 
 /** Parcels with a weight in kilograms, and ids and times that the class generates. */

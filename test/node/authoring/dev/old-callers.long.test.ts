@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { createInterface } from 'node:readline'
 import { removeDirectory } from '../../../harness/removal.ts'
-import { packVersions } from '../../forms/packed-versions.ts'
+import { packVersions } from '../../library/forms/packed-versions.ts'
 
 const ROOT = resolve(import.meta.dirname, '../../../..')
 const exampleAt = (version: number) => join(ROOT, `examples/box-office/v${version}`)

@@ -4,9 +4,9 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { releases } from '../../../harness/frozen-release.ts'
-import { releasedRuntimes } from '../../forms/packed-histories.ts'
-import { PackedNode } from '../../forms/packed-node.ts'
-import { packVersions } from '../../forms/packed-versions.ts'
+import { releasedRuntimes } from '../../library/forms/packed-histories.ts'
+import { PackedNode } from '../../library/forms/packed-node.ts'
+import { packVersions } from '../../library/forms/packed-versions.ts'
 import { writeSources } from './sets.ts'
 
 const hall = (more = '') => `export default class Hall {

@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict'
 import { mkdir, writeFile } from 'node:fs/promises'
 import { editedSources } from '../../../../node/authoring/pack/edited-sources.ts'
-import { hasRealModel } from '../../../../node/authoring/pack/real-models.ts'
-import { firstVersion } from '../../../../node/authoring/pack/scaffold.ts'
-import { envelopeOf } from '../../forms/packed-versions.ts'
+import { hasRealModel } from '../../../../node/authoring/scaffold/real-models.ts'
+import { firstVersion } from '../../../../node/authoring/scaffold/scaffold.ts'
+import { envelopeOf } from '../../library/forms/packed-versions.ts'
 import { Project } from '../check/authored-upgrades.ts'
 
 describe('the sources of a released version', function () {

@@ -13,9 +13,9 @@ import { CallError } from '../../../../src/errors.ts'
 import type { CallRequest, Value } from '../../../../src/versions/author-api.ts'
 import { FAR, testFleet } from '../../../src/upgrade/fleet.ts'
 import { runUpstart } from '../../cli/run-upstart.ts'
-import { releasedModule } from '../../forms/packed-histories.ts'
-import { packVersions, rollbackOf } from '../../forms/packed-versions.ts'
 import { callingPeer } from '../../http/gateway/calling-peer.ts'
+import { releasedModule } from '../../library/forms/packed-histories.ts'
+import { packVersions, rollbackOf } from '../../library/forms/packed-versions.ts'
 import { writeSources } from '../pack/sets.ts'
 
 const SOURCES = {

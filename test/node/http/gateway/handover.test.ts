@@ -49,7 +49,7 @@ describe('a service that is upgraded under its clients @long', function () {
     const source = join(fleet.directory, `v${version}`)
     await mkdir(source)
     await writeFile(join(source, 'server.mjs'), SERVER)
-    const past = `import { HttpSimulation } from '${ROOT}/node/program/http.ts'
+    const past = `import { HttpSimulation } from '${ROOT}/node/library/program/http.ts'
 export default class Past extends HttpSimulation {
   async fetch(request: Request): Promise<Response> {
     return request.url.endsWith('/pid') ? new Response(String(process.pid)) : await this.next(request)

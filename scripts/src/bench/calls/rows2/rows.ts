@@ -1,4 +1,4 @@
-import { nextForm } from '../../../../../node/forms/index.ts'
+import { nextForm } from '../../../../../node/library/forms/index.ts'
 import Former, { type Row } from '../rows1/rows.ts'
 
 /** The same code, with prices in cents. */

@@ -1,4 +1,4 @@
-import { HttpSimulation } from '../../../../../node/program/http.ts'
+import { HttpSimulation } from '../../../../../node/library/program/http.ts'
 
 /** Clients of version 1 know the texts of notes only. */
 export default class PastService extends HttpSimulation {

@@ -1,0 +1,108 @@
+/** Generates a next version whose simulation objects, transform function and rollback follow from forms (SPEC C27, U13). */
+import type { Interface } from '../../../src/upgrade/manifest.ts'
+import { acceptsRequests } from '../../library/forms/requests.ts'
+import { ownText, usesFiles } from '../pack/former-code.ts'
+import {
+  type FormBase,
+  fileNameOf,
+  modelsFile,
+  permissionFields,
+  type Running,
+  type Sources,
+  scheduleField,
+  upgradeFile,
+  waySources,
+  waysField
+} from './scaffold.ts'
+
+/** A running class whose next version can have a form. */
+type Formed = Running & { form: FormBase }
+
+/**
+ * @param methods of the running class
+ * @param text its built module
+ * @returns undefined for a class that keeps more than `context.state`, or has forms of its own
+ */
+export function formBaseOf(methods: Interface['methods'], text: string): FormBase | undefined {
+  const own = ownText(text)
+  if (usesFiles(own) || Object.hasOwn(methods, 'replicaVote')) return undefined
+  return { hasForm: /\bstatic form\s*=/.test(own), acceptsRequests: acceptsRequests(methods, text) }
+}
+
+/** Either all classes of a version have forms or none, since one rollback is for all. */
+export const canHaveForms = (running: readonly Running[]): running is readonly Formed[] =>
+  running.length > 0 && running.every(({ form }) => form !== undefined)
+
+/** The next version: the same classes, with forms that change nothing yet. */
+export function formedVersion(version: number, running: readonly Formed[], replaces: readonly number[]): Sources {
+  const sources: Sources = {
+    'upgrade.ts': upgradeFile(version, `what is new in version ${version}`, running.map(upgradeOf), replaces)
+  }
+  for (const one of running) {
+    const file = fileNameOf(one.name)
+    sources[`${file}.ts`] = classWithForm(one)
+    if (one.models !== null) sources[`${file}-spec.ts`] = specification(one.name, one.models)
+    Object.assign(sources, waySources(file, one.ways))
+  }
+  const modelled = running.filter(({ models }) => models !== null)
+  if (modelled.length > 0)
+    sources['models.ts'] =
+      `/** Models of the classes. If a class changes its meaning, or what it stores, write its new model here. */\n${modelsFile(modelled)}`
+  return sources
+}
+
+function upgradeOf({ name, models, ways, ...permissions }: Formed): string {
+  const file = fileNameOf(name)
+  return `    ${name}: {
+      object: './${file}.ts',${waysField(file, ways)}
+${models === null ? '' : `      spec: './${file}-spec.ts',\n`}${permissionFields(permissions)}${scheduleField(permissions)}
+    }`
+}
+
+const classWithForm = ({
+  name,
+  code,
+  form: { hasForm }
+}: Formed): string => `import { nextForm } from 'upstart-peer/forms'
+import Former from '${code}'
+
+/** Has every method of the version before. Override those that change, and add new ones to \`static methods\`. */
+export default class ${name} extends Former {
+  /**
+   * How the entries of \`context.state\` differ from those of the version before: see docs/classes.md. What serves callers of the other
+   * version, the upgrade and the rollback follow from it.
+   */
+  static ${hasForm ? 'override ' : ''}form = nextForm(Former, {})
+  static override methods = { ...Former.methods } as const
+}
+`
+
+const specification = (name: string, models: string): string => `import { formSpec } from 'upstart-peer/forms'
+import { ${name} as Old } from '${models}'
+import { ${name} as New } from './models.ts'
+import ${name} from './${fileNameOf(name)}.ts'
+
+export default formSpec(${name}, Old, New)
+`
+
+/** A version that only packs the running classes again, so that the next one can rest on them. */
+export function repackedVersion(version: number, running: readonly Running[]): Sources {
+  const sources: Sources = {
+    'upgrade.ts': upgradeFile(
+      version,
+      'the same classes, packed again',
+      running.map((one) => {
+        const { name, models: _, ...permissions } = one
+        return `    ${name}: {
+      object: './${fileNameOf(name)}.ts',
+      past: 'subtype',
+${permissionFields(permissions)}${scheduleField(permissions)}
+    }`
+      })
+    )
+  }
+  for (const { name, code } of running) sources[`${fileNameOf(name)}.ts`] = `export { default } from '${code}'\n`
+  const modelled = running.filter(({ models }) => models !== null)
+  if (modelled.length > 0) sources['models.ts'] = modelsFile(modelled)
+  return sources
+}

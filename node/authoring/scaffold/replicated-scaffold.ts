@@ -1,0 +1,143 @@
+/** Generates versions of replicated classes as docs/group-state.md describes them (SPEC C27). */
+import type { Interface } from '../../../src/upgrade/manifest.ts'
+import { Replicated } from '../../library/replicated/replicated.ts'
+import {
+  fileNameOf,
+  literal,
+  modelsFile,
+  nextVersion,
+  permissionFields,
+  programUpgradeOf,
+  type Running,
+  type RunningProgram,
+  type Sources,
+  scheduleField,
+  specification,
+  upgradeFile,
+  upgradeOf,
+  waySources,
+  waysField
+} from './scaffold.ts'
+
+export const isReplicated = ({ methods }: Interface): boolean => Object.hasOwn(methods, 'replicaVote')
+
+const importing = (upgrade: string): string =>
+  upgrade.replace('\n', "\nimport { amongMembers } from 'upstart-peer/replicated'\n")
+
+/** Version 1, whose classes store texts by name on a majority of their group. */
+export function firstReplicated(classes: readonly string[]): Sources {
+  const named = classes.map(
+    (name) => `    ${name}: { object: './${fileNameOf(name)}.ts', access: amongMembers('${name}') }`
+  )
+  const sources: Sources = { 'upgrade.ts': importing(upgradeFile(1, 'the first version', named)) }
+  for (const name of classes) sources[`${fileNameOf(name)}.ts`] = firstClass(name)
+  sources['models.ts'] =
+    `/** Models of the classes, as plain values: "upstart check" tests the code of the next version against them. */
+import { alike, defineType, oneOf } from 'upstart-peer/spec'
+
+type Texts = Readonly<Record<string, string>>
+
+const name = alike('a', 'b')
+const text = oneOf('one', 'two')
+${classes.map(modelOf).join('')}`
+  return sources
+}
+
+const firstClass = (name: string): string => `import { mutator, observer, Replicated } from 'upstart-peer/replicated'
+
+/** What it stores survives the loss of any member of its group: see docs/group-state.md. */
+export default class ${name} extends Replicated<string> {
+  static override methods = { ...Replicated.methods, put: mutator, remove: mutator, get: observer }
+  /** The members call each other at this version, the oldest that one of them may run. */
+  static override calls = { ${name}: 1 }
+
+  async put(name: string, text: string): Promise<void> {
+    await this.change(name, () => [text, null])
+  }
+  async remove(name: string): Promise<void> {
+    await this.change(name, () => [undefined, null])
+  }
+  async get(name: string): Promise<string | null> {
+    return (await this.read(name)) ?? null
+  }
+}
+`
+
+const modelOf = (name: string): string => `
+export const ${name} = defineType({
+  initial: {} as Texts,
+  methods: ({ observer, mutator }) => ({
+    put: mutator([name, text], (stored, name, text) => ({ ...stored, [name]: text })),
+    remove: mutator([name], (stored, name) => Object.fromEntries(Object.entries(stored).filter(([key]) => key !== name))),
+    get: observer([name], (stored, name) => stored[name] ?? null)
+  })
+})
+`
+
+/** The next version. The simulation objects of its replicated classes are the classes of both versions, without their timers. */
+export function nextReplicated(
+  version: number,
+  running: readonly Running[],
+  programs: readonly RunningProgram[],
+  replaces: readonly number[]
+): Sources {
+  const replicated = running.filter((one) => isReplicated(one.interface))
+  const others = running.filter((one) => !isReplicated(one.interface))
+  const sources: Sources = others.length + programs.length === 0 ? {} : nextVersion(version, others, programs, replaces)
+  const classes = [
+    ...running.map((one) => (isReplicated(one.interface) ? replicatedUpgradeOf(one) : upgradeOf(one))),
+    ...programs.map(programUpgradeOf)
+  ]
+  sources['upgrade.ts'] = importing(upgradeFile(version, `what is new in version ${version}`, classes, replaces))
+  for (const one of replicated) {
+    const file = fileNameOf(one.name)
+    sources[`${file}.ts`] = nextClass(one, version)
+    sources[`future-${file}.ts`] = simulation(`./${file}.ts`, version, version - 1)
+    sources[`past-${file}.ts`] = simulation(one.code, version - 1, version)
+    if (one.models !== null) sources[`${file}-spec.ts`] = specification(one.name, one.models)
+    Object.assign(sources, waySources(file, one.ways))
+  }
+  const modelled = running.filter(({ models }) => models !== null)
+  if (modelled.length > 0)
+    sources['models.ts'] =
+      `/** Models of the classes. If a class changes its meaning, write its new model here. */\n${modelsFile(modelled)}`
+  return sources
+}
+
+const simulation = (module: string, version: number, current: number): string =>
+  `import { simulationOf } from 'upstart-peer/replicated'
+import Answering from '${module}'
+
+/** Serves callers of version ${version} on members that run version ${current}. */
+export default simulationOf(Answering)
+`
+
+const nextClass = (
+  { name, code, interface: { calls } }: Running,
+  version: number
+): string => `import Former from '${code}'
+
+/**
+ * Has every method of the version before. Override those that change, and add new ones to \`static methods\`. Members of both versions
+ * read and change the same values: if this one writes them differently, it needs a \`static form\` (docs/group-state.md).
+ */
+export default class ${name} extends Former {
+  static override methods = { ...Former.methods }
+  /** First the oldest version that a member may run. A later version may raise it, when all members run version ${version}. */
+  static override calls = ${literal(calls)}
+}
+`
+
+function replicatedUpgradeOf({ name, models, ways, access, ...permissions }: Running): string {
+  const file = fileNameOf(name)
+  const own = Object.entries(access ?? {}).filter(([method]) => !Object.hasOwn(Replicated.methods, method))
+  const members = `amongMembers('${name}')`
+  const allowed = own.length === 0 ? members : `{ ...${members}, ...${literal(Object.fromEntries(own))} }`
+  return `    ${name}: {
+      object: './${file}.ts',${waysField(file, ways)}
+      future: './future-${file}.ts',
+      past: './past-${file}.ts',
+${models === null ? '' : `      spec: './${file}-spec.ts',\n`}      access: ${allowed},
+${permissionFields({ needs: permissions.needs })}${scheduleField(permissions)}
+    }`
+}

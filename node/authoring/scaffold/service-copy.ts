@@ -1,0 +1,103 @@
+/** Copies the directory of a running service for its version 1 (SPEC C31), without its data, its history and its secrets. */
+import { constants, type Dirent, existsSync } from 'node:fs'
+import { copyFile, mkdir, readdir, readFile, readlink, stat, symlink } from 'node:fs/promises'
+import { dirname, join, relative, resolve } from 'node:path'
+import { Refusal } from '../../../src/errors.ts'
+import { unwritable } from '../../os/system-errors.ts'
+import { isInstalledCode, isPublished, secretIn } from '../pack/secrets.ts'
+import { dataElsewhere, dataOf, linkInCopy, type RunningService } from './running-service.ts'
+
+/** Directory beside `upgrade.ts` with the files of the service. */
+export const FILES = 'service'
+/** Files beside a database of SQLite, which belong to it. */
+const COMPANIONS = /-(wal|shm|journal)$/
+const HISTORY = /^\.(git|hg|svn)$/
+/** A version, or its upgrade file. */
+const UPGRADE = /^v\d+(\.upgrade)?$/
+/** Of larger files only the name is looked at here. `pack` reads them whole. */
+const MAX_SECRET_BYTES = 16 * 1024 * 1024
+/** Stands for bytes of a name that are no text. */
+const UNKNOWN = '\ufffd'
+
+/**
+ * Copies the directory of the service without its data, and without versions of upgrades that lie there, too.
+ * @param upgrades directory of the versions
+ * @returns notes for the author
+ */
+export async function copyService(service: RunningService, to: string, upgrades: string): Promise<string[]> {
+  const { directory, included } = service
+  const missing = [...included].find((path) => !existsSync(join(directory, path)))
+  if (missing !== undefined)
+    throw new Refusal('Usage', `--include ${missing}: there is no such file in ${directory}`, {
+      fix: 'correct the path'
+    })
+  const data = new Set(service.writes)
+  const [left, inPackages, notes]: [string[], string[], string[]] = [[], [], []]
+  const isLeftOut = async (path: string, entry: Dirent): Promise<boolean> => {
+    if (data.has(path.replace(COMPANIONS, '')) || HISTORY.test(entry.name)) return true
+    if (dirname(path) === resolve(upgrades) && UPGRADE.test(entry.name)) return true
+    const name = relative(directory, path)
+    if (entry.name.includes(UNKNOWN)) {
+      left.push(`${name} (its name is not UTF-8, which bundles cannot have)`)
+      return true
+    }
+    // The service itself may be installed as a package.
+    if (!entry.isFile() || (isPublished(name) && !isInstalledCode(name))) return false
+    if (entry.name === 'pyvenv.cfg') notes.push(...(await environmentNotes(path)))
+    if (included.has(name)) return false
+    const { size } = await stat(path)
+    const secret = secretIn(name, size > MAX_SECRET_BYTES ? new Uint8Array() : await readFile(path))
+    if (isPublished(name)) {
+      // Without it the package would not work, and `pack` would not see why.
+      if (secret?.kind === 'key') inPackages.push(name)
+      return false
+    }
+    if (secret !== undefined) left.push(`${name} (${secret.what})`)
+    return secret !== undefined
+  }
+  const copy = async (from: string, target: string): Promise<void> => {
+    await mkdir(target, { recursive: true }).catch(unwritable(target))
+    for (const entry of await readdir(from, { withFileTypes: true })) {
+      const [path, place] = [join(from, entry.name), join(target, entry.name)]
+      if (await isLeftOut(path, entry)) continue
+      if (entry.isDirectory()) await copy(path, place)
+      else if (entry.isSymbolicLink()) {
+        const link = linkInCopy(service, path, await readlink(path))
+        if (link !== undefined) await symlink(link, place)
+      } else if (entry.isFile()) await copyFile(path, place, constants.COPYFILE_FICLONE).catch(unwritable(place))
+    }
+  }
+  await copy(directory, join(to, FILES))
+  for (const { path, name } of dataOf(service))
+    if ((await stat(path)).isDirectory()) await mkdir(join(to, FILES, name), { recursive: true })
+  if (left.length > 0)
+    notes.push(
+      `left out, since every peer of the fleet would get it: ${left.join(', ')}; repeat the command with --include FILE for what all are to have`
+    )
+  if (inPackages.length > 0)
+    notes.push(
+      `${inPackages.join(', ')}: a private key, which every peer of the fleet would get, so "upstart pack" refuses it; repeat the command with --include FILE if it is no secret, like the test key of a published package`
+    )
+  return notes
+}
+
+/** An environment of Python works where its interpreter is, and confined programs see only that of the system. */
+async function environmentNotes(settings: string): Promise<string[]> {
+  const home = /^home *= *(.+)$/m.exec(await readFile(settings, 'utf8'))?.[1] ?? ''
+  if (/^\/(usr\/)?bin$/.test(home)) return []
+  return [`the Python environment ${dirname(settings)} needs ${home}, which hosts lack; make it with /usr/bin/python3`]
+}
+
+/** Data outside of the directory to which links in it lead, so that the service finds it by them. */
+export async function linkedData(service: RunningService): Promise<ReadonlySet<string>> {
+  const elsewhere = dataElsewhere(service)
+  const found = new Set<string>()
+  if (elsewhere.length === 0) return found
+  for (const entry of await readdir(service.directory, { withFileTypes: true, recursive: true })) {
+    if (!entry.isSymbolicLink()) continue
+    const link = join(entry.parentPath, entry.name)
+    const whole = resolve(entry.parentPath, await readlink(link))
+    for (const { path } of elsewhere) if (`${whole}/`.startsWith(`${path}/`)) found.add(path)
+  }
+  return found
+}

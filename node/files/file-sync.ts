@@ -1,0 +1,83 @@
+/** Makes files and directories durable: one by one, or by one system call with all else that their file system has yet to write. */
+import { closeSync, fsync, fsyncSync, lstatSync, statfsSync } from 'node:fs'
+import { promisify } from 'node:util'
+import { bytePath } from './byte-paths.ts'
+import { fileCalls } from './file-calls.ts'
+import { HeldDirectory, openReadable, withPlace } from './held-directory.ts'
+
+/** ext4, XFS and btrfs, as `statfs` names them: one call syncs all of their files, and a file's times tell each of its changes. */
+export const LOCAL_SYSTEMS: ReadonlySet<number> = new Set([0xef53, 0x58465342, 0x9123683e])
+/** From so many files on, one call for all is faster, though it also waits for what other programs have written. */
+const MANY = 256
+/** Files synced in parallel: enough for a disk's queue, few enough for the limit on open files. */
+const SYNC_WIDTH = 16
+/** Up to this number, files are synced one after another: the first sync does most of the work of all. */
+const FEW = 8
+
+const syncLater = promisify(fsync)
+
+/** Syncs all of the file system of a path. @returns false where only single files can be synced */
+export async function syncFileSystemOf(path: string | Buffer): Promise<boolean> {
+  const calls = fileCalls()
+  if (calls === undefined || !LOCAL_SYSTEMS.has(statfsSync(path).type)) return false
+  const descriptor = openReadable(path, true)
+  try {
+    return await calls.syncFileSystem(descriptor)
+  } finally {
+    closeSync(descriptor)
+  }
+}
+
+/** @param paths byte paths, each with its device. Those that are gone by now are left out */
+export async function syncAll(paths: ReadonlyMap<string, number>): Promise<void> {
+  const byDevice = Map.groupBy(paths, ([, device]) => device)
+  for (const written of byDevice.values()) {
+    const present = written.map(([path]) => path).filter(isThere)
+    if (present.length >= MANY && (await withPlace(present[0]!, syncFileSystemOf))) continue
+    if (present.length <= FEW) for (const path of present) withPlace(path, syncNow)
+    else
+      for (let at = 0; at < present.length; at += SYNC_WIDTH)
+        await Promise.all(present.slice(at, at + SYNC_WIDTH).map((path) => withPlace(path, syncOne)))
+  }
+}
+
+const isThere = (path: string): boolean =>
+  withPlace(path, (place) => lstatSync(place, { throwIfNoEntry: false })) !== undefined
+
+/** Makes every file and directory below `directory` durable. @param except a name in it that need not be */
+export async function syncTree(directory: string, except?: string): Promise<void> {
+  const found = new Map<string, number>()
+  const add = (held: HeldDirectory, left?: string): void => {
+    try {
+      found.set(held.path, held.status.dev)
+      for (const name of held.names()) {
+        if (name === left) continue
+        const status = held.statusOf(name)!
+        if (status.isDirectory()) add(held.openChild(name))
+        else if (status.isFile()) found.set(held.pathOf(name), status.dev)
+      }
+    } finally {
+      held.close()
+    }
+  }
+  add(HeldDirectory.open(bytePath(directory), false), except)
+  await syncAll(found)
+}
+
+export function syncNow(path: string | Buffer): void {
+  const descriptor = openReadable(path, true)
+  try {
+    fsyncSync(descriptor)
+  } finally {
+    closeSync(descriptor)
+  }
+}
+
+export async function syncOne(path: string | Buffer): Promise<void> {
+  const descriptor = openReadable(path, true)
+  try {
+    await syncLater(descriptor)
+  } finally {
+    closeSync(descriptor)
+  }
+}

@@ -1,0 +1,112 @@
+/**
+ * Calls the functions that authors give to a form (SPEC V15). A conversion runs on every read, on every peer and again in the migration,
+ * so its result must be a plain value that depends on its arguments alone. It gets copies and its result is copied, so that it can
+ * neither change a stored value nor share an object between entries.
+ */
+import { channel } from 'node:diagnostics_channel'
+import type { Value } from '../../../src/versions/author-api.ts'
+import { type Circumstances, watched } from './chance.ts'
+import { copied, copiedExactly, isAbandonedPromise, NotPlain } from './plain-value.ts'
+import { isSame } from './same-value.ts'
+
+/** A conversion that cannot work, whatever value it is given. */
+export class BadConversion extends TypeError {
+  override name = 'BadConversion'
+}
+
+/** The check subscribes to it, since a class may catch the error of a conversion. */
+const failures = channel('upstart-peer:conversion-failed')
+
+export function published<Failure>(error: Failure): Failure {
+  failures.publish(error)
+  return error
+}
+
+export type Convert = (value: any, last?: any, name?: any) => any
+
+/** Date libraries read the clock without using the result. A conversion is refused only if it differs at these extremes. */
+const EXTREMES: readonly Circumstances[] = [
+  { nowMs: Date.UTC(1971, 0, 2, 3, 4, 5, 6), random: 0 },
+  { nowMs: Date.UTC(2171, 6, 20, 15, 44, 35, 789), random: 1 - Number.EPSILON }
+]
+/** A counter, or a source of chance that is not watched, shows when a call is repeated. The first calls are, and then one in so many. */
+const REPEATED = 64
+
+const STABLE_VALUES =
+  'compute the value from the entry or its key, or return a fixed placeholder and replace it in "start" of the new class'
+
+export const asynchronous = (which: string): string =>
+  `"${which}" returns a promise, but it runs inside of reads and writes, which cannot wait; remove "async", and do slow work in a hand-written "transform"`
+
+const checked = new WeakMap<Convert, Convert>()
+
+/** @param which its name in messages @returns a function that throws BadConversion where the conversion breaks a rule */
+export function checkedConversion(convert: Convert, which: string): Convert {
+  const known = checked.get(convert)
+  if (known !== undefined) return known
+  let calls = 0
+  /** Later calls may not be repeated, and must not succeed for that reason. */
+  let isUnstable = false
+  const unstable = (why: string) => new BadConversion(`"${which}" ${why}, so each read would differ; ${STABLE_VALUES}`)
+  const converted: Convert = (value, last, name) => {
+    const run = (circumstances?: Circumstances) => {
+      const [own, ownLast] = [copied(value), copied(last)]
+      const [result, source] = watched(() => convert(own, ownLast, name), circumstances)
+      return { result: checkedResult(result, which), source }
+    }
+    const { result, source } = run()
+    const differs = (circumstances?: Circumstances): boolean => !isSame(run(circumstances).result, result)
+    if (source === 'random numbers of "crypto"' || (source !== null && EXTREMES.some(differs)))
+      throw unstable(`uses ${source}`)
+    calls += 1
+    if (calls < REPEATED || calls % REPEATED === 0) isUnstable ||= differs()
+    if (isUnstable) throw unstable('returns different values for the same arguments')
+    return result
+  }
+  const guarded: Convert = (value, last, name) => {
+    try {
+      return converted(value, last, name)
+    } catch (error) {
+      throw published(error)
+    }
+  }
+  checked.set(convert, guarded)
+  return guarded
+}
+
+function checkedResult(result: unknown, which: string): Value {
+  if (isAbandonedPromise(result)) throw new BadConversion(asynchronous(which))
+  try {
+    return copiedExactly(result)
+  } catch (error) {
+    if (!(error instanceof NotPlain)) throw error
+    const place = error.path.length === 0 ? '' : ` in the field ${error.path.slice(0, 8).join('.')}`
+    throw new BadConversion(
+      `"${which}" returns ${error.message}${place}, which the store cannot keep; return plain objects, arrays, strings, numbers, dates and bytes`
+    )
+  }
+}
+
+export const ASYNCHRONOUS_VALID =
+  '"valid" returns a promise, but its result is needed before the write is committed; remove "async"'
+
+/** Asks `valid` of a class about a copy of an entry. @returns why it refuses the entry; undefined if it accepts it */
+export function refusalBy(
+  valid: (key: string, value: Value) => unknown,
+  key: string,
+  value: Value
+): string | undefined {
+  let result: unknown
+  try {
+    result = valid(key, copied(value))
+  } catch (error) {
+    return error instanceof Error ? error.message : String(error)
+  }
+  if (isAbandonedPromise(result)) throw new BadConversion(ASYNCHRONOUS_VALID)
+  if (typeof result === 'string') return result
+  if (result instanceof Error) return result.message
+  return result === undefined || result === null || result ? undefined : 'this version does not accept it'
+}
+
+/** Whether a function is declared `async`, which shows without any value to try it on. */
+export const isAsync = (run: unknown): boolean => Object.prototype.toString.call(run) === '[object AsyncFunction]'

@@ -1,0 +1,125 @@
+/**
+ * The laws of forms (SPEC V15), tried on given values. A form that breaks one would change entries that no caller has written, or give
+ * different answers before and after an upgrade.
+ */
+import { isDeepStrictEqual } from 'node:util'
+import type { Value } from '../../../src/versions/author-api.ts'
+import { asynchronous, isAsync } from '../conversions/author-functions.ts'
+import { textOf } from '../conversions/plain-value.ts'
+import { Conversion, type StateForm } from './form.ts'
+
+export interface FormReport {
+  /** Values tried. */
+  tried: number
+  /** Laws that do not hold, each with a value. */
+  broken: string[]
+  /** Values of the older version that the newer one returns differently. Callers of the older one still get what they wrote. */
+  changed: string[]
+  /** Beginnings of keys with conversions of which no value is known. */
+  untried: string[]
+}
+
+/** Entries of a version, by which its forms are tried. */
+export type KnownEntries = Iterable<readonly [key: string, value: Value]>
+
+/** Of each kind one is enough to find the mistake. */
+const MAX_REPORTED = 3
+/** Pairs are tried, too. */
+const MAX_VALUES = 30
+
+/** A conversion that threw, and so made nothing, is reported already. */
+const differs = (found: Value, wanted: Value): boolean =>
+  found !== undefined && wanted !== undefined && !isDeepStrictEqual(found, wanted)
+
+/** One beginning of keys. */
+class Laws {
+  readonly report: FormReport
+  readonly #newer: Conversion
+  readonly #older: Conversion
+  readonly #name: string
+
+  constructor(form: StateForm, name: string, report: FormReport) {
+    this.#newer = new Conversion(form, 'newer')
+    this.#older = new Conversion(form, 'older')
+    this.#name = name
+    this.report = report
+  }
+
+  /** @param keys of the newer version */
+  try(older: readonly (readonly [string, Value])[], newer: readonly (readonly [string, Value])[]): void {
+    const made = older.map(([key, value]) => [key, this.#from(key, value)] as const)
+    for (const [key, value] of [...newer, ...made]) {
+      if (value === undefined) continue
+      const back = this.#to(key, value)
+      const again = this.#from(key, back, value)
+      if (differs(again, value))
+        this.#broken(
+          `from(to(n), n) must be n, but for n = ${textOf(value)} it is ${textOf(again)}; what "to" leaves out or says differently, "from" takes from "last"`
+        )
+    }
+    for (const [at, [key, value]] of older.entries()) {
+      const next = made[at]![1]
+      const back = next === undefined ? undefined : this.#to(key, next)
+      if (back !== undefined && !isDeepStrictEqual(back, value) && this.report.changed.length < MAX_REPORTED)
+        this.report.changed.push(`'${this.#name}': ${textOf(value)} becomes ${textOf(next)}, and that ${textOf(back)}`)
+      for (const [other] of older.slice(0, at + 1).entries()) {
+        const last = made[other]![1]
+        const updated = last === undefined ? undefined : this.#from(key, value, last)
+        if (differs(updated, next))
+          this.#broken(
+            `from(v, from(u)) must be from(v), but for v = ${textOf(value)} it is ${textOf(updated)}, and not ${textOf(next)}; "from" takes from "last" only what the older version cannot say`
+          )
+      }
+    }
+    this.report.tried += older.length + newer.length
+  }
+
+  #from(key: string, value: Value, last?: Value): Value {
+    return this.#tried('from', () => this.#newer.convert(key, value, last), value)
+  }
+  #to(key: string, value: Value): Value {
+    const place = this.#older.targetKey(key)
+    return this.#tried('to', () => this.#older.convert(place, value), value)
+  }
+
+  #tried(which: string, run: () => Value, value: Value): Value {
+    try {
+      return run()
+    } catch (error) {
+      const message = error instanceof Error ? error.message : String(error)
+      const isBad = error instanceof Error && error.name === 'BadConversion'
+      this.#broken(isBad ? message : `"${which}" throws for ${textOf(value)}: ${message}`)
+      return undefined
+    }
+  }
+
+  #broken(text: string): void {
+    const { broken } = this.report
+    const whole = `'${this.#name}': ${text}`
+    if (broken.length < MAX_REPORTED && !broken.includes(whole)) broken.push(whole)
+  }
+}
+
+/** Tries a form on its own examples, and on entries of both versions. */
+export function tryForm(form: StateForm, older: KnownEntries = [], newer: KnownEntries = []): FormReport {
+  const report: FormReport = { tried: 0, broken: [], changed: [], untried: [] }
+  const [oldEntries, newEntries] = [[...older], [...newer]]
+  for (const [name, { was = name, from, to, examples }] of Object.entries(form.entries)) {
+    if (from === undefined) continue
+    if (isAsync(from) || isAsync(to)) {
+      report.broken.push(`'${name}': ${asynchronous(isAsync(from) ? 'from' : 'to')}`)
+      continue
+    }
+    const given = (values: readonly Value[] = []) => values.map((value) => [`${name}example`, value] as const)
+    const known = [
+      ...given(examples?.older),
+      ...oldEntries.flatMap(([key, value]) =>
+        key.startsWith(was) ? [[name + key.slice(was.length), value] as const] : []
+      )
+    ].slice(0, MAX_VALUES)
+    const next = [...given(examples?.newer), ...newEntries.filter(([key]) => key.startsWith(name))].slice(0, MAX_VALUES)
+    if (known.length + next.length === 0) report.untried.push(name)
+    else new Laws(form, name, report).try(known, next)
+  }
+  return report
+}

@@ -1,0 +1,12 @@
+/** What the modules import that `pack` writes for classes with state (SPEC V15). Bundles contain it. */
+export { withContext } from '../../../src/versions/completed-context.ts'
+export { sameRelease } from '../../../src/versions/form-methods.ts'
+export { withFormKeys } from '../replicated/form-keys.ts'
+export { handOver, throughSkipped } from './adapter-state.ts'
+export { formOf, linkedClass } from './linked-class.ts'
+export { passingForms } from './older-adapters.ts'
+export { rehearsalOf } from './rehearsal.ts'
+export { restingOn } from './requests.ts'
+export { simulationOf } from './simulation.ts'
+export { stepTo, transformBy } from './transform.ts'
+export { linkedTransform } from './written-transform.ts'

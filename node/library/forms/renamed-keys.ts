@@ -1,0 +1,90 @@
+/** Reads entries in the order that their keys have after a form has renamed some (SPEC V15). */
+import type { KeyValueStore, Value } from '../../../src/versions/author-api.ts'
+import { type Conversion, misplaced } from './form.ts'
+import { LAST } from './side-rows.ts'
+
+type Rule = Conversion['rules'][number]
+type Query = NonNullable<Parameters<KeyValueStore['entries']>[0]>
+type Entries = Iterable<[key: string, value: Value]>
+/** The key in the target, the key in the source, and the value in the source. */
+export type RenamedEntry = [key: string, source: string, value: Value]
+
+/** The order of the host's store. */
+const isBefore = (a: string, b: string): boolean => Buffer.compare(Buffer.from(a), Buffer.from(b)) < 0
+
+/** Entries of the source with their keys in the target, ascending by these. */
+export function* renamedEntries(
+  source: Pick<KeyValueStore, 'entries'>,
+  { rules }: Conversion,
+  { prefix = '', after = '' }: Query
+): Iterable<RenamedEntry> {
+  const whole = rules.find(({ target }) => prefix.startsWith(target))
+  if (whole !== undefined) return yield* ofRule(source, whole, prefix, after)
+  const within = rules
+    .filter(({ target }) => target.startsWith(prefix))
+    .sort((a, b) => (isBefore(a.target, b.target) ? -1 : 1))
+  if (within.length === 0 && rules.some((rule) => prefix.startsWith(rule.source))) return
+  let from = after
+  for (const rule of within) {
+    const { target } = rule
+    if (isBefore(from, target)) yield* unnamed(source, rules, { prefix, after: from }, target)
+    if (isBefore(from, target) || from.startsWith(target)) {
+      checkFree(source, rules, rule)
+      yield* ofRule(source, rule, target, after)
+      from = target + LAST
+    }
+  }
+  yield* unnamed(source, rules, { prefix, after: from })
+}
+
+function* ofRule(
+  store: Pick<KeyValueStore, 'entries'>,
+  { source, target }: Rule,
+  prefix: string,
+  after: string
+): Iterable<RenamedEntry> {
+  if (!after.startsWith(target) && isBefore(target, after)) return
+  const query: Query = { prefix: source + prefix.slice(target.length) }
+  if (after.startsWith(target)) query.after = source + after.slice(target.length)
+  for (const [key, value] of store.entries(query)) yield [target + key.slice(source.length), key, value]
+}
+
+/** Entries that no rule names, up to a key. */
+function* unnamed(
+  store: Pick<KeyValueStore, 'entries'>,
+  rules: readonly Rule[],
+  query: Query,
+  until?: string
+): Iterable<RenamedEntry> {
+  for (let after = query.after, behind: string | undefined; ; after = behind) {
+    let next: string | undefined
+    for (const [key, value] of entriesAfter(store, query, after)) {
+      if (until !== undefined && !isBefore(key, until)) return
+      const named = rules.find(({ source, target }) => key.startsWith(source) || key.startsWith(target))
+      if (named === undefined) {
+        yield [key, key, value]
+        continue
+      }
+      // There may be many of them. (A store in memory orders the last characters differently, so it may not jump.)
+      next = (key.startsWith(named.source) ? named.source : named.target) + LAST
+      if (next !== behind) break
+      next = undefined
+    }
+    if (next === undefined) return
+    behind = next
+  }
+}
+
+const entriesAfter = (store: Pick<KeyValueStore, 'entries'>, { prefix }: Query, after: string | undefined): Entries =>
+  store.entries({
+    ...(prefix === undefined ? {} : { prefix }),
+    ...(after === undefined || after === '' ? {} : { after })
+  })
+
+/** @throws Error for an entry of the source that would come among renamed ones */
+function checkFree(store: Pick<KeyValueStore, 'entries'>, rules: readonly Rule[], rule: Rule): void {
+  const { source, target } = rule
+  if (source === target || rules.some((other) => target.startsWith(other.source))) return
+  for (const [key] of store.entries({ prefix: target }))
+    if (!rules.some((other) => key.startsWith(other.source))) throw misplaced(key, rule)
+}

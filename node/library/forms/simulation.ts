@@ -1,0 +1,306 @@
+/**
+ * Simulation objects that follow from a form (SPEC V16): the class of their version itself runs, on a view of its neighbour's state. Each
+ * mutator runs as a whole inside the object's own, so that there is one lock, one transaction and one state.
+ */
+import { isDeepStrictEqual } from 'node:util'
+import { CallError, Refusal } from '../../../src/errors.ts'
+import type { MethodDeclarationInput, SimulationContext, Value } from '../../../src/versions/author-api.ts'
+import { completed } from '../../../src/versions/completed-context.ts'
+import { FORM_METHODS, SAME_AS } from '../../../src/versions/form-methods.ts'
+import { MARK } from './adapter-state.ts'
+import { Conversion, DERIVED, type StateForm } from './form.ts'
+import { type LinkState, StateView } from './link-state.ts'
+import {
+  type AnyClass,
+  authored,
+  checkedFunction,
+  contextWith,
+  formOf,
+  HOSTED,
+  ownVersionsLike,
+  validatorOf
+} from './linked-class.ts'
+import { adaptersOf, TAKES_ADAPTER } from './older-adapters.ts'
+import { baseOf, kindOf, requestOf } from './requests.ts'
+
+/** The rows of past SOs, which the object never runs without. */
+export const PAST_MARK = 0
+/** The space in which a peer keeps the values of versions that are one release. The last of them had the state that the others shared. */
+export const spaceOfLast = (versions: readonly number[]): string => `${Math.max(...versions)}/${PAST_MARK}`
+
+type Methods = Record<string, (...args: Value[]) => unknown>
+
+export interface SimulationInit {
+  /** The class whose callers it serves. */
+  Class: AnyClass
+  form: StateForm
+  /** Which version of the form the class is. */
+  as: 'newer' | 'older'
+  role: 'past' | 'future'
+  /** An earlier version with this very class. */
+  sameAs?: number
+}
+
+/** The methods of a class as its SO declares them. None is stateless, since callers cannot run it. */
+function declarationsOf({ methods = {} }: AnyClass): Record<string, MethodDeclarationInput> {
+  const hosted = HOSTED.find((name) => Object.hasOwn(methods, name))
+  if (hosted !== undefined)
+    throw new Refusal(
+      'Malformed',
+      `no simulation object follows for a class with a method "${hosted}", which hosts call themselves`,
+      { fix: 'write it by hand' }
+    )
+  const declared = Object.entries(methods).map(([name, one]) => {
+    const { stateless: _, ...others } = { stateless: undefined, ...kindOf(one) }
+    return [name, others] as const
+  })
+  return { ...Object.fromEntries(declared), ...FORM_METHODS }
+}
+
+/** What the factory below knows of an SO. */
+interface Plan {
+  Class: AnyClass
+  conversion: Conversion
+  role: 'past' | 'future'
+  sameAs: number | undefined
+  /** Other versions with this very class. `pack` may note them on the class after the SO was made. */
+  like(): readonly number[]
+  /** Whether it is the future SO of a new form, which may be a corrected edition of the form of those versions. */
+  isNewForm: boolean
+}
+
+/** Its methods have names that hosts call; those of the class are added by `simulationOf`. */
+class Simulation {
+  readonly context: SimulationContext
+  readonly #plan: Plan
+  #below: LinkState | undefined
+  #state: LinkState | undefined
+  #view: StateView | undefined
+  #instance: Methods | undefined
+  /** Whether the instance is a hand-written adapter, which runs in place of the class. */
+  #isAdapted = false
+  #restoreConversion: (() => void) | undefined
+  /** The method of its neighbour in which the state can be changed. */
+  #changing = 'formChange'
+
+  constructor(context: SimulationContext, plan: Plan) {
+    this.context = completed(context)
+    this.#plan = plan
+  }
+
+  async start(): Promise<void> {
+    const below = await this.#findBelow()
+    this.#below = below
+    if (adaptersOf(below) !== undefined) return await this.#startAdapter(below)
+    const { Class, conversion, isNewForm } = this.#plan
+    const versions = [this.context.version, ...this.#plan.like()]
+    const shared = versions.map((version) => below.of(version)).find((state) => state !== undefined)
+    shared?.hold()
+    if (isNewForm) this.#restoreConversion = shared?.correct?.(conversion, below)
+    this.#state = shared ?? this.#viewOf(below, versions)
+    this.#instance = new Class(contextWith(this.context, this.#state, noDirectory)) as unknown as Methods
+    if (this.#view !== undefined) this.#view.validate = validatorOf(Class, this.#instance)
+  }
+
+  async #startAdapter(below: LinkState): Promise<void> {
+    const { version } = this.context
+    const Adapter = this.#plan.role === 'past' ? adaptersOf(below)![version] : undefined
+    if (Adapter === undefined) throw this.#stranded()
+    this.#isAdapted = true
+    this.#instance = new Adapter(this.context) as unknown as Methods
+    await this.#instance['start']?.()
+  }
+
+  #stranded(): Error {
+    const { version } = this.context
+    const fix =
+      this.#plan.role === 'past'
+        ? `retire version ${version}, or serve it with withOlderAdapters(…)`
+        : 'its callers are served once this peer has upgraded further'
+    return new Error(
+      `the adapter of version ${version} is derived from a form, and its neighbour is written by hand; ${fix}`
+    )
+  }
+
+  async #findBelow(): Promise<LinkState> {
+    const { delegate } = this.context
+    const base = baseOf(this)
+    let below: LinkState | undefined
+    const give = (state: LinkState): void => {
+      below = state
+    }
+    try {
+      await delegate.formRead(give)
+    } catch (error) {
+      if ((error as Error).name !== 'NoSuchMethod') throw error
+      if (base === undefined) throw this.#stranded()
+      await delegate[base.read](requestOf(give))
+      // A simulation object written by hand may have passed the request on to an earlier version.
+      if (below?.versions.has(base.version) !== true)
+        throw new Error(
+          `the simulation object of version ${base.version} is written by hand, and none from a form can rest on it`
+        )
+      this.#changing = base.change
+    }
+    return below!
+  }
+
+  async stop(): Promise<void> {
+    if (this.#isAdapted) await this.#instance!['stop']?.()
+    this.#restoreConversion?.()
+    this.#state?.release()
+  }
+
+  #viewOf(below: LinkState, versions: readonly number[]): StateView {
+    const { version, state } = this.context
+    const { conversion, role, sameAs, isNewForm } = this.#plan
+    const again = isNewForm ? this.#plan.like() : []
+    const like = sameAs === undefined ? again : [sameAs]
+    const mark = role === 'past' ? PAST_MARK : ((state.get(MARK) as number | undefined) ?? this.#newMark(below))
+    this.#view = new StateView(below, {
+      versions,
+      conversion,
+      space: `${version}/${mark}`,
+      side: role === 'past' ? 'older' : 'newer',
+      earlier: like.length === 0 ? undefined : spaceOfLast(like),
+      isCorrected: again.length > 0,
+      failed: (key, error) =>
+        this.context.log('a form failed for an entry that another version wrote', {
+          key,
+          version,
+          error: String(error)
+        })
+    })
+    return this.#view
+  }
+
+  #newMark({ rows }: LinkState): number {
+    const { version, state } = this.context
+    const marks = rows
+      .spaces()
+      .map((space) => space.split('/').map((part) => Number.parseInt(part, 10)) as [number, number])
+    const mark = 1 + Math.max(PAST_MARK, ...marks.filter(([of]) => of === version).map(([, one]) => one))
+    state.put(MARK, mark)
+    return mark
+  }
+
+  formRead(give: (state: LinkState) => void): void {
+    checkedFunction(give)(this.#state ?? this.#below!)
+  }
+
+  async formChange(run: () => Promise<void>): Promise<void> {
+    await this.#change(checkedFunction(run))
+  }
+
+  /** Runs a method of the class. Static, since the class may have a method of any name. */
+  static run(simulation: Simulation, method: string, args: Value[], through: string | undefined): unknown {
+    if (simulation.#isAdapted) return simulation.#instance![method]!(...args)
+    if (through !== undefined) return (simulation.context.delegate as Methods)[through]!(...args)
+    const { kind, concurrent } = kindOf(simulation.#plan.Class.methods![method]!)
+    const instance = simulation.#instance!
+    if (kind === 'observer' || concurrent === true) return instance[method]!(...args)
+    return simulation.#mutate(async () => await instance[method]!(...args))
+  }
+
+  async #mutate(run: () => Promise<unknown>): Promise<unknown> {
+    let answer: unknown
+    await this.#change(async () => {
+      answer = await run()
+    })
+    return answer
+  }
+
+  /** What is thrown is undone by each link on the way, and comes out as it was. */
+  async #change(run: () => Promise<void>): Promise<void> {
+    let thrown: { error: unknown } | undefined
+    try {
+      const request = requestOf(async () => {
+        try {
+          await this.#validated(run)
+        } catch (error) {
+          thrown = { error }
+          throw error
+        }
+      })
+      await this.context.delegate[this.#changing](request)
+    } catch (error) {
+      throw thrown === undefined ? error : asThrown(thrown.error)
+    }
+  }
+
+  /** The rules of the new version hold for callers of the old one, too. */
+  async #validated(run: () => Promise<void>): Promise<void> {
+    const [view, validate] = [this.#view, this.#below!.validate]
+    if (this.#plan.role === 'future' || view === undefined || validate === undefined) return await run()
+    const written = new Map<string, Value>()
+    view.written = written
+    await run()
+    view.written = undefined
+    for (const [key, before] of written) {
+      const value = this.#below!.get(key)
+      const reason = value === undefined || isDeepStrictEqual(value, before) ? undefined : validate(key, value)
+      if (reason !== undefined) throw new Refused(`the newer version refuses ${key}: ${reason}`)
+    }
+  }
+}
+
+export function simulationOf({ Class: given, form, as, role, sameAs }: SimulationInit): AnyClass {
+  const Class = authored(given)
+  const like = () => [...(sameAs === undefined ? [] : [sameAs]), ...ownVersionsLike(given)]
+  const isNewForm = role === 'future' && as === 'newer'
+  const plan: Plan = { Class, conversion: new Conversion(form, as), role, sameAs, like, isNewForm }
+  const Derived = class extends Simulation {
+    static [DERIVED] = true
+    static [TAKES_ADAPTER] = true
+    static [SAME_AS] = like()
+    static methods = declarationsOf(Class)
+    static calls = Class.calls ?? {}
+    static metrics = Class.metrics
+    constructor(context: SimulationContext) {
+      super(context, plan)
+    }
+  }
+  for (const method of Object.keys(Class.methods ?? {})) {
+    const through = as === 'older' ? form.through[method] : undefined
+    const value = function (this: Simulation, ...args: Value[]): unknown {
+      return Simulation.run(this, method, args, through)
+    }
+    Object.defineProperty(Derived.prototype, method, { configurable: true, writable: true, value })
+  }
+  return Object.defineProperty(Derived, 'name', { value: Class.name })
+}
+
+class Refused extends CallError {
+  constructor(message: string) {
+    super('Disallowed', message)
+  }
+}
+
+/** An object may not refuse calls: `Disallowed` of its own code is an error like any other, as where it is the current one. */
+function asThrown(error: unknown): unknown {
+  const isOwn = error instanceof Error && error.name === 'Disallowed' && !(error instanceof Refused)
+  return isOwn ? new Error(`Disallowed: ${error.message}`, { cause: error }) : error
+}
+
+function noDirectory(): never {
+  throw new Error(
+    'context.directory belongs to the object of another version here; write the simulation object of this class by hand (docs/classes.md)'
+  )
+}
+
+/** A simulation object. One that is written by hand extends it, and overwrites methods. */
+export type DerivedSimulation = (new (
+  context: any
+) => any) & { methods: Record<string, MethodDeclarationInput>; calls: Record<string, number> }
+
+/**
+ * The past SO that follows from the form of a class: it serves the version before.
+ *
+ * @param Former the code of the version before. @default the class that the form names
+ */
+export const pastOf = (Newer: AnyClass, Former: AnyClass = formOf(Newer).former): DerivedSimulation =>
+  simulationOf({ Class: Former, form: formOf(Newer), as: 'older', role: 'past' }) as DerivedSimulation
+
+/** The future SO that follows from the form of a class: it serves that class on peers that run the version before. */
+export const futureOf = (Newer: AnyClass): DerivedSimulation =>
+  simulationOf({ Class: Newer, form: formOf(Newer), as: 'newer', role: 'future' }) as DerivedSimulation

@@ -1,0 +1,118 @@
+/**
+ * Runs a transform function that is written by hand (SPEC U13). It neither sees nor writes side rows. They are carried over afterwards,
+ * or made of what it has converted, so that callers of other versions keep the values that only their version has.
+ */
+import { isDeepStrictEqual } from 'node:util'
+import type { KeyValueStore, LinkState, TransformContext, TransformFunction } from '../../../src/versions/author-api.ts'
+import { isAbandonedPromise } from '../conversions/plain-value.ts'
+import { isSame } from '../conversions/same-value.ts'
+import { Conversion, isStateForm } from './form.ts'
+import { StateView, StoredState } from './link-state.ts'
+import { type AnyClass, authored, formOf, ownVersionsLike } from './linked-class.ts'
+import { baselineOf, checkUnreserved, ownEntries, RESERVED, SideRows, storedBaseline } from './side-rows.ts'
+import { PAST_MARK, spaceOfLast } from './simulation.ts'
+import { STORED, storedIn } from './transform.ts'
+
+/** A state without its side rows. @param derived called if a derived transform function uses it */
+function withoutRows(link: LinkState, derived?: () => void): LinkState {
+  const { state } = link
+  const own: KeyValueStore & { [STORED]: KeyValueStore } = {
+    get [STORED]() {
+      derived?.()
+      return storedIn(state)
+    },
+    get: (key) => (String(key).startsWith(RESERVED) ? undefined : state.get(key)),
+    put: (key, value) => {
+      checkUnreserved(key)
+      if (isAbandonedPromise(value)) throw new TypeError(`the value for ${key} is a promise; await it`)
+      state.put(key, value)
+    },
+    delete: (key) => {
+      checkUnreserved(key)
+      state.delete(key)
+    },
+    entries: (options) => ownEntries(state, options)
+  }
+  // With its directory, which a derived transform function copies if there is one.
+  const fields = { ...Object.getOwnPropertyDescriptors(link), state: { value: own, enumerable: true } }
+  return Object.defineProperties({}, fields) as LinkState
+}
+
+/**
+ * @param Newer the class whose form describes the step, if it has one
+ * @param to 'older' for the rollback of that class
+ */
+export function linkedTransform(
+  transform: TransformFunction,
+  Newer?: AnyClass,
+  to: 'newer' | 'older' = 'newer',
+  /** For a rollback: the version whose code comes back, and whose own values come back with it. */
+  sameAs?: number
+): TransformFunction {
+  // `pack` names what is wrong with it.
+  if (typeof transform !== 'function') return transform
+  return async (context) => {
+    let isDerived = false
+    const old = withoutRows(context.old, () => {
+      isDerived = true
+    })
+    await transform({ ...context, old, new: withoutRows(context.new) })
+    const hasForm = Newer !== undefined && isStateForm(authored(Newer).form)
+    const conversion = hasForm ? new Conversion(formOf(Newer), to) : undefined
+    if (!isDerived) carryRows(context, conversion)
+    if (conversion === undefined) return
+    const again = to === 'newer' ? ownVersionsLike(Newer!) : sameAs === undefined ? [] : [sameAs]
+    if (!isDerived && again.length > 0) restoreValues(context, conversion, spaceOfLast(again))
+    keepFormerValues(context, conversion)
+  }
+}
+
+/** What callers of the version that the peer leaves saw before, they see afterwards. */
+function keepFormerValues({ old, new: next, from, to }: TransformContext, conversion: Conversion): void {
+  const nextRows = new SideRows(next.state, to)
+  for (const [key, value] of ownEntries(storedIn(old.state))) {
+    const place = conversion.placeOf(key)
+    const made = place === undefined ? undefined : next.state.get(place)
+    if (made !== undefined && !isSame(conversion.revert(place!, made), value))
+      nextRows.put(`${from}/${PAST_MARK}`, place!, value)
+  }
+}
+
+/** Brings back what only the version that comes again could express. @param space of its rows since the rollback */
+function restoreValues({ old, new: next, from, to }: TransformContext, conversion: Conversion, space: string): void {
+  const first = new StoredState(storedIn(old.state), from)
+  const init = { versions: [to], conversion, space, side: 'older', earlier: undefined, isCorrected: true } as const
+  const kept = new StateView(first, { ...init, failed: () => undefined })
+  const nextRows = new SideRows(next.state, to)
+  for (const [key, value] of first.entries()) {
+    const place = conversion.placeOf(key)
+    const made = place === undefined ? undefined : next.state.get(place)
+    if (made === undefined) continue
+    nextRows.delete(space, place!)
+    const seen = kept.seen(place!, key, value)
+    if (isSame(seen, conversion.convert(place!, value))) continue
+    next.state.put(place!, conversion.reconciled(place!, conversion.revert(place!, made, value), seen))
+  }
+}
+
+/** Takes over the rows of older versions. @param conversion undefined if both versions have the same form */
+function carryRows({ old, new: next, from, to }: TransformContext, conversion: Conversion | undefined): void {
+  const stored = storedIn(old.state)
+  const [rows, nextRows] = [new SideRows(stored, from), new SideRows(next.state, to)]
+  const placeOf = (key: string) => (conversion === undefined ? key : conversion.placeOf(key))
+  const spaces = rows.spaces().filter((space) => space === storedBaseline('older') || Number.parseInt(space, 10) < from)
+  for (const space of spaces) {
+    const isPast = conversion !== undefined && space === storedBaseline('older')
+    for (const [key, value] of rows.entries(space)) {
+      const place = placeOf(key)
+      if (place !== undefined && next.state.get(place) !== undefined)
+        nextRows.set(isPast ? baselineOf(`${from}/${PAST_MARK}`) : space, place, value)
+    }
+  }
+  if (conversion !== undefined || spaces.length === 0) return
+  // Versions before see what the function has changed like a change in `start`.
+  for (const [key, value] of ownEntries(stored)) {
+    const made = next.state.get(key)
+    if (made !== undefined && !isDeepStrictEqual(made, value)) nextRows.changedUnseen(key, false, value)
+  }
+}

@@ -1,0 +1,121 @@
+/** Makes the call that an HTTP request describes (SPEC Y7, Y11), for the gateway and for the calls of hosted programs. */
+import type { IncomingHttpHeaders, IncomingMessage, ServerResponse } from 'node:http'
+import { Refusal } from '../../../src/errors.ts'
+import type { CallRequest, CallTarget, Value } from '../../../src/versions/author-api.ts'
+import { fromJson, textOf, toJson } from './json-values.ts'
+
+export const MAX_BODY_BYTES = 8 * 1024 * 1024
+const CBOR = 'application/cbor'
+
+/** Passed by the gateway. If this module imported it, it would be most of each bundle with a program. */
+interface Codec {
+  encode(value: unknown): Uint8Array
+  decode(bytes: Uint8Array): unknown
+}
+
+export const CALL_HEADERS = {
+  'upstart-group': 'Group whose member answers. Default: any peer that hosts the class.',
+  'upstart-key': 'Key that chooses a member of the group. Another member answers while that one is away.',
+  'upstart-roster': 'Number of a roster of the group: only the member that the key chooses in it answers.',
+  'upstart-peer': 'Id of the peer that answers.',
+  'upstart-deadline': 'Time limit of the call with all its retries, in milliseconds. Default: 10000.',
+  'upstart-call-id': 'Id of the call. Give the same id when you repeat it, so that the object can recognise it.'
+} as const
+
+export interface HttpCall {
+  headers: IncomingHttpHeaders
+  /** An array of arguments in JSON or CBOR. */
+  body: Uint8Array
+  /** Aborted when the client disconnects. */
+  signal: AbortSignal
+}
+
+/** @returns the result with its content type @throws CallError, Refusal */
+export async function performCall(
+  called: Pick<CallRequest, 'class' | 'version' | 'method'>,
+  call: (request: CallRequest) => Promise<Value>,
+  { headers, body, signal }: HttpCall,
+  cbor?: Codec
+): Promise<{ type: string; body: string | Uint8Array }> {
+  const value = await call({ ...called, args: argumentsOf(headers, body, cbor), signal, ...targetOf(headers) })
+  if (cbor !== undefined && prefersCbor(headers.accept)) return { type: CBOR, body: cbor.encode(value) }
+  return { type: 'application/json', body: toJson(value, 'the result') }
+}
+
+/** Whether a client names CBOR and does not like JSON better (RFC 9110, "Quality Values"). */
+function prefersCbor(accept = ''): boolean {
+  const quality = (type: string): number | undefined => {
+    const ranges = accept.toLowerCase().split(',')
+    const range = ranges.find((one) => one.split(';')[0]!.trim() === type)
+    return range === undefined ? undefined : Number(/;\s*q=\s*([\d.]+)/.exec(range)?.[1] ?? 1)
+  }
+  const cbor = quality(CBOR) ?? 0
+  return cbor > 0 && cbor >= (quality('application/json') ?? 0)
+}
+
+/** Aborted if the client disconnects before it has the whole answer. */
+export function disconnectSignal(response: ServerResponse): AbortSignal {
+  const disconnected = new AbortController()
+  response.once('close', () => {
+    if (!response.writableFinished) disconnected.abort()
+  })
+  return disconnected.signal
+}
+
+function targetOf(headers: IncomingHttpHeaders): CallTarget {
+  const of = (name: keyof typeof CALL_HEADERS): string | undefined => headers[name] as string | undefined
+  const [group, key, roster, peer, id, deadline] = [
+    of('upstart-group'),
+    of('upstart-key'),
+    of('upstart-roster'),
+    of('upstart-peer'),
+    of('upstart-call-id'),
+    of('upstart-deadline')
+  ]
+  if (deadline !== undefined && !/^[1-9]\d{0,7}$/.test(deadline))
+    throw new Refusal('Malformed', 'upstart-deadline: write a number of milliseconds from 1 to 99999999')
+  if (key !== undefined && group === undefined)
+    throw new Refusal('Malformed', 'upstart-key chooses a member of a group', {
+      fix: 'name the group in upstart-group'
+    })
+  if (roster !== undefined && (key === undefined || !/^[1-9]\d{0,6}$/.test(roster)))
+    throw new Refusal('Malformed', 'upstart-roster: write the number of a roster, and the key in upstart-key')
+  if (peer !== undefined && group !== undefined)
+    throw new Refusal('Malformed', 'upstart-peer and upstart-group exclude each other', { fix: 'send one of them' })
+  const chosen = { ...(key === undefined ? {} : { key }), ...(roster === undefined ? {} : { roster: Number(roster) }) }
+  const to = group !== undefined ? { group, ...chosen } : peer === undefined ? 'any' : { peer }
+  return { to, ...(id === undefined ? {} : { id }), ...(deadline === undefined ? {} : { timeoutMs: Number(deadline) }) }
+}
+
+/** Reads a refused body to its end, too: many clients read the answer only after they have sent everything. */
+export async function readBody(request: IncomingMessage, refusal?: Error): Promise<Uint8Array> {
+  const chunks: Uint8Array[] = []
+  let size = 0
+  for await (const chunk of request as AsyncIterable<Uint8Array>) {
+    size += chunk.length
+    if (refusal === undefined && size <= MAX_BODY_BYTES) chunks.push(chunk)
+  }
+  if (size > MAX_BODY_BYTES)
+    throw new Refusal('Oversize', `the arguments are longer than ${MAX_BODY_BYTES} bytes`, {
+      fix: 'send less in one call'
+    })
+  if (refusal !== undefined) throw refusal
+  return Buffer.concat(chunks)
+}
+
+function argumentsOf(headers: IncomingHttpHeaders, body: Uint8Array, cbor?: Codec): Value[] {
+  if (body.length === 0) return []
+  let args: unknown
+  if (cbor !== undefined && headers['content-type']?.toLowerCase().startsWith(CBOR) === true) args = cbor.decode(body)
+  else {
+    const text = textOf(body, headers['content-type'])
+    try {
+      args = fromJson(text)
+    } catch (cause) {
+      if (cause instanceof Refusal) throw cause
+      throw new Refusal('Malformed', `the body is not valid JSON: ${(cause as Error).message}`, { cause })
+    }
+  }
+  if (Array.isArray(args)) return args
+  throw new Refusal('Malformed', 'the body must be an array of arguments, like [1, "two"]')
+}

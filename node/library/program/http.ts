@@ -1,0 +1,153 @@
+/** 'upstart-peer/http': the base class for simulation objects of programs that serve HTTP (SPEC Y10). */
+import { AsyncLocalStorage } from 'node:async_hooks'
+import type { SimulationContext, Value } from '../../../src/versions/author-api.ts'
+import { type Body, bytesOf, type HttpRequest, type HttpResponse } from '../../http1/message.ts'
+import type { Respond } from '../../http1/request-connection.ts'
+import { forward, HttpTunnels, type Step } from '../../http1/tunnel.ts'
+import { bodyOf, wholeIfOneChunk } from './fetch-bodies.ts'
+import { replaceResponseJson } from './json-response.ts'
+import { PassedResponse } from './passed-response.ts'
+import { passedOn, ServedRequest } from './served-request.ts'
+
+export { bodyOf }
+
+/**
+ * A simulation object that answers HTTP requests at its version. `next` sends a request to the object of the neighbouring
+ * version. Bodies are streams. Read small ones as a whole, with `await response.json()`.
+ *
+ * @example
+ * export default class PastNotes extends HttpSimulation {
+ *   async fetch(request: Request): Promise<Response> {
+ *     return this.next(new Request(request.url.replace('/notes', '/v2/notes'), request))
+ *   }
+ * }
+ */
+export abstract class HttpSimulation {
+  static methods = { http: { kind: 'mutator', concurrent: true } } as const
+  readonly context: SimulationContext
+  readonly #answer = answerOf((request) => this.fetch(request))
+  readonly #tunnels: HttpTunnels
+  /** Whether the neighbouring version answers requests that this process makes, without the pieces of calls. */
+  #isNextNear: boolean | undefined
+
+  constructor(context: SimulationContext) {
+    this.context = context
+    this.#tunnels = new HttpTunnels(context.peer, this.#answer)
+  }
+
+  abstract fetch(request: Request): Promise<Response>
+
+  /** The response of the neighbouring version. Its body is not compressed, so that it can be read and changed. */
+  async next(request: Request): Promise<Response> {
+    const client = serving.getStore()
+    const passed = passedOn(request, client?.request)
+    const asked = passed instanceof Promise ? await passed : passed
+    if (client?.unread !== undefined && (this.#isNextNear ?? (await this.#findNext()))) {
+      const answer = await this.#ask(asked)
+      if (answer.body !== null) client.unread.push(answer.body)
+      return new PassedResponse(answer)
+    }
+    return new PassedResponse(await forward(asked, (step) => this.context.delegate.http(step), { inner: true }))
+  }
+
+  /** Simulation objects and programs of earlier releases know only calls, and so may code of others. */
+  async #findNext(): Promise<boolean> {
+    this.#isNextNear = (await this.context.delegate.http({ step: 'accepts' }).catch(() => false)) === true
+    return this.#isNextNear
+  }
+
+  #ask(request: HttpRequest): Promise<HttpResponse> {
+    return new Promise((resolve, reject) => {
+      const respond: Respond = (response) => {
+        const { body } = response
+        if (body === null || bytesOf(body) !== undefined) return void resolve(response)
+        const read = new BodyInContext(body)
+        resolve({ ...response, body: read })
+        return read.over
+      }
+      this.context.delegate.http({ step: 'answer', request, respond }).catch(reject)
+    })
+  }
+
+  http(step: Step): Promise<Value> {
+    return step.step === 'answer' ? this.#serve(step.request, step.respond) : this.#tunnels.receive(step)
+  }
+
+  async #serve(request: HttpRequest, respond: Respond): Promise<undefined> {
+    const unread: Body[] = []
+    try {
+      const answer = await this.#answer(request, unread)
+      const { body } = answer
+      const isKnown = body === null || body.length !== undefined || unread.includes(body)
+      const taken = respond(isKnown ? answer : { ...answer, body: await wholeIfOneChunk(body, false) })
+      if (taken !== undefined) await taken
+    } finally {
+      // Code may have looked at the head of an answer only. What is there as a whole has no source that waits.
+      for (const body of unread) if (bytesOf(body) === undefined) body.cancel(new Error('the request is over'))
+    }
+  }
+}
+
+/** Its reader is the code of another version, but what it reads is made by code that may use the context of its own call. */
+class BodyInContext implements Body {
+  readonly over: Promise<void>
+  readonly #body: Body
+  readonly #inContext = AsyncLocalStorage.snapshot()
+  #end: () => void = () => undefined
+
+  constructor(body: Body) {
+    this.#body = body
+    this.over = new Promise((resolve) => {
+      this.#end = resolve
+    })
+  }
+
+  get length(): number | undefined {
+    return this.#body.length
+  }
+  get trailers(): Body['trailers'] {
+    return this.#body.trailers
+  }
+
+  async read(): Promise<Uint8Array | null> {
+    try {
+      const bytes = await this.#inContext(() => this.#body.read())
+      if (bytes === null) this.#end()
+      return bytes
+    } catch (error) {
+      this.#end()
+      throw error
+    }
+  }
+
+  cancel(reason: Error): void {
+    this.#inContext(() => this.#body.cancel(reason))
+    this.#end()
+  }
+}
+
+/** The request that is being answered. */
+interface Serving {
+  request: ServedRequest
+  /** Bodies that its code has received; undefined where the request is several calls. */
+  unread: Body[] | undefined
+}
+
+const serving = new AsyncLocalStorage<Serving>()
+replaceResponseJson(() => serving.getStore() !== undefined)
+
+/** Has requests answered by code that is written for the classes of `fetch`. @param unread gets the bodies that the code receives */
+export const answerOf =
+  (fetch: (request: Request) => Promise<Response>) =>
+  async (received: HttpRequest, unread?: Body[]): Promise<HttpResponse> => {
+    const request = new ServedRequest(received)
+    const response = await serving.run({ request, unread }, () => fetch(request))
+    const passed = response instanceof PassedResponse ? response : undefined
+    const untouched = passed?.passOn()
+    return {
+      status: response.status,
+      reason: response.statusText,
+      headers: passed?.unreadHeaders ?? [...response.headers],
+      body: untouched === undefined ? bodyOf(response) : untouched
+    }
+  }

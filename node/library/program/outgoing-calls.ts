@@ -1,0 +1,73 @@
+/** Calls of a hosted program to other objects (SPEC Y11), which it makes as HTTP requests on a Unix socket. */
+import { AsyncLocalStorage } from 'node:async_hooks'
+import { createServer, type Server } from 'node:http'
+import type { CallRequest, ObjectContext } from '../../../src/versions/author-api.ts'
+import { refusedProblem, sendProblem } from '../../http1/problem.ts'
+import { disconnectSignal, performCall, readBody } from './http-call.ts'
+
+/** Runs code in the async context of a call that the program serves. */
+type InContext = <T>(code: () => T) => T
+
+export class OutgoingCalls {
+  readonly #context: ObjectContext
+  readonly #calls: Readonly<Record<string, number>>
+  /** Contexts of the calls that the program serves now, by their ids, the latest last. */
+  readonly #running = new Map<string, InContext>()
+  #server: Server | null = null
+
+  constructor(context: ObjectContext, calls: Readonly<Record<string, number>>) {
+    this.#context = context
+    this.#calls = calls
+  }
+
+  async listen(path: string): Promise<void> {
+    const server = createServer((request, response) => {
+      const [, className = '', method] = /^\/call\/(\w+)\/(\w+)$/.exec(request.url ?? '') ?? []
+      const version = this.#calls[className]
+      const isKnown = method !== undefined && version !== undefined
+      if (request.method !== 'POST' || !isKnown) {
+        const known = Object.keys(this.#calls).join(', ')
+        const detail = `send POST /call/CLASS/METHOD, with a class that "calls" in upgrade.ts names (${known})`
+        if (isKnown) return sendProblem(response, { status: 405, title: 'Usage', detail }, { allow: 'POST' })
+        return sendProblem(response, { status: 404, title: 'NoSuchMethod', detail })
+      }
+      const inContext = this.#contextOf(request.headers['upstart-within'])
+      const called = { class: className, version, method }
+      const answer = async () => {
+        const asked = { headers: request.headers, body: await readBody(request), signal: disconnectSignal(response) }
+        const call = ({ args, ...target }: CallRequest) =>
+          inContext(() => this.#context.call(className, method, args, target))
+        const { type, body } = await performCall(called, call, asked)
+        response.writeHead(200, { 'content-type': type }).end(body)
+      }
+      answer().catch((error: Error) => {
+        const named = error.name === 'Error' ? {} : { title: error.name }
+        sendProblem(response, refusedProblem(error) ?? { status: 500, ...named, detail: error.message })
+      })
+    })
+    this.#server = server
+    await new Promise<void>((resolve, reject) => server.once('error', reject).listen(path, resolve))
+  }
+
+  close(): void {
+    this.#server?.close()
+    this.#server?.closeAllConnections()
+  }
+
+  /** Calls that the program makes meanwhile inherit the id, the deadline and the lock of this call. */
+  async during<T>(callId: string, serve: () => Promise<T>): Promise<T> {
+    const inContext = AsyncLocalStorage.snapshot()
+    this.#running.set(callId, inContext)
+    try {
+      return await serve()
+    } finally {
+      if (this.#running.get(callId) === inContext) this.#running.delete(callId)
+    }
+  }
+
+  /** Without the header `upstart-within` the latest call is assumed, which may hold the lock of the object (SPEC V6). */
+  #contextOf(within: string | string[] | undefined): InContext {
+    const known = within === undefined ? [...this.#running.values()].at(-1) : this.#running.get(String(within))
+    return known ?? ((code) => code())
+  }
+}

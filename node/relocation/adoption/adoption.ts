@@ -1,0 +1,603 @@
+/**
+ * Brings a service with its data under the peer of its host, and back (SPEC Z4 to Z8). At each moment one of the two has the data
+ * and may run: the service until the peer commits the installation, the object until the peer releases it.
+ */
+import { statSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import { setTimeout as pause } from 'node:timers/promises'
+import { Refusal } from '../../../src/errors.ts'
+import { pinnedOf } from '../../config/http-address.ts'
+import { CopiedFiles } from '../../files/copied-files.ts'
+import { type CopyInit, type Mirrored, mirror, type Pair, type Source, withCompanions } from '../../files/mirror.ts'
+import type { Owner } from '../../files/owner-rights.ts'
+import { holdersOf, isPortTaken } from '../../os/listening-ports.ts'
+import { openFilesBelow } from '../../os/open-files.ts'
+import { isEnding } from '../../os/processes.ts'
+import { sayBytes } from '../../os/text-layout.ts'
+import { asPeer, copyOf, moveDirectory, trialCopyOf, withdrawnCopyOf } from './adoption-directory.ts'
+import type { ClientHold } from './client-hold.ts'
+import { enterStep, type Journal, makeRecords, type Step } from './journal.ts'
+import { checkUntouched } from './old-server.ts'
+import { openFileText, processesOfUnit, runCommand, untilStopped, userOfService } from './old-service.ts'
+import { askPeer, type Request, type RequestedOrder, type View } from './peer-requests.ts'
+import { checkMounts, checkPort, checkSpace, existingOf } from './preconditions.ts'
+
+/** Passes over data that is still written to: each finds less to copy than the one before, until that ends. */
+const MAX_PASSES = 5
+/** Trial starts on data that is written to while it is copied, which may leave a copy that no program can read. */
+const MAX_TRIALS = 3
+/** Bound on the end of the service after the command that stops it, and on its start. */
+const SERVICE_MS = 60_000
+/** Bound on the time in which the peer takes a port that is free. */
+const PORT_MS = 5_000
+/** How long the command watches a server after its adoption is complete, in order to report whether it runs and is ready. */
+const WATCH_MS = 2_000
+const POLL_MS = 10
+
+export type Plan = Pick<Journal, 'sources' | 'port' | 'commands' | 'unit' | 'owner' | 'bytes' | 'untouchedSince'>
+
+/** What the class may reach when it starts beside its service: not the network, or what the peer allows it; or it does not start. */
+export type TrialReach = 'offline' | 'network' | 'none'
+
+export interface ServiceAdoptionInit {
+  /** Data directory of the peer. */
+  data: string
+  /** The class. */
+  name: string
+  plan: Plan
+  /** The longest pause that the operator accepts, ms; null: any. */
+  atMostMs: number | null
+  trial: TrialReach
+  /** Whether the class is a server (SPEC X15). */
+  isServer: boolean
+  /** Keeps clients from the port while it changes hands, and from the service for so long before it stops. */
+  hold?: { clients: ClientHold; ms: number } | undefined
+  /** Reports what is done now. */
+  say(text: string): void
+}
+
+export interface Outcome {
+  /** How long neither of the two served, ms. Clients that came meanwhile have waited. */
+  pauseMs: number
+  /** Of the data, and what of it was copied during the pause. */
+  bytes: number
+  changedBytes: number
+  /** What was not copied, and other things to know. */
+  notes: string[]
+  /** For an adopted server: whether it is ready, and why it is not. */
+  server?: { ready: boolean; reason: string }
+}
+
+const timeText = (ms: number): string =>
+  ms < 1_000 ? `${Math.ceil(ms)} ms` : `${(ms / 1000).toFixed(ms < 10_000 ? 1 : 0)} s`
+
+export class ServiceAdoption {
+  readonly #init: ServiceAdoptionInit
+  readonly #notes = new Set<string>()
+  /** Size of the data when it was copied last. */
+  #bytes: number
+  /** Of the service, if it is known. */
+  #owner: Owner | undefined
+  /** What earlier passes copied, which the next one need not read again. */
+  #copied: CopiedFiles | undefined
+  /** Where the copy will lie when the class starts on it. */
+  #place: string
+  /** The peer takes the port as soon as the service has released it. Peers of earlier commits do not. */
+  #isPortAwaited = false
+  /** The processes that had the port before the stop. A server may close its port first, and save its data afterwards. */
+  #listeners: number[] = []
+  #untouchedSince: number | undefined
+
+  constructor(init: ServiceAdoptionInit) {
+    this.#init = init
+    this.#bytes = init.plan.bytes
+    this.#owner = init.plan.owner
+    this.#untouchedSince = init.plan.untouchedSince
+    this.#place = trialCopyOf(init.data, init.name)
+  }
+
+  /**
+   * Copies the data while the service runs, then stops it, and has the peer install the object. After a failure the service runs again.
+   *
+   * @param isStopped an earlier run has stopped the service, or begun to
+   * @throws Refusal
+   */
+  async adopt(isStopped: boolean): Promise<Outcome> {
+    const { data, name, isServer } = this.#init
+    asPeer(data, (at) => moveDirectory(withdrawnCopyOf(at, name), copyOf(at, name)))
+    if (!isStopped) {
+      const { port, unit } = this.#init.plan
+      this.#owner = userOfService(this.#paths, port, unit)
+      this.#enter('copying')
+      await this.#checkAhead()
+      this.#checkPause(await this.#copyAhead(() => this.#copyForth()))
+    }
+    this.#enter('stopping')
+    ignoreInterrupts()
+    let begun = performance.now()
+    let copied: Mirrored
+    try {
+      await this.#prepare()
+      await this.#disableService()
+      // The shorter the last pass before the stop ago, the less is left to copy.
+      if (!isStopped) await this.#copyForth()
+      this.#isPortAwaited = (await this.#ask('listen')).trial !== undefined
+      begun = performance.now()
+      await this.#holdClients()
+      await this.#stopService()
+      // The port of a server opens only after the commit.
+      if (!isServer) await this.#init.hold?.clients.releaseWhenOpen(this.#isPortAwaited ? PORT_MS : 0)
+      copied = await this.#copyForth()
+      this.#checkWhole(copied)
+      this.#checkElapsed(begun)
+      // A supervisor that the commands do not know of would have started it again.
+      await this.#untilStopped(0)
+    } catch (error) {
+      return await this.#goBack(error)
+    }
+    if (isServer) this.#untouchedSince = Date.now()
+    this.#enter('installing')
+    return await this.complete(copied, begun)
+  }
+
+  /** Finds what would fail only after the stop (SPEC Z10). @throws Refusal */
+  async #checkAhead(): Promise<void> {
+    const { data, name, plan, trial, isServer, say } = this.#init
+    await checkPort(plan)
+    await this.#ask('check')
+    await this.#untilTried()
+    // The peer ended while it had the copy for a trial.
+    asPeer(data, (at) => moveDirectory(trialCopyOf(at, name), copyOf(at, name)))
+    await checkSpace(this.#pairsToPeer())
+    if (isServer) return trial === 'none' ? undefined : await this.#try()
+    const { trial: last, isConfined = false } = await this.#ask('look')
+    const obstacle = trialObstacle(trial, last === undefined, isConfined)
+    if (obstacle !== undefined) say(`note: ${name} is not tried beside the service: ${obstacle}`)
+    if (trial === 'none' || obstacle !== undefined) return
+    if (!isConfined)
+      say(`note: without a sandbox ${name} could change the data of the service while it is tried, if it has its path`)
+    await this.#try()
+  }
+
+  /** Starts the class on a copy while the service runs. What it changes there is undone by the next pass. @throws Refusal */
+  async #try(): Promise<void> {
+    const { name, trial, isServer, say } = this.#init
+    let { changedBytes } = await this.#copyAhead(() => this.#copyForth())
+    say(isServer ? describeServerTrial(name) : `${name} starts on the copy, to see whether it can`)
+    for (let trials = 1; ; trials++) {
+      await this.#ask('try', { network: trial === 'network', paths: this.#paths })
+      const failure = await this.#untilTried()
+      // It has written to the copy, so that all of it is compared again.
+      this.#copied = undefined
+      if (failure === undefined) return
+      if (changedBytes === 0 || trials === MAX_TRIALS) {
+        const fix = `"upstart logs ${name}" may say more${isServer ? '' : '; a program that needs other hosts to start: --trial network'}`
+        const problem = `${name} ${isServer ? 'fails its check' : 'does not start'} on a copy of the data: ${failure}`
+        throw new Refusal('Usage', `${problem}; nothing was stopped`, { fix })
+      }
+      await this.#copyForth()
+      changedBytes = (await this.#copyForth()).changedBytes
+    }
+  }
+
+  /** @returns why the last trial failed; undefined if it did not */
+  async #untilTried(): Promise<string | undefined> {
+    let { trial } = await this.#ask('look')
+    for (; trial?.state === 'running'; { trial } = await this.#ask('look')) await pause(POLL_MS)
+    if (trial === null) return 'the peer has ended meanwhile'
+    return trial?.state === 'failed' ? trial.failure : undefined
+  }
+
+  /** The copy is whole: the peer installs the object on it. After a failure the service runs again. @throws Refusal */
+  async complete(copied?: Mirrored, begun = performance.now()): Promise<Outcome> {
+    const { name, say } = this.#init
+    say(`the peer installs ${name} on it`)
+    try {
+      for (let view = await this.#ask('install'); view.version === 0; view = await this.#ask('look')) {
+        if (view.step === 'awaited') throw new Refusal('Usage', `${name} did not start: ${view.failure}`)
+        await pause(POLL_MS)
+      }
+    } catch (error) {
+      return await this.#goBack(error)
+    }
+    this.#enter('adopted')
+    if (this.#init.isServer) return await this.#watchServer(this.#outcome(copied, performance.now() - begun))
+    await this.#untilServing()
+    return this.#outcome(copied, performance.now() - begun)
+  }
+
+  /**
+   * The adoption is complete, whether or not the server becomes ready: it may need members that are not adopted yet.
+   * @throws Refusal if the server exits, or uses the old place of the data
+   */
+  async #watchServer(outcome: Outcome): Promise<Outcome> {
+    const { name, hold } = this.#init
+    await hold?.clients.releaseWhenOpen(PORT_MS)
+    let server = (await this.#ask('look')).server!
+    for (const end = performance.now() + WATCH_MS; !server.isReady && !server.hasCrashed && performance.now() < end; ) {
+      await pause(5 * POLL_MS)
+      server = (await this.#ask('look')).server!
+    }
+    if (server.hasCrashed && !server.isReady)
+      throw new Refusal('Usage', `${name} has the data, but does not run: ${server.reason}`, {
+        fix: `correct that ("upstart logs ${name}" may say more), or return the data with --undo`
+      })
+    const [opened] = openFilesBelow(this.#paths, true)
+    if (opened !== undefined)
+      throw new Refusal('Usage', `${name} has a copy of the data, but ${openFileText(opened)} in the old place`, {
+        fix: 'stop that process if it is the old service; otherwise make the recipe name the data by a relative path'
+      })
+    return { ...outcome, server: { ready: server.isReady, reason: server.isReady ? '' : server.reason } }
+  }
+
+  /** Copies the data back while the object runs, then stops the object, and starts the service. @throws Refusal */
+  async undo(view: View, discardFuture: boolean): Promise<Outcome> {
+    const { name, say } = this.#init
+    const [opened] = openFilesBelow(this.#paths)
+    if (opened !== undefined)
+      throw new Refusal('Usage', `${openFileText(opened)}, where the data is to go`, { fix: 'end that process' })
+    checkMounts(this.#paths)
+    if (this.#untouchedSince !== undefined) checkUntouched(name, this.#paths, this.#untouchedSince)
+    if (view.directory !== null) await checkSpace(this.#pairsToService(view.directory))
+    this.#untouchedSince = undefined
+    this.#enter('returning')
+    let begun = performance.now()
+    let copied: Mirrored | undefined
+    let isHeld = view.isHeld === true
+    // An earlier run has released the data.
+    if (view.directory !== null) {
+      const back = view.directory
+      try {
+        if (view.step !== 'returned') this.#checkPause(await this.#copyAhead(() => this.#copyBack(back)))
+        begun = performance.now()
+        ignoreInterrupts()
+        isHeld = (await this.#ask('stop', { discardFuture, holdsPorts: true })).isHeld === true
+        await this.#untilIdle()
+        copied = await this.#copyBack(back)
+        this.#checkElapsed(begun)
+      } catch (error) {
+        await this.keep()
+        throw error
+      }
+      await this.#ask('release')
+    }
+    this.#enter('restarting')
+    say('the service starts again')
+    const backAt = await this.restartService(isHeld)
+    return this.#outcome(copied, backAt - begun)
+  }
+
+  /** The object has the data, and serves again if it was to return it. */
+  async keep(): Promise<void> {
+    await this.#ask('start')
+    if (this.#init.isServer) this.#untouchedSince ??= Date.now()
+    this.#enter('adopted')
+  }
+
+  /**
+   * The peer has let go of the data: enables and starts the service, unless it runs already.
+   *
+   * @param isHeld the peer still has the port
+   * @returns when the service was back
+   */
+  async restartService(isHeld = false): Promise<number> {
+    const { plan, hold } = this.#init
+    const { enable, start } = plan.commands
+    await this.#run('enable', enable)
+    if (isHeld) {
+      // The data is the service's already, so it starts in any case.
+      await hold?.clients.holdNew().catch(({ message }: Error) => this.#notes.add(message))
+      await this.#vacate()
+    }
+    // The command that starts it may itself connect to it.
+    void hold?.clients.releaseWhenOpen(SERVICE_MS)
+    const failure = (await this.#isServiceBack()) ? undefined : await this.#run('start', start)
+    const end = performance.now() + SERVICE_MS
+    while (plan.port !== null && !(await this.#isServiceBack())) {
+      if (performance.now() > end || failure !== undefined)
+        throw new Refusal(
+          'Usage',
+          `the service has its data, but does not listen on port ${plan.port} (--start: ${failure ?? 'it succeeded'})`,
+          { fix: 'start it by hand, then repeat the command' }
+        )
+      await pause(POLL_MS)
+    }
+    const backAt = performance.now()
+    // Until then the journal has the command enable it again.
+    await this.#run('sync', 'sync')
+    this.#enter('copying')
+    return backAt
+  }
+
+  /** A peer that has ended meanwhile has no port. */
+  async #vacate(): Promise<void> {
+    try {
+      await this.#ask('vacate', { port: this.#init.plan.port })
+    } catch (error) {
+      if (!(error instanceof Refusal) || error.code !== 'Unreachable') throw error
+    }
+  }
+
+  /** Its port alone does not show it, since a peer that does not answer may have it still. */
+  async #isServiceBack(): Promise<boolean> {
+    const { data, plan } = this.#init
+    if (plan.port === null) return openFilesBelow(this.#paths).length > 0
+    if (!(await isPortTaken(plan.port))) return false
+    const holders = holdersOf(plan.port)
+    const peers = openFilesBelow([data]).map(({ pid }) => pid)
+    return holders.length === 0 || holders.some(({ pid }) => !peers.includes(pid))
+  }
+
+  /** The service starts again after a failure, or since the operator gives the adoption up. */
+  async cancel(): Promise<void> {
+    await this.#withdraw()
+    this.#enter('restarting')
+    await this.restartService()
+  }
+
+  get #paths(): string[] {
+    return this.#init.plan.sources.map(({ path }) => path)
+  }
+
+  #enter(step: Step): void {
+    const { data, name, plan } = this.#init
+    const known = { owner: this.#owner, bytes: this.#bytes, untouchedSince: this.#untouchedSince }
+    enterStep(data, name, { ...plan, ...known }, step)
+  }
+
+  #pairsToPeer(): Pair[] {
+    const { data, name, plan } = this.#init
+    const owner = ownerOf(data)
+    return plan.sources.flatMap((one) =>
+      withCompanions({ from: one.path, to: placeIn(copyOf(data, name), one), owner })
+    )
+  }
+
+  /** @param told as the peer says, which has another path in a container, and whose user must not have root copy other files */
+  #pairsToService(told: string): Pair[] {
+    const { data, name } = this.#init
+    const place = told.split(`/objects/${name}/`).at(-1)!
+    if (!/^\d+\/files\/[\w.-]+$/.test(place))
+      throw new Refusal('Usage', `the peer says that the data of ${name} is in ${told}, where no peer keeps it`)
+    const directory = join(data, 'objects', name, place)
+    return this.#init.plan.sources.flatMap((one) =>
+      withCompanions({ from: placeIn(directory, one), to: one.path, owner: this.#owner ?? ownerOf(one.path) })
+    )
+  }
+
+  /** What stops a service may take its disk along, which leaves an empty directory. */
+  #checkWhole({ bytes }: Mirrored): void {
+    if (bytes > 0 || this.#bytes === 0) return
+    throw new Refusal('Usage', `${this.#paths.join(', ')} was empty when the service had stopped`, {
+      fix: 'is its disk still mounted?'
+    })
+  }
+
+  /** From the places of the service to the copy. Links into the data lead to where it will be. */
+  async #copyForth(): Promise<Mirrored> {
+    const moves = this.#init.plan.sources.map((one) => ({ from: one.path, to: placeIn(this.#place, one) }))
+    return await this.#copy(this.#pairsToPeer(), { moves })
+  }
+
+  async #copyBack(directory: string): Promise<Mirrored> {
+    const moves = this.#init.plan.sources.map((one) => ({ from: placeIn(directory, one), to: one.path }))
+    return await this.#copy(this.#pairsToService(directory), { moves, keepsPackages: true })
+  }
+
+  /** What other users can put in the way of root is refused. */
+  async #copy(pairs: Pair[], init: CopyInit): Promise<Mirrored> {
+    const [first, ...others] = pairs.filter(({ isOptional }) => isOptional !== true).map(({ from }) => from)
+    const deviceOf = (path: string): number | undefined => statSync(path, { throwIfNoEntry: false })?.dev
+    const device = deviceOf(first!)
+    const isOneSystem = others.every((path) => deviceOf(path) === device)
+    if (device !== undefined && isOneSystem) this.#copied ??= await CopiedFiles.in(first!)
+    const bases = [this.#init.data, ...this.#paths.map(dirname)]
+    return await mirror(pairs, { ...init, bases, copied: this.#copied })
+  }
+
+  /** @returns the last pass, which shows how long the copy takes when nothing runs */
+  async #copyAhead(copy: () => Promise<Mirrored>): Promise<Mirrored> {
+    const { say } = this.#init
+    let last = await copy()
+    say(`copied ${sayBytes(last.bytes)} in ${timeText(last.ms)}`)
+    for (let passes = 1; passes < MAX_PASSES; passes++) {
+      const next = await copy()
+      say(`${sayBytes(next.changedBytes)} of it changed meanwhile, copied in ${timeText(next.ms)}`)
+      const isSettled = next.ms > last.ms * 0.7
+      last = next
+      if (isSettled) break
+    }
+    this.#bytes = last.bytes
+    return last
+  }
+
+  #checkPause({ ms }: Mirrored): void {
+    const { atMostMs, say } = this.#init
+    const text = `the pause will take about ${timeText(ms)} for the rest of the copy, and the time to stop and to start`
+    say(text)
+    if (atMostMs === null || ms <= atMostMs) return
+    throw new Refusal('Usage', `${text}, longer than --at-most ${timeText(atMostMs)}; nothing was stopped`, {
+      fix: 'allow more, or try at a quieter time'
+    })
+  }
+
+  #checkElapsed(begun: number): void {
+    const { atMostMs } = this.#init
+    const ms = performance.now() - begun
+    if (atMostMs === null || ms <= atMostMs) return
+    throw new Refusal('Usage', `the copy was not complete within --at-most ${timeText(atMostMs)}`, {
+      fix: 'allow more, or try at a quieter time'
+    })
+  }
+
+  /** Resolves when the object's process is started. @throws Refusal if it does not start */
+  async #prepare(): Promise<void> {
+    const { data, name } = this.#init
+    for (
+      let view = await this.#ask('prepare');
+      !view.prepared && view.step !== 'given';
+      view = await this.#ask('look')
+    ) {
+      if (view.step === 'awaited') throw new Refusal('Usage', `${name} did not start: ${view.failure}`)
+      await pause(POLL_MS)
+    }
+    this.#place = (await this.#ask('look')).place ?? copyOf(data, name)
+  }
+
+  async #disableService(): Promise<void> {
+    const { commands, unit } = this.#init.plan
+    const failure = await this.#run('disable', commands.disable)
+    if (failure !== undefined && unit !== undefined)
+      throw new Refusal('Usage', `${unit} could not be kept from starting (${failure})`, {
+        fix: 'run the command as root'
+      })
+    // What that changed must outlive a power cut, after which two services would run otherwise.
+    await this.#run('sync', 'sync')
+  }
+
+  async #holdClients(): Promise<void> {
+    const { hold, say } = this.#init
+    if (hold === undefined) return
+    say('clients wait, and the service finishes its work')
+    const open = await hold.clients.holdAll(hold.ms)
+    if (open > 0)
+      this.#notes.add(
+        `clients kept ${open} of their connections open, which ended with the service: requests on these failed, and were not executed`
+      )
+  }
+
+  async #stopService(): Promise<void> {
+    const { plan, isServer, say } = this.#init
+    say('the service stops')
+    // Process 1 may hold the port for a socket unit.
+    if (isServer && plan.port !== null)
+      this.#listeners = holdersOf(plan.port).flatMap(({ pid }) => (pid === 1 ? [] : pid))
+    const failure = await this.#run('stop', plan.commands.stop)
+    await this.#untilStopped(failure === undefined ? SERVICE_MS : 0, plan.unit !== undefined).catch(
+      (error: Refusal) => {
+        throw failure === undefined ? error : new Refusal('Usage', `--stop failed (${failure}), and ${error.message}`)
+      }
+    )
+  }
+
+  /** @param isUnitEnough systemd knows the processes of a unit, while a look at all open files takes a tenth of a second */
+  #untilStopped(boundMs: number, isUnitEnough = false): Promise<void> {
+    const { unit } = this.#init.plan
+    return untilStopped(async () => {
+      const held = await this.#heldPort()
+      if (held !== undefined) return [held]
+      const left = unit === undefined ? [] : processesOfUnit(unit)
+      const opened = isUnitEnough ? [] : openFilesBelow(this.#paths)
+      const saving = this.#listeners.filter((pid) => !isEnding(pid)).map((pid) => `process ${pid} still runs`)
+      return [...left.map((pid) => `process ${pid} of ${unit} still runs`), ...opened.map(openFileText), ...saving]
+    }, boundMs)
+  }
+
+  /** Who has the port, if it is not the peer, which takes it as soon as it can. */
+  async #heldPort(): Promise<string | undefined> {
+    const { port } = this.#init.plan
+    if (port === null || !(await isPortTaken(port))) return undefined
+    if (this.#isPortAwaited) {
+      const { listeners } = await this.#ask('look')
+      if (listeners.some(({ value, obstacle }) => obstacle === '' && portOf(value) === port)) return undefined
+    }
+    const [holder] = holdersOf(port)
+    return `port ${port} is still in use${holder === undefined ? '' : ` by process ${holder.pid} (${holder.name})`}`
+  }
+
+  /** @returns why the command failed, which also becomes a note: what counts is whether the service runs */
+  async #run(flag: string, command: string): Promise<string | undefined> {
+    const { data, name } = this.#init
+    const failure = await runCommand(command, join(makeRecords(data, name), `${flag}.log`))
+    if (failure !== undefined) this.#notes.add(`--${flag} failed: ${failure}`)
+    return failure
+  }
+
+  /** @throws Refusal if the object has the data, and does not serve it */
+  async #untilServing(): Promise<void> {
+    const { name } = this.#init
+    for (const end = performance.now() + SERVICE_MS; ; await pause(POLL_MS)) {
+      const { serves, reason, listeners } = await this.#ask('look')
+      const closed = listeners.find(({ obstacle }) => obstacle !== '')
+      if (serves && closed === undefined) return
+      if (performance.now() < end) continue
+      const cause = closed === undefined || !serves ? reason : `--proxy ${closed.value}: ${closed.obstacle}`
+      throw new Refusal('Usage', `${name} has the data, and does not serve (${cause})`, {
+        fix: 'fix that, or return the data with --undo'
+      })
+    }
+  }
+
+  /** Takes the installation back, unless the peer has committed it: then it goes on. */
+  async #goBack(error: unknown): Promise<never> {
+    const { say } = this.#init
+    const cause = error instanceof Error ? error.message : String(error)
+    say(`${cause}; the service starts again`)
+    await this.cancel()
+    const problem = error instanceof Refusal ? error.problem : cause
+    throw new Refusal('Usage', `${problem}; the service runs again, with its data as it was`, { cause: error })
+  }
+
+  /** The peer installs nothing from now on. A peer that does not answer cannot do so without the copy. */
+  async #withdraw(): Promise<void> {
+    const { data, name } = this.#init
+    try {
+      await this.#ask('cancel')
+      await this.#untilIdle()
+    } catch (error) {
+      if (!(error instanceof Refusal) || error.code !== 'Unreachable') throw error
+      if (asPeer(data, (at) => moveDirectory(copyOf(at, name), withdrawnCopyOf(at, name)))) return
+      throw new Refusal('Unreachable', `the peer of ${data} does not answer, and has the data`, {
+        fix: 'start it, and repeat the command'
+      })
+    }
+  }
+
+  async #untilIdle(): Promise<void> {
+    while ((await this.#ask('look')).busy) await pause(POLL_MS)
+  }
+
+  #ask(order: RequestedOrder, more: Partial<Request> = {}): Promise<View> {
+    return askPeer(this.#init.data, this.#init.name, { order, ...more })
+  }
+
+  #outcome(copied: Mirrored | undefined, pauseMs: number): Outcome {
+    const { bytes = 0, changedBytes = 0, leftOut = [], links = [], unkept = [] } = copied ?? {}
+    for (const path of leftOut) this.#notes.add(`${path} is no file, and was not copied`)
+    for (const path of links) this.#notes.add(`${path} leads to what was not copied`)
+    for (const text of unkept) this.#notes.add(text)
+    return { pauseMs, bytes, changedBytes, notes: [...this.#notes] }
+  }
+}
+
+export const describeServerTrial = (name: string): string =>
+  `the files of ${name} are checked on the copy, and its "check" command runs if it has one. The server itself is not tried, because a second copy must never meet the other members`
+
+/** Why the class does not start beside its service; undefined if it can, or is not to. */
+function trialObstacle(reach: TrialReach, isEarlier: boolean, isConfined: boolean): string | undefined {
+  if (reach === 'none') return undefined
+  if (isEarlier) return 'its peer runs an earlier release; restart it'
+  // It would have the network, and perhaps the port of the service.
+  return isConfined || reach === 'network'
+    ? undefined
+    : 'its peer does not confine it (see "upstart doctor"); --trial network'
+}
+
+const portOf = (listener: string): number | undefined => {
+  const { place } = pinnedOf(listener)!
+  return 'port' in place ? place.port : undefined
+}
+
+/** To whom new files at a path belong. */
+function ownerOf(path: string): Owner {
+  const { uid, gid } = statSync(existingOf(path))
+  return { uid, gid }
+}
+
+const placeIn = (directory: string, { name }: Source): string => (name === '' ? directory : join(directory, name))
+
+/** While neither of the two serves, a closed terminal or Ctrl-C must not end the command: it goes on, or goes back by itself. */
+function ignoreInterrupts(): void {
+  for (const signal of ['SIGINT', 'SIGHUP'] as const) process.on(signal, () => undefined)
+  process.stderr.on('error', () => undefined)
+}

@@ -1,0 +1,122 @@
+/**
+ * What is special about the adoption of a server (SPEC X15). The server is never started on trial, and after its commit it cannot fail back.
+ * So everything that can be learned from the old service's processes and sockets is checked before that service stops.
+ */
+import { lstatSync, readdirSync, readFileSync, readlinkSync } from 'node:fs'
+import { join } from 'node:path'
+import { Refusal } from '../../../src/errors.ts'
+import { addressesOf, holdersOf, type ListeningAddress } from '../../os/listening-ports.ts'
+import { openFilesBelow } from '../../os/open-files.ts'
+import { processIds, unlessUnreadable } from '../../os/processes.ts'
+import { processesOfUnit } from './old-service.ts'
+import type { ServerView } from './peer-requests.ts'
+
+export interface OldServerInit {
+  /** The class. */
+  name: string
+  server: ServerView
+  /** Where the old service has its data. */
+  paths: readonly string[]
+  unit: string | undefined
+  /** The port that the operator has named. */
+  port: number | undefined
+}
+
+/** The old service as it runs now. Only processes that this user may look into are seen. */
+export class OldServer {
+  /** The port by which the adoption sees whether the service runs; null if none is known. */
+  readonly port: number | null
+  readonly #init: OldServerInit
+  readonly #pids: readonly number[]
+  readonly #addresses: readonly ListeningAddress[]
+
+  constructor(init: OldServerInit) {
+    const { server, paths, unit, port } = init
+    const found = unit === undefined ? usersOf(paths) : processesOfUnit(unit)
+    const [own, outer] = [addressesOf(found).map((one) => one.port), server.ports.map(([one]) => one)]
+    this.#init = init
+    this.port = port ?? outer.find((one) => own.includes(one)) ?? own.toSorted((a, b) => a - b)[0] ?? outer[0] ?? null
+    this.#pids = [...new Set([...found, ...(this.port === null ? [] : holdersOf(this.port).map(({ pid }) => pid))])]
+    this.#addresses = addressesOf(this.#pids)
+  }
+
+  /** @throws Refusal if the server would fail only after its commit */
+  check(): void {
+    const { name, server } = this.#init
+    for (const port of server.ports.flat()) {
+      const other = holdersOf(port).find(({ pid }) => !this.#pids.includes(pid))
+      if (other === undefined) continue
+      const holder = `process ${other.pid} (${other.name}), which is not part of the service`
+      throw new Refusal('AddressInUse', `${name} needs port ${port}, but that port belongs to ${holder}`, {
+        fix: 'free that port, or change "ports" in the recipe'
+      })
+    }
+    const usedMib = Math.max(0, ...this.#pids.map(residentMib))
+    if (server.memoryLimitMib === null || usedMib <= server.memoryLimitMib) return
+    const problem = `the service uses ${usedMib} MiB of memory, and the peer kills a server at ${server.memoryLimitMib} MiB`
+    throw new Refusal('Usage', problem, { fix: 'restart the peer with a higher --server-memory-limit' })
+  }
+
+  /** What changes for the clients of the service. */
+  notes(): string[] {
+    const { name, server } = this.#init
+    const outer = server.ports.map(([port]) => port)
+    if (outer.length === 0) return []
+    const where = server.addresses.length === 0 ? 'loopback only' : server.addresses.join(', ')
+    const lost = this.#addresses.filter(({ address, port }) => outer.includes(port) && !isKept(address, server))
+    return [
+      `the peer will listen on port ${outer.join(', ')} (${where}) and forward the connections. ${name} then sees every client as local, so remove all rules that trust localhost`,
+      ...lost.map(
+        ({ address, port }) =>
+          `the service listens on port ${port} of ${address}, but the peer will not. Clients that connect there will be refused, unless you restart the peer with --ports-address ${address}`
+      )
+    ]
+  }
+}
+
+/** Whether the peer listens on an address at which the old service listens. */
+function isKept(address: string, { addresses }: ServerView): boolean {
+  if (addresses.length === 0) return address === '127.0.0.1' || address === '::1'
+  return addresses.includes(address) || addresses.includes(address.includes(':') ? '::' : '0.0.0.0')
+}
+
+/** A server need not have a file open, but then it usually runs in its directory. So does a shell, which does not listen. */
+function usersOf(paths: readonly string[]): number[] {
+  if (process.platform !== 'linux') return []
+  const runsThere = (pid: number): boolean => {
+    const directory = unlessUnreadable(() => readlinkSync(`/proc/${pid}/cwd`)) ?? ''
+    return paths.some((path) => `${directory}/`.startsWith(`${path}/`)) && addressesOf([pid]).length > 0
+  }
+  return [...openFilesBelow(paths, true).map(({ pid }) => pid), ...processIds().filter(runsThere)]
+}
+
+function residentMib(pid: number): number {
+  const status = unlessUnreadable(() => readFileSync(`/proc/${pid}/status`, 'latin1')) ?? ''
+  return Math.floor(Number(/^VmRSS:\s+(\d+)/m.exec(status)?.[1] ?? 0) / 1024)
+}
+
+/**
+ * The old place of the data must not change while the peer has the data. If it has changed, then the old service was started again, or the
+ * server reaches that place by an absolute path. Copying the peer's data there would overwrite acknowledged writes.
+ *
+ * @param sinceMs when the old service had stopped, by the clock of the host
+ * @throws Refusal
+ */
+export function checkUntouched(name: string, paths: readonly string[], sinceMs: number): void {
+  const findWritten = (path: string): string | undefined => {
+    const status = lstatSync(path, { throwIfNoEntry: false })
+    // A new owner or mode changes only the ctime, and a file may have come with an mtime in the future.
+    if (status?.isDirectory() !== true)
+      return status?.isFile() === true && Math.min(status.mtimeMs, status.ctimeMs) > sinceMs ? path : undefined
+    for (const entry of readdirSync(path)) {
+      const written = findWritten(join(path, entry))
+      if (written !== undefined) return written
+    }
+    return undefined
+  }
+  const written = paths.map(findWritten).find((one) => one !== undefined)
+  if (written === undefined) return
+  throw new Refusal('Usage', `${written} was written after the adoption, and --undo would overwrite it`, {
+    fix: `find out whether the old service or ${name} wrote it. If the peer's data is the right one, move the newer files away and repeat the command`
+  })
+}

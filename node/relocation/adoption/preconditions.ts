@@ -1,0 +1,100 @@
+/** What would fail only after the service has stopped, and is found before (SPEC Z10). */
+import { execFile } from 'node:child_process'
+import { existsSync, readFileSync, statfsSync, statSync } from 'node:fs'
+import { dirname } from 'node:path'
+import { promisify } from 'node:util'
+import { Refusal } from '../../../src/errors.ts'
+import type { Pair } from '../../files/mirror.ts'
+import { allocatedBytes, sizeOf } from '../../files/state-files.ts'
+import { HOST_DEFAULTS } from '../../host/options.ts'
+import { type Holder, holdersOf } from '../../os/listening-ports.ts'
+import { sayBytes } from '../../os/text-layout.ts'
+import type { Journal } from './journal.ts'
+import { unitOf } from './old-service.ts'
+
+const run = promisify(execFile)
+
+/** @throws Refusal `NoSpace` if the copies do not fit beside what is there of them already */
+export async function checkSpace(pairs: readonly Pair[]): Promise<void> {
+  const missing = new Map<string, number>()
+  for (const { from, to } of pairs) {
+    const place = existingOf(to)
+    missing.set(place, (missing.get(place) ?? 0) + (await bytesOf(from)) - (await bytesOf(to)))
+  }
+  for (const [place, bytes] of missing) {
+    const { bavail, bsize } = statfsSync(place)
+    const needed = bytes + HOST_DEFAULTS.reserveBytes
+    if (bytes <= 0 || bavail * bsize >= needed) continue
+    const text = `the copy needs ${sayBytes(needed)}, and ${sayBytes(bavail * bsize)} are free at ${place}`
+    throw new Refusal('NoSpace', text, { fix: 'free some space, and repeat the command' })
+  }
+}
+
+/**
+ * What is copied to the place of a disk that is not mounted is hidden once it is, and the service goes on with old data.
+ *
+ * @param table which disks the system mounts when it boots
+ * @throws Refusal
+ */
+export function checkMounts(paths: readonly string[], table = '/etc/fstab'): void {
+  if (process.platform !== 'linux' || !existsSync(table)) return
+  const plain = (field = ''): string =>
+    field.replace(/\\([0-7]{3})/g, (_, octal) => String.fromCharCode(Number.parseInt(octal, 8)))
+  const fieldsIn = (file: string): string[][] =>
+    readFileSync(file, 'utf8')
+      .split('\n')
+      .map((line) => line.trim().split(/\s+/))
+  const mounted = new Set(fieldsIn('/proc/self/mountinfo').map((fields) => plain(fields[4])))
+  for (const [device = '', place, , options = ''] of fieldsIn(table)) {
+    const point = plain(place)
+    if (device.startsWith('#') || !point.startsWith('/') || options.split(',').includes('noauto')) continue
+    const path = paths.find((one) => one === point || one.startsWith(`${point}/`))
+    if (path === undefined || mounted.has(point)) continue
+    throw new Refusal('Usage', `${path} is on a disk that is not mounted (${point} in ${table})`, {
+      fix: 'mount it, and repeat the command'
+    })
+  }
+}
+
+/** The path, or the directory above it that exists. */
+export const existingOf = (path: string): string => (existsSync(path) ? path : existingOf(dirname(path)))
+
+async function bytesOf(path: string): Promise<number> {
+  const status = statSync(path, { throwIfNoEntry: false })
+  if (status === undefined) return 0
+  return status.isDirectory() ? await sizeOf(path) : allocatedBytes(status)
+}
+
+/** @throws Refusal if the commands would leave the port with another program */
+export async function checkPort({ port, unit, commands }: Pick<Journal, 'port' | 'unit' | 'commands'>): Promise<void> {
+  if (port === null) return
+  const holders = holdersOf(port)
+  const isSystemd = ({ pid, name }: Holder): boolean => pid === 1 && name === 'systemd'
+  if (holders.some(isSystemd)) {
+    const socket = await socketUnitOf(port)
+    if (socket === undefined || commands.stop.includes(socket)) return
+    throw new Refusal(
+      'Usage',
+      `port ${port} belongs to ${socket}, which ${unit === undefined ? '--stop' : `stopping ${unit}`} does not stop`,
+      { fix: 'give --unit with the service that it starts' }
+    )
+  }
+  if (unit === undefined) return
+  for (const { pid, name } of holders) {
+    const other = unitOf(pid)
+    // A server that forks has children which end with their request.
+    if (other === unit || !existsSync(`/proc/${pid}`)) continue
+    const [whose, fix] =
+      other === undefined ? ['', '--port with the port of that unit'] : [` of ${other}`, `--unit ${other}`]
+    throw new Refusal('Usage', `port ${port} belongs to process ${pid} (${name})${whose}, and not to ${unit}`, {
+      fix: `give ${fix}`
+    })
+  }
+}
+
+/** The socket unit that listens on a port, as `systemctl list-sockets` has it. */
+async function socketUnitOf(port: number): Promise<string | undefined> {
+  const { stdout } = await run('systemctl', ['list-sockets', '--full', '--plain', '--no-legend'])
+  const line = stdout.split('\n').find((one) => one.trim().split(/\s+/)[0]?.endsWith(`:${port}`))
+  return line?.trim().split(/\s+/)[1]
+}

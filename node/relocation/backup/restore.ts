@@ -1,0 +1,314 @@
+/** Puts a backup in the place of a peer's data (SPEC D35): verified, prepared beside it, and then in force at once or not at all. */
+import { existsSync, lchownSync, lstatSync, mkdirSync, readdirSync, rmSync, statSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import { DatabaseSync } from 'node:sqlite'
+import { Refusal } from '../../../src/errors.ts'
+import { spaceOf } from '../../../src/versions/state-store.ts'
+import { bytePath } from '../../files/byte-paths.ts'
+import { syncNow, syncTree } from '../../files/file-sync.ts'
+import { HeldDirectory } from '../../files/held-directory.ts'
+import { type Move, mirror, type Pair } from '../../files/mirror.ts'
+import { canReach, type Owner, takeRightsOf } from '../../files/owner-rights.ts'
+import { removeTree } from '../../files/state-files.ts'
+import { withUnfinishedFile } from '../../files/temporary-directories.ts'
+import { endSurvivors } from '../../host/orphans.ts'
+import { distrustCopy, mergeCopies } from '../../library/replicated/restored-copies.ts'
+import { unwritable } from '../../os/system-errors.ts'
+import { ObjectState, STATE_FILE } from '../../sqlite/object-state.ts'
+import {
+  enterRestored,
+  lockRestore,
+  noteRestore,
+  ownDirectory,
+  PEER_FILES,
+  restoreDraft,
+  storeFile
+} from '../../store/data-directory.ts'
+import { type About, OWN_FILES, readAbout, verify } from './contents.ts'
+
+export interface RestoreInit {
+  backup: string
+  data: string
+  /** Deletes what is in the data directory. */
+  replace: boolean
+  /** Backups of the other members, where no member of a group has its state left. */
+  members: readonly string[]
+  /** To whom a directory belongs that is made. @default the owner of the one above it */
+  owner?: Owner | undefined
+  say(text: string): void
+}
+
+export interface RestoredObject {
+  object: string
+  version: number
+  /** The groups that fill it before it votes; none: it has what the copy has. */
+  groups: string[]
+}
+
+export interface Restored {
+  about: About
+  /** The user to whom the data belongs, who has to run the peer. */
+  owner: number
+  objects: RestoredObject[]
+  /** Rows of replicated classes that came from the copies of other members. */
+  merged: number
+}
+
+/** @throws Refusal */
+export async function restore(init: RestoreInit): Promise<Restored> {
+  const { backup, data, replace, say } = init
+  const about = readAbout(backup)
+  const members = init.members.map((path) => ({ path, about: readAbout(path) }))
+  checkMembers(about, members)
+  const owner = makeDataDirectory(data, init.owner)
+  const isReached = canReach(owner, data)
+  const asOwner = async <Result>(use: () => Result | Promise<Result>): Promise<Result> => {
+    const giveBack = isReached ? takeRightsOf(owner) : () => undefined
+    try {
+      return await use()
+    } finally {
+      giveBack()
+    }
+  }
+  const unlock = await asOwner(() => {
+    checkReplaced(data, replace)
+    ownDirectory(data, owner.uid)
+    return lockRestore(data)
+  })
+  const draft = restoreDraft(data)
+  let restored: Restored | undefined
+  try {
+    await withUnfinishedFile(draft, async () => {
+      await asOwner(() => removeTree(draft))
+      // Until it is complete, only root can reach what root writes: its files are opened by their paths.
+      if (!isReached) mkdirSync(draft, { mode: 0o700 })
+      const writer = isReached ? owner : ROOT
+      say('copying')
+      const copy = (pairs: Pair[]) => mirror(pairs, { owner: writer, bases: [data], moves: movesOf(about, data) })
+      await copy(pairsOf(backup, draft))
+      say('comparing checksums')
+      await verify(backup, draft)
+      for (const { path } of members) await verify(path, path)
+      const prepared = await prepareObjects(about, {
+        draft,
+        members: members.map(({ path }) => path),
+        copy,
+        asOwner
+      })
+      await asOwner(() => {
+        noteRestore(draft, about.at)
+        if (!isReached) giveTree(draft, owner)
+        return enter(data, draft)
+      })
+      restored = { about, owner: owner.uid, ...prepared }
+    })
+  } finally {
+    await asOwner(async () => {
+      await removeTree(draft)
+      unlock()
+    })
+  }
+  return restored!
+}
+
+const ROOT: Owner = { uid: 0, gid: 0 }
+
+/** What root has written for the owner of the data. */
+function giveTree(tree: string, { uid, gid }: Owner): void {
+  const give = (directory: HeldDirectory): void => {
+    try {
+      for (const name of directory.names()) {
+        if (directory.statusOf(name)?.isDirectory() === true) give(directory.openChild(name))
+        lchownSync(directory.at(name), uid, gid)
+      }
+    } finally {
+      directory.close()
+    }
+  }
+  give(HeldDirectory.open(bytePath(tree)))
+  // Last, since it keeps others out of all that is in it.
+  lchownSync(tree, uid, gid)
+}
+
+/** The copy is whole: makes it the data of the peer. */
+async function enter(data: string, draft: string): Promise<void> {
+  await syncTree(draft)
+  // The peer may have been started meanwhile.
+  const release = ownStore(data)
+  try {
+    // They would go on writing, and the next start would not know of them any more.
+    const host = join(data, 'host')
+    if (existsSync(host)) await endSurvivors(host, join(data, 'objects'))
+    enterRestored(data)
+  } finally {
+    release()
+  }
+}
+
+/** Links with a whole path into the data of the peer follow it to another directory. */
+const movesOf = ({ data: from }: About, to: string): Move[] => (from === undefined || from === to ? [] : [{ from, to }])
+
+/**
+ * Makes the directory if it is missing, for its owner: the peer runs as that user.
+ *
+ * @param wanted undefined: that of the directory, or of the one above it
+ * @throws Refusal if it belongs to another user
+ */
+function makeDataDirectory(data: string, wanted: Owner | undefined): Owner {
+  const present = statSync(data, { throwIfNoEntry: false })
+  const isRoot = process.geteuid?.() === 0
+  const own = { uid: process.geteuid?.() ?? 0, gid: process.getegid?.() ?? 0 }
+  if (present !== undefined && wanted !== undefined && present.uid !== wanted.uid)
+    throw new Refusal('Usage', `${data} belongs to user ${present.uid}`, {
+      fix: 'leave --owner out, or name another directory'
+    })
+  if (present !== undefined) return isRoot ? present : own
+  if (!isRoot && wanted !== undefined && wanted.uid !== own.uid)
+    throw new Refusal('Usage', '--owner: only root can give files to another user', {
+      fix: 'run the command as that user'
+    })
+  const owner = makeFor(data, isRoot ? wanted : own)
+  syncNow(dirname(data))
+  return owner
+}
+
+/** @param wanted undefined: the owner of the directory above. Only root may give it away */
+function makeFor(directory: string, wanted: Owner | undefined): Owner {
+  const parent = dirname(directory)
+  const above = statSync(parent, { throwIfNoEntry: false }) ?? makeFor(parent, wanted)
+  const { uid, gid } = wanted ?? above
+  try {
+    mkdirSync(directory, { mode: 0o700 })
+  } catch (cause) {
+    return unwritable(directory)(cause)
+  }
+  if (process.geteuid?.() === 0) lchownSync(directory, uid, gid)
+  return { uid, gid }
+}
+
+function pairsOf(backup: string, draft: string): Pair[] {
+  const names = readdirSync(backup).filter((name) => !OWN_FILES.has(name))
+  const stranger = names.find((name) => !PEER_FILES.includes(name))
+  if (stranger !== undefined)
+    throw new Refusal('DamagedStore', `${join(backup, stranger)} is not part of the backup`, {
+      fix: 'remove it, or copy the backup again'
+    })
+  return names.map((name) => ({ from: join(backup, name), to: join(draft, name) }))
+}
+
+function checkReplaced(data: string, replace: boolean): void {
+  ownStore(data)()
+  const held = PEER_FILES.filter((name) => lstatSync(join(data, name), { throwIfNoEntry: false }) !== undefined)
+  if (held.length === 0 || replace) return
+  throw new Refusal('Usage', `${data} holds the data of a peer, which would be deleted`, {
+    fix: 'give --replace if nothing in it is needed, or another --data'
+  })
+}
+
+/** Keeps a peer from starting on the present data. @returns how to let it @throws Refusal Locked if it runs */
+function ownStore(data: string): () => void {
+  const file = storeFile(data)
+  if (!existsSync(file)) return () => undefined
+  // A damaged store is what a backup is for, so that it is not opened as a store.
+  const database = new DatabaseSync(file, { timeout: 0 })
+  try {
+    database.exec('PRAGMA locking_mode = EXCLUSIVE; BEGIN EXCLUSIVE')
+  } catch (cause) {
+    const isBusy = (((cause as { errcode?: number }).errcode ?? 0) & 0xff) === 5
+    if (isBusy) {
+      database.close()
+      throw new Refusal('Locked', `the peer of ${data} is running`, {
+        fix: 'stop it before its data is replaced',
+        cause
+      })
+    }
+  }
+  return () => database.close()
+}
+
+interface MemberCopy {
+  path: string
+  about: About
+}
+
+function checkMembers(own: About, members: readonly MemberCopy[]): void {
+  const seen = new Set([own.peer])
+  for (const { path, about } of members) {
+    if (about.fleet !== own.fleet)
+      throw new Refusal('WrongFleet', `${path} is of a peer of another fleet`, {
+        fix: 'name the backups of the other members'
+      })
+    if (seen.has(about.peer))
+      throw new Refusal('Usage', `${path} is of peer ${about.peer}, which is named twice`, {
+        fix: 'name one backup of each member'
+      })
+    seen.add(about.peer)
+  }
+}
+
+interface Preparation {
+  draft: string
+  members: readonly string[]
+  copy(pairs: Pair[]): Promise<unknown>
+  /** Databases are opened with the rights of the user to whom they belong. */
+  asOwner<Result>(use: () => Result | Promise<Result>): Promise<Result>
+}
+
+/** Replicated classes are known by what their objects store: the code of the peer need not run for this. */
+async function prepareObjects(
+  { objects }: About,
+  { draft, members, copy, asOwner }: Preparation
+): Promise<Pick<Restored, 'objects' | 'merged'>> {
+  const prepared: RestoredObject[] = []
+  let merged = 0
+  for (const [object, { version, attempt }] of Object.entries(objects)) {
+    const directory = join(draft, 'objects', object, String(attempt))
+    const groups: string[] = []
+    prepared.push({ object, version, groups })
+    if (!(await asOwner(() => existsSync(join(directory, STATE_FILE))))) continue
+    if (members.length === 0)
+      await asOwner(() => withState(directory, async (own) => void groups.push(...distrustCopy(own))))
+    const scratch = join(draft, 'merging')
+    for (const member of members) {
+      const pairs = stateOf(member, object, scratch)
+      if (pairs.length === 0) continue
+      await copy(pairs)
+      merged += await asOwner(() => mergeMember(directory, scratch))
+    }
+  }
+  return { objects: prepared, merged }
+}
+
+/** Opening a store writes to it, so that copies of the backups' are opened. */
+function stateOf(member: string, object: string, scratch: string): Pair[] {
+  const held = readAbout(member).objects[object]
+  const directory = held === undefined ? undefined : join(member, 'objects', object, String(held.attempt))
+  if (directory === undefined || !existsSync(join(directory, STATE_FILE))) return []
+  const names = readdirSync(directory).filter((name) => name.startsWith(STATE_FILE))
+  return names.map((name) => ({ from: join(directory, name), to: join(scratch, name) }))
+}
+
+async function mergeMember(directory: string, scratch: string): Promise<number> {
+  let merged = 0
+  await withState(directory, (own) =>
+    withState(scratch, async (other) => {
+      merged = mergeCopies(own, other)
+    })
+  )
+  rmSync(scratch, { recursive: true, force: true })
+  return merged
+}
+
+async function withState(
+  directory: string,
+  use: (state: ReturnType<ObjectState['space']>) => Promise<void>
+): Promise<void> {
+  const state = new ObjectState(directory, { bulk: true })
+  try {
+    await use(state.space(spaceOf('current', 0)))
+  } catch (error) {
+    state.drop()
+    throw error
+  }
+  state.close()
+}

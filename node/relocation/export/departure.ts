@@ -1,0 +1,42 @@
+/**
+ * The end of a peer whose data is exported (SPEC Z12). Once it has left, no object starts again until it is returned.
+ */
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
+import { setTimeout as pause } from 'node:timers/promises'
+import { Refusal } from '../../../src/errors.ts'
+import { parseDuration } from '../../../src/schedule/duration.ts'
+import { endSurvivors } from '../../host/orphans.ts'
+import { hasObjects } from '../backup/paused-objects.ts'
+import { readHeld } from './held-objects.ts'
+import { serverIn } from './packed-program.ts'
+import { isRunning } from './stopped-peer.ts'
+
+const POLL_MS = 500
+/** A peer that leaves ends its objects within five seconds, except for servers, which have their own time. */
+const OBJECTS_MS = 30_000
+
+/** Resolves when the peer has left. @param look called now and then */
+export async function untilLeft(data: string, look: () => Promise<void>): Promise<void> {
+  while (!(await readHeld(data)).isAway) {
+    await look()
+    await pause(POLL_MS)
+  }
+}
+
+/** Resolves when no process of an object writes any more. A killed peer leaves some. @throws Refusal */
+export async function untilObjectsEnded(data: string): Promise<void> {
+  const host = join(data, 'host')
+  const servers = (await readHeld(data)).objects.filter(({ isServer }) => isServer)
+  const stopsMs = servers.map(({ bundle, module }) => parseDuration(serverIn(join(bundle, module)).recipe.stop.within)!)
+  const end = performance.now() + OBJECTS_MS + Math.max(0, ...stopsMs)
+  for (; await hasObjects(data); await pause(POLL_MS / 5)) {
+    if (performance.now() < end) continue
+    if (isRunning(data))
+      throw new Refusal('Usage', `the peer of ${data} has left, and its objects still run`, {
+        fix: 'stop the peer, and repeat the command'
+      })
+    break
+  }
+  if (existsSync(host) && !isRunning(data)) await endSurvivors(host, join(data, 'objects'))
+}

@@ -1,0 +1,114 @@
+/**
+ * The key-value store of an object as lines of JSON, which other programs read (SPEC Z14): what its class has stored, and what only callers of
+ * other versions see.
+ */
+import { rmSync, writeFileSync } from 'node:fs'
+import type { KeyValueStore, Value } from '../../../src/versions/author-api.ts'
+import { CHAIN_SPACE, QuarantineMarks, simulationSpace, spaceOf } from '../../../src/versions/state-store.ts'
+import { ownEntries, SideRows } from '../../library/forms/side-rows.ts'
+import { withAllDigits } from '../../library/program/json-values.ts'
+import { groupsIn, isOfGroups, StateCells } from '../../library/replicated/state-cells.ts'
+import type { StoredEntry } from '../../library/replicated/values.ts'
+import { ObjectState } from '../../sqlite/object-state.ts'
+
+/** Characters that are written at a time. */
+const BATCH = 1024 * 1024
+
+export interface WrittenEntries {
+  /** Number of lines in each file. Without any for other versions there is no such file. */
+  entries: number
+  others: number
+  /** Groups that agree on some of the entries: other members may have newer ones. */
+  groups: string[]
+}
+
+interface Line {
+  key: string
+  value: Value
+  /** Of a replicated class. The largest one over all members is the newest. */
+  group?: string | null
+  ballot?: string
+  /** The version whose callers see it. */
+  version?: number
+}
+
+/**
+ * @param attempt directory with a copy of the store, which is opened
+ * @param to the two files; undefined: a program has no entries of its own
+ */
+export function writeEntries(
+  attempt: string,
+  version: number,
+  to: { entries: string | undefined; others: string }
+): WrittenEntries {
+  const state = new ObjectState(attempt, { bulk: true })
+  try {
+    const own = state.space(spaceOf('current', 0))
+    const groups = groupsOf(own)
+    const entries = to.entries === undefined ? 0 : writeLines(to.entries, entriesOf(own, groups))
+    return {
+      entries,
+      others: writeLines(to.others, othersOf(state, own, version), false),
+      groups: groups.filter((one) => one !== null)
+    }
+  } finally {
+    state.drop()
+  }
+}
+
+/** The groups of which a replicated class has values; null stands for a peer without one. */
+export const groupsOf = (own: KeyValueStore): (string | null)[] => [
+  ...groupsIn(own),
+  ...(new StateCells(own, null).stage === 'empty' ? [] : [null])
+]
+
+function* entriesOf(own: KeyValueStore, groups: readonly (string | null)[]): Iterable<Line> {
+  for (const [key, value] of ownEntries(own)) if (groups.length === 0 || !isOfGroups(key)) yield { key, value }
+  for (const group of groups)
+    for (const [key, { ballot, entry }] of new StateCells<StoredEntry>(own, group).rows('', '')) {
+      // The value as it was written last. Those of older forms follow from it.
+      const [newest] = Object.entries(entry.forms)
+        .filter(([, { stamp }]) => stamp === entry.stamp)
+        .sort(([a], [b]) => Number(b) - Number(a))
+      if (newest !== undefined) yield { key, value: newest[1].value, group, ballot }
+    }
+}
+
+/** What simulation objects have stored, and what forms keep beside an entry for other versions. */
+function* othersOf(state: ObjectState, own: KeyValueStore, version: number): Iterable<Line> {
+  for (const simulated of new QuarantineMarks(state.space(CHAIN_SPACE)).started())
+    for (const [key, value] of state.space(simulationSpace(simulated)).entries())
+      yield { version: simulated, key, value }
+  const rows = new SideRows(own, version)
+  for (const space of rows.spaces())
+    if (/^\d+\/[^<]*$/.test(space))
+      for (const [key, value] of rows.entries(space)) yield { version: Number.parseInt(space, 10), key, value }
+}
+
+/** @param isExpected whether the file is written without any lines, too @returns their number */
+function writeLines(file: string, lines: Iterable<Line>, isExpected = true): number {
+  let [count, text] = [0, '']
+  const write = (): void => {
+    writeFileSync(file, text, { flag: 'a', mode: 0o600 })
+    text = ''
+  }
+  rmSync(file, { force: true })
+  for (const line of lines) {
+    text += `${textOf(line)}\n`
+    count += 1
+    if (text.length >= BATCH) write()
+  }
+  if (text !== '' || (count === 0 && isExpected)) write()
+  return count
+}
+
+/** Bytes are `{ base64 }`, as `upstart call --json` has them; dates are texts, and integers have all their digits. */
+const textOf = (line: Line): string =>
+  JSON.stringify(line, function (this: Record<string, unknown>, name, one) {
+    // A Buffer has made an object of itself before this function sees it.
+    const original = this[name]
+    if (original instanceof Uint8Array) return { base64: Buffer.from(original).toString('base64') }
+    if (typeof one === 'bigint') return withAllDigits(one)
+    if (typeof one === 'number') return Number.isFinite(one) ? withAllDigits(one) : String(one)
+    return one
+  })

@@ -1,0 +1,336 @@
+/**
+ * Gives the objects of a peer back as what they are without it (SPEC Z12): a program as the service that it is, with its data and a unit; the
+ * state of a class as files. Data is copied while the objects serve, and again once they have ended for good.
+ */
+import { execFileSync } from 'node:child_process'
+import {
+  chmodSync,
+  existsSync,
+  lchownSync,
+  lstatSync,
+  mkdirSync,
+  readdirSync,
+  renameSync,
+  rmdirSync,
+  rmSync,
+  statSync,
+  writeFileSync
+} from 'node:fs'
+import { chmod, cp } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { Refusal } from '../../../src/errors.ts'
+import { spaceOf } from '../../../src/versions/state-store.ts'
+import { CopiedFiles } from '../../files/copied-files.ts'
+import { syncNow, syncTree } from '../../files/file-sync.ts'
+import { type Mirrored, mirror, type Pair } from '../../files/mirror.ts'
+import type { Owner } from '../../files/owner-rights.ts'
+import { packagesIn, removeTree } from '../../files/state-files.ts'
+import { installerOf, RECORD } from '../../library/program/installation.ts'
+import type { PackedServer } from '../../runtime/server/server-runtime.ts'
+import { filesOf, STATE_FILE } from '../../sqlite/object-state.ts'
+import { directoryOf } from '../adoption/adoption-directory.ts'
+import { readJournal } from '../adoption/journal.ts'
+import { checkSpace } from '../adoption/preconditions.ts'
+import { writeEntries } from './entry-files.ts'
+import { type About, mark, writeAbout } from './export-files.ts'
+import { type HeldData, type HeldObject, readHeld } from './held-objects.ts'
+import { type PackedProgram, programIn, serverIn } from './packed-program.ts'
+import { missingFiles } from './server-files.ts'
+import { serverUnitOf, unitOf } from './service-unit.ts'
+
+/** Passes while the objects serve: each finds less to copy than the one before, until that ends. */
+const MAX_PASSES = 5
+/** Copies of stores and unpacked archives in the draft, which are removed when the export is complete. */
+const STORES = '.stores'
+
+export interface ExportInit {
+  /** Data directory of the peer. */
+  data: string
+  /** The directory to write. */
+  to: string
+  /** Ports by which clients reach a version of a class at present. */
+  ports(className: string, version: number): number | undefined
+  say(text: string): void
+}
+
+export interface ExportedObject {
+  className: string
+  version: number
+  /** Whole path of its unit; null: it is no program. */
+  unit: string | null
+  /** Where it will listen; null: on a socket, or nowhere. */
+  port: number | null
+  /** Of a class. */
+  entries: number
+  /** Only for a server: the port that the peer held → the port that clients must use now. */
+  ports?: Record<number, number>
+}
+
+export interface Exported {
+  objects: ExportedObject[]
+  notes: string[]
+}
+
+interface Plan {
+  held: HeldObject
+  program: PackedProgram | undefined
+  server: PackedServer | undefined
+  /** Its directory in the draft. */
+  directory: string
+  owner: Owner | undefined
+  pairs: Pair[]
+}
+
+export class Export {
+  readonly #init: ExportInit
+  readonly #draft: string
+  #copied: CopiedFiles | undefined
+  /** What was copied last. */
+  #plans: readonly Plan[] = []
+
+  constructor(init: ExportInit) {
+    this.#init = init
+    this.#draft = `${init.to}.partial`
+  }
+
+  /** Copies the data before the peer leaves, so that little is left, and nothing unforeseen, when its objects have ended. @throws Refusal */
+  async copyAhead(): Promise<void> {
+    const { data, say } = this.#init
+    await this.#begin()
+    const plans = this.#plansOf(await readHeld(data))
+    await checkSpace(plans.flatMap(({ pairs }) => pairs.filter(({ from }) => existsSync(from))))
+    say('copying before the peer leaves')
+    let last = await this.#copy(plans)
+    for (let pass = 1; pass < MAX_PASSES && last.changedBytes > 0; pass++) {
+      const { changedBytes } = last
+      last = await this.#copy(plans)
+      if (last.changedBytes >= changedBytes) break
+    }
+    // Packages take long to copy, and do not change.
+    for (const plan of plans) await this.#completeServer(plan)
+  }
+
+  /** The peer has left, and its objects have ended: completes the copy. @throws Refusal */
+  async complete(): Promise<Exported> {
+    const { data, to, say } = this.#init
+    await this.#begin()
+    const held = await readHeld(data)
+    checkAway(data, held, held)
+    const plans = this.#plansOf(held)
+    for (const before of this.#plans) if (!plans.some((one) => isSame(one, before))) await removeTree(before.directory)
+    say('copying what has changed')
+    const { leftOut, unkept } = await this.#copy(plans)
+    const at = new Date().toISOString()
+    const about: About = {
+      format: 1,
+      at,
+      peer: held.peer,
+      fleet: held.fleet,
+      incarnation: held.incarnation,
+      objects: {}
+    }
+    const notes = [...leftOut.map((path) => `${path} is no file, and was not copied`), ...unkept]
+    const objects: ExportedObject[] = []
+    for (const plan of plans) {
+      await this.#completeServer(plan)
+      objects.push(
+        plan.server === undefined
+          ? await this.#write(plan, about, held.group, notes)
+          : this.#writeServer(plan, about, held.group, notes)
+      )
+      // Only the mode of the data directory kept other users from these files.
+      chmodSync(plan.directory, 0o700)
+    }
+    await removeTree(join(this.#draft, STORES))
+    writeAbout(this.#draft, about)
+    await syncTree(this.#draft)
+    checkAway(data, held, await readHeld(data))
+    const services = objects.flatMap(({ className, unit }) => (unit === null ? [] : [className]))
+    const servers = held.objects.flatMap(({ className, isServer }) => (isServer ? [className] : []))
+    mark(data, { format: 1, at, to, services, ...(servers.length === 0 ? {} : { servers }) })
+    renameSync(this.#draft, to)
+    syncNow(dirname(to))
+    return { objects, notes }
+  }
+
+  async drop(): Promise<void> {
+    await removeTree(this.#draft)
+  }
+
+  async #begin(): Promise<void> {
+    if (existsSync(this.#draft)) return
+    mkdirSync(this.#draft)
+    // The user of a service has to get through. What is in it keeps its own mode.
+    chmodSync(this.#draft, 0o755)
+    this.#copied = await CopiedFiles.in(this.#init.data)
+  }
+
+  #plansOf({ objects, isAway }: HeldData): Plan[] {
+    return objects.map((held) => {
+      const { className, directory: attempt, bundle, module } = held
+      const server = held.isServer ? serverIn(join(bundle, module)) : undefined
+      const program = held.isServer ? undefined : programIn(join(bundle, module))
+      const directory = join(this.#draft, className)
+      const owner = this.#ownerOf(held)
+      const own = filesOf(attempt, spaceOf('current', 0))
+      const pair = (from: string, to: string): Pair => ({ from, to, isOptional: true, ...(owner && { owner }) })
+      // Until the peer has left, a migration may still replace the directory.
+      if (server !== undefined)
+        return { held, program, server, directory, owner, pairs: [{ ...pair(own, directory), isOptional: !isAway }] }
+      const packages = (program?.packed?.trees ?? []).map((tree) =>
+        pair(join(packagesIn(attempt), 'files', tree), join(directory, tree))
+      )
+      const state = program === undefined ? 'files' : 'state'
+      const pairs =
+        program?.program.directory === undefined
+          ? [pair(own, join(directory, state))]
+          : [pair(own, directory), ...packages]
+      for (const name of [STATE_FILE, `${STATE_FILE}-wal`])
+        pairs.push({ from: join(attempt, name), to: join(this.#draft, STORES, className, name), isOptional: true })
+      return { held, program, server, directory, owner, pairs }
+    })
+  }
+
+  /** A program runs as the user that it had before its peer adopted it, or as that of the peer. */
+  #ownerOf({ object }: HeldObject): Owner | undefined {
+    const { data } = this.#init
+    if (process.geteuid?.() !== 0) return undefined
+    const { uid, gid } = statSync(data)
+    const journal = existsSync(directoryOf(data, object)) ? readJournal(data, object)?.journal : undefined
+    return journal?.owner ?? { uid, gid }
+  }
+
+  async #copy(plans: readonly Plan[]): Promise<Mirrored> {
+    this.#plans = plans
+    const { data, to } = this.#init
+    // Links into the state lead to where it will be.
+    const moves = plans.flatMap(({ pairs: [state] }) => [
+      { from: state!.from, to: state!.to.replace(this.#draft, () => to) }
+    ])
+    const pairs = plans.flatMap((one) => one.pairs)
+    return await mirror(pairs, { moves, keepsPackages: true, bases: [data, dirname(to)], copied: this.#copied })
+  }
+
+  async #completeServer({ held, server, directory, owner }: Plan): Promise<void> {
+    if (server === undefined) return
+    const pairs = await missingFiles(server, directory, join(this.#draft, STORES, `${held.className}.unpacked`))
+    await mirror(pairs, { bases: [this.#draft], ...(owner && { owner }) })
+  }
+
+  #writeServer({ held, server, directory, owner }: Plan, about: About, group: string, notes: string[]): ExportedObject {
+    const { object, className, version, attempt } = held
+    const { recipe } = server!
+    const home = join(this.#init.to, className)
+    rmSync(join(directory, RECORD), { force: true })
+    const init = {
+      name: className,
+      version,
+      peer: about.peer,
+      group,
+      directory: home,
+      state: home,
+      user: userOf(owner)
+    }
+    const unit = serverUnitOf(init, recipe)
+    writeFileSync(join(this.#draft, unit.file), unit.text)
+    notes.push(...unit.notes)
+    about.objects[object] = { class: className, version, attempt, data: className, unit: unit.file, server: true }
+    const path = join(this.#init.to, unit.file)
+    return { className, version, unit: path, port: unit.port, entries: 0, ports: recipe.ports }
+  }
+
+  async #write(plan: Plan, about: About, group: string, notes: string[]): Promise<ExportedObject> {
+    const { held, program, directory, owner } = plan
+    const { object, className, version, attempt } = held
+    const written = this.#writeEntries(plan)
+    if (written.groups.length > 0)
+      notes.push(`${className} is replicated: members that are left may have newer entries`)
+    if (written.others > 0)
+      notes.push(
+        `${written.others} entries that only callers of other versions of ${className} see are in ${written.file}`
+      )
+    const of = { class: className, version, attempt }
+    if (program === undefined) {
+      about.objects[object] = { ...of, data: join(className, 'files'), unit: null }
+      return { className, version, unit: null, port: null, entries: written.entries }
+    }
+    const isService = program.program.directory !== undefined
+    if (isService) rmSync(join(directory, RECORD), { force: true })
+    else await installProgram(plan, program)
+    const [home, place] = [directory, isService ? '' : 'state'].map((path) =>
+      path.replace(this.#draft, () => this.#init.to)
+    )
+    const unit = unitOf({
+      ...{ name: className, version, program: program.program, peer: about.peer, group },
+      directory: isService ? home! : join(home!, 'program'),
+      state: join(home!, place!),
+      user: userOf(owner),
+      port: this.#init.ports(className, version)
+    })
+    writeFileSync(join(this.#draft, unit.file), unit.text)
+    notes.push(...unit.notes)
+    about.objects[object] = { ...of, data: join(className, place!), unit: unit.file }
+    return { className, version, unit: join(this.#init.to, unit.file), port: unit.port, entries: 0 }
+  }
+
+  #writeEntries({ held: { className, version }, program, directory }: Plan) {
+    const store = join(this.#draft, STORES, className)
+    const file = program === undefined ? join(className, 'other-versions.jsonl') : `${className}.other-versions.jsonl`
+    if (program === undefined) {
+      mkdirSync(directory, { recursive: true })
+      const files = join(directory, 'files')
+      if (existsSync(files) && readdirSync(files).length === 0) rmdirSync(files)
+    }
+    if (!existsSync(join(store, STATE_FILE))) return { entries: 0, others: 0, groups: [], file }
+    const entries = program === undefined ? join(directory, 'entries.jsonl') : undefined
+    const written = writeEntries(store, version, { entries, others: join(this.#draft, file) })
+    // Exactly as the class has stored them, for another fleet.
+    if (program === undefined) renameSync(join(store, STATE_FILE), join(directory, STATE_FILE))
+    return { ...written, file }
+  }
+}
+
+const isSame = ({ held: a }: Plan, { held: b }: Plan): boolean =>
+  a.object === b.object && a.version === b.version && a.className === b.className
+
+/** The files of a program that runs beside its state, as they are when its peer starts it. */
+async function installProgram(
+  { held: { bundle }, directory, owner }: Plan,
+  { program, packed }: PackedProgram
+): Promise<void> {
+  const place = join(directory, 'program')
+  await removeTree(place)
+  mkdirSync(place)
+  for (const file of program.files) {
+    await cp(join(bundle, file), join(place, file))
+    await chmod(join(place, file), 0o755)
+  }
+  if (packed !== undefined) await installerOf(packed, bundle).copyTo(place, join(directory, 'packages'))
+  if (owner === undefined) return
+  for (const tree of [place, join(directory, 'packages')].filter(existsSync)) chownTree(tree, owner)
+  // Last: until now its user cannot get in, and put links into the way of root.
+  lchownSync(directory, owner.uid, owner.gid)
+}
+
+function chownTree(path: string, owner: Owner): void {
+  lchownSync(path, owner.uid, owner.gid)
+  if (lstatSync(path).isDirectory()) for (const name of readdirSync(path)) chownTree(join(path, name), owner)
+}
+
+/** @throws Refusal if its objects may have run since `before` */
+function checkAway(data: string, before: HeldData, now: HeldData): void {
+  if (!now.isAway || now.incarnation !== before.incarnation)
+    throw new Refusal('Usage', `the peer of ${data} was returned to its fleet meanwhile`, { fix: 'repeat the command' })
+}
+
+/** The name of the user of a unit; undefined for root, and if the export was not made by root. */
+function userOf(owner: Owner | undefined): string | undefined {
+  if (owner === undefined || owner.uid === 0) return undefined
+  const { uid } = owner
+  try {
+    return execFileSync('id', ['-un', '--', String(uid)], { encoding: 'utf8' }).trim()
+  } catch {
+    // A user of a container need not have a name on its host.
+    return String(uid)
+  }
+}

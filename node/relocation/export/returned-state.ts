@@ -1,0 +1,194 @@
+/**
+ * The ways back of an export (SPEC Z15). To its own peer: what its services have written since goes to the objects, which have all else. To a peer of
+ * another fleet: its classes begin with the state of the old ones. The export stays as it is, so that an interrupted copy is repeated.
+ */
+import { copyFileSync, existsSync, mkdirSync, readdirSync, readlinkSync, realpathSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { Refusal } from '../../../src/errors.ts'
+import { spaceOf } from '../../../src/versions/state-store.ts'
+import { mirror, type Pair } from '../../files/mirror.ts'
+import { withTemporaryDirectory } from '../../files/temporary-directories.ts'
+import { ownEntries } from '../../library/forms/side-rows.ts'
+import { openFilesBelow } from '../../os/open-files.ts'
+import { processIds, unlessUnreadable } from '../../os/processes.ts'
+import { filesOf, ObjectState, STATE_FILE } from '../../sqlite/object-state.ts'
+import { storeFile } from '../../store/data-directory.ts'
+import { checkSpace } from '../adoption/preconditions.ts'
+import { groupsOf } from './entry-files.ts'
+import { type About, mark, readAbout, readMark } from './export-files.ts'
+import { type HeldData, readHeld } from './held-objects.ts'
+import { takeOut } from './stopped-peer.ts'
+
+const OWN = spaceOf('current', 0)
+
+export interface ReturnInit {
+  data: string
+  /** The export, whose services have stopped. */
+  from: string
+  /** What the peer has, and the export lacks, may be deleted. */
+  isReplaced: boolean
+}
+
+/** Afterwards the peer may return. @returns what was not taken over, and why @throws Refusal */
+export async function takeDataBack(init: ReturnInit): Promise<string[]> {
+  const { data, from } = init
+  if (!existsSync(storeFile(data)))
+    throw new Refusal('Usage', `no peer was ever started in ${data}`, { fix: 'name the --data directory of the peer' })
+  const about = readAbout(from)
+  const held = await readHeld(data)
+  if (about.peer === held.peer) {
+    checkStopped(about, from)
+    await copy(init, about, ownPairs(about, held, init))
+    return []
+  }
+  return await withTemporaryDirectory(join(tmpdir(), 'upstart-state-'), async (scratch) => {
+    // The first half of the same copy is nothing that would be lost.
+    const earlier = readMark(data)
+    const isReplaced = init.isReplaced || (earlier?.isHalfReturned === true && earlier.to === from)
+    const found = Object.values(about.objects).map((one) => otherPairs(one, held, { data, from, isReplaced }, scratch))
+    const omitted = found.filter((one) => one instanceof Refusal)
+    const pairs = found.flatMap((one) => (one instanceof Refusal ? [] : one))
+    if (omitted[0] !== undefined && pairs.length === 0) throw omitted[0]
+    // No object may start on half of it.
+    if (!held.isAway && !takeOut(data))
+      throw new Refusal('Locked', `the peer of ${data} runs`, { fix: 'stop it, and repeat the command' })
+    await copy(init, about, pairs)
+    return omitted.map(({ message }) => message)
+  })
+}
+
+async function copy({ data, from }: ReturnInit, { at }: About, pairs: readonly Pair[]): Promise<void> {
+  const missing = pairs.find((one) => one.isOptional !== true && !existsSync(one.from))
+  if (missing !== undefined)
+    throw new Refusal('Usage', `${missing.from} is missing, and nothing was copied`, { fix: 'is its disk mounted?' })
+  await checkSpace(pairs.filter((one) => existsSync(one.from)))
+  const known = { format: 1 as const, at, to: from, services: readMark(data)?.services ?? [] }
+  mark(data, { ...known, isHalfReturned: true })
+  await mirror(pairs, { moves: pairs, keepsPackages: true, bases: [data, from, tmpdir()] })
+  mark(data, known)
+}
+
+function checkStopped(about: About, from: string): void {
+  const units = servicesOf(about).map(([, { unit }]) => unit)
+  const user = units.length === 0 ? undefined : userOf(realpathSync(from))
+  if (user !== undefined)
+    throw new Refusal('Usage', `${user} in ${from}`, {
+      // "disable --now" unlinks the unit first, and systemd then stops it without the unit's signal and time.
+      fix: `stop the service first: systemctl stop ${units.join(' ')} && systemctl disable ${units.join(' ')}`
+    })
+}
+
+const servicesOf = ({ objects }: About) => Object.entries(objects).filter(([, { unit }]) => unit !== null)
+
+function ownPairs(about: About, held: HeldData, { data, from, isReplaced }: ReturnInit): Pair[] {
+  if (!held.isAway)
+    throw new Refusal('Usage', `the peer of ${data} has not left its fleet`, { fix: 'leave --from out' })
+  if (servicesOf(about).length > 0 && held.incarnation !== about.incarnation && !isReplaced)
+    throw new Refusal('Usage', `${from} is of ${about.at}, and lacks what the peer has stored since it returned`, {
+      fix: 'name its newest export, or leave --from out; --discard-changes loses what the peer has'
+    })
+  return servicesOf(about).map(([object, one]) => {
+    const found = held.objects.find((other) => other.object === object)
+    if (found?.version === one.version && found.attempt === one.attempt)
+      return { from: join(from, one.data), to: filesOf(found.directory, OWN) }
+    const text = `${data} has version ${found?.version ?? 0} of ${one.class}, and ${from} version ${one.version}`
+    throw new Refusal('Usage', text, { fix: 'restore the backup of the peer that fits' })
+  })
+}
+
+/**
+ * The code of the class has to read the state: version 1 of the new fleet has that of the exported version.
+ * @returns a refusal for an object that comes into another fleet by other means
+ */
+function otherPairs(
+  one: About['objects'][string],
+  held: HeldData,
+  { data, from, isReplaced }: ReturnInit,
+  scratch: string
+): Pair[] | Refusal {
+  const exported = join(from, one.class)
+  if (one.server === true)
+    return new Refusal('Usage', `${one.class} is a server, and its export belongs to another peer`, {
+      fix: `start ${one.unit}, then bring it in with "upstart init --server" and "upstart adopt"`
+    })
+  if (one.unit !== null)
+    return new Refusal('Usage', `${one.class} is a program, which this peer does not have`, {
+      fix: `bring it in as a service: upstart init NAME --service ${exported}`
+    })
+  if (!existsSync(join(exported, STATE_FILE)))
+    throw new Refusal('Usage', `${join(exported, STATE_FILE)} is missing, and nothing was copied`, {
+      fix: 'copy the whole export to this host'
+    })
+  const state = stateOf(exported, join(scratch, one.class))
+  if (state === undefined)
+    return new Refusal('Usage', `${one.class} is replicated, and its votes are those of the old group`, {
+      fix: `write the values of ${join(exported, 'entries.jsonl')} by its methods`
+    })
+  const found = held.objects.find(({ className }) => className === one.class)
+  if (found === undefined)
+    throw new Refusal('Usage', `the peer of ${data} has no class ${one.class}`, {
+      fix: `inject an upgrade that has it, with the code of its version ${one.version}; stop the peer when it runs`
+    })
+  const files = filesOf(found.directory, OWN)
+  const present = {
+    entries: countEntries(found.directory, join(scratch, `${one.class}-present`)),
+    files: existsSync(files) ? readdirSync(files).length : 0
+  }
+  for (const [what, count] of Object.entries(present))
+    if (count > 0 && !isReplaced)
+      throw new Refusal('Usage', `${one.class} has ${count} ${what} on this peer, which would be deleted`, {
+        fix: 'add --discard-changes if nothing in them is needed'
+      })
+  return [
+    { from: state, to: join(found.directory, STATE_FILE) },
+    { from: `${state}-wal`, to: join(found.directory, `${STATE_FILE}-wal`), isOptional: true },
+    { from: join(from, one.data), to: files, isOptional: true }
+  ]
+}
+
+/** A copy is opened, since that writes to it. */
+function openCopy(directory: string, scratch: string): ObjectState {
+  mkdirSync(scratch)
+  for (const name of [STATE_FILE, `${STATE_FILE}-wal`])
+    if (existsSync(join(directory, name))) copyFileSync(join(directory, name), join(scratch, name))
+  return new ObjectState(scratch, { bulk: true })
+}
+
+function countEntries(attempt: string, scratch: string): number {
+  const state = openCopy(attempt, scratch)
+  try {
+    return [...ownEntries(state.space(OWN))].length
+  } finally {
+    state.drop()
+  }
+}
+
+/**
+ * What other versions knew is of the old fleet: numbers of versions mean something else in the new one.
+ * @returns path of a store without it; undefined for a replicated class
+ */
+function stateOf(exported: string, scratch: string): string | undefined {
+  const old = openCopy(exported, `${scratch}-old`)
+  const state = new ObjectState(scratch, { bulk: true })
+  try {
+    if (groupsOf(old.space(OWN)).length > 0) return undefined
+    for (const [key, value] of ownEntries(old.space(OWN))) state.space(OWN).put(key, value)
+    state.close()
+  } finally {
+    state.drop()
+    old.drop()
+  }
+  return join(scratch, STATE_FILE)
+}
+
+/** A service need not have a file open at this moment, but runs in its directory. */
+function userOf(directory: string): string | undefined {
+  const [opened] = openFilesBelow([directory])
+  if (opened !== undefined) return `process ${opened.pid} (${opened.name}) has ${opened.file} open`
+  const pid = processIds().find((one) => {
+    const place = unlessUnreadable(() => readlinkSync(`/proc/${one}/cwd`)) ?? ''
+    return one !== process.pid && `${place}/`.startsWith(`${directory}/`)
+  })
+  return pid === undefined ? undefined : `process ${pid} runs`
+}

@@ -1,0 +1,178 @@
+/** The unit by which systemd starts a program or a server as its peer did (SPEC Z13, X17). */
+import { accessSync, constants } from 'node:fs'
+import { dirname, join, resolve } from 'node:path'
+import { parseDuration } from '../../../src/schedule/duration.ts'
+import type { ObjectProgram } from '../../../src/upgrade/program.ts'
+import type { ServerProgram } from '../../../src/upgrade/server-recipe.ts'
+import { PATH } from '../../library/program/process.ts'
+import { commandWords } from '../../runtime/server/hook.ts'
+
+/** Where a program listens if neither its upgrade nor its peer tells a port that its clients know. */
+const ANY_PORT = 8080
+
+export interface UnitInit {
+  /** Name of the class. */
+  name: string
+  version: number
+  program: ObjectProgram
+  /** Absolute paths: where it starts, and its state. */
+  directory: string
+  state: string
+  /** Of the peer, for programs that read them. */
+  peer: string
+  group: string
+  /** User by name; undefined: root. */
+  user: string | undefined
+  /** Port by which clients of this version reach it at present; undefined if it is not known. */
+  port: number | undefined
+}
+
+export interface ServiceUnit {
+  /** Name of its file. */
+  file: string
+  text: string
+  /** Null: it listens on a socket. */
+  port: number | null
+  notes: string[]
+}
+
+export function unitOf(init: UnitInit): ServiceUnit {
+  const { name, program, port } = init
+  const { command, listen, environment } = program
+  const unit = unitName(name)
+  const listens = listen === 'socket' ? null : (port ?? (typeof listen === 'number' ? listen : ANY_PORT))
+  const written = writeUnit(init, {
+    command,
+    environment,
+    variables: listens === null ? { UPSTART_SOCKET: `/run/${unit}/http.sock` } : { PORT: String(listens) },
+    ofUnit: [],
+    ofService: [...(listens === null ? [`RuntimeDirectory=${unit}`] : []), 'Restart=on-failure']
+  })
+  return { ...written, port: listens, notes: notesOn(name, program, port, listens) }
+}
+
+/** The unit of a server (SPEC X17). Its `port` is the first one that the server has behind the recipe's `ports`. */
+export function serverUnitOf(init: Omit<UnitInit, 'program' | 'port'>, recipe: ServerProgram): ServiceUnit {
+  const { name } = init
+  const { environment, stop, ports } = recipe
+  const command = commandWords(recipe.command)
+  const written = writeUnit(init, {
+    command,
+    environment,
+    variables: {},
+    ofUnit: ['StartLimitIntervalSec=0'],
+    ofService: [
+      `KillSignal=${stop.signal}`,
+      '# Only the main process gets the signal, so that it can stop its children in order.',
+      'KillMode=mixed',
+      `TimeoutStopSec=${Math.ceil(parseDuration(stop.within)! / 1000)}s`,
+      'Restart=always',
+      'RestartSec=1s',
+      'LimitNOFILE=65536'
+    ]
+  })
+  const notes = [
+    ...Object.entries(ports).map(
+      ([outer, inner]) =>
+        `nothing listens on port ${outer} any more, because the peer held it. Clients of ${name} must now use port ${inner}, or you change the server's port to ${outer}. Check also on which addresses the server listens`
+    ),
+    ...(recipe.alive === undefined
+      ? []
+      : [`systemd restarts ${name} when it exits, but does not run its "alive" hook`]),
+    `${name} is down until you start its unit, and the fleet no longer counts it. Wait until it has caught up before you export, upgrade or restart another member`,
+    ...nodeNotes(name, command)
+  ]
+  return { ...written, port: Object.values(ports)[0] ?? null, notes }
+}
+
+const unitName = (name: string): string => name.replace(/([a-z\d])([A-Z])/g, '$1-$2').toLowerCase()
+
+/** What differs between the units of programs and servers. */
+interface UnitParts {
+  command: readonly string[]
+  environment: ObjectProgram['environment']
+  variables: Record<string, string>
+  /** Further lines of these two sections. */
+  ofUnit: readonly string[]
+  ofService: readonly string[]
+}
+
+function writeUnit(
+  { name, version, directory, state, peer, group, user }: Omit<UnitInit, 'program' | 'port'>,
+  { command: [first, ...others], environment, ofUnit, ofService, ...parts }: UnitParts
+): Pick<ServiceUnit, 'file' | 'text'> {
+  const variables = {
+    ...{ PATH, HOME: directory, LANG: 'C.UTF-8' },
+    ...{ UPSTART_STATE: state, UPSTART_PEER: peer, UPSTART_GROUP: group, UPSTART_VERSION: String(version) },
+    ...parts.variables
+  }
+  const lines = [
+    `# ${name}, version ${version}, as its peer ran it. "upstart leave --export" has written this file.`,
+    '[Unit]',
+    `Description=${name}, version ${version}`,
+    'Wants=network-online.target',
+    'After=network-online.target',
+    ...ofUnit,
+    '',
+    '[Service]',
+    ...(user === undefined ? [] : [`User=${user}`]),
+    `WorkingDirectory=${directory.replaceAll('%', '%%')}`,
+    ...Object.entries(variables).map(([variable, value]) => `Environment=${quoted(`${variable}=${value}`, false)}`),
+    ...(environment === undefined ? [] : [`EnvironmentFile=${environment.file}`]),
+    `ExecStart=${[quoted(programAt(first!, directory)), ...others.map((word) => quoted(word))].join(' ')}`,
+    ...ofService,
+    '',
+    '[Install]',
+    'WantedBy=multi-user.target',
+    ''
+  ]
+  // The unit that a peer has adopted may have the plain name, and is still kept from starting.
+  return { file: `${unitName(name)}-exported.service`, text: lines.join('\n') }
+}
+
+function nodeNotes(name: string, command: readonly string[]): string[] {
+  const node = dirname(process.execPath)
+  const usesNode = command.some((word) => /\b(node|npm|npx|node_modules)\b/.test(word))
+  if (!usesNode || ['/usr/bin', '/usr/local/bin'].includes(node)) return []
+  return [`${name} runs with the node in ${node}: before you remove that, name another one in its unit`]
+}
+
+/** What the program had from its peer, and its operator has to look after. */
+function notesOn(name: string, program: ObjectProgram, known: number | undefined, port: number | null): string[] {
+  const { command, listen, calls, early } = program
+  const called = Object.keys(calls).join(', ')
+  return [
+    called !== '' && `${name} calls ${called} through its peer, which it lacks from now on`,
+    early === true && `${name} opens its state at "POST /start", which its peer sent: add that to its unit`,
+    port !== null &&
+      known === undefined &&
+      `if clients reached ${name} at another port than ${port}, change PORT in its unit`,
+    typeof listen === 'number' && port !== listen && `if ${name} does not read PORT, it listens on ${listen}`,
+    ...nodeNotes(name, command)
+  ].filter((note) => note !== false)
+}
+
+/** systemd wants the whole path of a program, and looks in other places than peers. */
+function programAt(name: string, directory: string): string {
+  if (name.includes('/')) return resolve(directory, name)
+  const isThere = (path: string): boolean => {
+    try {
+      accessSync(path, constants.X_OK)
+      return true
+    } catch {
+      return false
+    }
+  }
+  return (
+    PATH.split(':')
+      .map((one) => join(one, name))
+      .find(isThere) ?? name
+  )
+}
+
+/** A word as systemd reads it. In commands it replaces variables, too, which are for the program itself. */
+function quoted(word: string, isCommand = true): string {
+  const escaped = word.replace(/[\\"]/g, String.raw`\$&`).replaceAll('\n', String.raw`\n`).replaceAll('%', '%%')
+  const text = isCommand ? escaped.replaceAll('$', '$$$$') : escaped
+  return /^[\w@+=:,./$-]+$/.test(text) ? text : `"${text}"`
+}

@@ -1,0 +1,127 @@
+/**
+ * SOs that run in the process of the object that calls them (SPEC G11), which saves the way through another process. The daemon gives
+ * them here after one of its own processes has run them. Whatever does not go this way goes through the daemon, as every other call.
+ */
+import { CallError } from '../../src/errors.ts'
+import { exactDuration } from '../../src/schedule/duration.ts'
+import type { Value } from '../../src/versions/author-api.ts'
+import type { CallerSideLinks, DelegateCall } from '../../src/versions/caller-side-links.ts'
+import type { OutwardCall } from '../../src/versions/chain-interface.ts'
+import { APPLICATION_ERRORS } from '../../src/versions/placement.ts'
+import { countdown, within } from '../host-protocol/deadlines.ts'
+import type { GuestPlan } from '../host-protocol/host.ts'
+import { makeGuest, type RuntimeOutward } from './object-runtime.ts'
+
+/** How long callees that serve the version called are called directly, ms. */
+const DIRECT_MS = 10_000
+/** Targets that are remembered. */
+const MAX_DIRECT = 1_000
+
+interface Placed {
+  readonly plan: GuestPlan
+  readonly links: CallerSideLinks
+}
+
+interface Run {
+  readonly call: OutwardCall
+  readonly delegate: GuestPlan['delegate']
+  sent: boolean
+  /** An error of the delegate call that ends the call. */
+  failure: CallError | undefined
+}
+
+export class CallerSideObjects {
+  readonly #outward: Pick<RuntimeOutward, 'call' | 'log'>
+  readonly #placed = new Map<string, Placed>()
+  readonly #runs = new Map<number, Run>()
+  /** Methods that are declared stateless and are not. */
+  readonly #refuted = new Set<string>()
+  /** Targets whose callees serve the version called → until when. Others may not, in the middle of a roll-out. */
+  readonly #direct = new Map<string, number>()
+  #lastRun = 0
+
+  constructor(outward: Pick<RuntimeOutward, 'call' | 'log'>) {
+    this.#outward = outward
+  }
+
+  /** Imports and constructs the SOs. */
+  async add(plan: GuestPlan): Promise<void> {
+    const { log } = this.#outward
+    const links = await makeGuest(plan, { log, delegate: (call) => this.#delegate(call) })
+    const { className, version } = plan.links.at(-1)!
+    this.#placed.set(keyOf(className, version), { plan, links })
+  }
+
+  /** Calls an object of another node, through SOs in this process if there are any for it. */
+  async call(call: OutwardCall): Promise<Value> {
+    const key = keyOf(call.class, call.version)
+    const placed = this.#placed.get(key)
+    if (placed === undefined || !isStateless(placed.plan, call.method)) return this.#outward.call(call)
+    const claim = `${key} ${call.method}`
+    const target = `${key} ${JSON.stringify(call.to)}`
+    if (this.#refuted.has(claim) || performance.now() < (this.#direct.get(target) ?? 0)) return this.#outward.call(call)
+    const leftMs = countdown(call.timeoutMs)
+    const run: Run = { call, delegate: placed.plan.delegate, sent: false, failure: undefined }
+    try {
+      return await this.#run(placed, run, leftMs)
+    } catch (error) {
+      const { failure = error, sent } = run
+      const { name } = failure as Error
+      if (name === 'NotStateless') this.#refuted.add(claim)
+      // Not executed: the callee serves other versions by now, or the code is not stateless. The daemon finds out what is right.
+      const isRefused = name === 'Misplaced' || name === 'Retired' || (name === 'NotStateless' && !sent)
+      if (!isRefused) throw failure
+      if (name === 'Misplaced') this.#callDirectly(target)
+      if (name === 'Retired') this.#placed.delete(key)
+      return this.#outward.call({ ...call, timeoutMs: Math.max(1, leftMs()) })
+    }
+  }
+
+  #callDirectly(target: string): void {
+    if (this.#direct.size >= MAX_DIRECT) this.#direct.clear()
+    this.#direct.set(target, performance.now() + DIRECT_MS)
+  }
+
+  async #run({ links }: Placed, run: Run, leftMs: () => number): Promise<Value> {
+    const { method, args, callId, held, timeoutMs } = run.call
+    const number = ++this.#lastRun
+    this.#runs.set(number, run)
+    const late = () => {
+      const text = `${method}: no answer within ${exactDuration(Math.round(timeoutMs))}; it may have been executed`
+      return new CallError('DeadlineExceeded', text)
+    }
+    try {
+      const answer = links.call({ run: number, method, args, callId, held, leftMs })
+      const value = await within(answer, timeoutMs, late)
+      if (run.failure !== undefined) throw run.failure
+      return value
+    } finally {
+      this.#runs.delete(number)
+    }
+  }
+
+  /** The one delegate call of a run, to the callee of its call. */
+  async #delegate({ run: number, method, args, timeoutMs }: DelegateCall): Promise<Value> {
+    const run = this.#runs.get(number)
+    if (run === undefined) throw new CallError('Cancelled', 'the call that made this one has ended')
+    const { call, delegate } = run
+    run.sent = true
+    try {
+      return await this.#outward.call({
+        ...call,
+        ...{ class: delegate.className, version: delegate.version, method, args, timeoutMs, simulates: call.version }
+      })
+    } catch (error) {
+      if (error instanceof CallError && !APPLICATION_ERRORS.has(error.name)) run.failure = error
+      throw error
+    }
+  }
+}
+
+const keyOf = (className: string, version: number): string => `${className} ${version}`
+
+/** Of a link without code every method is. */
+function isStateless({ links }: GuestPlan, method: string): boolean {
+  const { module, interface: type } = links.at(-1)!
+  return module === null ? Object.hasOwn(type.methods, method) : type.methods[method]?.stateless === true
+}

@@ -1,0 +1,499 @@
+/**
+ * A running object: the code of its links, its state and its chain (SPEC H2, H3). It runs in a process of its own, or inside the
+ * daemon's.
+ */
+import { randomUUID } from 'node:crypto'
+import { once } from 'node:events'
+import { existsSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
+import type { Socket } from 'node:net'
+import { join } from 'node:path'
+import { pathToFileURL } from 'node:url'
+import { CallError, Refusal } from '../../src/errors.ts'
+import { HTTP_METHOD, PROGRAM_ADDRESS, START_EARLY } from '../../src/http-method.ts'
+import { contextOf, type ScheduleContext, type ScheduleFacts } from '../../src/schedule/custom-api.ts'
+import type { GroupMember, HostedObject, SimulationContext, Value } from '../../src/versions/author-api.ts'
+import { type CallerSideLink, CallerSideLinks, type DelegateCall } from '../../src/versions/caller-side-links.ts'
+import { Chain } from '../../src/versions/chain.ts'
+import type { CallTicket, ChainCall, OutwardCall } from '../../src/versions/chain-interface.ts'
+import type { Count } from '../../src/versions/class-metrics.ts'
+import { versionsLike } from '../../src/versions/form-methods.ts'
+import type { LinkInit } from '../../src/versions/link.ts'
+import {
+  CHAIN_SPACE,
+  MAX_VALUE_BYTES,
+  QuarantineMarks,
+  simulationSpace,
+  spaceOf
+} from '../../src/versions/state-store.ts'
+import { encodeToScratch } from '../encoding/cbor.ts'
+import type { Encoded } from '../encoding/encoded-value.ts'
+import { makeDirectories } from '../files/directories.ts'
+import { syncNow } from '../files/file-sync.ts'
+import { removeTreeSync } from '../files/removed-trees.ts'
+import { countdown, within } from '../host-protocol/deadlines.ts'
+import type { GuestPlan, LinkPlan, ObjectPlan, Started } from '../host-protocol/host.ts'
+import { InFlight } from '../host-protocol/in-flight.ts'
+import { encoded, type Handlers } from '../host-protocol/ipc.ts'
+import type { LentConnection } from '../http1/lent-connection.ts'
+import { connectFailure, connectTo, type ServiceAddress } from '../http1/service-address.ts'
+import type { Step } from '../http1/tunnel.ts'
+import { filesOf, ObjectState, STORE_CHANGED } from '../sqlite/object-state.ts'
+import type { ClientHandle } from './arriving-clients.ts'
+import type { RequestService } from './request-service.ts'
+
+/** What the object's code can use outside of its process. */
+export interface RuntimeOutward {
+  call(call: OutwardCall): Promise<Value>
+  members(): GroupMember[]
+  log(message: string, fields: Record<string, Value>): void
+  faulty(version: number, reason: string): void
+  /** What the object's code has counted since the last report. @default it is not kept */
+  counted?(className: string, version: number, counts: Count[]): void
+  /** An error of the object's code that no caller receives. @default it is not logged */
+  threw?(what: string, error: unknown): void
+  /** Whether a backup copies the state at present. @default none does */
+  isBackedUp?: () => boolean
+  /** The state cannot be written any more, so the process must end. */
+  fatal(error: Error): void
+}
+
+type Construct = (context: SimulationContext) => HostedObject
+/** Wraps a link's code; the checks of upgrades use it. */
+export type Wrap = (construct: Construct, link: LinkPlan) => Construct
+
+const unwrapped: Wrap = (construct) => construct
+
+export class ObjectRuntime {
+  readonly #plan: ObjectPlan
+  readonly #outward: RuntimeOutward
+  readonly #code: Map<LinkPlan, Code | null>
+  readonly #wrap: Wrap
+  /** Versions that accept raw HTTP requests. */
+  readonly #rawVersions = new Set<number>()
+  #chain: Chain | null = null
+  #state: ObjectState | null = null
+  #object: HostedObject | undefined
+  /** For clients of versions that simulation objects answer. */
+  readonly #services = new Map<number, Promise<RequestService>>()
+
+  constructor(plan: ObjectPlan, outward: RuntimeOutward, code: Map<LinkPlan, Code | null>, wrap = unwrapped) {
+    this.#wrap = wrap
+    this.#plan = plan
+    this.#outward = outward
+    this.#code = code
+  }
+
+  /** Imports the code of all links, and starts a program that may be started before its state is complete; touches no state. */
+  static async warm(plan: ObjectPlan, outward: RuntimeOutward, wrap = unwrapped): Promise<ObjectRuntime> {
+    const code = new Map<LinkPlan, Code | null>()
+    for (const link of plan.links) {
+      const ClassOfLink = link.module === null ? null : await importDefault(link.module)
+      code.set(link, ClassOfLink && (await codeOf(ClassOfLink, link, outward)))
+      const { peer, group, attemptDirectory } = plan
+      const directory = filesOf(attemptDirectory, spaceOf(link.role, link.version))
+      const log = outward.log.bind(outward)
+      if (link.role === 'current')
+        await ClassOfLink?.[START_EARLY]?.({ peer, group, version: link.version, directory, log })
+    }
+    return new ObjectRuntime(plan, outward, code, wrap)
+  }
+
+  async start(): Promise<Started> {
+    const { attemptDirectory, links, peer, group } = this.#plan
+    const state = new ObjectState(attemptDirectory, { isBackedUp: this.#outward.isBackedUp })
+    this.#state = state
+    if (this.#plan.isExposed === true) this.#watchWrites(state)
+    this.#quarantineMissing(state)
+    const inits: LinkInit[] = []
+    for (const link of links) inits.push(this.#linkInit(link, this.#code.get(link)!))
+    this.#syncNames()
+    this.#chain = new Chain(
+      {
+        peer,
+        group,
+        store: state,
+        outward: (call) => this.#outward.call(call),
+        members: () => this.#outward.members(),
+        log: (message, fields) => this.#outward.log(message, fields),
+        faulty: (version, reason) => this.#outward.faulty(version, reason),
+        threw: (what, error) => this.#outward.threw?.(what, error),
+        fatal: (error) => this.#outward.fatal(error),
+        checkAnswer,
+        defer: (callback) => setImmediate(callback),
+        after: (ms, callback) => {
+          const timer = setTimeout(callback, ms)
+          return () => clearTimeout(timer)
+        },
+        newCallId: randomUUID
+      },
+      inits
+    )
+    await this.#chain.start()
+    const marks = new QuarantineMarks(state.space(CHAIN_SPACE))
+    const current = this.#current
+    return { stale: marks.started().filter((one) => one > current && marks.quarantined(one) !== null) }
+  }
+
+  async health(): Promise<void> {
+    await this.#started.health()
+  }
+
+  serve(): void {
+    if (this.#plan.isExposed === true) {
+      this.state.watch = undefined
+      rmSync(join(this.#plan.attemptDirectory, STORE_CHANGED), { force: true })
+    }
+    this.#started.serve()
+  }
+
+  /** The times of the store's files do not show who has written: the chain and SQLite itself write at every start. */
+  #watchWrites(state: ObjectState): void {
+    const { attemptDirectory } = this.#plan
+    const marker = join(attemptDirectory, STORE_CHANGED)
+    // After a crash at the commit the marker may have been copied with the state.
+    rmSync(marker, { force: true })
+    const onWrite = (): void => {
+      writeFileSync(marker, '')
+      syncNow(attemptDirectory)
+    }
+    state.watch = { space: spaceOf('current', 0), onWrite }
+  }
+
+  /** Whether clients of some version can have connections. */
+  get acceptsConnections(): boolean {
+    return this.#address !== undefined || this.#rawVersions.size > 0
+  }
+
+  /**
+   * Opens a connection for a client of a version: to the program, or to this process, whose simulation objects translate. It is paused: what
+   * this process read would be lost to the daemon.
+   */
+  async connect(version: number): Promise<Socket> {
+    const address = this.#address
+    if (address === undefined || !this.#isUntranslated(version)) return await (await this.#serviceOf(version)).connect()
+    const socket = connectTo(address)
+    socket.pause()
+    await once(socket, 'connect').catch((error) => {
+      throw connectFailure(error)
+    })
+    return socket
+  }
+
+  /** Answers a client of a version on its own connection for a short time. */
+  async lend(version: number, client: ClientHandle, host: string | undefined): Promise<LentConnection> {
+    return (await this.#serviceOf(version)).lend(client, host)
+  }
+
+  /** Whether no code stands between the clients of a version and the current object. */
+  #isUntranslated(version: number): boolean {
+    const current = this.#current
+    if (version > current) return false
+    const past = this.#plan.links.filter((link) => link.role === 'past')
+    const first = past.findLastIndex((link) => link.version <= version)
+    return version === current || (first !== -1 && past.slice(first).every((link) => link.module === null))
+  }
+
+  #serviceOf(version: number): Promise<RequestService> {
+    if (this.#rawVersions.size === 0) throw new Error('the object has no program that accepts connections')
+    let service = this.#services.get(version)
+    if (service === undefined) {
+      const call = (step: Step) => {
+        const args = [step as unknown as Value]
+        return this.#started.call({ version, method: HTTP_METHOD, args, callId: randomUUID(), held: false })
+      }
+      // Objects without such clients do not load it.
+      service = import('./request-service.ts').then((module) => new module.RequestService(call))
+      this.#services.set(version, service)
+      // This client gets the error. At the limit on open files the next one may succeed.
+      service.catch(() => this.#services.delete(version))
+    }
+    return service
+  }
+
+  get #address(): ServiceAddress | undefined {
+    return (this.#object as { [PROGRAM_ADDRESS]?: ServiceAddress } | undefined)?.[PROGRAM_ADDRESS]
+  }
+
+  /** Returns the value itself if the method answers synchronously. */
+  call(call: ChainCall): Promise<Value> | Value {
+    if (call.method === HTTP_METHOD && isAboutRequests(call))
+      throw new CallError('Forbidden', 'only the host of an object ends its requests')
+    return this.#started.answer(call)
+  }
+
+  async simulate(link: LinkPlan): Promise<void> {
+    const code = link.module === null ? null : await codeOf(await importDefault(link.module), link, this.#outward)
+    const init = this.#linkInit(link, code)
+    this.#syncNames()
+    await this.#started.add(init)
+  }
+
+  /** Removes SOs with their state (R6, L15). */
+  async remove(versions: number[]): Promise<void> {
+    await this.#started.remove(versions, (version) => {
+      removeTreeSync(filesOf(this.#plan.attemptDirectory, simulationSpace(version)))
+    })
+  }
+
+  /** For a copy that follows it. */
+  get state(): ObjectState {
+    if (this.#state === null) throw new Error('the object is not started')
+    return this.#state
+  }
+
+  /** Lets running calls end within the bound, cuts the others, and closes the state (H7). */
+  async stop(boundMs: number): Promise<{ cut: number }> {
+    let cut = 0
+    if (this.#chain !== null) {
+      const chain = this.#chain
+      const bound = Promise.withResolvers<void>()
+      const timer = setTimeout(bound.resolve, boundMs)
+      const raw = [...this.#rawVersions]
+      for (const version of raw) this.#awaitRequests(version)
+      await Promise.race([chain.drain(), bound.promise])
+      clearTimeout(timer)
+      const cutRequests = await Promise.all(raw.map((version) => this.#cutRequests(version)))
+      const calls = chain.cut().filter(({ callId }) => callId !== HOST_CALL_ID)
+      // A raw request consists of several calls, and several versions may report the same one.
+      const requests = new Set(cutRequests.flatMap((ids) => ids ?? []))
+      cut =
+        requests.size + calls.filter(({ method }) => method !== HTTP_METHOD || cutRequests.includes(undefined)).length
+      await chain.stop()
+    }
+    counting?.reportCounts()
+    for (const service of this.#services.values()) (await service).close()
+    this.#state?.close()
+    return { cut }
+  }
+
+  /** Keeps one call open until all raw requests have ended, so that the drain waits for them (Y9). */
+  #awaitRequests(version: number): void {
+    // If it is cut, this is reported by the calls of those requests.
+    this.#started.call(aboutRequests(version, 'drain')).catch(() => undefined)
+  }
+
+  /** The ids of raw requests that are cut. Undefined for an object of an earlier release, or with its own `http` method. */
+  async #cutRequests(version: number): Promise<Value[] | undefined> {
+    // A link that is not served has no requests. Without an answer in time, what is cut is reported by the number of calls.
+    const answer = this.#started.call(aboutRequests(version, 'cut')).catch(() => [])
+    const ids = await within(answer, CUT_ANSWER_MS, () => new Error('no answer')).catch(() => undefined)
+    return Array.isArray(ids) ? ids : undefined
+  }
+
+  /** Ends like a killed process: uncommitted changes are lost. */
+  crash(error: Error): void {
+    this.#chain?.crash(error)
+    this.#state?.drop()
+    this.#state = null
+  }
+
+  get #current(): number {
+    return this.#plan.links.find((link) => link.role === 'current')!.version
+  }
+
+  get #started(): Chain {
+    if (this.#chain === null) throw new Error('the object is not started')
+    return this.#chain
+  }
+
+  #linkInit(link: LinkPlan, code: Code | null): LinkInit {
+    const directory = filesOf(this.#plan.attemptDirectory, spaceOf(link.role, link.version))
+    makeDirectories(directory)
+    if (link.interface.methods[HTTP_METHOD]?.concurrent === true) this.#rawVersions.add(link.version)
+    const init = { ...link, directory, hasFiles: () => readdirSync(directory).length > 0 }
+    if (code === null) return { ...init, construct: null }
+    const { construct, sameAs } = code
+    const made = this.#wrap(construct, link)
+    if (link.role !== 'current') return { ...init, sameAs, construct: made }
+    return { ...init, sameAs, construct: (context) => (this.#object = made(context)) }
+  }
+
+  /** Makes the names of new files and directories durable, before their contents are. */
+  #syncNames(): void {
+    const { attemptDirectory } = this.#plan
+    syncNow(filesOf(attemptDirectory, ''))
+    syncNow(attemptDirectory)
+  }
+
+  /**
+   * A future SO that was started and is not in the plan misses calls from now on. With state it is quarantined (V10); without
+   * state it can be started again.
+   */
+  #quarantineMissing(state: ObjectState): void {
+    const { links, attemptDirectory } = this.#plan
+    const marks = new QuarantineMarks(state.space(CHAIN_SPACE))
+    const current = this.#current
+    const planned = new Set(links.map((link) => link.version))
+    state.begin()
+    for (const version of marks.started()) {
+      if (version <= current || planned.has(version) || marks.quarantined(version) !== null) continue
+      const space = simulationSpace(version)
+      const [entry] = state.space(space).entries({ limit: 1 })
+      const files = filesOf(attemptDirectory, space)
+      if (entry === undefined && (!existsSync(files) || readdirSync(files).length === 0)) marks.forget(version)
+      else marks.quarantine(version, 'the object was served without it')
+    }
+    state.commit()
+  }
+}
+
+/** The id of the host's own calls about raw requests. */
+const HOST_CALL_ID = 'host'
+/** Bound on the answer of a stopping object, ms. */
+const CUT_ANSWER_MS = 500
+
+/** Only the host may make these calls: they list and end requests of all clients, or have functions as arguments. */
+function isAboutRequests({ args }: ChainCall): boolean {
+  const { step } = (args[0] ?? {}) as { step?: unknown }
+  return step === 'drain' || step === 'cut' || step === 'answer'
+}
+
+/** A call of the host about raw requests (SPEC Y9), accepted while the object stops, too. */
+const aboutRequests = (version: number, step: 'drain' | 'cut'): ChainCall => ({
+  version,
+  method: HTTP_METHOD,
+  args: [{ step }],
+  callId: HOST_CALL_ID,
+  held: false,
+  continues: true
+})
+
+/** With some room for the other fields of its frame. */
+const MAX_ANSWER_BYTES = MAX_VALUE_BYTES - 1024
+
+/** Called before a mutator is committed: an answer that cannot be sent must fail the mutator. */
+function checkAnswer(answer: Value): void {
+  const { byteLength } = encodeToScratch(answer)
+  if (byteLength > MAX_ANSWER_BYTES)
+    throw new Refusal('Oversize', `an answer of ${byteLength} bytes; at most ${MAX_ANSWER_BYTES} can be sent`)
+}
+
+/** SOs that run for callers of this peer (SPEC G8). */
+export async function makeGuest(
+  { peer, links, delegate }: GuestPlan,
+  outward: { delegate(call: DelegateCall): Promise<Value>; log: RuntimeOutward['log'] }
+): Promise<CallerSideLinks> {
+  const made: CallerSideLink[] = []
+  for (const link of links)
+    made.push({ ...link, construct: link.module === null ? null : await importClass(link.module) })
+  return new CallerSideLinks({ peer, ...outward }, made, delegate)
+}
+
+type ClassOfLink = (new (context: SimulationContext) => HostedObject) & { metrics?: unknown }
+
+let counting: typeof import('./class-counts.ts') | undefined
+
+interface Code {
+  construct: Construct
+  /** Earlier versions that are the same release. */
+  sameAs: readonly number[]
+}
+
+/** The code of a link, which can count what it does. */
+async function codeOf(Class: ClassOfLink, link: LinkPlan, outward: RuntimeOutward): Promise<Code> {
+  const sameAs = versionsLike(Class)
+  if (Class.metrics === undefined) return { construct: (context) => new Class(context), sameAs }
+  // Few classes count.
+  counting ??= await import('./class-counts.ts')
+  const metrics = counting.countingMetrics(Class.metrics, link, outward)
+  return { construct: (context) => new Class(Object.assign(context, { metrics })), sameAs }
+}
+
+async function importClass(module: string): Promise<Construct> {
+  const ClassOfLink: new (context: SimulationContext) => HostedObject = await importDefault(module)
+  return (context) => new ClassOfLink(context)
+}
+
+/** Runs the code of a custom schedule, and returns its answer unchecked. */
+export async function runSchedule(module: string, facts: ScheduleFacts): Promise<unknown> {
+  const schedule: (context: ScheduleContext) => unknown = await importDefault(module)
+  return await schedule(contextOf(facts))
+}
+
+/** Throws if the default export is neither a class nor a function. */
+export async function importDefault(module: string): Promise<any> {
+  const { default: exported } = await import(pathToFileURL(module).href)
+  if (typeof exported === 'function') return exported
+  throw new Error(`${module} has no default export that is a class or function; export one`)
+}
+
+type CallArguments = [
+  version: number,
+  method: string,
+  callId: string,
+  held: boolean,
+  timeoutMs: number,
+  simulates: number | null,
+  continues: boolean,
+  args: Encoded
+]
+
+/** A call that the daemon can cancel. */
+class Ticket implements CallTicket {
+  readonly id: number
+  cancelled = false
+  hasBegun = false
+  onBegin: (() => void) | undefined
+
+  constructor(id: number) {
+    this.id = id
+  }
+
+  begin(): void {
+    this.hasBegun = true
+    this.onBegin?.()
+  }
+}
+
+/** What the log of an error has of the call that it ended. */
+export interface FailedCall {
+  callId: string
+  args: readonly Value[]
+}
+
+export interface CallWatch {
+  /** Receives the calls that run without an answer yet, so that the daemon sends others (H14). */
+  begun?(ids: number[]): void
+  /** Receives the errors with which calls end. */
+  threw?(method: string, error: unknown, call: FailedCall): void
+}
+
+/**
+ * Handlers for the calls that a hosted process receives from its daemon, and their cancellation (SPEC H4, H10).
+ */
+export function callHandlers(runtime: () => ObjectRuntime, { begun: tellBegun, threw }: CallWatch = {}): Handlers {
+  /** Calls that are not answered. */
+  const tickets = new InFlight<Ticket>()
+  let begun: number[] = []
+  const noteBegun = (id: number): void => {
+    // Most are answered before the end of the turn, which tells it.
+    if (begun.push(id) === 1) setImmediate(tell)
+  }
+  const tell = (): void => {
+    const running = begun.filter((id) => tickets.get(id) !== undefined)
+    begun = []
+    if (running.length > 0) tellBegun?.(running)
+  }
+  return {
+    call: ([version, method, callId, held, timeoutMs, simulated, continues, encodedArgs]: CallArguments, id) => {
+      const ticket = new Ticket(id)
+      const leftMs = countdown(timeoutMs)
+      const simulates = simulated ?? undefined
+      const args = encodedArgs.value as Value[]
+      const answer = runtime().call({ version, method, args, callId, held, ticket, leftMs, simulates, continues })
+      if (!(answer instanceof Promise)) return encoded(answer, method)
+      tickets.add(ticket)
+      if (ticket.hasBegun) noteBegun(id)
+      else ticket.onBegin = () => noteBegun(id)
+      const failed = (error: unknown): never => {
+        threw?.(`${method}@${version} threw`, error, { callId, args })
+        throw error
+      }
+      return answer.then((value) => encoded(value, method), failed).finally(() => tickets.delete(id))
+    },
+    cancel: ([id]: [number]) => {
+      const ticket = tickets.get(id)
+      if (ticket !== undefined) ticket.cancelled = true
+    }
+  }
+}

@@ -1,0 +1,134 @@
+/**
+ * The files of one version of a server, in the directory that also holds its data (SPEC X3).
+ *
+ * Before the commit they are only unpacked next to that directory. After the commit they are installed as hard links, which takes no time
+ * that depends on their size. An installation that a crash has interrupted is planned again at the next start, with the same outcome.
+ */
+import { existsSync, lstatSync, mkdirSync, readdirSync, symlinkSync } from 'node:fs'
+import { readdir } from 'node:fs/promises'
+import { join } from 'node:path'
+import { PACKAGES, removeTree } from '../../files/state-files.ts'
+import {
+  type Installation,
+  installByLinks,
+  installedArchive,
+  type PackedFiles,
+  planInstallation,
+  unpackDurably
+} from '../../library/program/installation.ts'
+
+/** What `check` has to know in order to see the directory as it will be after the installation. */
+export interface StagedFiles {
+  /** Where the new files are; null if the version has none. */
+  unpacked: string | null
+  /** Paths at which the directory keeps a file of its own, although the version brings one. */
+  kept: string[]
+  /** Files of the previous version that the installation removes. */
+  removed: string[]
+}
+
+/** A plan, with the status that the affected files had when it was made. */
+interface Staged {
+  unpacked: string
+  plan: Installation
+  status: string
+}
+
+const PLACE_DIGITS = 16
+
+export class ServerFiles {
+  readonly #bundle: string
+  readonly #packed: PackedFiles | undefined
+  readonly #directory: string
+  #staged: Staged | undefined
+
+  constructor(bundle: string, packed: PackedFiles | undefined, directory: string) {
+    this.#bundle = bundle
+    this.#packed = packed
+    this.#directory = directory
+  }
+
+  /** Unpacks the files and plans their installation. Nothing in the server's directory changes. @throws Error if files conflict */
+  async stage(): Promise<StagedFiles> {
+    const packed = this.#packed
+    if (packed === undefined) return { unpacked: null, kept: [], removed: [] }
+    const { unpacked, plan } = await this.#plan(packed)
+    return { unpacked, kept: plan.kept, removed: plan.removed }
+  }
+
+  /** Plans the installation, unless the last plan is still valid. */
+  async #plan(packed: PackedFiles): Promise<Staged> {
+    const last = this.#staged
+    if (last !== undefined && existsSync(last.unpacked) && last.status === this.#readStatus(last.plan)) return last
+    const installed = installedArchive(this.#directory)
+    // Without a record, as after an export, the unpacked files may be hard links to files that the server has changed.
+    await this.#removeStaged(installed === '' ? [] : [packed.sha256, installed])
+    const unpacked = await unpackDurably(this.#bundle, packed, this.#placeFor(packed.sha256))
+    const plan = planInstallation(unpacked, packed, this.#directory)
+    const retyped =
+      plan.directories.find((path) => plan.removed.includes(path)) ??
+      plan.kept.find((path) => plan.removed.some((one) => one.startsWith(`${path}/`)))
+    if (retyped !== undefined)
+      throw new Error(`${retyped} is a directory in only one of the two versions; give it another name in the new one`)
+    this.#staged = { unpacked, plan, status: this.#readStatus(plan) }
+    return this.#staged
+  }
+
+  /** Installs the files, unless they are installed already. */
+  async install(): Promise<void> {
+    const packed = this.#packed
+    if (packed === undefined) return
+    // Only packages stay outside of the directory, and a backup does not have them.
+    if (installedArchive(this.#directory) === packed.sha256 && packed.trees.length === 0) return
+    const { plan, unpacked } = await this.#plan(packed)
+    await installByLinks(plan, unpacked, packed, this.#directory)
+  }
+
+  /** Removes the unpacked files of the program that ran before this version. */
+  async removePrevious(): Promise<void> {
+    if (this.#staged !== undefined) await this.#removeStaged([this.#packed!.sha256], true)
+  }
+
+  /** The previous version may have rewritten one of its files since the plan was made, such as its configuration. */
+  #readStatus({ replaced, removed }: Installation): string {
+    const statusAt = (path: string) => lstatSync(join(this.#directory, path), { bigint: true, throwIfNoEntry: false })
+    return [
+      installedArchive(this.#directory),
+      ...[...replaced, ...removed].map((path) => statusAt(path)?.ctimeNs)
+    ].join()
+  }
+
+  #placeFor(sha256: string): string {
+    return join(`${this.#directory}${PACKAGES}`, sha256.slice(0, PLACE_DIGITS))
+  }
+
+  /** @param includesPrograms whether to remove what an ordinary program has unpacked, which it needs for as long as it runs */
+  async #removeStaged(except: readonly string[], includesPrograms = false): Promise<void> {
+    const parent = `${this.#directory}${PACKAGES}`
+    for (const name of existsSync(parent) ? await readdir(parent) : []) {
+      const isStaged = name.length === PLACE_DIGITS
+      if (isStaged ? !except.some((one) => one.startsWith(name)) : includesPrograms)
+        await removeTree(join(parent, name))
+    }
+  }
+}
+
+/** Fills `view` with symlinks, so that it looks like the server's directory after the installation. Commands before the commit run there. */
+export function makeView(view: string, directory: string, { unpacked, kept, removed }: StagedFiles): void {
+  const [isKept, isRemoved] = [new Set(kept), new Set(removed)]
+  const statusIn = (root: string | null, path: string) =>
+    root === null ? undefined : lstatSync(join(root, path), { throwIfNoEntry: false })
+  const namesIn = (root: string | null, path: string): string[] =>
+    statusIn(root, path)?.isDirectory() === true ? readdirSync(join(root!, path)) : []
+  const merge = (below: string): void => {
+    mkdirSync(join(view, below))
+    for (const name of new Set([...namesIn(unpacked, below), ...namesIn(directory, below)])) {
+      const path = join(below, name)
+      const brought = isKept.has(path) ? undefined : statusIn(unpacked, path)
+      if (brought?.isDirectory() === true && statusIn(directory, path)?.isDirectory() === true) merge(path)
+      else if (brought !== undefined) symlinkSync(join(unpacked!, path), join(view, path))
+      else if (!isRemoved.has(path)) symlinkSync(join(directory, path), join(view, path))
+    }
+  }
+  merge('')
+}

@@ -1,0 +1,52 @@
+/** The program of a hosted process for a server (SPEC X2). It does what the daemon asks, and exits when its pipe to the daemon closes. */
+import { flushCompileCache } from 'node:module'
+import { Socket } from 'node:net'
+import { Refusal } from '../../../src/errors.ts'
+import type { HookName } from '../../../src/upgrade/server-recipe.ts'
+import { IpcChannel } from '../../host-protocol/ipc.ts'
+import { lacksSpace } from '../../os/system-errors.ts'
+import type { StagedFiles } from './server-files.ts'
+import { type ServerPlan, ServerRuntime } from './server-runtime.ts'
+
+/** File descriptor of the pipe. */
+const PIPE = 3
+
+const [maxFrameBytes, maxQueuedBytes] = process.argv.slice(2).map(Number) as [number, number]
+let server: ServerRuntime
+let launched: Promise<unknown> | undefined
+
+const conversation: IpcChannel = new IpcChannel(new Socket({ fd: PIPE, readable: true, writable: true }), {
+  maxFrameBytes,
+  maxQueuedBytes,
+  closed: () => process.exit(0),
+  lost: (kind, _, reason) => new Error(`${kind}: ${reason}`),
+  handlers: {
+    compile: () => flushCompileCache(),
+    load: async ([plan]: [ServerPlan]) => {
+      server = await ServerRuntime.load(plan, {
+        log: (message, fields) => conversation.notify('log', message, fields),
+        exited: (reason, isKilled) => conversation.notify('exited', reason, isKilled)
+      })
+      flushCompileCache()
+      return server.facts
+    },
+    stage: () => server.stage().catch(blameDisk),
+    inspect: ([staged]: [StagedFiles | null]) => server.inspect(staged ?? undefined).catch(blameDisk),
+    install: () => server.install().catch(blameDisk),
+    launch: () => {
+      launched = server.launch().catch(blameDisk)
+      return launched
+    },
+    run: ([name, timeoutMs]: [HookName, number]) => server.run(name, timeoutMs),
+    stop: async () => {
+      // A server that is just being started has to receive its signal, too. A failure is reported to the request `launch`.
+      await Promise.allSettled([launched])
+      await server.stop()
+    }
+  }
+})
+
+/** The daemon recognizes a full disk by the name of the error, and does not blame the version for it. */
+function blameDisk(error: Error): never {
+  throw lacksSpace(error) ? new Refusal('NoSpace', error.message, { cause: error }) : error
+}

@@ -1,0 +1,211 @@
+/**
+ * A server inside its hosted process (SPEC X2): its recipe, its files, its process and its hooks. The daemon decides when each step happens.
+ *
+ * The same class runs in two kinds of hosted process. The one that will run the server can write to the data, and runs no command of the
+ * author before `launch`. An inspecting process can only read the data, and runs the hooks that come before the commit in a view of it.
+ */
+import { accessSync, constants, existsSync, statSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { delimiter, dirname, join, resolve } from 'node:path'
+import { pathToFileURL } from 'node:url'
+import { parseDuration } from '../../../src/schedule/duration.ts'
+import { HOOKS, type HookName, type ServerProgram } from '../../../src/upgrade/server-recipe.ts'
+import { makeDirectories } from '../../files/directories.ts'
+import { syncNow } from '../../files/file-sync.ts'
+import { hostVariables } from '../../library/program/host-variables.ts'
+import { type PackedFiles, unpackDurably } from '../../library/program/installation.ts'
+import { basicEnvironment, nameLoopback, PATH, ProgramProcess } from '../../library/program/process.ts'
+import { filesOf, ObjectState, STATE_FILE } from '../../sqlite/object-state.ts'
+import { commandWords, type HookResult, runHook } from './hook.ts'
+import { OutputTail } from './output-tail.ts'
+import { makeView, ServerFiles, type StagedFiles } from './server-files.ts'
+
+/** The static field `server` of the module that `pack` generates. */
+export interface PackedServer {
+  recipe: ServerProgram & { packed?: PackedFiles }
+  /** The directory that the path of the archive is relative to. */
+  bundle: string
+}
+
+export interface ServerPlan {
+  peer: string
+  group: string | null
+  version: number
+  /** Absolute path of the module in the verified bundle. */
+  module: string
+  attemptDirectory: string
+}
+
+/** What the daemon has to know of a recipe. */
+export interface ServerFacts {
+  hooks: HookName[]
+  startMs: number
+  stopMs: number
+}
+
+export interface ServerOutward {
+  log(message: string, fields: Record<string, string>): void
+  /** The server has exited without being asked to. @param isKilled whether another program killed it */
+  exited(reason: string, isKilled: boolean): void
+}
+
+/** Hooks that run all the time. Their output is reported with a failure, and is not logged. */
+const PROBES: ReadonlySet<HookName> = new Set(['alive', 'ready', 'leader'])
+
+export class ServerRuntime {
+  readonly #plan: ServerPlan
+  readonly #packed: PackedServer
+  readonly #outward: ServerOutward
+  readonly #files: ServerFiles
+  /** Where the server runs, with its files and its data. */
+  readonly #directory: string
+  /** Where hooks run. */
+  #hookDirectory: string
+  #process: ProgramProcess | undefined
+  #isStopping = false
+
+  private constructor(plan: ServerPlan, packed: PackedServer, outward: ServerOutward) {
+    this.#plan = plan
+    this.#packed = packed
+    this.#outward = outward
+    this.#directory = filesOf(plan.attemptDirectory, 'object')
+    this.#hookDirectory = this.#directory
+    this.#files = new ServerFiles(packed.bundle, packed.recipe.packed, this.#directory)
+  }
+
+  static async load(plan: ServerPlan, outward: ServerOutward): Promise<ServerRuntime> {
+    const { default: exported } = await import(pathToFileURL(plan.module).href)
+    if (exported?.server === undefined) throw new Error(`${plan.module} does not describe a server`)
+    return new ServerRuntime(plan, exported.server, outward)
+  }
+
+  get facts(): ServerFacts {
+    const { recipe } = this.#packed
+    return {
+      hooks: HOOKS.filter((name) => recipe[name] !== undefined),
+      startMs: parseDuration(recipe.start.within)!,
+      stopMs: parseDuration(recipe.stop.within)!
+    }
+  }
+
+  /** Prepares the version before the commit. @throws Error if it certainly cannot start on this host */
+  async stage(): Promise<StagedFiles> {
+    hostVariables(this.#packed.recipe.environment)
+    this.#makeState()
+    const staged = await this.#files.stage()
+    this.#findPrograms(staged)
+    if (staged.kept.length > 0)
+      this.#outward.log('these files of the version are not installed, because the server has its own', {
+        files: staged.kept.slice(0, 10).join(', ')
+      })
+    return staged
+  }
+
+  /** Backups, migrations and earlier releases expect the key-value store in every attempt, although a server does not use it. */
+  #makeState(): void {
+    const { attemptDirectory } = this.#plan
+    if (existsSync(this.#directory) && existsSync(join(attemptDirectory, STATE_FILE))) return
+    makeDirectories(this.#directory)
+    if (!existsSync(join(attemptDirectory, STATE_FILE))) new ObjectState(attemptDirectory).close()
+    for (const path of [join(attemptDirectory, STATE_FILE), dirname(this.#directory), attemptDirectory]) syncNow(path)
+  }
+
+  /** A wrong path would otherwise show only after the commit. */
+  #findPrograms({ unpacked, kept, removed }: StagedFiles): void {
+    const { recipe } = this.#packed
+    const path = this.#environment(this.#directory)['PATH'] ?? PATH
+    for (const field of ['command', ...HOOKS] as const) {
+      const [name] = commandWords(recipe[field] ?? '')
+      if (name!.includes('/') && kept.includes(join(name!)))
+        throw new Error(
+          `"${field}" runs ${name}, but the server's directory already has a different file of that name; a migration must copy only the data`
+        )
+      const data = removed.includes(join(name!)) ? [] : [this.#directory]
+      const places = name!.includes('/') ? [...(unpacked === null ? [] : [unpacked]), ...data] : path.split(delimiter)
+      if (places.some((place) => isExecutable(resolve(place, name!)))) continue
+      throw new Error(
+        `"${field}" runs ${name}, which is missing or not executable; correct the name, run chmod +x, or list a program of the host in "needs.files"`
+      )
+    }
+  }
+
+  /** Makes hooks run in a view of the directory. @param staged undefined if the files are not unpacked yet */
+  async inspect(staged: StagedFiles | undefined): Promise<void> {
+    const { bundle, recipe } = this.#packed
+    const unpack = async (packed: PackedFiles) => await unpackDurably(bundle, packed, join(tmpdir(), 'unpacked'))
+    const unpacked = staged !== undefined || recipe.packed === undefined ? null : await unpack(recipe.packed)
+    nameLoopback()
+    this.#hookDirectory = join(tmpdir(), 'view')
+    makeView(this.#hookDirectory, this.#directory, staged ?? { unpacked, kept: [], removed: [] })
+  }
+
+  /** Installs the files without starting the server, for a rehearsal. */
+  async install(): Promise<void> {
+    await this.#files.install()
+  }
+
+  /** Installs the files and starts the server. Called only after the commit. */
+  async launch(): Promise<void> {
+    await this.#files.install()
+    const tail = new OutputTail()
+    const process = await ProgramProcess.start({
+      command: commandWords(this.#packed.recipe.command),
+      files: [],
+      bundle: this.#packed.bundle,
+      service: this.#directory,
+      environment: this.#environment(this.#directory),
+      said: (line, stream) => {
+        tail.add(line)
+        this.#outward.log(line, { stream })
+      }
+    })
+    this.#process = process
+    void process.ended.then(({ how, killer }) => {
+      if (!this.#isStopping) this.#outward.exited(tail.after(`the server ${how}`), killer !== null)
+    })
+    this.#files
+      .removePrevious()
+      .catch((error: Error) => this.#outward.log('files of the previous version remain', { reason: error.message }))
+  }
+
+  async run(name: HookName, timeoutMs: number): Promise<HookResult> {
+    const cwd = this.#hookDirectory
+    return await runHook({
+      name,
+      command: this.#packed.recipe[name]!,
+      cwd,
+      env: { ...basicEnvironment(cwd, tmpdir()), ...this.#environment(cwd) },
+      timeoutMs,
+      ...(PROBES.has(name) ? {} : { said: (line) => this.#outward.log(line, { hook: name }) })
+    })
+  }
+
+  /** Sends the server its stop signal, and kills it when its time is over. */
+  async stop(): Promise<void> {
+    this.#isStopping = true
+    const { signal, within } = this.#packed.recipe.stop
+    const ending = await this.#process?.stop(parseDuration(within)!, signal)
+    if (ending?.signal === 'SIGKILL')
+      this.#outward.log(`the server was killed, because it did not stop within ${within} of ${signal}`, {})
+  }
+
+  #environment(directory: string): Record<string, string> {
+    const { peer, group, version } = this.#plan
+    return {
+      ...hostVariables(this.#packed.recipe.environment),
+      UPSTART_STATE: directory,
+      UPSTART_PEER: peer,
+      UPSTART_GROUP: group ?? '',
+      UPSTART_VERSION: String(version)
+    }
+  }
+}
+
+function isExecutable(path: string): boolean {
+  try {
+    accessSync(path, constants.X_OK)
+    return statSync(path).isFile()
+  } catch {
+    return false
+  }
+}

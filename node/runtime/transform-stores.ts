@@ -1,0 +1,165 @@
+/** The copy of the old state and the new state, as a transform function gets them (SPEC H8). */
+import { existsSync } from 'node:fs'
+import { Refusal } from '../../src/errors.ts'
+import type {
+  KeyValueStore,
+  LinkState,
+  SkippedVersion,
+  TransformContext,
+  Value
+} from '../../src/versions/author-api.ts'
+import { CHAIN_SPACE, QuarantineMarks, simulationSpace } from '../../src/versions/state-store.ts'
+import { makeDirectories } from '../files/directories.ts'
+import { copyTree } from '../files/mirror.ts'
+import type { TransformPlan } from '../host-protocol/host.ts'
+import { filesOf, ObjectState } from '../sqlite/object-state.ts'
+
+export const OBJECT = 'object'
+/** Shortest time between two reports of progress, which operators see. */
+const PROGRESS_STEP = 0.01
+
+export interface TransformOutward {
+  log(message: string, fields: Record<string, Value>): void
+  progress(fraction: number): void
+}
+
+export class TransformStores {
+  readonly old: ObjectState
+  readonly fresh: ObjectState
+  /** Key of the last entry that the TF has read. */
+  lastRead: string | null = null
+  /** Key of the entry that the TF is working on, as far as its reads show. Null after it has read a list to its end. */
+  reading: string | null = null
+  readonly #plan: TransformPlan
+  readonly #input: string
+  readonly #outward: TransformOutward
+
+  /** @param input directory of the copy */
+  constructor(plan: TransformPlan, input: string, outward: TransformOutward) {
+    this.#plan = plan
+    this.#input = input
+    this.#outward = outward
+    this.old = new ObjectState(input, { bulk: true })
+    try {
+      this.fresh = new ObjectState(plan.newDirectory, { bulk: true })
+    } catch (error) {
+      this.old.drop()
+      throw error
+    }
+  }
+
+  close(): void {
+    try {
+      this.fresh.close()
+    } finally {
+      // Also removes what the TF wrote to the copy.
+      this.old.drop()
+    }
+  }
+
+  /** Without what was written last, so that this succeeds on a full disk, too. */
+  drop(): void {
+    this.fresh.drop()
+    this.old.drop()
+  }
+
+  /** Copies the state of SOs that continue: those of older versions, and later ones, whose delegate is now the new object. */
+  async carryOver(): Promise<void> {
+    const marks = new QuarantineMarks(this.old.space(CHAIN_SPACE))
+    const kept = new QuarantineMarks(this.fresh.space(CHAIN_SPACE))
+    for (const version of marks.started()) {
+      if (!this.#plan.carried.includes(version)) continue
+      kept.start(version)
+      const reason = marks.quarantined(version)
+      if (reason !== null) kept.quarantine(version, reason)
+      await this.#copy(simulationSpace(version))
+    }
+  }
+
+  async #copy(space: string): Promise<void> {
+    this.fresh.copySpace(this.old, space)
+    const files = filesOf(this.#input, space)
+    if (existsSync(files)) await copyTree(files, filesOf(this.#plan.newDirectory, space))
+  }
+
+  context(): TransformContext {
+    const { from, to, peer, group, newDirectory } = this.#plan
+    const skipped: SkippedVersion[] = []
+    for (const version of this.#plan.skipped) {
+      const past = linkState(this.fresh, newDirectory, simulationSpace(version))
+      skipped.push({ version, future: this.#future(version), past })
+    }
+    let shown = -1
+    return {
+      from,
+      to,
+      peer,
+      group,
+      old: watched(linkState(this.old, this.#input, OBJECT), this),
+      future: this.#future(to),
+      new: linkState(this.fresh, newDirectory, OBJECT),
+      past: linkState(this.fresh, newDirectory, simulationSpace(from)),
+      skipped,
+      progress: (fraction) => {
+        if (!(fraction >= 0 && fraction <= 1)) throw new RangeError(`progress is from 0 to 1, got ${fraction}`)
+        if (fraction - shown < PROGRESS_STEP && fraction !== 1) return
+        shown = fraction
+        this.#outward.progress(fraction)
+      },
+      log: (message, fields = {}) => this.#outward.log(message, fields)
+    }
+  }
+
+  /** The TF has run. The state of past SOs comes from it; `initial` is for nodes that had no old object. */
+  finish(): void {
+    const marks = new QuarantineMarks(this.fresh.space(CHAIN_SPACE))
+    for (const version of [this.#plan.from, ...this.#plan.skipped]) marks.start(version)
+  }
+
+  /** The state tells which future SOs were started, since the daemon may have died before it recorded a start itself. */
+  #future(version: number): LinkState | null {
+    const marks = new QuarantineMarks(this.old.space(CHAIN_SPACE))
+    if (!marks.isStarted(version)) return null
+    const reason = marks.quarantined(version)
+    if (reason === null) return linkState(this.old, this.#input, simulationSpace(version))
+    if (!this.#plan.futures.includes(version)) return null
+    throw missedCalls(version, reason)
+  }
+}
+
+export const missedCalls = (version: number, reason: string): Refusal =>
+  new Refusal(
+    'Quarantined',
+    `the future SO of version ${version} missed calls (${reason}); a retry that discards it is needed`
+  )
+
+function linkState(state: ObjectState, directory: string, space: string): LinkState {
+  const files = filesOf(directory, space)
+  makeDirectories(files)
+  return { directory: files, state: state.space(space) }
+}
+
+/** Notes which entries the TF reads. What it looks up while it goes through a list is read for the current entry of that list. */
+function watched({ directory, state }: LinkState, reads: Pick<TransformStores, 'lastRead' | 'reading'>): LinkState {
+  let lists = 0
+  function* entries(options?: Parameters<KeyValueStore['entries']>[0]): Iterable<[string, Value]> {
+    const outer = lists === 0 ? null : reads.reading
+    lists += 1
+    try {
+      for (const entry of state.entries(options)) {
+        reads.lastRead = entry[0]
+        reads.reading = outer ?? entry[0]
+        yield entry
+      }
+      // An error in the body of the loop ends the list too, but does not get here.
+      reads.reading = outer
+    } finally {
+      lists -= 1
+    }
+  }
+  const get = (key: string): Value => {
+    if (lists === 0) reads.reading = String(key)
+    return state.get(key)
+  }
+  return { directory, state: { ...state, get, entries } }
+}

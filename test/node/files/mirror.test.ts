@@ -1,0 +1,237 @@
+/** SPEC Z4: a copy becomes equal to its source by content. */
+import assert from 'node:assert/strict'
+import { randomBytes } from 'node:crypto'
+import {
+  chmodSync,
+  chownSync,
+  existsSync,
+  lstatSync,
+  lutimesSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  readlinkSync,
+  rmSync,
+  type Stats,
+  statSync,
+  symlinkSync,
+  utimesSync,
+  writeFileSync
+} from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { CopiedFiles } from '../../../node/files/copied-files.ts'
+import { syncNow, syncTree } from '../../../node/files/file-sync.ts'
+import { mirror, Pass, withCompanions } from '../../../node/files/mirror.ts'
+import { takeRightsOf } from '../../../node/files/owner-rights.ts'
+import { quotaDisk } from '../store/quota-disk.ts'
+
+describe('Z4: mirror', () => {
+  let place: string
+  let from: string
+  let to: string
+  beforeEach(() => {
+    place = mkdtempSync(join(tmpdir(), 'upstart-mirror-'))
+    ;[from, to] = [join(place, 'from'), join(place, 'deep/to')]
+    mkdirSync(join(from, 'notes'), { recursive: true })
+    writeFileSync(join(from, 'notes/a'), 'a'.repeat(3_000_000))
+    writeFileSync(join(from, 'notes/b'), 'b')
+    symlinkSync('notes', join(from, 'link'))
+  })
+  afterEach(() => rmSync(place, { recursive: true, force: true }))
+
+  it('H8: a large file that has changed is not compared where a new copy shares its blocks', async function () {
+    this.timeout(60_000)
+    const disk = quotaDisk(200)
+    if (disk === undefined) return this.skip() // lacks: btrfs-progs and the right to mount
+    try {
+      const [file, copy] = [join(disk.directory, 'file'), join(disk.directory, 'copy')]
+      writeFileSync(file, randomBytes(10_000_000))
+      for (const head of ['one', 'two']) {
+        writeFileSync(file, head, { flag: 'r+' })
+        const pass = new Pass({ replacesFiles: true })
+        await pass.copy(file, copy)
+        assert.equal(pass.result.changedBytes, 10_000_000)
+        assert.ok(readFileSync(copy).equals(readFileSync(file)))
+      }
+    } finally {
+      disk.remove()
+    }
+  })
+
+  it('writes only what differs, whatever its size and time say, and removes what is gone', async () => {
+    const first = await mirror([{ from, to }])
+    assert.deepEqual([first.bytes, first.changedBytes], [3_000_001, 3_000_001])
+    assert.equal((await mirror([{ from, to }])).changedFiles, 0)
+    const { atime, mtime } = statSync(join(from, 'notes/a'))
+    writeFileSync(join(from, 'notes/a'), 'c', { flag: 'r+' })
+    utimesSync(join(from, 'notes/a'), atime, mtime)
+    rmSync(join(from, 'notes/b'))
+    const next = await mirror([{ from, to }])
+    assert.deepEqual([next.changedFiles, next.changedBytes], [2, 1024 * 1024])
+    assert.equal(readFileSync(join(to, 'notes/a'), 'utf8').slice(0, 2), 'ca')
+    assert(!existsSync(join(to, 'notes/b')))
+    assert.equal(readlinkSync(join(to, 'link')), 'notes')
+  })
+
+  it('H8: a file is read again only if it or its copy has changed', async () => {
+    const read: string[] = []
+    const copied = new (class extends CopiedFiles {
+      override note(path: string, status: Stats, file?: number): void {
+        if (file !== undefined) read.push(path)
+        super.note(path, status, file)
+      }
+    })()
+    const copy = () => new Pass({ copied }).copy(from, to)
+    const [source, target] = [join(from, 'notes/b'), join(to, 'notes/b')]
+    // What was written a moment ago may be written again at the same time of its file system.
+    while (Date.now() - statSync(source).ctimeMs < 100);
+    await copy()
+    assert.equal(read.length, 2)
+    await copy()
+    assert.equal(read.length, 2)
+    const { atime, mtime } = statSync(source)
+    writeFileSync(source, 'c')
+    utimesSync(source, atime, mtime)
+    await copy()
+    assert.equal(readFileSync(target, 'utf8'), 'c', 'length and time are those of before')
+    writeFileSync(target, 'x')
+    await copy()
+    assert.equal(readFileSync(target, 'utf8'), 'c', 'the copy had changed')
+  })
+
+  it('H8: a file of another file system is always read again', () => {
+    const status = statSync(join(from, 'notes/b'))
+    status.ctimeMs -= 60_000
+    for (const [device, isUnchanged] of [
+      [status.dev, true],
+      [status.dev + 1, false]
+    ] as const) {
+      const copied = new CopiedFiles(device)
+      copied.note('b', status)
+      copied.noteCopy('b', status)
+      assert.equal(copied.isUnchanged('b', status, status), isUnchanged)
+    }
+  })
+
+  it('new files belong to the user of their place', async function () {
+    if (process.getuid?.() !== 0) return this.skip() // lacks: root, who alone can give files away
+    const pairs = [1234, 1235].map((uid) => ({ from, to: join(place, String(uid)), owner: { uid, gid: uid } }))
+    await mirror(pairs, { owner: { uid: 1, gid: 1 } })
+    for (const { to: copy, owner } of pairs) assert.equal(statSync(join(copy, 'notes/a')).uid, owner.uid)
+  })
+
+  it('a shorter file, and one that takes the place of a directory', async () => {
+    await mirror([{ from, to }])
+    writeFileSync(join(from, 'notes/a'), 'short')
+    rmSync(join(from, 'link'))
+    mkdirSync(join(from, 'link'))
+    await mirror([{ from, to }])
+    assert.equal(readFileSync(join(to, 'notes/a'), 'utf8'), 'short')
+    assert(statSync(join(to, 'link')).isDirectory())
+    rmSync(join(from, 'notes'), { recursive: true })
+    writeFileSync(join(from, 'notes'), 'a file')
+    await mirror([{ from, to }])
+    assert.equal(readFileSync(join(to, 'notes'), 'utf8'), 'a file')
+  })
+
+  it('a database goes with its log, and without one when that is gone', async () => {
+    const [database, copy] = [join(from, 'notes.db'), join(to, 'data/notes.db')]
+    for (const end of ['', '-wal', '-shm']) writeFileSync(database + end, `main${end}`)
+    const pairs = () => withCompanions({ from: database, to: copy })
+    await mirror(pairs())
+    assert.equal(readFileSync(`${copy}-wal`, 'utf8'), 'main-wal')
+    rmSync(`${database}-wal`)
+    await mirror(pairs())
+    assert(!existsSync(`${copy}-wal`) && existsSync(`${copy}-shm`))
+  })
+
+  it('files that may not be written, and a source that is missing', async () => {
+    chmodSync(join(from, 'notes/b'), 0o400)
+    await mirror([{ from, to }])
+    rmSync(join(from, 'notes/b'))
+    writeFileSync(join(from, 'notes/b'), 'new', { mode: 0o400 })
+    await mirror([{ from, to }])
+    assert.equal(readFileSync(join(to, 'notes/b'), 'utf8'), 'new')
+    assert.equal(statSync(join(to, 'notes/b')).mode & 0o777, 0o400)
+    await assert.rejects(mirror([{ from: join(place, 'nothing'), to }]), /is missing, and nothing was copied/)
+    assert(existsSync(join(to, 'notes/b')))
+  })
+
+  it('H8: a data directory to which a link leads', async () => {
+    const link = join(place, 'link')
+    symlinkSync(from, link)
+    const copied = await CopiedFiles.in(link)
+    await mirror([{ from: join(link, 'notes'), to }], { copied })
+    syncNow(link)
+    assert.equal(readFileSync(join(to, 'b'), 'utf8'), 'b')
+  })
+
+  it('a link gets its time again, though its text is the same', async () => {
+    await mirror([{ from, to }])
+    lutimesSync(join(from, 'link'), 1000, 1000)
+    assert.equal((await mirror([{ from, to }])).changedBytes, 0)
+    assert.equal(lstatSync(join(to, 'link')).mtimeMs, 1_000_000)
+  })
+
+  describe('by root', () => {
+    before(function () {
+      if (process.getuid?.() !== 0) this.skip() // lacks: root, who alone can give files away
+    })
+    const owners = () => ['', 'link', 'notes', 'notes/a', 'notes/b'].map((name) => lstatSync(join(to, name)).uid)
+
+    it('what lies in new directories belongs to the owner of the one above them', async () => {
+      chownSync(place, 1234, 1234)
+      await mirror([{ from, to }])
+      assert.deepEqual(owners(), Array(5).fill(1234))
+    })
+
+    it('what an interrupted copy has begun gets its owner from the next one', async () => {
+      const pairs = [{ from, to, owner: { uid: 1234, gid: 1234 } }]
+      await assert.rejects(mirror(pairs, { onCopied: () => assert.fail('interrupted') }), /interrupted/)
+      await mirror(pairs)
+      assert.deepEqual(owners(), Array(5).fill(1234))
+    })
+
+    it('a file of root in the copy stays that of root', async () => {
+      const pairs = [{ from, to, owner: { uid: 1234, gid: 1234 } }]
+      await mirror(pairs)
+      chownSync(join(to, 'notes/b'), 0, 0)
+      chmodSync(join(to, 'notes/b'), 0o600)
+      await mirror(pairs)
+      assert.deepEqual(owners(), [1234, 1234, 1234, 1234, 0])
+    })
+  })
+
+  it('files that their own user may not read', async function () {
+    if (process.getuid?.() !== 0) this.skip() // lacks: root, who alone can take the rights of another user
+    const lock = join(from, 'notes/lock')
+    writeFileSync(lock, 'of 12', { mode: 0 })
+    const user = { uid: 1234, gid: 1234 }
+    for (const path of [
+      place,
+      from,
+      join(from, 'notes'),
+      ...['a', 'b', 'lock'].map((name) => join(from, 'notes', name))
+    ])
+      chownSync(path, user.uid, user.gid)
+    const giveBack = takeRightsOf(user)
+    try {
+      for (let pass = 0; pass < 2; pass++) await mirror([{ from, to }], { owner: 'original' })
+      await syncTree(to)
+    } finally {
+      giveBack()
+    }
+    for (const path of [lock, join(to, 'notes/lock')])
+      assert.deepEqual([readFileSync(path, 'utf8'), statSync(path).mode & 0o777], ['of 12', 0])
+  })
+
+  it('on the way back packages that are links here stay directories there', async () => {
+    await mirror([{ from, to }])
+    rmSync(join(to, 'notes'), { recursive: true })
+    symlinkSync('/nowhere', join(to, 'notes'))
+    await mirror([{ from: to, to: from }], true)
+    assert(statSync(join(from, 'notes')).isDirectory())
+    assert.equal(readFileSync(join(from, 'notes/b'), 'utf8'), 'b')
+  })
+})

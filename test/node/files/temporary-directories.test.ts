@@ -1,0 +1,26 @@
+/** SPEC C33: temporary directories of a command. */
+import assert from 'node:assert/strict'
+import { chmodSync, existsSync, mkdirSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { takeRightsOf } from '../../../node/files/owner-rights.ts'
+import { withTemporaryDirectory } from '../../../node/files/temporary-directories.ts'
+
+describe('C33: a temporary directory', () => {
+  it('goes with the read-only directories of a copied state', async () => {
+    // Root may write to them.
+    const giveBack = takeRightsOf({ uid: 1234, gid: 1234 })
+    try {
+      const path = await withTemporaryDirectory(join(tmpdir(), 'upstart-closed-'), async (directory) => {
+        const closed = join(directory, 'closed')
+        mkdirSync(closed)
+        writeFileSync(join(closed, 'entry'), '')
+        chmodSync(closed, 0o500)
+        return directory
+      })
+      assert.equal(existsSync(path), false)
+    } finally {
+      giveBack()
+    }
+  })
+})

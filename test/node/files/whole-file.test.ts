@@ -1,0 +1,54 @@
+import assert from 'node:assert/strict'
+import { execFileSync } from 'node:child_process'
+import {
+  chmodSync,
+  lstatSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync
+} from 'node:fs'
+import { readFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { writeWhole } from '../../../node/files/whole-file.ts'
+
+describe('a file that is written whole', () => {
+  let directory: string
+  beforeEach(() => {
+    directory = mkdtempSync(join(tmpdir(), 'upstart-whole-'))
+  })
+  afterEach(() => rmSync(directory, { recursive: true }))
+  const text = Buffer.from('new')
+
+  it('keeps the rights of the one it replaces, and links to it', async () => {
+    const [file, link] = [join(directory, 'file'), join(directory, 'link')]
+    writeFileSync(file, 'old')
+    chmodSync(file, 0o640)
+    symlinkSync('file', link)
+    await writeWhole(link, text, 0o644)
+    assert.equal(readFileSync(file, 'utf8'), 'new')
+    assert.equal(statSync(file).mode & 0o777, 0o640)
+    assert.ok(lstatSync(link).isSymbolicLink())
+    assert.deepEqual(readdirSync(directory).sort(), ['file', 'link'])
+  })
+
+  it('replaces no pipe and no device', async () => {
+    const pipe = join(directory, 'pipe')
+    execFileSync('mkfifo', [pipe])
+    const [read] = await Promise.all([readFile(pipe, 'utf8'), writeWhole(pipe, text)])
+    assert.equal(read, 'new')
+    assert.ok(lstatSync(pipe).isFIFO())
+  })
+
+  it('writes through no link at its temporary name', async () => {
+    const [file, other] = [join(directory, 'file'), join(directory, 'other')]
+    writeFileSync(other, 'kept')
+    symlinkSync(other, `${file}.partial`)
+    await writeWhole(file, text)
+    assert.deepEqual([readFileSync(file, 'utf8'), readFileSync(other, 'utf8')], ['new', 'kept'])
+  })
+})

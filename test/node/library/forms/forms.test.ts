@@ -1,0 +1,350 @@
+/** SPEC V15 to V18: classes of several versions over one state. */
+import assert from 'node:assert/strict'
+import { readFileSync, writeFileSync } from 'node:fs'
+import { nextForm, transformOf } from '../../../../node/library/forms/index.ts'
+import { linkedTransform } from '../../../../node/library/forms/linked.ts'
+import { RESERVED } from '../../../../node/library/forms/side-rows.ts'
+import { createTestGroup } from '../../../../node/testing/index.ts'
+import { StoredEntries } from './stored-entries.ts'
+
+/** Prices in euros. */
+class Euros extends StoredEntries {}
+/** The same in cents, with a currency, under another name. */
+class Cents extends StoredEntries {
+  static form = nextForm(Euros, {
+    'cents/': {
+      was: 'price/',
+      from: (euros, last) => ({ cents: Math.round(euros * 100), in: last?.in ?? 'EUR' }),
+      to: ({ cents }) => cents / 100
+    }
+  })
+  valid(_key: string, { cents }: any): string | undefined {
+    return cents < 0 ? 'a price is not negative' : undefined
+  }
+}
+
+async function withPrices(upgrades: any[], use: (old: any, next: any, peer: any) => Promise<void>): Promise<void> {
+  await using group = await createTestGroup({ classes: { Prices: { object: Euros, upgrades } } })
+  const [peer] = group.peers
+  await use(peer!.object('Prices', 1), peer!.object('Prices', 2), peer)
+}
+
+describe('forms', () => {
+  for (const isUpgraded of [false, true])
+    describe(isUpgraded ? 'after the upgrade' : 'before the upgrade', () => {
+      const test = (title: string, use: (old: any, next: any) => Promise<void>) =>
+        it(title, () =>
+          withPrices([{ object: Cents }], async (old, next, peer) => {
+            if (isUpgraded) await peer.upgrade('Prices')
+            await use(old, next)
+          })
+        )
+
+      test('each version reads and writes in its own form', async (old, next) => {
+        await old.put('price/a', 1.5)
+        assert.deepEqual(await next.get('cents/a'), { cents: 150, in: 'EUR' })
+        await next.put('cents/b', { cents: 250, in: 'EUR' })
+        assert.equal(await old.get('price/b'), 2.5)
+      })
+
+      test('what the other version cannot express stays, and is kept up to date', async (old, next) => {
+        await next.put('cents/a', { cents: 100, in: 'CHF' })
+        assert.deepEqual(await next.get('cents/a'), { cents: 100, in: 'CHF' })
+        await old.put('price/a', 2)
+        assert.deepEqual(await next.get('cents/a'), { cents: 200, in: 'CHF' })
+        await old.put('price/b', 0.1 + 0.2)
+        assert.equal(await old.get('price/b'), 0.1 + 0.2)
+        await next.put('cents/b', { cents: 31, in: 'EUR' })
+        assert.equal(await old.get('price/b'), 0.31)
+      })
+
+      test('a change that the other version does not see leaves its value exactly as it was', async (old, next) => {
+        await old.put('price/a', 0.1 + 0.2)
+        await next.put('cents/a', { cents: 30, in: 'CHF' })
+        assert.equal(await old.get('price/a'), 0.1 + 0.2)
+        await old.put('price/a', 0.3)
+        assert.deepEqual(await next.get('cents/a'), { cents: 30, in: 'CHF' })
+      })
+
+      test('an entry that is written again as it was stays as it was for the other version', async (old, next) => {
+        await old.put('price/a', 0.1 + 0.2)
+        await next.put('cents/a', await next.get('cents/a'))
+        assert.equal(await old.get('price/a'), 0.1 + 0.2)
+      })
+
+      test('nothing comes back with a key that comes again', async (old, next) => {
+        await next.put('cents/a', { cents: 100, in: 'CHF' })
+        await old.remove('price/a')
+        assert.equal(await next.get('cents/a'), null)
+        await old.put('price/a', 1)
+        assert.deepEqual(await next.get('cents/a'), { cents: 100, in: 'EUR' })
+      })
+
+      test('a mutator that throws changes nothing, and its error is that of its version', async (old, next) => {
+        await next.put('cents/a', { cents: 100, in: 'CHF' })
+        const message = 'Prices@1.replace: told to'
+        await assert.rejects(old.replace('price/a', 3, true), { name: 'ApplicationError', message })
+        assert.deepEqual(await next.all(), [['cents/a', { cents: 100, in: 'CHF' }]])
+      })
+
+      test('entries come in the order of their new keys', async (old, next) => {
+        for (const key of ['a', 'd', 'price/1', 'price/2', 'z']) await old.put(key, 1)
+        const keys = async (options?: object) => (await next.all(options)).map(([key]: [string]) => key)
+        assert.deepEqual(await keys(), ['a', 'cents/1', 'cents/2', 'd', 'z'])
+        assert.deepEqual(await keys({ after: 'cents/1', limit: 2 }), ['cents/2', 'd'])
+        assert.deepEqual(await keys({ prefix: 'cents/2' }), ['cents/2'])
+        assert.deepEqual(await keys({ prefix: 'c' }), ['cents/1', 'cents/2'])
+        assert.deepEqual(await keys({ prefix: 'price/' }), [])
+      })
+
+      test('neither version can take the place of the entries of the other', async (old, next) => {
+        await old.put('price/a', 1)
+        const written = next.put('price/a', { cents: 5, in: 'EUR' })
+        if (isUpgraded) await written.then(() => assert.rejects(old.all(), /the entry price\/a/))
+        else await assert.rejects(written, /the entry price\/a/)
+        assert.equal(await old.get('price/a'), 1)
+      })
+    })
+
+  it('values of both versions outlive the upgrade, and a restart', () =>
+    withPrices([{ object: Cents }], async (old, next, peer) => {
+      await old.put('price/a', 0.1 + 0.2)
+      await next.put('cents/b', { cents: 100, in: 'CHF' })
+      await peer.upgrade('Prices')
+      await peer.restart('Prices')
+      assert.equal(await old.get('price/a'), 0.1 + 0.2)
+      assert.deepEqual(await next.get('cents/b'), { cents: 100, in: 'CHF' })
+      assert.deepEqual(Object.keys(peer.stored('Prices')), ['cents/a', 'cents/b'])
+    }))
+
+  it('an old entry in the place of a new one stops the upgrade, and is named', () =>
+    withPrices([{ object: Cents }], async (old, _next, peer) => {
+      await old.put('cents/a', 1)
+      await assert.rejects(peer.upgrade('Prices'), /the entry cents\/a/)
+    }))
+
+  it('the new version refuses what old callers may not write there', () =>
+    withPrices([{ object: Cents }], async (old, next, peer) => {
+      await old.put('price/a', -1)
+      await peer.upgrade('Prices')
+      await assert.rejects(old.put('price/b', -1), { name: 'Disallowed', message: /a price is not negative/ })
+      assert.equal(await next.get('cents/b'), null)
+      assert.equal(await old.get('price/a'), -1)
+    }))
+
+  it('the new version refuses nothing that a call leaves as it was there', () =>
+    withPrices([{ object: Cents }], async (old, _next, peer) => {
+      await old.put('price/a', -1)
+      await peer.upgrade('Prices')
+      await old.put('price/a', -1.001)
+      assert.equal(await old.get('price/a'), -1.001)
+    }))
+
+  it('an old method can be answered by the new class', async () => {
+    class Bounded extends StoredEntries {
+      static form = nextForm(Euros, {}, { through: { put: 'putPositive' } })
+      static override methods = { ...StoredEntries.methods, putPositive: 'mutator' as const }
+      putPositive(key: string, value: number): void {
+        this.put(key, Math.max(0, value))
+      }
+    }
+    await withPrices([{ object: Bounded }], async (old, _next, peer) => {
+      await peer.upgrade('Prices')
+      await old.put('price/a', -1)
+      assert.equal(await old.get('price/a'), 0)
+    })
+  })
+
+  it('what a class changes while it starts leaves what the other version knows', async () => {
+    class Rising extends Euros {
+      start(): void {
+        const price = this.get('price/a') as number | null
+        if (price !== null) this.put('price/a', price + 1)
+      }
+    }
+    class Next extends StoredEntries {
+      static form = nextForm(Rising, Cents.form.entries)
+    }
+    await using group = await createTestGroup({ classes: { Prices: { object: Rising, upgrades: [{ object: Next }] } } })
+    const peer = group.peers[0]!
+    const next = peer.object('Prices', 2)
+    await next.put('cents/a', { cents: 100, in: 'CHF' })
+    await peer.restart('Prices')
+    assert.deepEqual(await next.get('cents/a'), { cents: 200, in: 'CHF' })
+    await peer.restart('Prices')
+    await peer.object('Prices', 1).put('price/a', 5)
+    assert.deepEqual(await next.get('cents/a'), { cents: 500, in: 'CHF' })
+    await peer.restart('Prices')
+    await peer.upgrade('Prices')
+    assert.deepEqual(await next.get('cents/a'), { cents: 600, in: 'CHF' })
+  })
+
+  describe('changes that the neighbour does not see leave versions behind it as they are', () => {
+    class Zoned extends StoredEntries {
+      static form = nextForm(Cents, {
+        'cents/': {
+          from: (price, last) => ({ ...price, zone: last?.zone ?? 'hall' }),
+          to: ({ zone: _, ...price }) => price
+        }
+      })
+    }
+    const next = (price: any) => ({ ...price, zone: `${price.zone}!` })
+
+    it('in "start" and "stop" of a class', async () => {
+      class Changing extends Zoned {
+        start(): void {
+          this.changeAll(next)
+        }
+        stop(): void {
+          this.changeAll(next)
+        }
+      }
+      await withPrices([{ object: Cents }, { object: Changing }], async (old, second, peer) => {
+        await old.put('price/a', 0.1 + 0.2)
+        for (const step of ['upgrade', 'upgrade', 'restart', 'restart']) {
+          await peer[step]('Prices')
+          assert.equal(await old.get('price/a'), 0.1 + 0.2)
+        }
+        await peer.object('Prices', 3).put('cents/a', { cents: 30, in: 'EUR', zone: 'box' })
+        assert.equal(await old.get('price/a'), 0.1 + 0.2)
+        await second.put('cents/a', { cents: 31, in: 'EUR' })
+        assert.equal(await old.get('price/a'), 0.31)
+      })
+    })
+
+    it('in a transform function that is written by hand', async () => {
+      class Same extends Zoned {}
+      const transform = linkedTransform(({ old, new: { state } }) => {
+        for (const [key, price] of old.state.entries()) state.put(key, next(price))
+      })
+      const upgrades = [{ object: Cents }, { object: Zoned }, { object: Same, past: 'subtype', transform }]
+      await withPrices(upgrades, async (old, _second, peer) => {
+        await old.put('price/a', 0.1 + 0.2)
+        for (const _ of upgrades) await peer.upgrade('Prices')
+        assert.deepEqual(await peer.object('Prices', 3).get('cents/a'), { cents: 30, in: 'EUR', zone: 'hall!' })
+        assert.equal(await old.get('price/a'), 0.1 + 0.2)
+      })
+    })
+  })
+
+  it('keys of any length have values that the other version cannot express', () =>
+    withPrices([{ object: Cents }], async (old, next, peer) => {
+      const name = 'é'.repeat(1018)
+      for (const step of [undefined, 'restart', 'upgrade', 'restart']) {
+        if (step !== undefined) await peer[step]('Prices')
+        else await next.put(`cents/${name}`, { cents: 100, in: 'CHF' })
+        assert.deepEqual(await next.all(), [[`cents/${name}`, { cents: 100, in: 'CHF' }]])
+      }
+      await old.put(`price/${name}`, 0.1 + 0.2)
+      assert.deepEqual(await next.get(`cents/${name}`), { cents: 30, in: 'CHF' })
+      assert.equal(await old.get(`price/${name}`), 0.1 + 0.2)
+    }))
+
+  it('a key that a form makes too long is named, with the way out', () => {
+    class Longer extends StoredEntries {
+      static form = nextForm(Euros, { 'price in euros/': { was: 'price/' } })
+    }
+    return withPrices([{ object: Longer }], async (old, _next, peer) => {
+      await old.put(`price/${'x'.repeat(1018)}`, 1)
+      await assert.rejects(peer.upgrade('Prices'), /price\/x+… has a key of 1024 .* choose a shorter beginning/)
+    })
+  })
+
+  it('a class reaches its private statics by its constructor', async () => {
+    class Counting extends StoredEntries {
+      static #step = 2
+      static override methods = { ...StoredEntries.methods, step: 'observer' as const }
+      step(): number {
+        return (this.constructor as typeof Counting).#step
+      }
+    }
+    await using group = await createTestGroup({ classes: { Prices: { object: Counting } } })
+    assert.equal(await group.peers[0]!.object('Prices')['step'](), 2)
+  })
+
+  it('files stay as they are', async () => {
+    class Noted extends Euros {
+      static override methods = { ...StoredEntries.methods, note: 'mutator' as const, noted: 'observer' as const }
+      note(text: string): void {
+        writeFileSync(`${this.context.directory}/note`, text)
+      }
+      noted(): string {
+        return readFileSync(`${this.context.directory}/note`, 'utf8')
+      }
+    }
+    class Next extends Noted {
+      static form = nextForm(Noted)
+    }
+    const byHand = linkedTransform((context) => transformOf(Next)(context))
+    for (const upgrade of [{ object: Next }, { object: Next, transform: byHand }]) {
+      await using group = await createTestGroup({ classes: { Notes: { object: Noted, upgrades: [upgrade] } } })
+      const peer = group.peers[0]!
+      await peer.object('Notes', 1).note('a')
+      await peer.upgrade('Notes')
+      assert.equal(await peer.object('Notes', 2).noted(), 'a')
+      await assert.rejects(peer.object('Notes', 1).noted(), /context\.directory belongs to .*by hand/)
+    }
+  })
+
+  it('a form can be about all keys', async () => {
+    class Named extends StoredEntries {
+      static form = nextForm(Euros, { 'price/': { was: '', from: (euros) => [euros], to: ([euros]) => euros } })
+    }
+    await withPrices([{ object: Named }], async (old, next, peer) => {
+      await old.put('a', 1)
+      await next.put('price/b', [2])
+      for (const upgrade of [false, true]) {
+        if (upgrade) await peer.upgrade('Prices')
+        assert.deepEqual(await old.all(), [
+          ['a', 1],
+          ['b', 2]
+        ])
+        assert.deepEqual(await next.all(), [
+          ['price/a', [1]],
+          ['price/b', [2]]
+        ])
+      }
+    })
+  })
+
+  it('"valid" gets a copy, and one that returns a promise accepts nothing', async () => {
+    class Waiting extends StoredEntries {
+      static form = nextForm(Euros)
+      valid(key: string, value: any): unknown {
+        value.edited = true
+        return key === 'later' ? Promise.resolve(false) : true
+      }
+    }
+    await withPrices([{ object: Waiting }], async (old, next, peer) => {
+      await peer.upgrade('Prices')
+      await old.put('now', {})
+      await assert.rejects(old.put('later', {}), /BadConversion/)
+      assert.deepEqual(await next.all(), [['now', {}]])
+    })
+  })
+
+  it('neither a form nor a transform function can make a reserved key', async () => {
+    assert.throws(() => nextForm(Euros, { [RESERVED]: { was: 'a/' } }), { name: 'Malformed' })
+    class Stripped extends StoredEntries {
+      static form = nextForm(Euros, { '': { was: 'price/' } })
+    }
+    const transform = linkedTransform(({ new: next }) => next.state.put(`${RESERVED}1/0/a`, 1))
+    for (const upgrade of [{ object: Stripped }, { object: Euros, transform }])
+      await withPrices([upgrade], async (old, _next, peer) => {
+        await old.put(`price/${RESERVED}1/0/a`, 1)
+        await assert.rejects(peer.upgrade('Prices'), /reserved/)
+      })
+  })
+
+  it('callers from outside cannot reach the state', () =>
+    withPrices([{ object: Cents }], async (old, next) => {
+      for (const method of ['formRead', 'formChange'])
+        for (const version of [old, next]) await assert.rejects(version[method]('x'), /only simulation objects/)
+    }))
+
+  it('beginnings of keys exclude each other', () => {
+    assert.throws(() => nextForm(Euros, { 'a/': {}, 'a/b/': {} }), { name: 'Malformed' })
+    assert.throws(() => nextForm(Euros, { 'a/': { was: 'c/' }, 'b/': { was: 'c/d/' } }), { name: 'Malformed' })
+    assert.throws(() => nextForm(Euros, { 'a/': { from: (value) => value } }), { name: 'Malformed' })
+  })
+})

@@ -1,0 +1,52 @@
+/** SPEC V15: the mistakes that a form can have, found on values. */
+import assert from 'node:assert/strict'
+import { type EntryForm, nextForm } from '../../../../node/library/forms/form.ts'
+import { tryForm } from '../../../../node/library/forms/laws.ts'
+
+const tried = (entry: EntryForm) => tryForm(nextForm(class {}, { 'price/': entry }))
+
+describe('laws of forms', () => {
+  it('a form that keeps them is not reported', () => {
+    const report = tried({
+      from: (euros, last) => ({ cents: Math.round(euros * 100), in: last?.in ?? 'EUR' }),
+      to: ({ cents }) => cents / 100,
+      examples: { older: [1, 2.5], newer: [{ cents: 5, in: 'CHF' }] }
+    })
+    assert.deepEqual(report, { tried: 3, broken: [], changed: [], untried: [] })
+  })
+
+  it('a value that does not come back is shown', () => {
+    const { broken, changed } = tried({
+      from: (euros) => Math.round(euros * 100),
+      to: (cents) => cents / 100,
+      examples: { older: [0.1 + 0.2] }
+    })
+    assert.deepEqual(broken, [])
+    assert.match(changed[0]!, /0\.30000000000000004 becomes 30, and that 0\.3$/)
+  })
+
+  const examples = { older: [1, 2], newer: [100] }
+  let calls = 0
+  for (const [what, entry, text] of [
+    [
+      'loses what the newer version has',
+      { from: (n) => n, to: (n) => Math.floor(n / 60) },
+      /from\(to\(n\), n\) must be n/
+    ],
+    ['takes a default for knowledge', { from: (n, last) => last ?? n, to: (n) => n }, /from\(v, from\(u\)\) must be/],
+    [
+      'answers differently each time',
+      { from: (n) => n + calls++ / 1e9, to: (n) => n },
+      /"from" returns different values/
+    ],
+    ['throws', { from: (n) => n.price.value, to: (n) => n }, /"from" throws for 1/],
+    ['is asynchronous, even without examples,', { from: (n) => n, to: async (n) => n, examples: {} }, /"to" .* promise/]
+  ] as [string, EntryForm, RegExp][])
+    it(`one that ${what} is named`, () => {
+      assert.match(tried({ examples, ...entry }).broken.join('\n'), text)
+    })
+
+  it('a form without known values is not checked, and that is said', () => {
+    assert.deepEqual(tried({ from: (n) => n, to: (n) => n }).untried, ['price/'])
+  })
+})

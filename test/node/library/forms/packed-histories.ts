@@ -1,0 +1,121 @@
+/** Random histories on packed versions: forms, rollbacks, versions that come again, and one written by hand. */
+import { execFileSync } from 'node:child_process'
+import { existsSync } from 'node:fs'
+import { mkdir, symlink } from 'node:fs/promises'
+import { join, resolve } from 'node:path'
+import { Generator } from '../../../../src/prng.ts'
+import { writeSources } from '../../authoring/pack/sets.ts'
+import { PackedNode, type Runtimes } from './packed-node.ts'
+import { packVersions, rollbackOf } from './packed-versions.ts'
+import { playHistory, type Subject } from './random-histories.ts'
+import { type Lineage, randomLineage, type Step, sourcesOf } from './random-lineage.ts'
+
+const HERE = import.meta.dirname
+const ROOT = resolve(HERE, '../../../..')
+
+/** A module of an earlier release. @param path below `node` */
+export async function releasedModule(directory: string, release: string, path: string): Promise<any> {
+  const unpacked = join(directory, release)
+  if (!existsSync(unpacked)) {
+    await mkdir(unpacked, { recursive: true })
+    execFileSync('tar', ['xzf', join(ROOT, 'test/fixtures/releases', release, 'package.tgz'), '-C', unpacked])
+    await symlink(join(ROOT, 'node_modules'), join(unpacked, 'node_modules'))
+  }
+  return await import(join(unpacked, 'package/dist/node', path))
+}
+
+/** The code with which peers of an earlier release run objects. */
+export async function releasedRuntimes(directory: string, release: string): Promise<Runtimes> {
+  const name = release.endsWith('779d497') ? 'runtime' : 'object-runtime'
+  const { ObjectRuntime } = await releasedModule(directory, release, `host/${name}.js`)
+  const { Transform } = await releasedModule(directory, release, 'host/transform.js')
+  return { ObjectRuntime, Transform }
+}
+
+/** @returns upgrade files */
+async function packedVersions(directory: string, lineage: Lineage): Promise<string[]> {
+  const files: string[] = []
+  for (const step of lineage.steps) {
+    if (step.how === 'undo') {
+      files.push(await rollbackOf(files.at(-1)!))
+      continue
+    }
+    const source = await writeSources(join(directory, `v${step.version}`), sourcesOf(step, lineage))
+    const [packed] = await packVersions(directory, [source], files)
+    files.push(packed!.file)
+  }
+  return files
+}
+
+/** @param others draws when the state is converted while the object serves; undefined if it never is */
+function subjectOf(node: PackedNode, { steps, byHand }: Lineage, others: Generator | undefined): Subject {
+  let oldest = 1
+  const howOf = (version: number) => steps[version - 1]?.how
+  /** A rollback replaces the version before it, which peers one version further behind skip, or have run. */
+  const nextOf = (by: Generator) => node.version + (howOf(node.version + 2) === 'undo' && by.below(2) === 0 ? 2 : 1)
+  const retire = async (last: number) => {
+    if (last < oldest) return
+    await node.retire(last)
+    oldest = last + 1
+  }
+  /** A version that comes back finds its values exactly as they were only if they were kept up to date. */
+  const isNeeded = ({ version, type }: Step) =>
+    steps.findLast((one) => one.type === type && one.version <= node.version)?.version === version &&
+    steps.some((one) => one.type === type && one.version > node.version)
+  return {
+    call: (version, method, ...args: any[]) => node.call(version, method, ...args),
+    work: async () => {
+      if (others === undefined || others.below(2) === 0) return
+      if (node.isConverting) await (others.below(3) === 0 ? node.convertCopy() : node.follow())
+      else if (node.version < steps.length) await node.copyAhead(nextOf(others))
+    },
+    restart: () => node.restart(),
+    upgrade: async (draw) => {
+      if (node.version === steps.length) return undefined
+      if (byHand?.hasAdapters === false && node.version + 1 === byHand.version) await retire(node.version - 1)
+      await node.upgrade(nextOf(draw))
+      return node.version
+    },
+    retire: async (draw) => {
+      if (draw.below(3) === 0) await retire(Math.min(oldest, (steps.find(isNeeded)?.version ?? node.version) - 1))
+    },
+    serves: (version) => {
+      // No derived future SO can rest on one that is written by hand.
+      const written = byHand === undefined ? 0 : byHand.version + (howOf(byHand.version + 1) === 'undo' ? 1 : 0)
+      return version >= oldest && (version <= written || node.version >= written)
+    }
+  }
+}
+
+export interface PlayInit {
+  seed: number
+  /** Played on the same versions. */
+  histories: number
+  /** @default those of this release */
+  runtimes?: Runtimes | undefined
+  /** How the versions after the first one come. @default drawn */
+  given?: readonly Step['how'][]
+}
+
+/** @returns in how many upgrades the state had been converted while the object served */
+export async function playPacked(directory: string, { seed, histories, runtimes, given }: PlayInit): Promise<number> {
+  let convertedAhead = 0
+  const draw = new Generator(seed)
+  const lineage = randomLineage(draw, given)
+  const { steps, plan, byHand } = lineage
+  const same = new Map(steps.flatMap(({ version, type }) => (version === type ? [] : [[version, type] as const])))
+  const files = await packedVersions(directory, lineage)
+  for (let history = 1; history <= histories; history++) {
+    const node = await PackedNode.start(join(directory, `node${history}`), 'Rows', files, runtimes)
+    // The oldest releases convert everything when the object has stopped.
+    const subject = subjectOf(node, lineage, runtimes === undefined ? new Generator(seed + history) : undefined)
+    const title = `seed ${seed} (${steps.map(({ how }) => how).join(', ')}), history ${history}`
+    try {
+      await playHistory(draw, subject, { title, plan, same, marking: byHand?.version, steps: 60 })
+    } finally {
+      convertedAhead += node.convertedAhead
+      await node.close()
+    }
+  }
+  return convertedAhead
+}

@@ -1,0 +1,52 @@
+/** Packs versions, each on those before. */
+import assert from 'node:assert/strict'
+import { join } from 'node:path'
+import { packWithWayBack, writeWayBack } from '../../../../node/authoring/pack/way-back.ts'
+import { openUpgradeFile } from '../../../../node/bundles/upgrade-file.ts'
+import type { Envelope } from '../../../../src/trust/signed-metadata.ts'
+import type { Manifest } from '../../../../src/upgrade/manifest.ts'
+import { FAR, testFleet } from '../../../src/upgrade/fleet.ts'
+
+const { trust } = testFleet()
+
+export interface PackedVersion {
+  file: string
+  warnings: string[]
+}
+
+/** @param before upgrade files of the versions before */
+export async function packVersions(
+  directory: string,
+  sources: readonly string[],
+  before: readonly string[] = [],
+  fleet = trust.fleet
+): Promise<PackedVersion[]> {
+  const [files, parents]: [string[], Envelope<Manifest>[]] = [[...before], []]
+  for (const file of before) parents.push(await envelopeOf(file))
+  const packed: PackedVersion[] = []
+  for (const source of sources) {
+    const out = join(directory, `v${files.length + 1}.upgrade`)
+    const init = { source, fleet, parents: [...parents], files: [...files], expiresMs: FAR, out }
+    const { warnings } = await packWithWayBack(init)
+    packed.push({ file: out, warnings })
+    files.push(out)
+    parents.push(await envelopeOf(out))
+  }
+  return packed
+}
+
+export async function envelopeOf(path: string): Promise<Envelope<Manifest>> {
+  const file = await openUpgradeFile(path)
+  await file.close()
+  return file.envelope
+}
+
+/** Completes the rollback of a version. @returns its upgrade file */
+export async function rollbackOf(path: string): Promise<string> {
+  const file = await openUpgradeFile(path)
+  const out = `${path}.undo`
+  const init = { upgrade: file.envelope, bundle: file.bundle(), out, expiresMs: FAR, signers: async () => [] }
+  assert(await writeWayBack(init), 'it was packed with its rollback')
+  await file.close()
+  return out
+}

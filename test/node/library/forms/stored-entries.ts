@@ -1,0 +1,58 @@
+/** Classes with state, for tests of forms. */
+import type { ObjectContext, Value } from '../../../../src/versions/author-api.ts'
+
+/** It sorts behind all other keys, and is not listed. */
+export const MARK_KEY = '~mark'
+
+export class StoredEntries {
+  static methods: Record<string, 'observer' | 'mutator'> = {
+    get: 'observer',
+    all: 'observer',
+    put: 'mutator',
+    remove: 'mutator',
+    replace: 'mutator'
+  }
+  readonly context: ObjectContext
+  constructor(context: ObjectContext) {
+    this.context = context
+  }
+  get(key: string): Value {
+    return this.context.state.get(key) ?? null
+  }
+  all(options?: any): [string, Value][] {
+    return [...this.context.state.entries(options)].filter(([key]) => key !== MARK_KEY)
+  }
+  put(key: string, value: Value): void {
+    this.context.state.put(key, value)
+  }
+  remove(key: string): void {
+    this.context.state.delete(key)
+  }
+  changeAll(change: (value: any) => Value): void {
+    for (const [key, value] of this.all()) this.context.state.put(key, change(value))
+  }
+  /** Reads and writes several entries, with others running meanwhile if they can. Throws after its writes if it is told to. */
+  async replace(key: string, value: Value, throws = false): Promise<Value> {
+    const found = this.get(key)
+    this.remove(key)
+    await null
+    this.put(key, value)
+    if (throws) throw new Error('told to')
+    return found
+  }
+}
+
+/** It also keeps one string, which the version before cannot express. */
+export class MarkedEntries extends StoredEntries {
+  static override methods: typeof StoredEntries.methods = {
+    ...StoredEntries.methods,
+    mark: 'mutator',
+    marked: 'observer'
+  }
+  mark(text: string): void {
+    this.put(MARK_KEY, text)
+  }
+  marked(): Value {
+    return this.get(MARK_KEY)
+  }
+}

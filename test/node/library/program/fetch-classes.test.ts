@@ -1,0 +1,182 @@
+/** SPEC Y10: simulation objects get requests and answers that are made lazily, and read as those of the platform. */
+import assert from 'node:assert/strict'
+import { inspect } from 'node:util'
+import { BytesBody, type HttpRequest, type HttpResponse } from '../../../../node/http1/message.ts'
+import type { Step } from '../../../../node/http1/tunnel.ts'
+import { HttpSimulation } from '../../../../node/library/program/http.ts'
+import type { SimulationContext } from '../../../../src/index.ts'
+
+const FORM = '--x\r\nContent-Disposition: form-data; name="a"\r\n\r\nb\r\n--x--\r\n'
+const FORM_TYPE = 'multipart/form-data; boundary=x'
+const NOTES = [{ text: 'ä' }, { text: '\ud800' }]
+
+/** Reads what any code can see. The functions with arguments are called by the tests below. */
+async function seen(make: () => Request | Response): Promise<Record<string, unknown>> {
+  const one = make()
+  const found: Record<string, unknown> = {
+    string: String(one),
+    printed: inspect(make(), { depth: 0 }),
+    keys: Object.keys(one),
+    constructor: one.constructor.name,
+    is: [one instanceof Request, one instanceof Response]
+  }
+  const { prototype } = one instanceof Request ? Request : Response
+  for (const name of Object.keys(prototype) as (keyof Request & keyof Response)[]) {
+    const value: unknown = make()[name]
+    if (name === 'clone') found[name] = await make().clone().text()
+    else if (value instanceof Headers) found[name] = [...value]
+    else if (value instanceof AbortSignal) found[name] = value.aborted
+    else if (typeof value !== 'function') found[name] = inspect(value)
+    else found[name] = await readWhole(make(), name)
+  }
+  return found
+}
+
+/** What a method returns, whether the body is used then, and how it is refused the second time. */
+async function readWhole(message: Request | Response, name: string): Promise<unknown> {
+  const read = async (): Promise<unknown> => {
+    const value = await (message as unknown as Record<string, () => Promise<unknown>>)[name]!()
+    if (value instanceof FormData) return [...value]
+    if (value instanceof ReadableStream) return await new Response(value.pipeThrough(new TextEncoderStream())).text()
+    return value instanceof Blob ? [value.type, await value.text()] : value
+  }
+  const first = await read().catch((error: Error) => error.name)
+  return [first, message.bodyUsed, await read().catch((error: Error) => error.name)]
+}
+
+describe('requests and answers of simulation objects', () => {
+  /** Runs code as that of a simulation object. @returns the answer, and what the neighbouring version was asked */
+  async function serve(
+    code: (request: Request, next: HttpSimulation['next']) => Response | Promise<Response>,
+    answer: Omit<HttpResponse, 'body'> & { body: string } = { status: 200, reason: 'OK', headers: [], body: 'x' },
+    request: Partial<HttpRequest> = {}
+  ) {
+    class Served extends HttpSimulation {
+      async fetch(request: Request): Promise<Response> {
+        return await code(request, (asked) => this.next(asked))
+      }
+    }
+    const asked: HttpRequest[] = []
+    const http = async (step: Step) => {
+      if (step.step !== 'answer') return step.step === 'accepts'
+      asked.push(step.request)
+      await step.respond({ ...answer, body: new BytesBody(Buffer.from(answer.body)) })
+      return undefined
+    }
+    const served = new Served({ peer: 'me', delegate: { http } } as unknown as SimulationContext)
+    const answered = Promise.withResolvers<HttpResponse>()
+    const closed = new AbortController().signal
+    const received: HttpRequest = {
+      method: 'GET',
+      target: '/a?b',
+      headers: [['Host', 'a']],
+      body: null,
+      client: { connection: closed, disconnected: closed },
+      ...request
+    }
+    await served.http({ step: 'answer', request: received, respond: (response) => void answered.resolve(response) })
+    const { body, ...head } = await answered.promise
+    return { ...head, body: String((await body?.read()) ?? ''), asked }
+  }
+
+  for (const [body, type] of [
+    [JSON.stringify(NOTES), 'application/json'],
+    [FORM, FORM_TYPE]
+  ] as const) {
+    it(`Y10 every member of an answer of ${type} is as with fetch`, async () => {
+      const headers: [string, string][] = [
+        ['content-type', type],
+        ['x-two', 'a'],
+        ['X-Two', 'b']
+      ]
+      const lazy: Response[] = []
+      await serve(
+        async (request, next) => {
+          for (let count = 0; count < 40; count++) lazy.push(await next(request))
+          return new Response()
+        },
+        { status: 404, reason: 'Away', headers, body }
+      )
+      const platform = () => new Response(Buffer.from(body), { status: 404, statusText: 'Away', headers })
+      assert.deepEqual(await seen(() => lazy.pop()!), await seen(platform))
+    })
+
+    it(`Y10 every member of a request with ${type} is as with fetch`, async () => {
+      const headers: [string, string][] = [['Content-Type', type]]
+      const content = Buffer.from(body)
+      const lazy: Request[] = []
+      for (let count = 0; count < 60; count++)
+        await serve(
+          (request) => {
+            lazy.push(request)
+            return new Response()
+          },
+          undefined,
+          { method: 'POST', headers, body: new BytesBody(content) }
+        )
+      const platform = () => new Request('http://object/a?b', { method: 'POST', headers, body: content })
+      assert.deepEqual(await seen(() => lazy.pop()!), await seen(platform))
+    })
+  }
+
+  it('Y10 every member of an answer in JSON is as with fetch', async () => {
+    const made = await new Promise<Record<string, unknown>>((resolve, reject) => {
+      void serve(async () => {
+        await seen(() => Response.json(NOTES)).then(resolve, reject)
+        return new Response()
+      })
+    })
+    assert.deepEqual(made, await seen(() => Response.json(NOTES)))
+  })
+
+  it('Y10 JSON with a status, of nothing, and of other code comes from the platform', async () => {
+    const kind = (response: Response) => Object.getPrototypeOf(response) === Response.prototype
+    const { status, headers } = await serve(() => {
+      assert.throws(() => Response.json(undefined), TypeError)
+      assert.throws(() => Response.json({}, { status: 204 }), TypeError)
+      assert.equal(kind(Response.json({})), false)
+      return Response.json({}, { status: 201, headers: { 'content-type': 'application/x+json' } })
+    })
+    assert.deepEqual([status, headers], [201, [['content-type', 'application/x+json']]])
+    assert.equal(kind(Response.json({})), true)
+  })
+
+  it('Y10 classes and functions that code puts before those of the platform are used', async () => {
+    class Marked extends Response {}
+    Object.defineProperty(Marked.prototype, 'status', { get: () => 418 })
+    assert.equal((await serve(() => new Marked('x'))).status, 418)
+    assert.equal((await serve(() => Marked.json({ a: 1 }))).body, '{"a":1}')
+    const { json } = Response
+    let calls = 0
+    Response.json = (...args) => {
+      calls += 1
+      return json(...args)
+    }
+    try {
+      assert.equal((await serve(() => Response.json({ a: 1 }))).body, '{"a":1}')
+    } finally {
+      Response.json = json
+    }
+    assert.equal(calls, 1)
+  })
+
+  it('Y10 headers go on as the client wrote them, unless code has looked at them', async () => {
+    const headers: [string, string][] = [
+      ['X-Two', 'a'],
+      ['X-Two', 'b'],
+      ['Accept-Encoding', 'br']
+    ]
+    const identity = ['accept-encoding', 'identity']
+    const untouched = await serve((request, next) => next(request), undefined, { headers })
+    assert.deepEqual(untouched.asked[0]!.headers, [...headers.slice(0, 2), identity])
+    const changed = await serve(
+      (request, next) => {
+        request.headers.set('x-one', '1')
+        return next(request)
+      },
+      undefined,
+      { headers }
+    )
+    assert.deepEqual(changed.asked[0]!.headers, [['x-one', '1'], ['x-two', 'a, b'], identity])
+  })
+})

@@ -1,0 +1,118 @@
+/** SPEC H5, H6, D34: processes of an object that cannot be told by their arguments, environment, session or parent. */
+import assert from 'node:assert/strict'
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { endSurvivors } from '../../../../node/host/orphans.ts'
+import { ProcessHost } from '../../../../node/host/process-host.ts'
+import { trySandbox } from '../../../../node/host/sandbox.ts'
+import { processIds, startTimeOf, statusOf, unlessGone } from '../../../../node/os/processes.ts'
+import { pauseObjects } from '../../../../node/relocation/backup/paused-objects.ts'
+import type { ObjectCommand } from '../../../../src/index.ts'
+import { moduleOf, Place, until, World } from '../../host/fixture.ts'
+import { linkOf, METHODS } from './fixture.ts'
+
+const COMMAND = ['sh', '-c', 'node ./hidden.js start $UPSTART_STATE/written; exec node ./server.js']
+
+describe('processes that hide', function () {
+  this.timeout(60_000)
+  let place: Place
+  beforeEach(function () {
+    if (process.platform !== 'linux') this.skip() // lacks: proc, by which they are found
+    place = new Place()
+  })
+  afterEach(() => place.remove())
+
+  const data = () => join(place.directory, 'data')
+  const file = () => join(data(), 'objects/Value/1/files/object/written')
+  const written = () => (existsSync(file()) ? Number(readFileSync(file(), 'latin1')) : 0)
+  const growsOn = async () => {
+    const before = written()
+    await until('it writes', () => written() > before)
+  }
+  /** `R` or `S` of the process that writes while it runs, `T` while it is stopped, undefined when it has ended. */
+  const stateOfWriter = () => {
+    const titleOf = (pid: number) => unlessGone(() => readFileSync(`/proc/${pid}/cmdline`, 'utf8')) ?? ''
+    const pid = processIds().find((one) => titleOf(one).replace(/\0.*/, '') === `idle ${file()}`)
+    return pid === undefined ? undefined : statusOf(pid)?.state
+  }
+
+  for (const sandbox of ['none', 'bwrap'] as const)
+    describe(`sandbox ${sandbox}`, () => {
+      let host: ProcessHost
+      before(async function () {
+        if (sandbox === 'bwrap' && (await trySandbox()).bwrap === null) this.skip() // lacks: bubblewrap
+      })
+      const options = () => ({
+        directory: join(data(), 'host'),
+        codeDirectories: [join(place.directory, 'bundle')],
+        sandbox
+      })
+      const plan = async () => {
+        const files: ObjectCommand['files'] = ['./server.ts', './hidden.ts']
+        const link = await linkOf(place, { command: COMMAND, methods: METHODS, files })
+        return { ...place.plan(1, link), attemptDirectory: join(data(), 'objects/Value/1') }
+      }
+      beforeEach(() => {
+        host = new ProcessHost(options())
+      })
+      afterEach(() => host.close())
+
+      it('H6 end with their object', async () => {
+        const object = await host.warm(await plan(), new World())
+        await object.start()
+        await growsOn()
+        assert.match(String(stateOfWriter()), /[RSD]/)
+        await object.stop(1000)
+        assert.equal(stateOfWriter(), undefined)
+      })
+
+      it('D34 stand still for a backup', async () => {
+        const object = await host.warm(await plan(), new World())
+        await object.start()
+        await growsOn()
+        const pause = await pauseObjects(data())
+        assert.equal(stateOfWriter(), 'T')
+        assert.equal(await pause.isWhole(), true)
+        await pause.end()
+        await growsOn()
+      })
+
+      it('H5 are ended by the next daemon', async () => {
+        const argument = JSON.stringify({ options: options(), plan: await plan() })
+        const daemon = spawn(process.execPath, [moduleOf('program/host'), argument], {
+          stdio: ['ignore', 'pipe', 'inherit']
+        })
+        try {
+          await once(daemon.stdout, 'data')
+          await growsOn()
+        } finally {
+          daemon.kill('SIGKILL')
+          await once(daemon, 'exit')
+        }
+        await host.endSurvivors()
+        assert.equal(stateOfWriter(), undefined)
+      })
+    })
+
+  it('H5 a writer that an older release has missed is ended, a reader is not', async () => {
+    const [directory, state] = [join(data(), 'host'), join(data(), 'objects')]
+    for (const one of [directory, state]) mkdirSync(one, { recursive: true })
+    const opened = join(state, 'file')
+    writeFileSync(opened, '')
+    const start = (redirection: string) =>
+      spawn('sh', ['-c', `exec sleep 600 ${redirection} "$0"`, opened], { env: {}, detached: true, stdio: 'ignore' })
+    const [writer, reader] = [start('>>'), start('<')]
+    try {
+      await until('both have it open', () =>
+        [writer, reader].every(({ pid }) => /sleep/.test(readFileSync(`/proc/${pid}/comm`, 'latin1')))
+      )
+      assert.equal(await endSurvivors(directory, state), 1)
+      assert.equal(await startTimeOf(writer.pid!), null)
+      assert.notEqual(await startTimeOf(reader.pid!), null)
+    } finally {
+      for (const one of [writer, reader]) one.kill('SIGKILL')
+    }
+  })
+})

@@ -1,0 +1,226 @@
+/** SPEC Y20, Y21: packages, and services that write beside their code, as `pack` sends them and hosts run them. */
+import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import { existsSync } from 'node:fs'
+import { chmod, cp, mkdir, readFile, readlink, rm, stat, symlink, writeFile } from 'node:fs/promises'
+import { type AddressInfo, createServer } from 'node:net'
+import { dirname, join } from 'node:path'
+import { buildModules } from '../../../../node/authoring/pack/build.ts'
+import { ProcessHost } from '../../../../node/host/process-host.ts'
+import { trySandbox } from '../../../../node/host/sandbox.ts'
+import type { LinkPlan } from '../../../../node/host-protocol/host.ts'
+import { defineUpgrade, type ObjectCommand } from '../../../../src/index.ts'
+import { caller, Place, until, World } from '../../host/fixture.ts'
+
+/** Counts in a file beside its code, which it replaces as careful programs do. */
+const COUNTER = `
+const { readFileSync, renameSync, writeFileSync } = require('node:fs')
+const file = require('node:path').join(__dirname, 'count.json')
+const { sum } = require('adder')
+require('node:http').createServer((request, response) => {
+  const count = Number(readFileSync(file, 'utf8'))
+  if (request.url === '/add') {
+    writeFileSync(file + '.new', String(sum(count, 1)))
+    renameSync(file + '.new', file)
+  }
+  response.end(request.url === '/health' ? '' : readFileSync(file))
+})`
+const PACKAGE = 'service/node_modules/adder'
+
+describe('files that travel as one archive', function () {
+  this.timeout(60_000)
+  let place: Place
+  let world: World
+  let host: ProcessHost
+  let source: string
+  const write = async (path: string, text: string): Promise<void> => {
+    await mkdir(dirname(join(source, path)), { recursive: true })
+    await writeFile(join(source, path), text)
+  }
+  beforeEach(async () => {
+    place = new Place()
+    world = new World()
+    source = join(place.directory, 'v1')
+    const codeDirectories = [join(place.directory, 'code')]
+    host = new ProcessHost({ directory: join(place.directory, 'host'), codeDirectories })
+    await write('service/counter.js', `${COUNTER}.listen(process.env.PORT)`)
+    await write('service/count.json', '5')
+    await write(`${PACKAGE}/package.json`, '{ "main": "a name (with spaces).js" }')
+    await write(`${PACKAGE}/a name (with spaces).js`, 'exports.sum = (a, b) => a + b')
+    await write(`${PACKAGE}/types.ts`, 'export type Sum = (a: number, b: number) => number')
+    await write(`${PACKAGE}/bin/add`, '#!/bin/sh\n')
+    await chmod(join(source, PACKAGE, 'bin/add'), 0o775)
+    await mkdir(join(source, 'service/node_modules/.bin'))
+    await symlink('../adder/bin/add', join(source, 'service/node_modules/.bin/add'))
+  })
+  afterEach(async () => {
+    await host.close()
+    place.remove()
+  })
+
+  async function build(more: Partial<ObjectCommand>, version = 1): Promise<LinkPlan> {
+    const object: ObjectCommand = {
+      command: ['node', 'counter.js'],
+      methods: { add: 'mutator', count: 'observer' },
+      ...more
+    }
+    const { classes, programs } = defineUpgrade({ version: 1, description: '', classes: { Count: { object } } })
+    const bundle = join(place.directory, 'code', String(version))
+    await mkdir(bundle, { recursive: true })
+    for (const [path, bytes] of await buildModules(source, [classes[0]!.object], 'copied', programs)) {
+      await mkdir(dirname(join(bundle, path)), { recursive: true })
+      await writeFile(join(bundle, path), bytes)
+    }
+    const methods = { add: { kind: 'mutator' as const }, count: { kind: 'observer' as const } }
+    const role = { className: 'Count', role: 'current' } as const
+    return {
+      version,
+      ...role,
+      module: join(bundle, classes[0]!.object),
+      interface: { methods, calls: {} },
+      intercepts: []
+    }
+  }
+  async function start(link: LinkPlan, attempt = 1) {
+    const object = await host.warm(place.plan(attempt, link), world)
+    try {
+      await object.start()
+    } catch (error) {
+      await object.kill()
+      throw error
+    }
+    object.serve()
+    return { object, call: caller(object) }
+  }
+  const service = { directory: './service', listen: 3456 } as const
+  const state = (attempt: number, path = '') => join(place.attempt(attempt), 'files/object', path)
+
+  it('Y21: in a sandbox a service has the port, and the name of its host, that are fixed in its code', async function () {
+    if ((await trySandbox()).bwrap === null) return this.skip() // lacks: bubblewrap
+    await write('service/counter.js', `${COUNTER}.listen(3456, 'localhost')`)
+    assert.equal(await (await start(await build(service))).call(1, 'add'), 6)
+  })
+
+  it('Y21: elsewhere a listener for its clients may have that port, and the failure says what helps', async () => {
+    await host.close()
+    host = new ProcessHost({ directory: join(place.directory, 'host'), sandbox: 'none' })
+    const listener = createServer().listen(0, '127.0.0.1')
+    await once(listener, 'listening')
+    const { port } = listener.address() as AddressInfo
+    await write('service/counter.js', `${COUNTER}.listen(${port}, '127.0.0.1')`)
+    const started = start(await build({ ...service, listen: port }))
+    await assert
+      .rejects(started, { message: /port \d+ for itself only in a sandbox .* install bubblewrap/ })
+      .finally(() => listener.close())
+  })
+
+  it('Y21: a service writes beside its code, and its next version goes on with the data', async () => {
+    await symlink('counter.js', join(source, 'service/newest'))
+    const first = await build(service)
+    const { object, call } = await start(first)
+    assert.equal(await call(1, 'add'), 6)
+    await object.kill()
+    const again = await start(first)
+    assert.equal(await again.call(1, 'add'), 7)
+    await again.object.stop(1000)
+
+    await write('service/counter.js', `${COUNTER.replace('1)', '10)')}.listen(process.env.PORT)`)
+    await write('service/more.js', '')
+    await rm(join(source, PACKAGE, 'types.ts'))
+    const second = await build(service, 2)
+    const transform = await host.warmTransform(place.transform(null, 1, 2))
+    await transform.run(() => undefined)
+    // As a transform by "cpSync" leaves it.
+    await rm(state(2, 'newest'))
+    await symlink(state(1, 'counter.js'), state(2, 'newest'))
+    const next = await start(second, 2)
+    assert.equal(await readlink(state(2, 'newest')), 'counter.js')
+    assert.equal(await next.call(2, 'add'), 17)
+    assert.ok(!existsSync(state(2, 'node_modules/adder/types.ts')), 'packages are those of the new version')
+    await next.object.stop(1000)
+    assert.equal(await readFile(state(1, 'count.json'), 'utf8'), '7', 'the old state stays as it was')
+  })
+
+  /** Stops a service right after its answer. @param save code that has `save` called later @returns what it has stored */
+  async function storedBy(save: string, more: Partial<ObjectCommand> = {}): Promise<string> {
+    const server = `const save = () => require('node:fs').writeFileSync('count.json', '6')
+require('node:http').createServer((request, response) => response.end('6', () => { if (request.url === '/add') ${save} }))`
+    await write('service/counter.js', `${server}.listen(process.env.PORT)`)
+    const { object, call } = await start(await build({ ...service, ...more }))
+    assert.equal(await call(1, 'add'), 6)
+    await object.stop(1000)
+    return await readFile(state(1, 'count.json'), 'utf8')
+  }
+
+  it('Y3: a service that writes after its answer is stopped when it is idle, with its children', async () => {
+    const work = `for (const end = Date.now() + 100; Date.now() < end; ); save()`
+    assert.equal(
+      await storedBy(`{ ${work} }`, { command: ['sh', '-c', 'node counter.js & trap "kill $!" TERM; wait'] }),
+      '6'
+    )
+  })
+
+  it('Y3: one that stays busy is stopped all the same, and its log says so', async () => {
+    const said: string[] = []
+    world.log = (message: string) => void said.push(message)
+    assert.equal(await storedBy('for (;;);'), '5')
+    assert.match(said.join(), /stopped while it is still busy/)
+  })
+
+  it('Y3: one that writes by a timer gets the time that its author names', async () => {
+    assert.equal(await storedBy('setTimeout(save, 200)', { writesWithin: '1s' }), '6')
+    await assert.rejects(build({ ...service, writesWithin: '1m' }), /writesWithin: a time of at most 3s/)
+  })
+
+  it('Y21: files of the old version go, those of the service stay, and what both changed is not guessed', async () => {
+    await write('service/old.js', '')
+    await write('service/settings.json', 'first')
+    const { object } = await start(await build(service))
+    await writeFile(state(1, 'log'), 'written by the service')
+    await object.stop(1000)
+    await rm(join(source, 'service/old.js'))
+    const second = await start(await build(service, 2))
+    await second.object.stop(1000)
+    assert.ok(!existsSync(state(1, 'old.js')))
+    assert.equal(await readFile(state(1, 'log'), 'utf8'), 'written by the service')
+
+    await writeFile(state(1, 'settings.json'), 'of the service')
+    await write('service/settings.json', 'second')
+    await assert.rejects(start(await build(service, 3)), /settings.json was changed by the service, and .* "exclude"/)
+    const excluded = await start(await build({ ...service, exclude: ['settings.json', 'types.ts'] }, 4))
+    await excluded.object.stop(1000)
+    assert.equal(await readFile(state(1, 'settings.json'), 'utf8'), 'of the service')
+  })
+
+  it('Y20: they are unpacked once, with modes and links, and again after a crash in the middle', async () => {
+    const link = await build(service)
+    const first = await start(link)
+    const [unpacked, complete] = ['files', 'complete'].map((name) => join(`${state(1)}`, `../object.packed/${name}`))
+    await until('they are durable', () => existsSync(complete!))
+    await first.object.stop(1000)
+    const file = join(unpacked!, 'node_modules/adder/bin/add')
+    const { ino, mode } = await stat(file)
+    assert.equal(mode & 0o777, 0o755)
+    assert.equal(await readlink(join(unpacked!, 'node_modules/.bin/add')), '../adder/bin/add')
+    const second = await start(link)
+    await second.object.stop(1000)
+    assert.equal((await stat(file)).ino, ino, 'not unpacked again')
+
+    await rm(complete!)
+    await writeFile(join(unpacked!, 'node_modules/adder/a name (with spaces).js'), '')
+    const third = await start(link)
+    assert.equal(await third.call(1, 'add'), 6)
+  })
+
+  it('Y20: packages of any program; its own files are copied for each start', async () => {
+    await cp(join(source, 'service'), source, { recursive: true })
+    await write('count.ts', 'export const step: number = 1')
+    const typed = COUNTER.replace(/const (\{.*?\}) = require\((.*?)\)/g, 'import $1 from $2').replace('1)', 'step)')
+    await write('counter.ts', `import { step } from './count.ts'${typed}.listen(process.env.UPSTART_SOCKET)`)
+    const link = await build({ command: ['node', './counter.ts'], files: ['./node_modules', './count.json'] })
+    const { object, call } = await start(link)
+    assert.equal(await call(1, 'add'), 6)
+    await object.stop(1000)
+    assert.equal(await (await start(link)).call(1, 'add'), 6)
+  })
+})

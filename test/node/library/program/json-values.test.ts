@@ -1,0 +1,52 @@
+/** SPEC Y4: what keeps its value between languages, and what is refused. */
+import assert from 'node:assert/strict'
+import { fromJson, textOf, toJson } from '../../../../node/library/program/json-values.ts'
+import type { Value } from '../../../../src/index.ts'
+
+describe('JSON of plain values', () => {
+  it('Y4 integers of any size are exact, both ways', () => {
+    const text =
+      '{"id":1541815603606036481,"low":-9223372036854775808,"small":7,"list":[9007199254740991,9007199254740992]}'
+    const value = fromJson(text)
+    assert.deepEqual(value, {
+      id: 1541815603606036481n,
+      low: -9223372036854775808n,
+      small: 7,
+      list: [9007199254740991, 9007199254740992n]
+    })
+    assert.equal(toJson(value, 'it'), text)
+    // JavaScript would write 1152921504606847000.
+    assert.equal(toJson(2 ** 60, 'it'), '1152921504606846976')
+  })
+
+  it('Y4 other numbers are doubles, which every language writes and reads alike', () => {
+    const numbers = '[0.1,1e+21,1.7976931348623157e+308,5e-324,-0.5]'
+    assert.equal(toJson(fromJson(numbers), 'it'), numbers)
+    assert.equal(fromJson('3.14159265358979323846'), Math.PI)
+    assert.equal(fromJson('1e20'), 1e20)
+  })
+
+  it('Y4 what would change is refused, with what to send instead', () => {
+    const refused: [text: string, message: RegExp][] = [
+      ['[1e400]', /number 1e400 is too large; send it as text/],
+      ['-1e400', /number -1e400 is too large/],
+      ['9'.repeat(5_000), /has more than 2400 digits; send it as text/],
+      ['"\\ud800"', /half of a surrogate pair/],
+      ['{"\\udfff":1}', /half of a surrogate pair/]
+    ]
+    for (const [text, message] of refused) assert.throws(() => fromJson(text), { name: 'Malformed', message })
+    assert.equal(fromJson('"\\ud83d\\ude00"'), '😀')
+    for (const value of [Number.NaN, Number.POSITIVE_INFINITY, new Date(0), new Uint8Array()] as Value[])
+      assert.throws(() => toJson(value, 'it'), { name: 'TypeError', message: /which JSON cannot represent/ })
+  })
+
+  it('Y4 text is read by its declared charset, else as UTF-8, and never guessed', () => {
+    const latin = new Uint8Array([0xe4])
+    assert.equal(textOf(latin, 'application/json; charset="ISO-8859-1"'), 'ä')
+    assert.throws(() => textOf(latin), {
+      name: 'Malformed',
+      message: /not valid utf-8; send UTF-8, or declare the charset/
+    })
+    assert.throws(() => textOf(latin, 'text/plain; charset=klingon'), { name: 'Malformed', message: /klingon/ })
+  })
+})

@@ -1,0 +1,292 @@
+/** SPEC Y: what pack makes of a program, in processes of the host. */
+import assert from 'node:assert/strict'
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { existsSync, readdirSync, readFileSync } from 'node:fs'
+import { mkdir, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { buildModules } from '../../../../node/authoring/pack/build.ts'
+import { decode } from '../../../../node/encoding/cbor.ts'
+import { Interrupted } from '../../../../node/host/hosted-process.ts'
+import { ProcessRecords } from '../../../../node/host/orphans.ts'
+import { ProcessHost } from '../../../../node/host/process-host.ts'
+import type { LinkPlan } from '../../../../node/host-protocol/host.ts'
+import { startTimeOf, unlessGone } from '../../../../node/os/processes.ts'
+import { defineUpgrade, type ObjectCommand } from '../../../../src/index.ts'
+import { caller, Place, until, World } from '../../host/fixture.ts'
+import { linkOf, METHODS, SOURCE } from './fixture.ts'
+
+/** The id of the process whose command line ends with these words. */
+const findProcess = (words: string): number | undefined =>
+  readdirSync('/proc')
+    .map(Number)
+    .find((pid) => {
+      if (!(pid > 0)) return false
+      const line = unlessGone(() => readFileSync(`/proc/${pid}/cmdline`, 'utf8')) ?? ''
+      return line.replaceAll('\0', ' ').trimEnd().endsWith(words)
+    })
+
+describe('programs as objects', function () {
+  this.timeout(60_000)
+  let place: Place
+  let world: World
+  let host: ProcessHost
+  beforeEach(() => {
+    place = new Place()
+    world = new World()
+    // Confined where that is possible: a program must find all that it needs in there.
+    host = new ProcessHost({
+      directory: join(place.directory, 'host'),
+      codeDirectories: [join(place.directory, 'bundle')]
+    })
+  })
+  afterEach(async () => {
+    await host.close()
+    place.remove()
+  })
+
+  const start = async (more: Partial<ObjectCommand> = {}) => {
+    const link = await linkOf(place, { command: ['node', './server.ts'], methods: METHODS, ...more })
+    const object = await host.warm(place.plan(1, link), world)
+    await object.start()
+    object.serve()
+    return object
+  }
+
+  it('Y2 it is told where its state and its socket are, and nothing of the daemon', async () => {
+    const object = await start()
+    const call = caller(object)
+    const environment = await call(1, 'environment')
+    const expected = ['HOME', 'LANG', 'PATH', 'TMPDIR', 'UPSTART_GROUP', 'UPSTART_PEER', 'UPSTART_SOCKET']
+    assert.deepEqual(Object.keys(environment).sort(), [...expected, 'UPSTART_STATE', 'UPSTART_VERSION'])
+    await call(1, 'set', { a: [1, null, 'ä'] })
+    assert.deepEqual(await call(1, 'get'), { a: [1, null, 'ä'] })
+    assert.match(await call(1, 'id'), /^call-/)
+    await object.stop(1000)
+    assert.ok(existsSync(join(environment.UPSTART_STATE, 'stopped')), 'SIGTERM lets it end by itself')
+    assert.ok(!existsSync(environment.HOME), 'its directory goes with it')
+  })
+
+  it('Y2 a command may say whether it is healthy', async () => {
+    const health = [
+      'sh',
+      '-c',
+      'test -S $UPSTART_SOCKET && test ! -e $UPSTART_STATE/value || { echo it is full >&2; exit 3; }'
+    ]
+    const object = await start({ health })
+    await object.health()
+    await caller(object)(1, 'set', 'something')
+    await assert.rejects(object.health(), { message: /sh exited with 3: it is full/ })
+  })
+
+  it('Y9 only its host may ask which requests are under way, and end them', async () => {
+    const call = caller(await start({ http: true }))
+    for (const step of ['drain', 'cut'])
+      await assert.rejects(call(1, 'http', { step }), { name: 'Forbidden' }, `${step} by a caller`)
+  })
+
+  it('Y4 an error is told in the words of the program, whatever its content type says', async () => {
+    const call = caller(await start())
+    for (const [body, told] of [
+      ['', /HTTP status 500/],
+      ['null', /HTTP status 500|null/],
+      ['out of stock', /out of stock/],
+      ['{"title":"Sold"}', /Sold/]
+    ] as const)
+      await assert.rejects(call(1, 'fail', body), { name: 'ApplicationError', message: told })
+  })
+
+  it('Y2 it may listen on a port instead', async () => {
+    const call = caller(await start({ listen: 'port' }))
+    await call(1, 'set', 7)
+    assert.equal(await call(1, 'get'), 7)
+  })
+
+  it('Y22 it may be started before its state is complete', async () => {
+    const made = await linkOf(place, { command: ['node', './early.ts'], methods: { get: 'observer' }, early: true })
+    const link: LinkPlan = { ...made, interface: { methods: { get: { kind: 'observer' } }, calls: {} } }
+    const plan = place.plan(1, link)
+    const object = await host.warm(plan, world)
+    const startedAt = Date.now()
+    // What a transform makes meanwhile.
+    const state = join(plan.attemptDirectory, 'files/object')
+    await mkdir(state, { recursive: true })
+    await writeFile(join(state, 'value'), 'made')
+    await object.start()
+    object.serve()
+    const [value, begunAt] = await caller(object)(1, 'get')
+    assert.equal(value, 'made')
+    assert.ok(begunAt <= startedAt, 'the program ran before')
+    await object.stop(1000)
+    const empty = await host.warm(place.plan(2, link), world)
+    await assert.rejects(empty.start(), /POST \/start with status 500: there is no value/)
+    const directory: ObjectCommand = { command: ['node', 'a.js'], directory: './a', http: true, early: true }
+    await assert.rejects(linkOf(place, directory), /cannot start before that is complete/)
+  })
+
+  it('Y4 what goes wrong has a name and says what it is', async () => {
+    const call = caller(await start())
+    await assert.rejects(call(1, 'refuse'), { name: 'ApplicationError', message: /not today/ })
+    await assert.rejects(call(1, 'odd'), { name: 'ApplicationError', message: /without valid JSON: <html>/ })
+    await assert.rejects(call(1, 'set', { a: [new Date(0)] }), {
+      name: 'ApplicationError',
+      message: /arguments\[0\]\.a\[0\] is a Date/
+    })
+    await assert.rejects(call(1, 'latin'), { name: 'ApplicationError', message: /POST \/latin .* not valid utf-8/ })
+  })
+
+  it('Y11 it calls others on behalf of the call that it serves', async () => {
+    const call = caller(await start({ calls: { Other: 3 } }))
+    for (const isNamed of [true, false]) {
+      assert.equal(await call(1, 'ask', isNamed), null)
+      const { class: asked, version, method, args, callId, held } = world.asked.at(-1)!
+      assert.deepEqual([asked, version, method, held], ['Other', 3, 'look', true])
+      assert.deepEqual(decode((args as unknown as { bytes: Uint8Array }).bytes), ['there'])
+      assert.equal(callId, `call-${isNamed ? 1 : 2}.1`)
+    }
+  })
+
+  it('Y1 what is wrong with a program is said where it is', async () => {
+    const wrong: [object: object, message: RegExp][] = [
+      [{ command: ['x'] }, /Value\.object: name its methods/],
+      [{ command: 'x y', methods: METHODS }, /Value\.object\.command: /],
+      [{ command: ['x'], methods: { get: 'observer', set: 'mutant' } }, /Value\.object\.methods\.set: /],
+      [{ command: ['x'], methods: { http: 'observer' } }, /"http: true"/]
+    ]
+    for (const [object, message] of wrong) {
+      const define = () =>
+        defineUpgrade({ version: 1, description: '', classes: { Value: { object: object as ObjectCommand } } })
+      assert.throws(define, { name: 'Malformed', message })
+    }
+    await assert.rejects(linkOf(place, { command: ['node', './sever.ts'], methods: METHODS }), {
+      name: 'Usage',
+      message: /there is no \.\/sever\.ts beside upgrade\.ts/
+    })
+  })
+
+  it('Y3 its death is the death of the object, with its last words', async () => {
+    const object = await start()
+    await assert.rejects(caller(object)(1, 'die'), { name: 'OutcomeUnknown' })
+    assert.match(await object.ended, /exited with code 3: the program has had enough/)
+  })
+
+  it('Y3 one that cannot start says why', async () => {
+    await assert.rejects(start({ command: ['node', './server.ts', 'fail'] }), /code 4: there is no way to start/)
+  })
+
+  it('Y3 one that does not exist says so', async () => {
+    await assert.rejects(start({ command: ['no-such-program'] }), /no-such-program could not be started: .*ENOENT/)
+  })
+
+  for (const sandbox of ['none', 'auto'] as const)
+    describe(`killed from outside, sandbox ${sandbox}${sandbox === 'none' ? '' : ' @long'}`, () => {
+      beforeEach(function () {
+        if (process.platform !== 'linux') this.skip() // lacks: proc, by which the program is found
+        host = new ProcessHost({
+          directory: join(place.directory, 'host'),
+          codeDirectories: [join(place.directory, 'bundle')],
+          sandbox
+        })
+      })
+      /** Kills the process that has exactly these words at the end of its command line. */
+      const kill = async (words: string, signal: NodeJS.Signals = 'SIGKILL') => {
+        let found: number | undefined
+        await until(`${words} runs`, () => {
+          found = findProcess(words)
+          return found !== undefined
+        })
+        process.kill(found!, signal)
+      }
+      const token = () => `${process.pid}-${Math.random()}`
+
+      for (const signal of ['SIGKILL', 'SIGTERM'] as const)
+        it(`L20 while it serves, by ${signal}: the object was interrupted`, async () => {
+          const name = token()
+          const object = await start({ command: ['node', './server.ts', name] })
+          await kill(`./server.js ${name}`, signal)
+          await object.ended
+          assert.equal(object.interrupted, true)
+          await until('its directory is gone', () => workDirectories().length === 0)
+        })
+
+      it('L20 while it serves, below a shell that outlives it', async () => {
+        const name = token()
+        const object = await start({
+          command: ['sh', '-c', `node ./server.js ${name}; exit $?`],
+          files: ['./server.ts']
+        })
+        await kill(`./server.js ${name}`)
+        assert.match(await object.ended, /code 137/)
+        assert.equal(object.interrupted, true)
+      })
+
+      it('L20 while it starts: the start was interrupted', async () => {
+        const name = token()
+        const starting = assert.rejects(start({ command: ['node', './server.ts', 'sleep', name] }), Interrupted)
+        await kill(`./server.js sleep ${name}`)
+        await starting
+        await until('its directory is gone', () => workDirectories().length === 0)
+      })
+
+      it('L20 its health command: the check says nothing about the version', async () => {
+        const name = token()
+        const health = [
+          'sh',
+          '-c',
+          `test -S $UPSTART_SOCKET && test ! -e $UPSTART_STATE/value || exec sleep 4.${name.replace(/\D/g, '')}`
+        ]
+        const object = await start({ health })
+        await caller(object)(1, 'set', 'something')
+        const checked = assert.rejects(object.health(), { name: 'NotStarted', message: /SIGKILL/ })
+        await kill(`sleep 4.${name.replace(/\D/g, '')}`)
+        await checked
+      })
+
+      it('L20 a transform: it was interrupted', async () => {
+        const old = await start()
+        await old.stop(1000)
+        const name = token()
+        const module = join(place.directory, 'bundle', 'transform.js')
+        const command = ['sh', '-c', `exec sleep 9.${name.replace(/\D/g, '')}`]
+        const programs = { './transform.js': { role: 'transform' as const, command, files: [] } }
+        for (const [, bytes] of await buildModules(SOURCE, ['./transform.js'], 'copied', programs))
+          await writeFile(module, bytes)
+        const transform = await host.warmTransform({ ...place.transform(null, 1, 2), module })
+        const running = assert.rejects(
+          transform.run(() => undefined),
+          Interrupted
+        )
+        await kill(`sleep 9.${name.replace(/\D/g, '')}`)
+        await running
+        await until('its directory is gone', () => workDirectories().length === 0)
+      })
+
+      it('H5 what it has started in the background ends with it', async () => {
+        const name = token().replace(/\D/g, '')
+        const command = ['sh', '-c', `setsid sleep 600.${name} & exec node ./server.js`]
+        const object = await start({ command, files: ['./server.ts'] })
+        await until('it runs', () => findProcess(`sleep 600.${name}`) !== undefined)
+        await object.kill()
+        assert.equal(findProcess(`sleep 600.${name}`), undefined)
+      })
+    })
+
+  const workDirectories = () => readdirSync(join(place.directory, 'host')).filter((one) => one.startsWith('work-'))
+
+  it('H5 a program whose host was killed with the daemon is ended by the next', async function () {
+    if (process.platform !== 'linux') this.skip() // lacks: proc, by which one without its leader is found
+    const leader = spawn('sh', ['-c', 'sleep 1000 & echo $!; wait'], {
+      detached: true,
+      stdio: ['ignore', 'pipe', 'ignore']
+    })
+    const [line] = await once(leader.stdout, 'data')
+    const left = Number(line)
+    const records = new ProcessRecords(join(place.directory, 'processes'))
+    await records.add(leader.pid!)
+    leader.kill('SIGKILL')
+    await until('the leader is gone', async () => (await startTimeOf(leader.pid!)) === null)
+    assert.notEqual(await startTimeOf(left), null)
+    assert.equal(await records.end(), 1)
+    assert.equal(await startTimeOf(left), null)
+  })
+})

@@ -1,0 +1,37 @@
+/** SPEC Y23: which code a request passes in the chain of a service whose releases come back. */
+import assert from 'node:assert/strict'
+import { sharedService } from '../../../../node/library/program/shared-service.ts'
+import type { SimulationContext, Value } from '../../../../src/versions/author-api.ts'
+import { type Code, link, world } from '../../../src/versions/chain-fixture.ts'
+
+/** Answers the versions whose code has seen a request. */
+class Translating {
+  static methods = { http: { kind: 'mutator', concurrent: true } } as const
+  readonly context: SimulationContext
+  constructor(context: SimulationContext) {
+    this.context = context
+  }
+  async http(step: unknown): Promise<Value> {
+    const { version, delegate } = this.context
+    return [version, ...((await delegate?.http(step)) ?? [])]
+  }
+}
+
+describe('releases of a service that come back', () => {
+  /** @param releases for each version, the earlier ones of its release */
+  async function waysOf(...releases: number[][]): Promise<number[][]> {
+    const links = releases.map((like, at) =>
+      link(sharedService(Translating, like) as unknown as Code, at + 1, at + 1 === releases.length ? 'current' : 'past')
+    )
+    const { call } = await world(links)
+    return await Promise.all(links.map(({ version }) => call(version, 'http', { step: 'answer' })))
+  }
+
+  it('Y23: after a rollback clients of the first release reach it untranslated', async () => {
+    assert.deepEqual(await waysOf([], [], [1]), [[3], [2, 3], [3]])
+  })
+
+  it('Y23: after the correction those of the second do, and the others are translated once', async () => {
+    assert.deepEqual(await waysOf([], [], [1], [2]), [[3, 4], [4], [3, 4], [4]])
+  })
+})

@@ -1,0 +1,23 @@
+/** The code of replicated classes as an earlier release packed it (SPEC J3). */
+import { execFileSync } from 'node:child_process'
+import { mkdtempSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join, resolve } from 'node:path'
+import { removeDirectory } from '../../../harness/removal.ts'
+import type { Code } from './world.ts'
+
+const PACKAGE = resolve(import.meta.dirname, '../../../fixtures/releases/0.1.0-a584021c/package.tgz')
+const MODULES = ['acceptor', 'ballot', 'form', 'member', 'register', 'roster-watch', 'values']
+
+export async function earlierCode(): Promise<Code> {
+  const directory = mkdtempSync(join(tmpdir(), 'earlier-'))
+  try {
+    execFileSync('tar', ['xzf', PACKAGE, '-C', directory])
+    const code = {}
+    for (const module of MODULES)
+      Object.assign(code, await import(join(directory, 'package/dist/node/replicated', `${module}.js`)))
+    return code as Code
+  } finally {
+    removeDirectory(directory)
+  }
+}

@@ -1,0 +1,97 @@
+/** SPEC Z: a service that runs, with its data and a client that writes all the time, is adopted by a real peer, and goes back. */
+import assert from 'node:assert/strict'
+import { existsSync, readlinkSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { until } from '../../../harness/fleet.ts'
+import { notes } from '../../../harness/notes-service.ts'
+import { Host } from './host.ts'
+
+describe('adoption of a service that runs (SPEC Z; real peers)', function () {
+  this.timeout(240_000)
+  let host: Host
+
+  describe('with its data in files', () => {
+    before(async () => {
+      host = await Host.begin('files')
+    })
+    after(async () => await host.end())
+
+    it('Z4, Z7: there and back under a client that writes all the time: nothing is lost', async () => {
+      const [target, link] = [join(host.service.data, 'notes'), join(host.service.data, 'latest')]
+      symlinkSync(target, link)
+      await host.checkRoundTrip(() =>
+        assert.equal(readlinkSync(join(host.adopted, 'latest')), join(host.adopted, 'notes'))
+      )
+      assert.equal(readlinkSync(link), target)
+    })
+
+    it('Z7: requests that come while the data goes back wait, and the service answers them @long', async () => {
+      const { flags, port } = host.service
+      assert.equal((await host.adopt(...flags))['state'], 'adopted')
+      const { failures } = host.writer
+      const { error } = await host.adopt('--undo', '--at-most', '15ms')
+      assert.match(error?.message ?? 'no error', /--at-most/)
+      await host.check()
+      assert.equal(host.writer.failures, failures, 'the object has served all that came while it was stopped')
+
+      const mark = join(host.fleet.directory, 'enabling')
+      const enable = `touch ${mark}; sleep 1; ${flags[flags.indexOf('--enable') + 1]}`
+      const returned = host.adopt('--undo', '--enable', enable)
+      await until('the data is back', () => existsSync(mark), 60_000)
+      const answer = await fetch(`http://127.0.0.1:${port}/notes`, { method: 'POST', body: 'meanwhile' })
+      assert.equal(answer.status, 200, await answer.text())
+      assert.equal((await returned)['state'], 'returned')
+      assert.ok((await notes(port)).includes('meanwhile'))
+    })
+  })
+
+  describe('what goes wrong leaves the service as it was @long', () => {
+    before(async () => {
+      host = await Host.begin('files')
+    })
+    after(async () => await host.end())
+
+    it('Z1: calls wait for the data, and say which command gives it', async () => {
+      const list = {
+        class: 'Notes',
+        version: 1,
+        method: 'http',
+        args: [],
+        to: { peer: host.peer.peer },
+        timeoutMs: 2_000
+      }
+      // On a busy machine the last attempt is not answered in time; what the one before heard is told all the same.
+      await assert.rejects(host.client.call(list), { message: /upstart adopt Notes/ })
+      const problem = (await host.client.status()).problems?.[0]
+      assert.equal(problem?.source, '--adopt')
+      assert.match(problem?.fix ?? '', /^run: upstart adopt Notes --data /)
+    })
+
+    it('Z4: a wrong command line, a dry run, and a pause that would be too long change nothing', async () => {
+      const { flags } = host.service
+      await host.checkRefused(/--from DIR is missing/)
+      await host.checkRefused(/--stop COMMAND is missing/, '--from', host.service.data)
+      await host.checkRefused(/no listener for port 9/, ...flags, '--port', '9')
+      await host.checkRefused(/lie in one another/, ...flags.with(1, host.fleet.directory))
+      const twice = ['a', 'b'].flatMap((name) => ['--from', `${host.service.data}=${name}`])
+      await host.checkRefused(/=b and --from .*=a overlap/, ...twice)
+      await host.checkRefused(/not adopted here/, '--undo')
+      const { state, sources } = await host.adopt(...flags, '--dry-run')
+      assert.deepEqual([state, sources], ['planned', [{ path: host.service.data, name: '' }]])
+      await host.checkRefused(/longer than --at-most/, ...flags, '--at-most', '1ms')
+      assert.equal(host.step, 'copying')
+    })
+
+    it('Z10: a class that does not start on a copy of the data is refused while the service runs', async () => {
+      // When the service starts it would take this for its database, which has no notes.
+      const spoiled = join(host.service.data, 'notes.sqlite')
+      const { pid } = host.service
+      writeFileSync(spoiled, '')
+      const { error } = await host.adopt(...host.service.flags, '--trial', 'network')
+      rmSync(spoiled)
+      assert.match(error?.message, /Notes does not start on a copy of the data: .*nothing was stopped/)
+      assert.equal(host.service.pid, pid)
+      await host.check()
+    })
+  })
+})

@@ -1,0 +1,217 @@
+/** A host of the tests of `upstart adopt`: a service with its data and a client, and a peer that waits for the data. */
+import assert from 'node:assert/strict'
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { chmodSync, chownSync, mkdirSync, readdirSync } from 'node:fs'
+import { join } from 'node:path'
+import { text } from 'node:stream/consumers'
+import { fileURLToPath } from 'node:url'
+import type { Client } from '../../../../node/index.ts'
+import { type Journal, readJournal, recordsOf } from '../../../../node/relocation/adoption/journal.ts'
+import type { DaemonInit } from '../../../harness/daemons.ts'
+import { type Daemon, LiveFleet, until } from '../../../harness/fleet.ts'
+import { NOTES, NotesService, NotesWriter, notes } from '../../../harness/notes-service.ts'
+import { removeDirectory } from '../../../harness/removal.ts'
+
+const PRESENT = fileURLToPath(new URL('../../../..', import.meta.url))
+const PROGRAM = 'node/bin/upstart-peer.js'
+/** A command of the operator that kills `upstart adopt`, whose child it is. */
+const KILL = 'kill -9 $PPID'
+
+/** How a peer is started as another user, which only root can do. */
+function ownedBy(user: number, directory: string) {
+  chmodSync(directory, 0o755)
+  mkdirSync(join(directory, 'p0'), { mode: 0o700 })
+  chownSync(join(directory, 'p0'), user, user)
+  return {
+    inside: ['setpriv', `--reuid=${user}`, `--regid=${user}`, '--clear-groups'],
+    environment: { HOME: directory, NODE_COMPILE_CACHE: undefined }
+  }
+}
+
+/** A fleet of one peer that waits for the data of a service, and the service with its client. */
+export class Host {
+  readonly fleet: LiveFleet
+  readonly service: NotesService
+  readonly writer: NotesWriter
+  readonly client: Client
+  peer: Daemon
+  /** Directory of the release whose `upstart` is run. */
+  #release = PRESENT
+  /** How the peer is started. */
+  readonly #init: Omit<DaemonInit, 'name' | 'group'>
+
+  private constructor(
+    fleet: LiveFleet,
+    service: NotesService,
+    peer: Daemon,
+    client: Client,
+    init: Omit<DaemonInit, 'name' | 'group'>
+  ) {
+    this.#init = init
+    this.fleet = fleet
+    this.service = service
+    this.peer = peer
+    this.client = client
+    this.writer = new NotesWriter(service.port)
+  }
+
+  /**
+   * @param user of the peer, and of the service. @default that of the test
+   * @param release directory of the release that runs until `replaceRelease`. @default the present one
+   */
+  static async begin(
+    kind: 'files' | 'sqlite',
+    [user, serviceUser]: [user?: number, serviceUser?: number] = [],
+    release = PRESENT
+  ): Promise<Host> {
+    const fleet = await LiveFleet.create()
+    const port = 18_000 + Math.floor(Math.random() * 2_000)
+    if (serviceUser !== undefined) chmodSync(fleet.directory, 0o755)
+    const service = new NotesService(join(fleet.directory, 'service'), port, kind, serviceUser)
+    await service.start()
+    const listen = ['--listen', `/ip4/127.0.0.1/tcp/${port + 2_000}`, '--log-level', 'info,objects=debug']
+    const adopting = ['--adopt', 'Notes', '--proxy', `Notes@1=127.0.0.1:${port}`]
+    const other = user === undefined ? {} : ownedBy(user, fleet.directory)
+    const init = { flags: [...listen, ...adopting], ...other }
+    const peer = await fleet.spawn('p0', 'g0', [], { ...init, program: join(release, PROGRAM) })
+    const client = await fleet.client()
+    await client.injectUpgrade(await fleet.pack('', NOTES))
+    const host = new Host(fleet, service, peer, client, init)
+    host.#release = release
+    await until('the class waits for its data', async () => (await host.reason()).startsWith('waits for the data'))
+    return host
+  }
+
+  get data(): string {
+    return join(this.fleet.directory, 'p0')
+  }
+  get step(): Journal['step'] | undefined {
+    return readJournal(this.data, 'Notes')?.journal.step
+  }
+
+  async reason(): Promise<string> {
+    return (await this.client.status()).objects['Notes']?.reason ?? ''
+  }
+
+  start(...args: string[]) {
+    return this.#startAt(this.data, args)
+  }
+
+  #startAt(data: string, args: readonly string[]) {
+    const command = [join(this.#release, 'node/bin/upstart.js'), '--json', 'adopt', 'Notes', '--data', data, ...args]
+    const child = spawn(process.execPath, command, { stdio: ['ignore', 'pipe', 'ignore'] })
+    const said = text(child.stdout)
+    const ended = once(child, 'exit').then(async () => JSON.parse((await said) || '{}') as Record<string, any>)
+    return { child, ended }
+  }
+
+  /** The command is of the present release from now on, and the peer is not. */
+  replaceCommand(): void {
+    this.#release = PRESENT
+  }
+
+  /** Both are of the present release from now on. */
+  async replaceRelease(): Promise<void> {
+    this.replaceCommand()
+    await this.fleet.processes.stop(this.peer, 'SIGTERM')
+    this.peer = await this.fleet.spawn('p0', 'g0', [], this.#init)
+  }
+
+  /** The answer of `upstart adopt`; empty if it was killed. */
+  adopt(...args: string[]): Promise<Record<string, any>> {
+    return this.start(...args).ended
+  }
+
+  /** The same for another peer of the fleet. */
+  adoptAt(peer: string, ...args: string[]): Promise<Record<string, any>> {
+    return this.#startAt(join(this.fleet.directory, peer), args).ended
+  }
+
+  /** Runs the command, with a hook that kills it beside this command of the operator. @returns the command as it was */
+  async killedAt(flag: string, where: 'before' | 'after', args: string[]): Promise<string[]> {
+    const command = this.service.flags[this.service.flags.indexOf(flag) + 1]!
+    const killing = where === 'before' ? `${KILL}; ${command}` : `${command}; ${KILL}`
+    assert.deepEqual(await this.adopt(...args, flag, killing), {})
+    return [flag, command]
+  }
+
+  /** Kills the peer when it begins a command of its object, while the service is adopted, or gets its data back. */
+  async killPeerAt(command: string, args = this.service.flags): Promise<Record<string, any>> {
+    const seen = this.peer.stderr.length
+    const { ended } = this.start(...args)
+    const isBegun = (line: string): boolean => line.includes(`"command":"${command}"`)
+    await until(`the peer is to ${command}`, () => this.peer.stderr.slice(seen).some(isBegun), 60_000)
+    await this.fleet.processes.stop(this.peer)
+    await this.fleet.processes.restart(this.peer)
+    return await ended
+  }
+
+  /** Everything of the host is killed at a step of the command, and what starts by itself starts again. */
+  async losePowerAt(step: Journal['step'], args: string[]): Promise<void> {
+    const { child, ended } = this.start(...args)
+    await until(`the command is ${step}`, () => this.step === step, 60_000)
+    child.kill('SIGKILL')
+    await Promise.all([ended, this.fleet.processes.stop(this.peer), this.service.end('SIGKILL')])
+    await Promise.all([this.service.boot(), this.fleet.processes.restart(this.peer)])
+  }
+
+  /** Ends with the service in its place, and every acknowledged note in its data. */
+  async checkReturn(): Promise<void> {
+    const returned = await this.adopt('--undo')
+    assert.equal(returned['state'], 'returned', JSON.stringify(returned))
+    await this.check()
+    assert.equal(this.service.isRunning, true)
+  }
+
+  async check(): Promise<void> {
+    await this.writer.more()
+    const acknowledged = [...this.writer.acknowledged]
+    const all = new Set(await notes(this.service.port))
+    assert.deepEqual(
+      acknowledged.filter((note) => !all.has(note)),
+      []
+    )
+  }
+
+  async end(): Promise<void> {
+    // Root keeps some journals outside of the data directory.
+    const records = recordsOf(this.data, 'Notes')
+    if (!records.startsWith(this.data)) removeDirectory(records)
+    await this.writer.end()
+    await this.fleet.close()
+    await this.service.end()
+  }
+
+  /** Where the object has the data of the service. */
+  get adopted(): string {
+    const [attempt] = readdirSync(join(this.data, 'objects', 'Notes'))
+    return join(this.data, 'objects', 'Notes', attempt!, 'files', 'object')
+  }
+
+  /** There and back under a client that writes all the time: nothing is lost. */
+  async checkRoundTrip(whenAdopted: () => void = () => undefined): Promise<void> {
+    await this.writer.more()
+    const adopted = await this.adopt(...this.service.flags)
+    assert.equal(adopted['state'], 'adopted', JSON.stringify(adopted))
+    assert.equal(this.service.isRunning, false)
+    await this.check()
+    whenAdopted()
+    const [there, pauseMs] = [this.writer.longestWaitMs, Math.round(adopted['pauseMs'])]
+    this.writer.longestWaitMs = 0
+    await this.checkReturn()
+    const waited = [there, this.writer.longestWaitMs].map((ms) => `${Math.round(ms)} ms`)
+    const { length } = this.writer.acknowledged
+    console.log(
+      `      the pause took ${pauseMs} ms; of ${length} writes one waited ${waited[0]}, and ${waited[1]} on the way back`
+    )
+  }
+
+  /** The service still runs, with all that its client wrote. */
+  async checkRefused(pattern: RegExp, ...args: string[]): Promise<void> {
+    const { error } = await this.adopt(...args)
+    assert.match(error?.message ?? 'no error', pattern)
+    assert.equal(this.service.isRunning, true)
+    await this.check()
+  }
+}

@@ -1,0 +1,48 @@
+/** SPEC Z3: requests of `upstart adopt` to a peer that may be killed at any moment. */
+import assert from 'node:assert/strict'
+import { mkdirSync, mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { directoryOf } from '../../../../node/relocation/adoption/adoption-directory.ts'
+import { answerRequest, askPeer, type Request, type View } from '../../../../node/relocation/adoption/peer-requests.ts'
+import { Refusal } from '../../../../src/errors.ts'
+
+describe('Z3: requests to a peer', () => {
+  let data: string
+  beforeEach(() => {
+    data = mkdtempSync(join(tmpdir(), 'upstart-requests-'))
+    mkdirSync(directoryOf(data, 'Notes'), { recursive: true })
+  })
+  afterEach(() => rmSync(data, { recursive: true, force: true }))
+  const view = (reason: string): View => ({ reason }) as View
+
+  it('each is answered once; one whose peer died before its answer, by the next process', async () => {
+    const orders: Request['order'][] = []
+    const answered = () =>
+      answerRequest(data, 'Notes', async ({ order }) => {
+        orders.push(order)
+        return view(`${orders.length}`)
+      })
+    assert.equal(await answered(), false)
+    const asked = askPeer(data, 'Notes', { order: 'release' })
+    await assert.rejects(
+      answerRequest(data, 'Notes', () => Promise.reject(new Error('killed'))),
+      /killed/
+    )
+    assert.equal(await answered(), true)
+    assert.equal(await answered(), false)
+    assert.equal((await asked).reason, '1')
+    const next = askPeer(data, 'Notes', { order: 'look' })
+    await answered()
+    assert.equal((await next).reason, '2')
+    assert.deepEqual(orders, ['release', 'look'])
+  })
+
+  it('a refusal arrives as such; what nobody answers is withdrawn', async () => {
+    const asked = askPeer(data, 'Notes', { order: 'install' })
+    await answerRequest(data, 'Notes', () => Promise.reject(new Refusal('Usage', 'not now; later')))
+    await assert.rejects(asked, { name: 'Usage', message: 'not now; later' })
+    await assert.rejects(askPeer(data, 'Notes', { order: 'install' }, 50), { name: 'Unreachable' })
+    assert.equal(await answerRequest(data, 'Notes', async () => view('')), false)
+  })
+})

@@ -1,0 +1,30 @@
+/** SPEC Z10: what `upstart adopt` finds before it stops anything. */
+import assert from 'node:assert/strict'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { checkMounts } from '../../../../node/relocation/adoption/preconditions.ts'
+
+describe('Z10: preconditions of an adoption', () => {
+  let directory: string
+  beforeEach(() => {
+    directory = mkdtempSync(join(tmpdir(), 'upstart-mounts-'))
+  })
+  afterEach(() => rmSync(directory, { recursive: true, force: true }))
+
+  it('data does not return to the place of a disk that is not mounted', function () {
+    if (process.platform !== 'linux') this.skip() // lacks: Linux
+    const table = join(directory, 'fstab')
+    const disk = '/dev/sdz1 /srv/the\\040notes ext4 defaults 0 2'
+    writeFileSync(
+      table,
+      `# ${disk}\n\nproc /proc proc defaults 0 0\n/dev/sdz2 none swap sw 0 0\n/dev/sdz3 /media/a ext4 noauto 0 0\n`
+    )
+    const paths = ['/proc/notes', '/media/a/notes', '/srv/the notes/data']
+    checkMounts(paths, table)
+    checkMounts(paths, join(directory, 'missing'))
+    writeFileSync(table, disk)
+    assert.throws(() => checkMounts(paths, table), /the notes\/data is on a disk that is not mounted/)
+    checkMounts(['/srv/the notes of others'], table)
+  })
+})

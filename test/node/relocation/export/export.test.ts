@@ -1,0 +1,123 @@
+/** SPEC Z12 to Z15: what a peer has runs on without it, and comes back with what was written meanwhile. */
+import assert from 'node:assert/strict'
+import type { ChildProcess } from 'node:child_process'
+import { once } from 'node:events'
+import { existsSync, globSync, renameSync, rmSync, statSync, symlinkSync } from 'node:fs'
+import { createServer } from 'node:net'
+import { setTimeout as delay } from 'node:timers/promises'
+import { until } from '../../../harness/fleet.ts'
+import { ShelfService } from '../../../harness/shelf-service.ts'
+import { inProcess } from '../../cli/in-process.ts'
+import { startUnit } from './systemd.ts'
+
+async function freePort(): Promise<number> {
+  const server = createServer().listen(0, '127.0.0.1')
+  await once(server, 'listening')
+  const { port } = server.address() as { port: number }
+  server.close()
+  return port
+}
+
+describe('upstart leave --export, of a service', function () {
+  this.timeout(240_000)
+  let shelf: ShelfService
+  let port: number
+  let service: ChildProcess | undefined
+  const written: string[] = []
+
+  before(async () => {
+    port = await freePort()
+    shelf = await ShelfService.start({ listeners: [`Shelf@2=127.0.0.1:${port}`] })
+  })
+  after(async () => {
+    service?.kill('SIGKILL')
+    await shelf.close()
+  })
+
+  const headers = { authorization: 'Bearer shelf' }
+  const url = () => `http://127.0.0.1:${port}/api/books`
+  const write = async (title: string): Promise<void> => {
+    const answer = await fetch(url(), { method: 'POST', headers, body: JSON.stringify({ title }) })
+    assert.equal(answer.status, 200)
+    written.push(title)
+  }
+  const titles = async (): Promise<string[]> => {
+    const answer = await fetch(url(), { headers })
+    return ((await answer.json()) as { title: string }[]).map(({ title }) => title)
+  }
+  const refused = async (line: string): Promise<string> => {
+    const { code, error } = await inProcess(shelf.directory, line.split(' '), 'upstart')
+    assert.notEqual(code, 0)
+    return error
+  }
+
+  /** The copier follows no link in the data directory. */
+  async function interruptedReturn(): Promise<void> {
+    const places = globSync(shelf.at('p/objects/Shelf/*/files'))
+    for (const place of places) {
+      renameSync(place, `${place}.away`)
+      symlinkSync('files.away', place)
+    }
+    assert.match(await refused('return --data p --from out'), /a directory is expected/)
+    for (const place of places) {
+      rmSync(place)
+      renameSync(`${place}.away`, place)
+    }
+  }
+
+  it('Z12, Z13: the running version continues at the same port with all that was acknowledged', async () => {
+    await shelf.old('POST', 'from release 1')
+    written.push('from release 1')
+    await shelf.upstart('inject v2.upgrade')
+    await shelf.upstart('wait 2 --for 60s --interval 50ms')
+    assert.match(await refused('leave --export out --data p'), /runs, and leaves by a signed order only; give --sign/)
+    let isOver = false
+    const writer = (async () => {
+      for (let number = 0; !isOver; number++) await write(`book ${number}`).catch(() => delay(10))
+    })()
+    const said = await shelf.upstart('leave --export out --data p --sign me').finally(() => {
+      isOver = true
+    })
+    await writer
+    assert.match(
+      said,
+      new RegExp(
+        `Shelf 2: run it with "systemctl enable --now \\S+/out/shelf-exported.service"; it listens on port ${port}`
+      )
+    )
+    service = await startUnit(shelf.at('out/shelf-exported.service'))
+    await until('the service answers', async () => (await titles().catch(() => undefined)) !== undefined)
+    assert.deepEqual(await titles(), written)
+    assert.ok(existsSync(shelf.at('out/Shelf/node_modules/shelf/package.json')), 'its packages, no link to them')
+    assert.equal(statSync(shelf.at('out/Shelf')).mode & 0o077, 0, 'as closed as the data directory')
+  })
+
+  it('Z15: the peer comes back with what the service has written since', async () => {
+    await write('later')
+    assert.match(await refused('return --data p'), /Shelf may have written to \S+out since .*; add --from/)
+    assert.match(
+      await refused('return --data p --from out'),
+      /process \d+ .*; stop the service first: systemctl stop shelf-exported/
+    )
+    service!.kill('SIGTERM')
+    await once(service!, 'exit')
+    await interruptedReturn()
+    for (const line of ['return --data p --discard-changes', 'leave --export again --data p'])
+      assert.match(await refused(line), /p has only a part of \S+out, since its copy was interrupted; complete it/)
+    await shelf.upstart('return --data p --from out')
+    await shelf.restart()
+    await until('the object serves', async () => (await titles().catch(() => undefined)) !== undefined, 60_000)
+    assert.deepEqual(await titles(), written)
+    assert.deepEqual((await shelf.old('GET')).body, written)
+  })
+
+  it('Z15: an export from before its return does not replace what the peer has stored since', async () => {
+    await write('in the fleet again')
+    await shelf.upstart('leave --export newer --data p --sign me')
+    assert.match(await refused('return --data p --from out'), /lacks what the peer has stored since it returned/)
+    await shelf.upstart('return --data p --from newer')
+    await shelf.restart()
+    await until('the object serves', async () => (await titles().catch(() => undefined)) !== undefined, 60_000)
+    assert.deepEqual(await titles(), written)
+  })
+})
