@@ -14,8 +14,11 @@ const count = z.int().min(0).max(Number.MAX_SAFE_INTEGER)
 
 export const MAX_FAULTS = 8
 export const MAX_FAULT_TEXT = 200
-/** Of health and faults in one annex, as JSON: with the addresses they must never make an annex too large to be accepted. */
-const MAX_HEALTH_BYTES = 4 * 1024
+export const MAX_LISTENERS = 32
+export const MAX_LOST = 8
+const MAX_FAULT_FIELDS = 8
+/** The size of all reports in one annex, as JSON. Together with the addresses they must never make an annex too large to be accepted. */
+const MAX_REPORT_BYTES = 4 * 1024
 
 /**
  * How an object does at its version, as far as its record does not say it. Counts go up in steps, since every change travels
@@ -28,17 +31,42 @@ const objectHealthSchema = z.object({
   /** The reason of the last one that was reported. */
   reason: z.string().max(MAX_FAULT_TEXT).optional(),
   /** Percent of its calls that fail through its fault. */
-  failing: z.int().min(1).max(100).optional()
+  failing: z.int().min(1).max(100).optional(),
+  /** The restarts have stopped: the process has run for much longer than it did between any two of them. */
+  recovered: z.literal(true).optional()
 })
 
-/** Something on the peer's host that its operator has to put right. How is not for a peer to say: operators run what they read. */
+/**
+ * A problem of the peer or its host. The peer does not say how to fix it, because operators run the commands that they read. The
+ * reader's release makes the fix from `kind` and `fields`.
+ */
 const faultSchema = z.object({
-  /** `disk`, `clock`, `setting` or `kept`; later releases may have more. */
+  /** Such as `disk` or `port`. A reader shows a kind that it does not know by its text. */
   kind: z.string().max(32),
   /** `bad`: it does not work; `poor`: it will soon not work, or the peer works without it. */
   grade: z.enum(['poor', 'bad']),
-  text: z.string().max(MAX_FAULT_TEXT)
+  text: z.string().max(MAX_FAULT_TEXT),
+  /** The facts that the fix needs, such as a path. Their names and types depend on the kind. */
+  fields: z
+    .record(z.string().max(32), z.union([z.string().max(MAX_FAULT_TEXT), z.number(), z.boolean()]))
+    .refine((all) => Object.keys(all).length <= MAX_FAULT_FIELDS)
+    .optional()
+    .catch(undefined)
 })
+
+/** A `--gateway` or `--proxy` listener (SPEC R7). */
+const listenerSchema = z.object({
+  flag: z.enum(['gateway', 'proxy']),
+  class: nameSchema,
+  version: versionSchema,
+  /** `HOST:PORT` or `unix:PATH`. */
+  address: z.string().max(MAX_FAULT_TEXT),
+  /** Whether a client was connected to it within the last day. */
+  inUse: z.boolean()
+})
+
+/** A neighbour whose connection broke, with its incarnation and its `alive` number at that time (SPEC O31). */
+const lostPeerSchema = z.object({ peer: peerIdSchema, incarnation: count, alive: count })
 
 /** How far a server is with `upstart finish` (SPEC X9). `agreed`: it has durably given up the rollback. `done`: its hook has succeeded. */
 const finishStepSchema = z.object({ version: versionSchema, step: z.enum(['agreed', 'done']) })
@@ -46,6 +74,8 @@ const finishStepSchema = z.object({ version: versionSchema, step: z.enum(['agree
 export type FinishStep = Readonly<z.infer<typeof finishStepSchema>>
 export type ObjectHealth = Readonly<z.infer<typeof objectHealthSchema>>
 export type Fault = Readonly<z.infer<typeof faultSchema>>
+export type ReportedListener = Readonly<z.infer<typeof listenerSchema>>
+export type LostPeer = Readonly<z.infer<typeof lostPeerSchema>>
 
 /**
  * What this release understands. A field that has another form is read as absent and costs the sender nothing: releases
@@ -65,6 +95,12 @@ const fields = {
     .optional()
     .catch(undefined),
   faults: z.array(faultSchema).max(MAX_FAULTS).optional().catch(undefined),
+  listeners: z.array(listenerSchema).max(MAX_LISTENERS).optional().catch(undefined),
+  lost: z.array(lostPeerSchema).max(MAX_LOST).optional().catch(undefined),
+  /** The peer raises this number to show that it runs, when another peer lists it as lost. */
+  alive: count.optional().catch(undefined),
+  /** Whether `faults`, `listeners` and `health` are complete. Earlier releases report only a part of them, and lack this field. */
+  reportsAll: z.boolean().optional().catch(undefined),
   /** Object → the last rollback of a server that it took with data of an earlier version (SPEC X8). */
   rolledBack: z
     .record(nameSchema, versionSchema)
@@ -87,6 +123,10 @@ export interface AnnexFields {
   readonly formerName?: string | undefined
   readonly health?: Readonly<Record<string, ObjectHealth>> | undefined
   readonly faults?: readonly Fault[] | undefined
+  readonly listeners?: readonly ReportedListener[] | undefined
+  readonly lost?: readonly LostPeer[] | undefined
+  readonly alive?: number | undefined
+  readonly reportsAll?: boolean | undefined
   readonly rolledBack?: Readonly<Record<string, number>> | undefined
   readonly finish?: Readonly<Record<string, FinishStep>> | undefined
 }
@@ -122,22 +162,30 @@ export function changedFields(known: AnnexFields, change: AnnexFields): AnnexFie
   return JSON.stringify(fields) === JSON.stringify(known) ? known : fields
 }
 
-/** Leaves out what does not fit: the rest is worth more than no annex. */
+/** Leaves out the reports that do not fit, the least important first, and withdraws the claim that they are complete. */
 function withinBounds(fields: AnnexFields): AnnexFields {
-  const { health, faults } = fields
-  if (health === undefined && faults === undefined) return fields
-  let left = MAX_HEALTH_BYTES
+  const { health, faults, listeners, lost } = fields
+  if ((health ?? faults ?? listeners ?? lost) === undefined) return fields
+  let left = MAX_REPORT_BYTES
+  let isComplete = true
   const fits = (one: unknown): boolean => {
     const bytes = new TextEncoder().encode(JSON.stringify(one)).byteLength + 1
-    if (bytes > left) return false
-    left -= bytes
-    return true
+    const isSmallEnough = bytes <= left
+    if (isSmallEnough) left -= bytes
+    else isComplete = false
+    return isSmallEnough
   }
-  const objects = Object.entries(health ?? {}).filter(fits)
-  const kept = (faults ?? []).filter(fits)
+  const fitting = <One>(all: readonly One[] = []): One[] | undefined => {
+    const kept = all.filter(fits)
+    return kept.length === 0 ? undefined : kept
+  }
+  const kept = { faults: fitting(faults), lost: fitting(lost) }
+  const objects = fitting(Object.entries(health ?? {}))
   return {
     ...fields,
-    health: objects.length === 0 ? undefined : Object.fromEntries(objects),
-    faults: kept.length === 0 ? undefined : kept
+    ...kept,
+    health: objects && Object.fromEntries(objects),
+    listeners: fitting(listeners),
+    ...(isComplete || fields.reportsAll === undefined ? {} : { reportsAll: false })
   }
 }
