@@ -2,6 +2,7 @@
  * The canonical archive of a bundle (SPEC U2). Equal files give equal bytes: names are sorted, times, owners and modes are fixed, and
  * links, directories and special names are excluded. The reader trusts only the hash in the entry.
  */
+
 import { createHash } from 'node:crypto'
 import { createReadStream } from 'node:fs'
 import { mkdir, open, rename, rm, stat } from 'node:fs/promises'
@@ -9,6 +10,7 @@ import { dirname, join } from 'node:path'
 import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { type Extract, type Header, extract as tarExtract, pack as tarPack } from 'tar-stream'
+import { isSystemError, onCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import { pathSchema } from '../../src/names.ts'
 import type { BundleTable } from '../../src/upgrade/manifest.ts'
@@ -157,7 +159,7 @@ async function writeFiles(extract: Extract, directory: string, table: BundleTabl
 }
 
 function isOfFileSystem(error: unknown): boolean {
-  return (error as NodeJS.ErrnoException).syscall !== undefined
+  return isSystemError(error)
 }
 
 /** Passes the archive to its reader. If one of them fails, the other fails as a consequence, and only the first error is reported. */
@@ -186,10 +188,7 @@ export async function unpackBundle(
   directory: string,
   table: BundleTable
 ): Promise<ReadonlyMap<string, WrittenFile>> {
-  const existing = await stat(directory).catch((error: NodeJS.ErrnoException) => {
-    if (error.code === 'ENOENT') return null
-    throw error
-  })
+  const existing = await stat(directory).catch(onCode(null, 'ENOENT'))
   if (existing?.isDirectory()) return new Map()
   const partial = `${directory}.partial`
   await rm(partial, { recursive: true, force: true })

@@ -7,8 +7,10 @@
  * A large bundle loses the files of its pieces when it is unpacked, so that it takes its size once. Small ones keep them: damage is
  * repaired from there, without other peers.
  */
+
 import { lstat, mkdir, open, readdir, readFile, rename, rm, stat, statfs } from 'node:fs/promises'
 import { join } from 'node:path'
+import { hasCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import { type BundleTable, bundleSchema, MAX_PIECES } from '../../src/upgrade/manifest.ts'
 import { pieceRange } from '../../src/upgrade/piece-lookup.ts'
@@ -312,7 +314,7 @@ class DiskBundles implements Bundles {
         await rename(join(this.#directory, name), draft)
         drafts.push(draft)
       } catch (error) {
-        if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error
+        if (!hasCode(error, 'ENOENT')) throw error
       }
     }
     const directory = await open(this.#directory, 'r')

@@ -2,10 +2,12 @@
  * Reads parts of a bundle's archive from its unpacked files (SPEC D9). The layout of an archive, stored beside the files, says
  * where each file lies in it and has all other bytes: headers and padding. So a large bundle needs no second copy on the disk.
  */
+
 import { closeSync, constants, openSync, readFileSync, readSync } from 'node:fs'
 import { join } from 'node:path'
 import { deflateRawSync, inflateRawSync } from 'node:zlib'
 import { z } from 'zod'
+import { errorCode, isSystemError } from '../../src/error-codes.ts'
 import { pathSchema } from '../../src/names.ts'
 import { MAX_BUNDLE_BYTES } from '../../src/upgrade/manifest.ts'
 import type { WrittenFile } from './archive.ts'
@@ -118,9 +120,9 @@ export function readUnpacked(root: string, bundle: string, offset: number, lengt
     }
     return target
   } catch (error) {
-    const { code } = error as NodeJS.ErrnoException
+    const code = errorCode(error)
     // Errors without a system call are those of a damaged layout.
-    if ((error as NodeJS.ErrnoException).syscall === undefined || OF_CHANGES.has(code ?? '')) return null
+    if (!isSystemError(error) || OF_CHANGES.has(code ?? '')) return null
     throw error
   }
 }

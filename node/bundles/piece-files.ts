@@ -1,6 +1,8 @@
 /** Pieces in files of their own: what a thread needs that stores and sends them (SPEC D8). */
+
 import { createHash } from 'node:crypto'
 import { closeSync, fstatSync, openSync, readSync } from 'node:fs'
+import { hasCode } from '../../src/error-codes.ts'
 
 export const sha256Of = (bytes: Uint8Array): string => createHash('sha256').update(bytes).digest('hex')
 
@@ -19,7 +21,7 @@ export function readPieceFile(file: string, offset = 0, length?: number): Uint8A
       closeSync(descriptor)
     }
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return null
+    if (hasCode(error, 'ENOENT')) return null
     throw error
   }
 }

@@ -1,7 +1,9 @@
 /** Worker threads for bundles, each with a queue, which all peers of a process share (SPEC D12). */
+
 import { getCompileCacheDir } from 'node:module'
 import { dirname, extname } from 'node:path'
 import { Worker } from 'node:worker_threads'
+import { hasCode } from '../../src/error-codes.ts'
 import { decodeError } from '../../src/errors.ts'
 import { LOADING } from '../startup/package.ts'
 import type { Answer, Request, ThreadData, Work, WorkResult } from './worker-messages.ts'
@@ -130,7 +132,7 @@ export class Pool {
     try {
       threads[0]!.begin({ isForUnpacked: true })
     } catch (error) {
-      if ((error as NodeJS.ErrnoException).code !== 'ERR_WORKER_INIT_FAILED') throw error
+      if (!hasCode(error, 'ERR_WORKER_INIT_FAILED')) throw error
     }
   }
 

@@ -2,12 +2,14 @@
  * An upgrade file, `NAME.upgrade` (SPEC U8): a tar of `entry.json` and then `bundle.tar`. Any tar tool shows it; the
  * bundle lies in it at one offset, so pieces are read in place, whatever its size.
  */
+
 import { type FileHandle, open, rename, rm } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { extract as tarExtract, pack as tarPack } from 'tar-stream'
 import { mistakenFor } from '../../src/canonical-json.ts'
+import { isSystemError } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import { type Envelope, parseEntry } from '../../src/trust/signed-metadata.ts'
 import { MAX_BUNDLE_BYTES, MAX_ENTRY_BYTES, type Manifest } from '../../src/upgrade/manifest.ts'
@@ -97,8 +99,7 @@ async function readable(handle: Source, path: string): Promise<Layout> {
     return await layout(handle, (await handle.stat()).size)
   } catch (error) {
     if (error instanceof Refusal) throw error
-    if ((error as NodeJS.ErrnoException).syscall !== undefined)
-      return unreadable(path, 'give the file that "upstart pack" wrote')(error)
+    if (isSystemError(error)) return unreadable(path, 'give the file that "upstart pack" wrote')(error)
     const begin = Buffer.alloc(200)
     const { bytesRead } = await handle.read(begin, 0, begin.length, 0)
     const found = begin.includes('entry.json') ? undefined : mistakenFor(begin.subarray(0, bytesRead))

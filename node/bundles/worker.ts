@@ -2,10 +2,12 @@
  * The worker thread that hashes, reads and writes pieces, and unpacks bundles (SPEC D8 to D10, D12). It has no other work, so it may
  * block. Pieces that arrive together share one sync of their directory.
  */
+
 import { closeSync, fsync, fsyncSync, linkSync, openSync, renameSync, rmSync, writeSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { promisify } from 'node:util'
 import { parentPort, workerData } from 'node:worker_threads'
+import { isSystemError } from '../../src/error-codes.ts'
 import { type ErrorFields, encodeError } from '../../src/errors.ts'
 import { makeDirectories } from '../files/directories.ts'
 import { lacksSpace } from '../os/system-errors.ts'
@@ -152,7 +154,7 @@ const reuse = async (pieces: Extract<Work, { kind: 'reuse' }>['pieces']): Promis
       reused.push(bytes !== null)
     } catch (error) {
       // A piece that cannot be read or linked is fetched from other peers. A full disk is reported then.
-      if ((error as NodeJS.ErrnoException).syscall === undefined) throw error
+      if (!isSystemError(error)) throw error
       reused.push(false)
     }
   }

@@ -1,15 +1,17 @@
 /** What `upstart adopt` does with its options (SPEC Z): the plan, and where an earlier run has left off. */
+
 import { existsSync, realpathSync, statSync } from 'node:fs'
 import { relative, sep } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { Refusal } from '../../src/errors.ts'
+import { shortPeer } from '../../src/format.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
 import { quoted } from '../authoring/scaffold/service-command.ts'
 import { pinnedOf } from '../config/http-address.ts'
 import type { Source } from '../files/mirror.ts'
 import { removeTreeSync } from '../files/removed-trees.ts'
 import { isPortTaken } from '../os/listening-ports.ts'
-import { sayBytes, shortPeer } from '../os/text-layout.ts'
+import { sayBytes } from '../os/text-layout.ts'
 import {
   type Outcome,
   type Plan,

@@ -1,10 +1,12 @@
 /** `backup` and `restore` (SPEC D34, D35): the data of a peer, copied while it runs, and put in the place of lost or damaged data. */
+
 import { execFile } from 'node:child_process'
 import { resolve } from 'node:path'
 import { promisify } from 'node:util'
 import { Refusal } from '../../src/errors.ts'
+import { shortPeer } from '../../src/format.ts'
 import type { Owner } from '../files/owner-rights.ts'
-import { sayBytes, shortPeer, sinceWhen } from '../os/text-layout.ts'
+import { sayBytes, sinceWhen } from '../os/text-layout.ts'
 import { describeAmnesia } from '../relocation/backup/amnesia.ts'
 import { backUp } from '../relocation/backup/backup.ts'
 import { type About, readAbout } from '../relocation/backup/contents.ts'

@@ -2,15 +2,16 @@
  * `leave --export DIR`, on the host of the peer (SPEC Z12): the peer leaves, and its programs and the state of its classes are in DIR. Repeated
  * after a crash, the command continues.
  */
+
 import { existsSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { Refusal } from '../../src/errors.ts'
+import { shortPeer } from '../../src/format.ts'
 import { pinnedOf } from '../config/http-address.ts'
 import { withUnfinishedFile } from '../files/temporary-directories.ts'
 import type { Status } from '../operator/status.ts'
 import { lacksSpace, obstacle } from '../os/system-errors.ts'
-import { shortPeer } from '../os/text-layout.ts'
 import { checkPlace } from '../relocation/backup/backup.ts'
 import { untilLeft, untilObjectsEnded } from '../relocation/export/departure.ts'
 import { Export, type Exported } from '../relocation/export/export.ts'

@@ -1,7 +1,9 @@
 /** Options that several commands share (SPEC C3, C4, C22), and the files, keys and times that they name. */
+
 import { spawnSync } from 'node:child_process'
 import { open, readFile } from 'node:fs/promises'
 import { type Command, InvalidArgumentError, Option } from 'commander'
+import { hasCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import { DURATION_FORM, parseDuration, parseTime, TIME_FORM } from '../../src/schedule/duration.ts'
 import { MAX_DELAY_MS } from '../../src/schedule/schedule.ts'
@@ -106,7 +108,7 @@ function outputOf(command: string, message: Uint8Array): Buffer {
     maxBuffer: 64 * 1024
   })
   // A command may end without reading all of its input (EPIPE): its exit code and its signature tell how it went.
-  const failure = (error as NodeJS.ErrnoException | undefined)?.code === 'EPIPE' ? undefined : error
+  const failure = hasCode(error, 'EPIPE') ? undefined : error
   if (failure === undefined && status === 0) return stdout
   const how = failure?.message ?? (status === null ? `ended by ${signal}` : `exit code ${status}`)
   throw new Refusal('Unsigned', `--sign-with: the command failed (${how})`, { fix: 'run it alone to see why' })

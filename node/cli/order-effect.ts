@@ -2,13 +2,14 @@
  * What an order would change, as far as the peer that was asked knows (SPEC C12): it acts, or everything is already as ordered, or it has
  * no effect. Only an order that acts is signed and sent, since statements are kept for ever.
  */
+
 import type { z } from 'zod'
+import { shortHash } from '../../src/names.ts'
 import type { statementBodySchema } from '../../src/statements/statement.ts'
 import { finishTarget } from '../../src/upgrade/server.ts'
 import { isGone, nameOf } from '../operator/peer-status.ts'
 import type { LoggedUpgrade, Status } from '../operator/status.ts'
 import { endOf, endText } from '../operator/upgrade-end.ts'
-import { shortHash } from '../os/text-layout.ts'
 import type { Answer } from './command-output.ts'
 
 /** A statement without the fields that all statements have; the note is that of `--note`, unless it says otherwise. */

@@ -1,10 +1,12 @@
 /** `pause` and `resume` (SPEC C7), and `hold` and `release` (C15), which are a pause of one peer or label and its end. */
+
 import type { Command } from 'commander'
 import { Refusal } from '../../src/errors.ts'
+import { shortHash } from '../../src/names.ts'
 import { describePauseScope, endOfPause, isHold, noteOfHold } from '../../src/statements/describe.ts'
 import { NO_NAMES, signersText } from '../keys/key-names.ts'
 import type { PauseStatus, PeerStatus } from '../operator/status.ts'
-import { oneLine, shortHash } from '../os/text-layout.ts'
+import { oneLine } from '../os/text-layout.ts'
 import type { Terminal } from './command-output.ts'
 import type { Connect } from './connection.ts'
 import { collect, expiry, readLabels } from './options.ts'

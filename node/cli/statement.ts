@@ -2,10 +2,12 @@
  * How a command makes a statement (SPEC C7): it signs the statement with the keys of `--sign`, and sends it to a peer
  * (`--peer`) or writes it to a file (`--out`), where others can add signatures.
  */
+
 import { randomInt } from 'node:crypto'
 import { type Command, Option } from 'commander'
 import { explain } from '../../src/canonical-json.ts'
 import { Refusal } from '../../src/errors.ts'
+import { shortHash } from '../../src/names.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
 import { describeStatement } from '../../src/statements/describe.ts'
 import { statementBodySchema } from '../../src/statements/statement.ts'
@@ -13,7 +15,6 @@ import { parseStatement, signStatement } from '../../src/trust/signed-metadata.t
 import { openTrust } from '../../src/trust/trust.ts'
 import { type KeyNames, keyNamesFor } from '../keys/key-names.ts'
 import type { Status } from '../operator/status.ts'
-import { shortHash } from '../os/text-layout.ts'
 import { type Answer, type Terminal, withAction } from './command-output.ts'
 import { type Connect, type Connection, connected, refuseLapsed } from './connection.ts'
 import {

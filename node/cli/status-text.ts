@@ -1,4 +1,7 @@
 /** The text of `upstart status` (SPEC C8): the fleet first, then a line for each object of each peer, with the reason it waits. */
+
+import { shortPeer } from '../../src/format.ts'
+import { shortHash } from '../../src/names.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
 import { describePauseScope, endOfPause, isHold } from '../../src/statements/describe.ts'
 import { causeOf } from '../config/setting-problems.ts'
@@ -6,7 +9,7 @@ import { type KeyNames, NO_NAMES, signersText } from '../keys/key-names.ts'
 import { isGone, nameOf } from '../operator/peer-status.ts'
 import type { ObjectTally, Tally } from '../operator/rollout-timeline.ts'
 import type { LoggedUpgrade, PauseStatus, PeerStatus, Status } from '../operator/status.ts'
-import { bar, cut, inOneLine, shortHash, shortPeer, table, wrapped } from '../os/text-layout.ts'
+import { bar, cut, inOneLine, table, wrapped } from '../os/text-layout.ts'
 import { retirementText } from './retirement-warnings.ts'
 
 /** A fleet with more peers than this lists only those that are still upgrading or failed. */

@@ -1,13 +1,15 @@
 /** Commands that show the state of a fleet: `status` (SPEC C8), `history` (C18), `explain` (C14) and `wait` (C35). */
+
 import { setTimeout as delay } from 'node:timers/promises'
 import { type Command, Option } from 'commander'
 import { Refusal } from '../../src/errors.ts'
+import { shortHash } from '../../src/names.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
 import { describeStatement } from '../../src/statements/describe.ts'
 import { type KeyNames, keyNamesFor, NO_NAMES, signersText } from '../keys/key-names.ts'
 import type { HistoryItem } from '../operator/history.ts'
 import type { Status } from '../operator/status.ts'
-import { cut, heightCut, inOneLine, shortHash, wrapped } from '../os/text-layout.ts'
+import { cut, heightCut, inOneLine, wrapped } from '../os/text-layout.ts'
 import { type Answer, Exit, failureOf, printable, type Terminal, withAction } from './command-output.ts'
 import { type Connect, type ConnectionOptions, connected } from './connection.ts'
 import { milliseconds, readRoot, wholeNumber, withFleet } from './options.ts'

@@ -2,14 +2,15 @@
  * `wait` (SPEC C35): ends when the outcome of an upgrade is certain, with one line and an exit code for each, so that
  * scripts need no loop over the status.
  */
+
 import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal } from '../../src/errors.ts'
+import { shortPeer } from '../../src/format.ts'
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
 import { isCatchingUp, isDown, isGone, namer } from '../operator/peer-status.ts'
 import type { LoggedUpgrade, PeerStatus, Status } from '../operator/status.ts'
 import { endOf } from '../operator/upgrade-end.ts'
-import { shortPeer } from '../os/text-layout.ts'
 import type { Answer, Terminal } from './command-output.ts'
 import { type Connect, type ConnectionOptions, connected } from './connection.ts'
 import { readRoot } from './options.ts'

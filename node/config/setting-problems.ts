@@ -3,9 +3,11 @@
  * works. Log, status, page and `upstart doctor` show the same list. It is also written to the data directory, where doctor
  * reads it if the peer cannot be reached.
  */
+
 import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
+import { unlessMissing } from '../../src/error-codes.ts'
 import type { Refusal } from '../../src/errors.ts'
 import { obstacle } from '../os/system-errors.ts'
 
@@ -132,10 +134,8 @@ export function recordRefusal(directory: string, { name, problem, fix = '' }: Re
 
 /** The problems that the peer of this directory wrote last. */
 export function readProblems(directory: string): SettingProblem[] {
-  try {
-    return (JSON.parse(readFileSync(join(directory, FILE), 'utf8')) as { problems: SettingProblem[] }).problems
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return []
-    throw error
-  }
+  return unlessMissing(
+    () => (JSON.parse(readFileSync(join(directory, FILE), 'utf8')) as { problems: SettingProblem[] }).problems,
+    []
+  )
 }

@@ -1,7 +1,9 @@
 /** The peer's part of `upstart adopt` (SPEC Z1, Z3): answers its requests, and takes over or returns the ports of the service. */
+
 import { createServer } from 'node:net'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Logger } from 'pino'
+import { hasCode } from '../../src/error-codes.ts'
 import { Refusal, receivedRefusal } from '../../src/errors.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
 import type { AdoptionOrder } from '../../src/overlay/protocol/events.ts'
@@ -345,7 +347,7 @@ export class AdoptionRequests {
 }
 
 /** Whether the system refuses a port to this user. */
-const isForbidden = ({ cause }: Refusal): boolean => (cause as NodeJS.ErrnoException | undefined)?.code === 'EACCES'
+const isForbidden = ({ cause }: Refusal): boolean => hasCode(cause, 'EACCES')
 
 /** A capability would not do: bubblewrap refuses to start with one. */
 const lowPort = (port: number): Refusal =>

@@ -2,8 +2,10 @@
  * Performs the core's effects on bundles: pieces are stored, reused, unpacked, removed, and sent to other peers within one
  * limit of bytes a second (SPEC B7). Each result returns to the core as an event.
  */
+
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Logger } from 'pino'
+import { errorMessage } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import type { AlarmName } from '../../src/overlay/protocol/alarms.ts'
 import type { Effect, Event } from '../../src/overlay/protocol/events.ts'
@@ -25,7 +27,7 @@ export interface BundleEffectsInit {
   alarm(name: AlarmName, text: string): void
 }
 
-const reasonOf = (error: unknown): string => (error instanceof Error ? error.message : String(error))
+const reasonOf = (error: unknown): string => errorMessage(error)
 const isRefusal = (error: unknown, code: Refusal['code']): boolean => error instanceof Refusal && error.code === code
 
 export class BundleEffects {

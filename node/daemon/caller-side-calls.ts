@@ -2,7 +2,9 @@
  * Calls whose SOs run on this peer, since the callee does not serve the version called (SPEC G). It decides where each call is
  * placed, runs the SOs in processes of their own, and makes the one delegate call of each run.
  */
+
 import type { Logger } from 'pino'
+import { errorMessage } from '../../src/error-codes.ts'
 import { CallError, type ServedRange } from '../../src/errors.ts'
 import type { Needs } from '../../src/upgrade/permissions.ts'
 import type { LineageVersion } from '../../src/upgrade/version-schema.ts'
@@ -207,7 +209,7 @@ export class CallerSideCalls {
     const what = nameOf(call)
     if (failure?.name === 'Retired') return unavailable(`${what}: ${failure.message}`)
     if (failure !== undefined) return failure
-    if (!(error instanceof CallError)) return new CallError('ApplicationError', `${what}: ${messageOf(error)}`)
+    if (!(error instanceof CallError)) return new CallError('ApplicationError', `${what}: ${errorMessage(error)}`)
     if (error.name === 'Disallowed' || error.name === 'ApplicationError') this.#countRun(run)
     if (error.name === 'NotStateless') {
       this.#notStateless.add(claimOf(versions, call))
@@ -238,7 +240,7 @@ export class CallerSideCalls {
     this.#movedAt.set(key, now)
     const needs = placement.links.map((link) => link.needs)
     place(by, plan, needs).catch((error: unknown) =>
-      log.debug({ object: by, reason: messageOf(error) }, 'simulation objects stay in a process of their own')
+      log.debug({ object: by, reason: errorMessage(error) }, 'simulation objects stay in a process of their own')
     )
   }
 
@@ -255,7 +257,6 @@ export class CallerSideCalls {
 }
 
 const leftMs = ({ deadline }: PlaceableCall): number => Math.max(1, deadline - performance.now())
-const messageOf = (error: unknown): string => (error instanceof Error ? error.message : String(error))
 
 /** The claim of an SO's method to be stateless. The entry identifies it, since numbers of two branches can be equal. */
 const claimOf = (versions: readonly LineageVersion[], { version, method }: Call): string =>

@@ -1,6 +1,8 @@
 /** Processes for SOs of callers on this peer (SPEC G8): started by the first call, shared, ended when idle, bounded in number. */
+
 import { join } from 'node:path'
 import type { Logger } from 'pino'
+import { errorMessage } from '../../src/error-codes.ts'
 import { CallError } from '../../src/errors.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
 import type { PlacedLink, Placement } from '../../src/versions/placement.ts'
@@ -82,7 +84,9 @@ export class CallerSideProcesses {
       return await unlessAborted(within(pooled.ready, timeoutMs, late), signal)
     } catch (error) {
       pooled.calls -= 1
-      throw error instanceof CallError ? error : unavailable(`the simulation objects of ${object}: ${messageOf(error)}`)
+      throw error instanceof CallError
+        ? error
+        : unavailable(`the simulation objects of ${object}: ${errorMessage(error)}`)
     }
   }
 
@@ -109,9 +113,9 @@ export class CallerSideProcesses {
       this.#processes.delete(key)
       // The code is not at fault, so the next call starts it again.
       if (error instanceof Interrupted || error instanceof NotStarted) return
-      const reason = `the simulation objects of ${object} did not start on their caller's peer: ${messageOf(error)}`
+      const reason = `the simulation objects of ${object} did not start on their caller's peer: ${errorMessage(error)}`
       this.#failed.set(key, { retryAt: performance.now() + RESTART_MS, reason })
-      this.#init.log.warn({ object, reason: messageOf(error) }, 'simulation objects for callers did not start')
+      this.#init.log.warn({ object, reason: errorMessage(error) }, 'simulation objects for callers did not start')
     })
     return pooled
   }
@@ -184,8 +188,6 @@ function unlessAborted<T>(promise: Promise<T>, signal: AbortSignal | undefined):
     promise.then(resolve, reject).finally(() => signal?.removeEventListener('abort', abort))
   })
 }
-
-const messageOf = (error: unknown): string => (error instanceof Error ? error.message : String(error))
 
 const unavailable = (message: string): CallError =>
   new CallError('Unavailable', `${message}; not executed`, { retryAfterMs: 500 })

@@ -3,11 +3,13 @@
  * address by which its host reaches the bootstrap peers. In an open fleet any program that reaches the port may call, so the peer
  * listens on loopback until its operator decides otherwise.
  */
+
 import { createSocket } from 'node:dgram'
 import { lookup } from 'node:dns/promises'
 import { once } from 'node:events'
 import { createServer } from 'node:net'
 import type { Logger } from 'pino'
+import { hasCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import type { Problem } from '../config/setting-problems.ts'
 import { type Configuration, isBeyondLoopback } from '../config/settings.ts'
@@ -196,7 +198,7 @@ async function bound(host: string, port: number): Promise<number | null> {
     await listening
     return (server.address() as { port: number }).port
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'EADDRINUSE') return null
+    if (hasCode(error, 'EADDRINUSE')) return null
     throw error
   } finally {
     if (server.listening) await new Promise((done) => server.close(done))

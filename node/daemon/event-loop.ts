@@ -2,6 +2,7 @@
  * The loop around the core (SPEC D20, D21): events in, `Peer.step`, effects out in their order. Events that wait together
  * share one durable write, which is complete before any other effect of them is performed.
  */
+import { errorMessage } from '../../src/error-codes.ts'
 import { Refusal, receivedRefusal } from '../../src/errors.ts'
 import { type Action, batchOf } from '../../src/overlay/batch.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
@@ -247,7 +248,7 @@ export class EventLoop {
     network.connect(peer, addresses).then(
       () => dialled?.(peer, addresses),
       (error: unknown) => {
-        const reason = error instanceof Error ? error.message : String(error)
+        const reason = errorMessage(error)
         logs.network.debug({ peer, reason }, 'dial failed')
         dialled?.(peer, addresses, error)
         this.post({ type: 'connect-failed', peer, reason })
@@ -260,7 +261,7 @@ export class EventLoop {
       const value = await this.#init.ask(bundle, module, facts)
       this.post({ type: 'schedule-answer', question, value })
     } catch (error) {
-      const failure = error instanceof Error ? error.message : String(error)
+      const failure = errorMessage(error)
       this.#init.logs.overlay.warn({ module, failure }, 'a custom schedule failed; the upgrade waits')
       this.post({ type: 'schedule-answer', question, failure })
     }

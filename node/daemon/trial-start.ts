@@ -2,7 +2,9 @@
  * Starts an adopted class on the copied data while its service still runs (SPEC Z10), so that a program that does not work here
  * is found before anything is stopped. What it writes is in the copy only, which `upstart adopt` compares with the data again.
  */
+
 import { join } from 'node:path'
+import { errorMessage } from '../../src/error-codes.ts'
 import { removeTree } from '../files/state-files.ts'
 import { processesOf } from '../host/orphans.ts'
 import { markOfHost } from '../host/process-mark.ts'
@@ -34,7 +36,7 @@ export class TrialStart implements Trial {
       },
       (error: unknown) => {
         this.state = 'failed'
-        this.failure = error instanceof Error ? error.message : String(error)
+        this.failure = errorMessage(error)
       }
     )
   }

@@ -1,6 +1,8 @@
 /** Directories: made one by one, since node's recursive `mkdir` reports a used-up quota as a missing directory. */
+
 import { existsSync, lchownSync, lstatSync, mkdirSync, statSync } from 'node:fs'
 import { dirname } from 'node:path'
+import { hasCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 
 /** Makes a directory and its missing parents. It may exist already, or be made by another process at the same time. */
@@ -10,7 +12,7 @@ export function makeDirectories(directory: string, mode = 0o777): void {
   try {
     mkdirSync(directory, { mode })
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== 'EEXIST') throw error
+    if (!hasCode(error, 'EEXIST')) throw error
   }
 }
 

@@ -2,7 +2,9 @@
  * A directory that is held open, and whose entries are reached through it. Its path may change meanwhile: another user who may write
  * above it could put a link there, and lead a program of root elsewhere. On Linux; other systems do not offer it, and look paths up.
  */
+
 import { chmodSync, closeSync, constants, existsSync, lstatSync, openSync, type Stats, statSync } from 'node:fs'
+import { hasCode } from '../../src/error-codes.ts'
 import { namesIn, systemPath } from './byte-paths.ts'
 
 const DESCRIPTORS = '/proc/self/fd'
@@ -118,7 +120,7 @@ export function openReadable(path: string | Buffer, isFollowed = false): number 
   } catch (error) {
     const status = lstatSync(path, { throwIfNoEntry: false })
     const isOwn = status?.isFile() === true && status.uid === process.geteuid?.()
-    if ((error as NodeJS.ErrnoException).code !== 'EACCES' || !isOwn) throw error
+    if (!hasCode(error, 'EACCES') || !isOwn) throw error
     const mode = status.mode & 0o7777
     chmodSync(path, mode | 0o400)
     try {

@@ -3,6 +3,7 @@
  * is repeated while a service or an object still writes, so that little is left to copy while it stands still. One copier serves
  * upgrades, backups, restores and adoptions.
  */
+
 import {
   chmodSync,
   closeSync,
@@ -23,6 +24,7 @@ import {
   unlinkSync
 } from 'node:fs'
 import { basename, dirname, join, resolve } from 'node:path'
+import { errorCode, hasCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import { yieldTurn } from '../os/event-loop.ts'
 import { lacksSpace, obstacle } from '../os/system-errors.ts'
@@ -210,7 +212,7 @@ export class Pass {
         if (isMissing) makeDirectory(parent, name)
         directory = parent.openChild(name)
       } catch (cause) {
-        const why = (cause as NodeJS.ErrnoException).code === 'ENOTDIR' ? 'it is a link or a file' : obstacle(cause)
+        const why = hasCode(cause, 'ENOTDIR') ? 'it is a link or a file' : obstacle(cause)
         throw new Refusal('Usage', `${shownPath(parent.pathOf(name))}: ${why}; a directory is expected`, { cause })
       } finally {
         parent.close()
@@ -245,7 +247,7 @@ export class Pass {
       else this.result.leftOut.push(shownPath(pathOf(from)))
     } catch (error) {
       if (error instanceof Refusal) throw error
-      const { code } = error as NodeJS.ErrnoException
+      const code = errorCode(error)
       const now = to.directory.statusOf(to.name)
       if (code === 'ENOENT') return await this.#copyMissing(from, to, now, tries, error)
       // It has become something else since it was looked at.
@@ -435,7 +437,7 @@ export class Pass {
     try {
       withPlace(first.path, (place) => linkSync(place, to.directory.at(to.name)))
     } catch (error) {
-      const { code } = error as NodeJS.ErrnoException
+      const code = errorCode(error)
       if (!WITHOUT_LINKS.has(code)) throw error
       this.#miss('the link to its other name', pathOf(from), error)
       return false
@@ -567,7 +569,7 @@ function openWritable(place: Place): number {
   try {
     return openEntry(place, constants.O_RDWR)
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== 'EACCES') throw error
+    if (!hasCode(error, 'EACCES')) throw error
     chmodSync(place.directory.at(place.name), 0o600)
     return openEntry(place, constants.O_RDWR)
   }

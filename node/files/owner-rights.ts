@@ -2,8 +2,10 @@
  * Root in directories of other users. Their owners can replace a file by a link at any moment, so root reads and writes there with
  * their rights, and trusts only what lies where only root can write.
  */
+
 import { realpathSync, type Stats, statSync } from 'node:fs'
 import { dirname } from 'node:path'
+import { hasCode } from '../../src/error-codes.ts'
 
 const WRITABLE_BY_OTHERS = 0o022
 /** In such a directory users can replace only what is theirs. */
@@ -44,7 +46,7 @@ export const canReach = (owner: Owner, directory: string): boolean =>
     try {
       return statSync(directory).isDirectory()
     } catch (error) {
-      if ((error as NodeJS.ErrnoException).code !== 'EACCES') throw error
+      if (!hasCode(error, 'EACCES')) throw error
       return false
     }
   })

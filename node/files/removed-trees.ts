@@ -1,5 +1,7 @@
 /** Removes directories whole. A program may have closed some in them to writing (mode 0500), which stops its own user, too. */
+
 import { lstatSync, type RmOptions, rmSync } from 'node:fs'
+import { hasCode } from '../../src/error-codes.ts'
 import { bytePath } from './byte-paths.ts'
 import { HeldDirectory } from './held-directory.ts'
 
@@ -15,8 +17,7 @@ export function removeTreeSync(path: string, retries: Pick<RmOptions, 'maxRetrie
   }
 }
 
-export const isClosed = (error: unknown): boolean =>
-  ['EACCES', 'EPERM'].includes(String((error as NodeJS.ErrnoException).code))
+export const isClosed = (error: unknown): boolean => hasCode(error, 'EACCES', 'EPERM')
 
 /** Opens all directories of a tree to their owner. */
 export function makeWritable(path: string): void {

@@ -3,11 +3,13 @@
  * one (SPEC H5, H6). A process in a busy loop does not notice that its pipe was closed, and two writers would destroy the state. A
  * recorded process is identified by its id and its start time, since the system reuses ids.
  */
+
 import { constants, existsSync } from 'node:fs'
 import { open, readdir, rename, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as delay, setImmediate } from 'node:timers/promises'
 import { z } from 'zod'
+import { hasCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import { makeDirectories } from '../files/directories.ts'
 import { syncOne } from '../files/file-sync.ts'
@@ -106,7 +108,7 @@ async function recordOf(file: string): Promise<FoundRecord> {
 const unlessMissing =
   <T>(instead: T) =>
   (error: unknown): T => {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return instead
+    if (hasCode(error, 'ENOENT')) return instead
     throw error
   }
 
@@ -212,7 +214,7 @@ function stop(pid: number): boolean {
     signal(pid, 'SIGSTOP')
     return true
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'EPERM') return false
+    if (hasCode(error, 'EPERM')) return false
     throw error
   }
 }

@@ -2,9 +2,11 @@
  * What the objects of a peer print (SPEC H13): one file for each object, through restarts and upgrades, and one older file that it
  * replaces when it is full. Its lines are JSON, so that text of hosted code cannot imitate one. `upstart logs` reads them.
  */
+
 import { appendFile, type FileHandle, open, readdir, readFile, rename, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
+import { hasCode } from '../../src/error-codes.ts'
 import type { Value } from '../../src/versions/author-api.ts'
 import { makeDirectories } from '../files/directories.ts'
 import { escaped } from '../os/control-characters.ts'
@@ -124,7 +126,7 @@ async function ifThere<Found>(reading: Promise<Found>): Promise<Found | undefine
   try {
     return await reading
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
+    if (hasCode(error, 'ENOENT')) return undefined
     throw error
   }
 }

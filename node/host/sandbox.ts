@@ -3,10 +3,12 @@
  * program, the verified code and the system's libraries, and can write its state and its working directory. Further rights need a
  * declaration in the upgrade's entry and the permission of the operator (SPEC H11).
  */
+
 import { execFile } from 'node:child_process'
 import { accessSync, constants, existsSync, readdirSync, readFileSync, realpathSync } from 'node:fs'
 import { basename, delimiter, dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import { hasCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
 import type { NetworkAccess } from '../../src/upgrade/permissions.ts'
@@ -178,7 +180,7 @@ export function findProgram(name: string): string | null {
       accessSync(file, constants.X_OK)
       return file
     } catch (error) {
-      if (!['ENOENT', 'EACCES', 'ENOTDIR'].includes(String((error as NodeJS.ErrnoException).code))) throw error
+      if (!hasCode(error, 'ENOENT', 'EACCES', 'ENOTDIR')) throw error
     }
   }
   return null

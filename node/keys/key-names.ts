@@ -1,6 +1,8 @@
 /** What operators call the keys that have signed: the names of the public key files that they have (SPEC C46). Roots have no names. */
+
 import { readdir, stat } from 'node:fs/promises'
 import { basename, dirname, join, resolve } from 'node:path'
+import { isSystemError } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import { keyIdOf } from '../../src/trust/keys.ts'
 import { readPublicKey } from './operator-keys.ts'
@@ -32,7 +34,7 @@ async function keyIn(file: string): Promise<string | undefined> {
     const status = await stat(file)
     return status.isFile() && status.size <= MAX_BYTES ? keyIdOf(await readPublicKey(file)) : undefined
   } catch (error) {
-    if (error instanceof Refusal || (error as NodeJS.ErrnoException).syscall !== undefined) return undefined
+    if (error instanceof Refusal || isSystemError(error)) return undefined
     throw error
   }
 }

@@ -1,10 +1,12 @@
 /** The identity of a peer (SPEC N1): an Ed25519 key in its data directory, readable by its owner only. */
+
 import { createHash, randomBytes } from 'node:crypto'
 import { chmod, link, open, readFile, rm, unlink } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { privateKeyFromRaw } from '@libp2p/crypto/keys'
 import type { Ed25519PrivateKey } from '@libp2p/interface'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
+import { hasCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import { privateKeyFromSeed, rawPublicKey } from '../../src/trust/keys.ts'
 import { syncDirectory } from '../store/data-directory.ts'
@@ -56,7 +58,7 @@ export async function loadPeerKey(path: string, known?: string): Promise<PeerKey
   try {
     await link(temporary, path)
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== 'EEXIST') throw error
+    if (!hasCode(error, 'EEXIST')) throw error
   } finally {
     await unlink(temporary)
   }
@@ -93,7 +95,7 @@ async function readSeed(path: string): Promise<Uint8Array | undefined> {
   try {
     text = await readFile(path, 'utf8')
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
+    if (hasCode(error, 'ENOENT')) return undefined
     throw error
   }
   const hex = text.trim()

@@ -1,5 +1,7 @@
 /** Why an address does not lead to a peer (SPEC J8). Causes are distinguished, since each has a fix of its own. */
+
 import { multiaddr } from '@multiformats/multiaddr'
+import { errorMessage } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import { obstacle } from '../os/system-errors.ts'
 import { withoutPeer } from './addresses.ts'
@@ -94,7 +96,7 @@ export function dialFailureText(error: unknown, addresses: readonly string[]): s
 
 function failedAddress(address: string, error: unknown): FailedAddress {
   const cause = causeOf(error)
-  const answering = OTHER_KEY.exec(messageOf(error))?.[1] ?? null
+  const answering = OTHER_KEY.exec(errorMessage(error))?.[1] ?? null
   return { address, cause, answering, text: textOf(cause, hostAndPort(address), answering, error) }
 }
 
@@ -124,10 +126,8 @@ function causeOf(error: unknown): DialCause {
   const { name, code } = error as NodeJS.ErrnoException
   if (error instanceof Refusal && error.code === 'WrongFleet') return 'other-fleet'
   // Noise is the first protocol that both ends must speak.
-  if (name === 'EncryptionFailedError') return OTHER_KEY.test(messageOf(error)) ? 'other-peer' : 'no-peer'
+  if (name === 'EncryptionFailedError') return OTHER_KEY.test(errorMessage(error)) ? 'other-peer' : 'no-peer'
   if (name === 'HandshakeTimeoutError') return 'no-peer'
   if (name === 'TimeoutError') return 'silent'
-  return CODES[code ?? /\bE[A-Z_]{4,}\b/.exec(messageOf(error))?.[0] ?? ''] ?? 'other'
+  return CODES[code ?? /\bE[A-Z_]{4,}\b/.exec(errorMessage(error))?.[0] ?? ''] ?? 'other'
 }
-
-const messageOf = (error: unknown): string => (error instanceof Error ? error.message : String(error))

@@ -1,4 +1,5 @@
 /** What follows from the status of one peer: how texts name it (SPEC C40), and whether it is gone or down. */
+import { shortPeer } from '../../src/format.ts'
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
 import { withoutDeadline } from '../../src/schedule/verdict.ts'
@@ -85,7 +86,7 @@ export function readableObjects(
 type Named = Pick<PeerStatus, 'peer' | 'name'>
 
 /** 'web-1 …rQQozyQt', or the end of the id alone: several peers may have one name. */
-export const nameOf = ({ peer, name }: Named): string => `${name == null ? '' : `${name} `}…${peer.slice(-8)}`
+export const nameOf = ({ peer, name }: Named): string => `${name == null ? '' : `${name} `}${shortPeer(peer)}`
 
 /** The ends of ids that texts of the core have. */
 const SHORT = /…([1-9A-HJ-NP-Za-km-z]{6,8})(?![1-9A-HJ-NP-Za-km-z])/g

@@ -1,4 +1,5 @@
 /** What an operator can do about a peer that waits or has failed (SPEC C14): commands for the terminal and the page. */
+import { shortPeer } from '../../src/format.ts'
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import { endOfPause, isHold } from '../../src/statements/describe.ts'
 import { faultOf } from './fleet-health.ts'
@@ -73,7 +74,7 @@ export function remediesOf(
   const remedies = missed && unreachable === undefined ? [`start it again; if it runs, see the cause with: ${why}`] : []
   for (const one of unreachable ?? [])
     if (one.peer === peer) remedies.push(`it ${one.text}; ${one.fix}`)
-    else if (about.why?.peers.includes(one.peer)) remedies.push(`…${one.peer.slice(-8)} ${one.text}; ${one.fix}`)
+    else if (about.why?.peers.includes(one.peer)) remedies.push(`${shortPeer(one.peer)} ${one.text}; ${one.fix}`)
   // The first version has no predecessor to return to.
   const undo = current > 1 ? 'upstart undo, or ' : ''
   if (isDown(about))

@@ -2,9 +2,11 @@
  * Standard error as the log of a process that has to go on whatever happens to its log (SPEC J13). Lines that cannot be written (the
  * disk is full, the reader has gone or is stuck) are dropped, and counted in a line of their own once there is a way again.
  */
+
 import { write, writeSync } from 'node:fs'
 import { setTimeout as delay } from 'node:timers/promises'
 import { promisify } from 'node:util'
+import { hasCode } from '../../src/error-codes.ts'
 import { escaped } from './control-characters.ts'
 import { obstacle } from './system-errors.ts'
 
@@ -111,7 +113,7 @@ export class LogOutput {
     try {
       return (await writeTo(this.#descriptor, bytes)).bytesWritten
     } catch (error) {
-      if ((error as NodeJS.ErrnoException).code !== 'EAGAIN') throw error
+      if (!hasCode(error, 'EAGAIN')) throw error
       await delay(RETRY_MS, undefined, { ref: false })
       return 0
     }

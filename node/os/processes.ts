@@ -1,7 +1,9 @@
 /** Processes of the host: which there are, which of them have ended, and signals to them. Most of it reads /proc of Linux. */
+
 import { execFile } from 'node:child_process'
 import { readdirSync, readFileSync } from 'node:fs'
 import { promisify } from 'node:util'
+import { errorCode } from '../../src/error-codes.ts'
 
 const run = promisify(execFile)
 
@@ -127,7 +129,7 @@ export function unlessUnreadable<T>(read: () => T): T | null {
   try {
     return unlessGone(read)
   } catch (error) {
-    if (HIDDEN.has((error as NodeJS.ErrnoException).code)) return null
+    if (HIDDEN.has(errorCode(error))) return null
     throw error
   }
 }

@@ -2,6 +2,7 @@
  * Standard output of a command (SPEC C1). Its exit code is that of its outcome, whatever happens to the output: a reader may have seen
  * enough and close the pipe, as `head` does. Only an output that a file should have kept, and that is not whole, is a failure.
  */
+import { errorCode } from '../../src/error-codes.ts'
 import { obstacle } from './system-errors.ts'
 
 export class StandardOutput {
@@ -32,7 +33,7 @@ export class StandardOutput {
     // The stream reports an error after the callback of the write that failed.
     await new Promise((resolve) => setImmediate(resolve))
     if (this.#failure === undefined) return code
-    const name = (this.#failure as NodeJS.ErrnoException).code ?? this.#failure.name
+    const name = errorCode(this.#failure) ?? this.#failure.name
     const text = `${program}: ${name}: the output could not be written: ${obstacle(this.#failure)}; make room there, or write it elsewhere`
     process.stderr.write(`${text}\n`)
     return code === 0 ? 1 : code

@@ -1,6 +1,8 @@
 /** Errors of the operating system in words, for messages (SPEC C11), and which of them mean a limit or a full disk. */
+
 import { constants, homedir } from 'node:os'
 import { dirname } from 'node:path'
+import { errorCode, hasCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 
 const WORDS: Readonly<Record<string, string>> = {
@@ -38,7 +40,7 @@ const LIMITS: ReadonlySet<unknown> = new Set(['EAGAIN', 'EMFILE', 'ENFILE', 'ENO
 
 /** Whether an error means a limit on processes, open files or memory, which is temporary and no fault of the failing code. */
 export function isAtLimit(error: unknown): boolean {
-  return error instanceof Error && (LIMITS.has((error as NodeJS.ErrnoException).code) || isAtLimit(error.cause))
+  return error instanceof Error && (LIMITS.has(errorCode(error)) || isAtLimit(error.cause))
 }
 
 const SQLITE_FULL = 13
@@ -64,7 +66,7 @@ export function unreadable(path: string, remedy: string): (cause: unknown) => ne
 export function unwritable(path: string): (cause: unknown) => never {
   return (cause) => {
     // For a new file this code means that its directory is missing.
-    const isLost = (cause as NodeJS.ErrnoException).code === 'ENOENT'
+    const isLost = hasCode(cause, 'ENOENT')
     const why = isLost ? `there is no directory ${dirname(path)}` : obstacle(cause)
     const fix = isLost ? 'create it, or give another name' : 'give another name, or remove the obstacle'
     throw new Refusal('Usage', `${path}: cannot be written: ${why}`, { fix, cause })

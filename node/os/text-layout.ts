@@ -63,9 +63,6 @@ function wrappedLine(line: string, columns: number): string {
   return lines.join('\n')
 }
 
-export const shortPeer = (peer: string): string => `…${peer.slice(-8)}`
-export const shortHash = (hash: string): string => hash.slice(0, 16)
-
 /** How long ago, and when: '4m (since 2026-11-23 18:40:01Z)'. */
 export function sinceWhen(sinceMs: number, nowMs: number): string {
   const when = new Date(sinceMs)

@@ -2,6 +2,7 @@
  * The data directory of a peer: private to its user, owned by one process, with a store that is created atomically (SPEC D2, D3, D6),
  * and replaced as a whole by a backup (D35).
  */
+
 import {
   closeSync,
   existsSync,
@@ -17,6 +18,7 @@ import {
   writeFileSync
 } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
+import { hasCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import { refuseLink } from '../files/directories.ts'
 import { removeTreeSync } from '../files/removed-trees.ts'
@@ -224,7 +226,7 @@ export function createDatabase(directory: string): void {
     linkSync(draft, file)
   } catch (error) {
     // Another process created the store first, and may have removed this draft.
-    if (!['EEXIST', 'ENOENT'].includes(String((error as NodeJS.ErrnoException).code))) throw error
+    if (!hasCode(error, 'EEXIST', 'ENOENT')) throw error
   }
   rmSync(draft, { force: true })
   syncDirectory(directory)

@@ -1,5 +1,6 @@
 /** The plots of a report (SPEC M31). */
 
+import { formatPercent } from '../../src/format.ts'
 import type { Point } from '../checks/measures.ts'
 import { type Curves, type Run, STEPS } from '../runs/outcome.ts'
 import { nameOf } from '../runs/statistics.ts'
@@ -22,8 +23,6 @@ const time = (ms: number): string => {
   const [length, unit] = units.find(([one]) => Math.abs(ms) >= one) ?? [1, 'ms']
   return `${Number((ms / length).toPrecision(3))} ${unit}`
 }
-
-const percent = (share: number): string => `${Number((share * 100).toPrecision(3))}%`
 
 /** Of each variant the run in the middle: the one that a sentence about it would mean. */
 export function middleRuns(runs: readonly Run[]): Run[] {
@@ -71,7 +70,7 @@ function spread({ curves }: Run): Plot {
     title: 'Informed, fetched, upgraded',
     caption: 'Share of the peers that know of the last upgrade, hold its bundle, and serve it.',
     x: since,
-    y: { label: 'peers', format: percent },
+    y: { label: 'peers', format: formatPercent },
     lines: STEPS.map((step) => reachedLine(step, curves, step)),
     steps: true
   }
@@ -165,7 +164,7 @@ function service(points: readonly Point[]): Plot {
     title: 'Calls that failed',
     caption: 'Share of the calls, each at its caller’s version, that had no answer at their deadline or were refused.',
     x: simulated,
-    y: { label: 'calls', format: percent },
+    y: { label: 'calls', format: formatPercent },
     lines: made ? [{ name: 'failed', points: failed }] : [],
     steps: true
   }
@@ -224,7 +223,7 @@ export function comparisons(runs: readonly Run[]): Plot[] {
       .filter(({ atMs }) => atMs > acceptedAtMs)
       .map((point): XY => [point.atMs - acceptedAtMs, downIn(point)])
   }))
-  const y = { label: 'peers', format: percent }
+  const y = { label: 'peers', format: formatPercent }
   const plot = (name: string, title: string, caption: string, lines: Line[], axis: Axis = y): Plot => ({
     name: `compared-${name}`,
     title,

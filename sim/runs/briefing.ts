@@ -1,4 +1,5 @@
 /** A run in ten lines for those who decide (SPEC M75): what happens, when, at what risk. */
+import { formatPercent } from '../../src/format.ts'
 import { bytesOf, rateOf, spanOf } from '../span.ts'
 import type { Outcome } from './outcome.ts'
 
@@ -29,7 +30,7 @@ export function briefingOf(outcome: Outcome): string[] {
     `What happens: it is injected at ${source}. ${order}`,
     `When: after its injection${at(0)}, ${reached}.`,
     `Result: ${resultIn(outcome)}`,
-    `Service: ${percent(served.time)} of the time; ${outage}; at most ${count(mostDown.peers, 'peer')} down at once.`,
+    `Service: ${formatPercent(served.time)} of the time; ${outage}; at most ${count(mostDown.peers, 'peer')} down at once.`,
     `Network: ${networkIn(outcome)}`,
     `Risk, a version that fails everywhere: ${first === undefined ? `all ${peers.toLocaleString('en')} peers may try it` : `about ${count(first, 'peer')} ${first === 1 ? 'tries' : 'try'} it`}; each goes back by itself.`,
     `Risk, a fault on 1% of the peers: ${rareFault(first)}`
@@ -37,9 +38,6 @@ export function briefingOf(outcome: Outcome): string[] {
 }
 
 const count = (of: number, what: string): string => `${of.toLocaleString('en')} ${what}${of === 1 ? '' : 's'}`
-
-/** Never 100% where something is missing. */
-const percent = (share: number): string => `${Math.floor(share * 1e5) / 1e3}%`
 
 function resultIn({ outcome, halted, peers, upgraded, gaveUp, versions }: Outcome): string {
   const { failed = 0 } = versions.at(-1) ?? {}

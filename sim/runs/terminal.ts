@@ -1,5 +1,7 @@
 /** What a terminal shows of runs (SPEC M29): a progress bar while they go on, and a summary of each. Nothing is drawn into a pipe. */
+
 import { createLogUpdate } from 'log-update'
+import { formatPercent } from '../../src/format.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
 import type { Peak } from '../network/traffic-meter.ts'
 import { bytesOf, rateOf, spanOf } from '../span.ts'
@@ -194,7 +196,7 @@ function sitesOf({ sites }: Outcome): string[] {
 function serviceOf({ availability, mostDown, load }: Outcome): string[] {
   const { calls, failed, refused, disallowed, served, longestMs, longestOutageMs, outageAtMs } = availability
   const isRefused = refused > 0 ? `, ${refused} of them for the load` : ''
-  const answered = `${percent(served.calls)} of ${calls} calls (${failed} failed${isRefused}; ${disallowed} disallowed; the longest took ${spanOf(longestMs)})`
+  const answered = `${formatPercent(served.calls)} of ${calls} calls (${failed} failed${isRefused}; ${disallowed} disallowed; the longest took ${spanOf(longestMs)})`
   const outage = longestOutageMs === 0 ? '' : `; longest outage ${spanOf(longestOutageMs)} (${after(outageAtMs)})`
   const { peers, lost, atMs, ofGroup } = mostDown
   const gone = lost > 0 ? `, ${lost} of them for good` : ''
@@ -209,19 +211,13 @@ function serviceOf({ availability, mostDown, load }: Outcome): string[] {
           `  load: at most ${highest} calls/s at a peer (${Math.round((load.ofCapacity ?? 0) * 100)}% of its capacity, ${after(load.atMs)}); ${aboveMs === 0 ? 'never above it' : `above it for ${spanOf(aboveMs)}`}`
         ]
   return [
-    `  served: ${percent(served.time)} of the time${calls === 0 ? '' : `, ${answered}`}${outage}`,
+    `  served: ${formatPercent(served.time)} of the time${calls === 0 ? '' : `, ${answered}`}${outage}`,
     `  peers: ${down}`,
     ...above
   ]
 }
 
 const after = (ms: number): string => `after ${spanOf(ms)}`
-
-/** Never 100% where something is missing. */
-function percent(share: number): string {
-  const digits = share > 0.9999 ? 4 : 2
-  return `${share === 1 ? 100 : Math.min(share * 100, 100 - 10 ** -digits).toFixed(digits)}%`
-}
 
 function haltedBy({ halted, peers }: Outcome): string[] {
   if (halted === undefined) return []

@@ -1,4 +1,5 @@
 /** Reads scenario files, and the files that they name (SPEC M28). All I/O is done before a run begins (M1). */
+
 import { open, readdir, readFile } from 'node:fs/promises'
 import { basename, dirname, extname, resolve } from 'node:path'
 import { Readable } from 'node:stream'
@@ -6,6 +7,7 @@ import { fileURLToPath } from 'node:url'
 import { extract } from 'tar-stream'
 import { z } from 'zod'
 import { didYouMean } from '../../src/did-you-mean.ts'
+import { errorCode, hasCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import { parseEntry } from '../../src/trust/signed-metadata.ts'
 import { MAX_ENTRY_BYTES } from '../../src/upgrade/manifest.ts'
@@ -31,7 +33,7 @@ async function readyFolder(): Promise<{ folder: URL; names: string[] }> {
       const files = await readdir(folder)
       return { folder, names: files.filter((name) => name.endsWith('.yaml')).map((name) => basename(name, '.yaml')) }
     } catch (error) {
-      if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error
+      if (!hasCode(error, 'ENOENT')) throw error
     }
   }
   return { folder: READY[0]!, names: [] }
@@ -176,7 +178,7 @@ async function bytesOf(path: string, most: number, fix: string): Promise<Buffer>
       await file.close()
     }
   } catch (error) {
-    const { code } = error as NodeJS.ErrnoException
+    const code = errorCode(error)
     if (code === undefined) throw error
     const why = code === 'ENOENT' ? 'there is no such file' : code === 'EISDIR' ? 'it is a directory' : code
     throw new Refusal('Usage', `${path}: ${why}`, { fix })

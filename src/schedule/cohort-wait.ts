@@ -2,6 +2,7 @@
  * Waiting for other peers (SPEC S8, S40 to S42): one cohort after another has to run the version in good health, then
  * comes a soak. What is known of these peers comes from their signed records.
  */
+import { peersInReason } from '../format.ts'
 import { formatDuration, formatTime } from './duration.ts'
 import { type Candidate, SETTLE_MS, type VersionState } from './peer-sample.ts'
 import { type Condition, MILLION } from './schedule.ts'
@@ -118,7 +119,7 @@ const describe = (cohort: Cohort, { version }: CohortRules): string =>
 
 /** Without the other peer's own deadline, which would read as this one's. */
 const nameAndReason = ({ peer, reason }: Candidate, what: string): string =>
-  `…${peer.slice(-6)} ${what}${reason === '' ? '' : `: ${withoutDeadline(reason)}`}`
+  `${peersInReason(peer)} ${what}${reason === '' ? '' : `: ${withoutDeadline(reason)}`}`
 
 /** The peers that failed, if they are more than the rules allow. */
 function haltingFailures(cohort: Cohort, rules: CohortRules): readonly Candidate[] {

@@ -3,6 +3,7 @@
  * overrides them. The permit that `rolling` needs comes from the group (SPEC P); the rest is decided here.
  */
 
+import { formatPercent, peersInReason } from '../format.ts'
 import { evaluate, type Facts } from './conditions.ts'
 import { formatTime } from './duration.ts'
 import { describeUnknown } from './forward-compatibility.ts'
@@ -134,7 +135,7 @@ function evaluateGuard(
     if (alarm === undefined) continue
     const culprits = one.culprits.filter(({ what }) => what === alarm.what)
     const [first] = culprits
-    const example = first === undefined ? '' : `; …${first.peer.slice(-6)}: ${first.reason}`
+    const example = first === undefined ? '' : `; ${peersInReason(first.peer)}: ${first.reason}`
     const halted = wait('guard', progress, `halted: ${alarm.sentence}${example}`)
     return { ...halted, reason: { ...halted.reason, peers: culprits.map(({ peer }) => peer) } }
   }
@@ -149,13 +150,13 @@ function tooManyFailed({ of, mayRun, ...known }: Evidence, limit: number | undef
   const [failed, tried] = [known.failed + beside, known.tried + beside]
   if (limit === undefined || !isAbove(failed, tried + mayRun, limit)) return undefined
   const others = mayRun === 0 ? '' : `, and ${mayRun} others may have tried it`
-  const sentence = `${failed} of ${tried} ${of} that tried the version rolled back${others} (limit ${percent(limit)})`
+  const sentence = `${failed} of ${tried} ${of} that tried the version rolled back${others} (limit ${formatPercent(limit / 1e6)})`
   return { what: 'failed', sentence }
 }
 
 function tooManyUnhealthy({ of, unhealthy, run }: Evidence, limit: number | undefined): Alarm {
   if (limit === undefined || !isAbove(unhealthy, run, limit)) return undefined
-  const sentence = `${unhealthy} of ${run} ${of} that run the version are unhealthy (limit ${percent(limit)})`
+  const sentence = `${unhealthy} of ${run} ${of} that run the version are unhealthy (limit ${formatPercent(limit / 1e6)})`
   return { what: 'unhealthy', sentence }
 }
 
@@ -176,5 +177,3 @@ function callsGotWorse({ of, calls: compared }: Evidence, worse: Worse | undefin
 /** A single peer says nothing of a share of the fleet: alone it halts only where the limit is 0. */
 const isAbove = (bad: number, all: number, limit: number): boolean =>
   bad * MILLION > all * limit && (bad > 1 || limit === 0)
-
-const percent = (perMillion: number): string => `${perMillion / 10_000} %`

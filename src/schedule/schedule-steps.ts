@@ -1,4 +1,5 @@
 /** A schedule as the steps that a fleet goes through, for people (SPEC W13). Peers decide by the conditions themselves. */
+import { formatPercent } from '../format.ts'
 import { firstWave } from './canaries-and-waves.ts'
 import { formatDuration } from './duration.ts'
 import { type Candidate, MAX_JUDGED } from './peer-sample.ts'
@@ -32,7 +33,6 @@ export interface Cohort {
   success: number
 }
 
-const percent = (perMillion: number): string => `${perMillion / 10_000} %`
 const atMost = (fitting: readonly Candidate[]): readonly Candidate[] => fitting.slice(0, MAX_JUDGED)
 
 /** @param classes names that the class of the object has had */
@@ -68,12 +68,14 @@ function stepsIn(condition: Condition, classes: readonly string[]): ScheduleStep
       const text =
         'count' in share
           ? `canaries: ${share.count} peer${share.count === 1 ? '' : 's'}`
-          : `canaries: ${percent(share.perMillion)} of the fleet`
+          : `canaries: ${formatPercent(share.perMillion / 1e6)} of the fleet`
       return cohorts([text], soakMs, success).map((step) => withLeaders(step, share))
     }
     case 'waves': {
       const { ends, everyMs, success } = condition
-      const names = ends.map((end, at) => `wave ${at + 1} of ${ends.length}: up to ${percent(end)} of the fleet`)
+      const names = ends.map(
+        (end, at) => `wave ${at + 1} of ${ends.length}: up to ${formatPercent(end / 1e6)} of the fleet`
+      )
       const [first, ...later] = cohorts(names, everyMs, success)
       return first === undefined ? [] : [withLeaders(first, { perMillion: ends[0]! }), ...later]
     }
@@ -141,7 +143,7 @@ function conditionText(condition: Condition, classes: readonly string[]): string
         .map(([label, values]) => `${label}=${values.join('|')}`)
         .join(', ')}`
     case 'signalled':
-      return `${percent(condition.share)} of the peers hold it ready`
+      return `${formatPercent(condition.share / 1e6)} of the peers hold it ready`
     case 'custom':
       return `when the code of ${condition.module} allows it`
     case 'unknown':

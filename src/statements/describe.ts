@@ -1,8 +1,10 @@
 /** Statements in words, for the command line and the page. */
+import { shortPeer } from '../format.ts'
 import type { StatementBody } from './statement.ts'
 
 /** The end of an id; a name stays as it is. */
-const shortPeer = (peer: string): string => (/^\w{40,}$/.test(peer) ? `…${peer.slice(-8)}` : peer)
+/** A statement may also select peers by name, and a name is shown in full. */
+const nameOrShortId = (peer: string): string => (/^\w{40,}$/.test(peer) ? shortPeer(peer) : peer)
 
 /**
  * @param versionOf the version of an upgrade by its hash; undefined: it is named by its hash
@@ -31,15 +33,15 @@ export function describeStatement(
       if (finishes !== undefined) return `upgrade ${finishes} is to be finished`
       return `upgrade ${short(body.target)} is approved`
     case 'retry':
-      return `upgrade ${short(body.target)} may be tried again by ${body.peer === null ? 'every peer on which it failed' : shortPeer(body.peer)}`
+      return `upgrade ${short(body.target)} may be tried again by ${body.peer === null ? 'every peer on which it failed' : nameOrShortId(body.peer)}`
     case 'retire':
       return `upgrade ${short(body.target)} and older versions are retired`
     case 'revoke':
-      return `tickets of ${shortPeer(body.peer)} up to number ${body.upTo} are revoked`
+      return `tickets of ${nameOrShortId(body.peer)} up to number ${body.upTo} are revoked`
     case 'leave':
-      return `${shortPeer(body.peer)} leaves the fleet`
+      return `${nameOrShortId(body.peer)} leaves the fleet`
     case 'exclude':
-      return `${shortPeer(body.peer)} is excluded from group ${body.group} up to roster ${body.roster}`
+      return `${nameOrShortId(body.peer)} is excluded from group ${body.group} up to roster ${body.roster}`
   }
 }
 
@@ -71,7 +73,7 @@ export function endOfPause(pause: Pause & { readonly hash: string }): string {
 export function describePauseScope(of: Extract<StatementBody, { what: 'pause' }>['of']): string {
   const labels = Object.entries(of?.labels ?? {}).map(([label, value]) => `${label}=${value}`)
   const parts = [
-    ...(of?.peer === undefined ? [] : [`on ${shortPeer(of.peer)}`]),
+    ...(of?.peer === undefined ? [] : [`on ${nameOrShortId(of.peer)}`]),
     ...(labels.length === 0 ? [] : [`where ${labels.join(', ')}`]),
     ...(of?.class === undefined ? [] : [`for class ${of.class}`])
   ]

@@ -2,6 +2,7 @@
  * Executes one method of one link (SPEC V5, V7, V10, V14). A mutator runs in a savepoint. It is offered to interceptors first,
  * whose writes are applied together with its own or not at all. Links above an interceptor get it as an effect.
  */
+import { errorMessage } from '../error-codes.ts'
 import { CallError, type CallErrorName } from '../errors.ts'
 import type { Effect, StateWrite, Value } from './author-api.ts'
 import type { Link } from './link.ts'
@@ -196,5 +197,5 @@ function nameOf(error: unknown): string {
   return error instanceof Error ? error.name : ''
 }
 export function textOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error)
+  return errorMessage(error)
 }

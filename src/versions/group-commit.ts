@@ -3,6 +3,7 @@
  * leave. A group opens with its first mutator and is committed in the turn after, or once the mutator that runs then has ended.
  * So a reply waits for at most one turn and one mutator, and no timer is needed.
  */
+import { errorMessage } from '../error-codes.ts'
 import { CallError } from '../errors.ts'
 import type { ObjectLock } from './object-lock.ts'
 import type { ChainStore } from './state-store.ts'
@@ -83,7 +84,7 @@ export class GroupCommit {
 
   /** The open group cannot be committed: its calls end as OutcomeUnknown, and the object stops. */
   fail(cause: unknown): void {
-    const text = cause instanceof Error ? cause.message : String(cause)
+    const text = errorMessage(cause)
     const error = new CallError('OutcomeUnknown', `the state could not be committed: ${text}; the object stops`, {
       cause
     })

@@ -1,7 +1,9 @@
 /** A peer in memory that runs packed code with a fixed clock and seeded random numbers (SPEC Q39). */
+
 import { subscribe } from 'node:diagnostics_channel'
 import { cpSync, existsSync, mkdirSync, readdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
+import { hasCode } from '../../../src/error-codes.ts'
 import { CallError } from '../../../src/errors.ts'
 import { MemoryNode, type NodeFiles } from '../../../src/spec/memory-stage.ts'
 import type { ChainCall, ChainPeer, Obstacle, PeerOptions, Response } from '../../../src/spec/paired-histories.ts'
@@ -167,7 +169,7 @@ function conversionFailure(error: unknown): Extract<Response, { kind: 'none' }> 
 function responseTo(error: unknown, route: string, failure: Obstacle | undefined): Response {
   const causes = causesOf(error)
   const none = (obstacle: Obstacle, text = textOf(error)): Response => ({ kind: 'none', obstacle, text })
-  const denied = causes.find((one) => (one as NodeJS.ErrnoException).code === 'ERR_ACCESS_DENIED')
+  const denied = causes.find((one) => hasCode(one, 'ERR_ACCESS_DENIED'))
   if (denied !== undefined) return none('outside', 'it uses the network, other programs or files of the host')
   if (error instanceof Waits) return none('waits')
   if (error instanceof MigrationFailed) return conversionFailure(error.cause)

@@ -2,9 +2,11 @@
  * Histories that failed, beside the author's sources (SPEC Q33): the next check tries them first, and `--replay` plays one of them.
  * They are for the author alone: git ignores their directory.
  */
+
 import { createHash } from 'node:crypto'
 import { mkdir, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { errorCode, onCode } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { stepsOf } from '../../../src/spec/shorten.ts'
 import { FAILED_BEFORE, type Step } from '../../../src/spec/steps.ts'
@@ -27,10 +29,7 @@ export class KeptHistories {
   }
 
   async all(): Promise<KeptHistory[]> {
-    const names = await readdir(this.#directory).catch((error: NodeJS.ErrnoException) => {
-      if (error.code === 'ENOENT') return []
-      throw error
-    })
+    const names = await readdir(this.#directory).catch(onCode([], 'ENOENT'))
     const found: KeptHistory[] = []
     for (const name of names.filter((one) => one.endsWith(SUFFIX)).sort()) {
       const path = join(this.#directory, name)
@@ -86,7 +85,7 @@ export class KeptHistories {
       await writeFile(join(this.#directory, name), text)
       return true
     } catch (error) {
-      if (READ_ONLY.has((error as NodeJS.ErrnoException).code)) return false
+      if (READ_ONLY.has(errorCode(error))) return false
       throw error
     }
   }

@@ -1,5 +1,6 @@
 /** The report of a check as text: the matrix of methods, faults of the specification, the passes, and a table for each violation. */
 
+import { formatPercent } from '../../../src/format.ts'
 import type { CheckReport, PassReport } from '../../../src/spec/check.ts'
 import { argumentText } from '../../../src/spec/deep-equality.ts'
 import type { Droppable, Undecided } from '../../../src/spec/needed-refusals.ts'
@@ -61,7 +62,7 @@ function passLine(pass: PassReport, stage: string): string {
   const { name, mutators, share, histories, calls, longest, violation } = pass
   const whole = wholeLength(pass)
   const length = whole === null ? `up to ${longest} steps` : whole === 0 ? 'in part' : mutatorsText(whole)
-  const more = share < 1 ? `; of those of ${mutators} ${percent(share)}` : ''
+  const more = share < 1 ? `; of those of ${mutators} ${formatPercent(share)}` : ''
   const verdict = violation === null ? 'ok' : `VIOLATES ${violation.rule}`
   const where = name.includes('processes') ? length : `${stage}, ${length}`
   return `${verdict}: ${name} (${where}): ${histories} histories, ${calls} calls${more}`
@@ -124,8 +125,6 @@ function checkLines(check: CheckReport, report: ClassReport, stage: string, repl
   lines.push(`${seen} of ${all} ordered pairs of mutators came one after the other; seed ${check.seed}`)
   return lines
 }
-
-const percent = (share: number): string => `${(share * 100).toPrecision(2)} %`
 
 /** Several passes may find the same violation, with other arguments. */
 export function distinct({ passes }: CheckReport): Violation[] {

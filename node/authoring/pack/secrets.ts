@@ -2,11 +2,13 @@
  * What must not travel with a bundle, which every peer of the fleet gets (SPEC U9, Y20): private keys, known by their contents whatever
  * the file is called, and files that usually hold secrets, known by their names.
  */
+
 import { createPrivateKey } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { basename, join, normalize } from 'node:path'
 import type { Metafile } from 'esbuild'
+import { hasCode } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { type FoundFile, packageOf } from './file-trees.ts'
 
@@ -96,7 +98,7 @@ const isDerKey = (key: Buffer): boolean =>
       createPrivateKey({ key, format: 'der', type })
       return true
     } catch (error) {
-      return (error as NodeJS.ErrnoException).code === 'ERR_MISSING_PASSPHRASE'
+      return hasCode(error, 'ERR_MISSING_PASSPHRASE')
     }
   })
 

@@ -1,4 +1,5 @@
 /** How each version does on all known peers, after its commit too: restarts, failing calls, and peers that are not well. */
+import { formatPercent } from '../../../src/format.ts'
 import type { LineageHealth, VersionHealth } from '../../operator/status.ts'
 import { Card, Version } from './parts.tsx'
 
@@ -39,7 +40,7 @@ export function Versions({ health }: { health: LineageHealth | undefined }) {
 
 const Count = ({ value }: { value: number }) => <td class={value > 0 ? 'wrong' : ''}>{value.toLocaleString('en')}</td>
 
-const percent = (share: number): string => `${Math.round(1000 * share) / 10} %`
-
 const shareOf = ({ failing, before }: VersionHealth): string =>
-  before === null ? percent(failing) : `${percent(failing)}, before it ${percent(before.failed / before.calls)}`
+  before === null
+    ? formatPercent(failing)
+    : `${formatPercent(failing)}, before it ${formatPercent(before.failed / before.calls)}`

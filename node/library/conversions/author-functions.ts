@@ -3,7 +3,9 @@
  * so its result must be a plain value that depends on its arguments alone. It gets copies and its result is copied, so that it can
  * neither change a stored value nor share an object between entries.
  */
+
 import { channel } from 'node:diagnostics_channel'
+import { errorMessage } from '../../../src/error-codes.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
 import { type Circumstances, watched } from './chance.ts'
 import { copied, copiedExactly, isAbandonedPromise, NotPlain } from './plain-value.ts'
@@ -100,7 +102,7 @@ export function refusalBy(
   try {
     result = valid(key, copied(value))
   } catch (error) {
-    return error instanceof Error ? error.message : String(error)
+    return errorMessage(error)
   }
   if (isAbandonedPromise(result)) throw new BadConversion(ASYNCHRONOUS_VALID)
   if (typeof result === 'string') return result

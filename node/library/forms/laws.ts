@@ -2,7 +2,9 @@
  * The laws of forms (SPEC V15), tried on given values. A form that breaks one would change entries that no caller has written, or give
  * different answers before and after an upgrade.
  */
+
 import { isDeepStrictEqual } from 'node:util'
+import { errorMessage } from '../../../src/error-codes.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
 import { asynchronous, isAsync } from '../conversions/author-functions.ts'
 import { textOf } from '../conversions/plain-value.ts'
@@ -86,7 +88,7 @@ class Laws {
     try {
       return run()
     } catch (error) {
-      const message = error instanceof Error ? error.message : String(error)
+      const message = errorMessage(error)
       const isBad = error instanceof Error && error.name === 'BadConversion'
       this.#broken(isBad ? message : `"${which}" throws for ${textOf(value)}: ${message}`)
       return undefined

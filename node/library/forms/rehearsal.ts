@@ -1,5 +1,7 @@
 /** Converts all entries of a real state there and back (SPEC Q20), to find those for which a form is wrong. */
+
 import { isDeepStrictEqual } from 'node:util'
+import { errorMessage } from '../../../src/error-codes.ts'
 import type { KeyValueStore, TransformFunction, Value } from '../../../src/versions/author-api.ts'
 import { checkedConversion } from '../conversions/author-functions.ts'
 import { textOf } from '../conversions/plain-value.ts'
@@ -99,7 +101,7 @@ function thereAndBack({ from, to }: Trial, key: string, value: Value): Value {
     if (!isDeepStrictEqual(again, next)) throw new BrokenLaw(textOf(next), textOf(again))
     return to(key, next, value)
   } catch (cause) {
-    const message = `the entry ${key}: ${cause instanceof Error ? cause.message : String(cause)}`
+    const message = `the entry ${key}: ${errorMessage(cause)}`
     // The stack of the author's code tells where it threw.
     throw Object.assign(new Error(message, cause instanceof BrokenLaw ? {} : { cause }), { entry: key })
   }

@@ -2,7 +2,9 @@
  * Variables of a program that are no part of its bundle, since every peer gets that: each host has a file with their values (SPEC Y2).
  * Its format is that of systemd's `EnvironmentFile`.
  */
+
 import { readFileSync } from 'node:fs'
+import { hasCode } from '../../../src/error-codes.ts'
 import type { TransformProgram } from '../../../src/upgrade/program.ts'
 
 /** A name, values in quotes, which may have several lines, and the rest of the line, where a backslash escapes. */
@@ -29,10 +31,9 @@ export function hostVariables(environment: TransformProgram['environment']): Rec
   try {
     text = readFileSync(file, 'utf8')
   } catch (cause) {
-    const [why, fix] =
-      (cause as NodeJS.ErrnoException).code === 'ENOENT'
-        ? ['is missing on this host', `write it, with ${names.join(', ') || 'the variables of the program'}`]
-        : [`cannot be read (${(cause as Error).message})`, 'let the user of the peer read it']
+    const [why, fix] = hasCode(cause, 'ENOENT')
+      ? ['is missing on this host', `write it, with ${names.join(', ') || 'the variables of the program'}`]
+      : [`cannot be read (${(cause as Error).message})`, 'let the user of the peer read it']
     throw new Error(`${file} ${why}; ${fix}`, { cause })
   }
   const found = parseVariables(text)

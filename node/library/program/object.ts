@@ -2,9 +2,11 @@
  * An object that is a program in any language (SPEC Y2 to Y5). The program serves HTTP on a socket that its environment names.
  * A call of a method is a POST with the arguments as JSON. When the program ends, the object fails.
  */
+
 import { type AddressInfo, createServer } from 'node:net'
 import { join, relative } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
+import { errorCode } from '../../../src/error-codes.ts'
 import { CallError, Refusal } from '../../../src/errors.ts'
 import { PROGRAM_ADDRESS, START_EARLY } from '../../../src/http-method.ts'
 import { parseDuration } from '../../../src/schedule/duration.ts'
@@ -180,7 +182,7 @@ class ProgramObject implements HostedObject {
     if (health !== undefined) return await this.#process!.run(health, HEALTH_MS)
     // On a connection of its own: a program that accepts no more is not healthy.
     const { status, body } = await sendRequest(this.#address, HEALTH_REQUEST).catch((error: Error) => {
-      const { code } = error.cause as NodeJS.ErrnoException
+      const code = errorCode(error.cause)
       throw LIMITS.has(code) ? new NotStarted(error.message) : error
     })
     if (status >= 500)

@@ -1,6 +1,8 @@
 /** A transform function that is a program in any language (SPEC Y6). Its environment names the directories to read and to write. */
+
 import { readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { onCode } from '../../../src/error-codes.ts'
 import type { TransformProgram } from '../../../src/upgrade/program.ts'
 import type { LinkState, TransformContext, TransformFunction, Value } from '../../../src/versions/author-api.ts'
 import { hostVariables } from './host-variables.ts'
@@ -66,10 +68,7 @@ async function writeEntries({ directory, state }: LinkState): Promise<void> {
 
 async function readEntries({ directory, state }: LinkState): Promise<void> {
   const file = join(directory, ENTRIES)
-  const text = await readFile(file, 'utf8').catch((error: NodeJS.ErrnoException) => {
-    if (error.code === 'ENOENT') return '{}'
-    throw error
-  })
+  const text = await readFile(file, 'utf8').catch(onCode('{}', 'ENOENT'))
   for (const [key, value] of Object.entries(fromJson(text) as Record<string, Value>)) state.put(key, value)
   await rm(file, { force: true })
 }

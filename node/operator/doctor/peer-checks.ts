@@ -1,6 +1,8 @@
 /** Checks of a running peer, by its status and those of its neighbours (SPEC J4). */
+
 import { once } from 'node:events'
 import { connect as dial } from 'node:net'
+import { shortPeer } from '../../../src/format.ts'
 import { isBeyondLoopback } from '../../config/settings.ts'
 import { ONLY_INWARD } from '../../daemon/default-listen-address.ts'
 import { obstacle } from '../../os/system-errors.ts'
@@ -72,7 +74,7 @@ function groupsOf({ peers, rosters }: Status): Finding[] {
     const own = rosters.find((one) => one.group === group)
     if (own?.members.includes(peer) === true) return []
     const other = rosters.find(({ members }) => members.includes(peer))
-    const name = `…${peer.slice(-8)} runs in group ${group}`
+    const name = `${shortPeer(peer)} runs in group ${group}`
     const sign = `upstart roster --group ${group}`
     if (other !== undefined) {
       const mend = `start it with --group ${other.group}; or, if it moved, sign the roster of its new group: ${sign}`
@@ -121,7 +123,7 @@ function membersOf(statuses: readonly Status[]): Finding[] {
     ANNOUNCING.has(cause) ? text : peer
   )
   return [...alike.values()].slice(0, MAX_FINDINGS).map((members) => {
-    const names = members.map(({ peer }) => `…${peer.slice(-8)}`).join(', ')
+    const names = members.map(({ peer }) => shortPeer(peer)).join(', ')
     const [{ text, fix }] = members as [UnreachedMember]
     if (members.length === 1) return bad('members', `${names} ${text}`, fix)
     const plural = text.replace(/^announces/, 'announce')

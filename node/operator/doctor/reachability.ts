@@ -3,6 +3,7 @@
  * distinguish a member that is down from one that only others reach. Where earlier releases report no cause, the announced
  * addresses tell it.
  */
+import { peersInReason } from '../../../src/format.ts'
 import { isBeyondLoopback } from '../../config/settings.ts'
 import { hostAndPort } from '../../network/dial-failure.ts'
 import { exclusionOf, isGone } from '../peer-status.ts'
@@ -25,7 +26,7 @@ type Explanation = Pick<UnreachedMember, 'cause' | 'text' | 'fix'>
 
 const LISTEN = '--listen /ip4/ADDRESS/tcp/PORT'
 /** The form in which reasons of permits name peers. */
-const reasonName = (peer: string): string => `…${peer.slice(-6)}`
+const reasonName = (peer: string): string => peersInReason(peer)
 
 /** @param statuses of all peers that answered, that of the examined peer first */
 export function unreachedMembers(statuses: readonly Status[]): UnreachedMember[] {

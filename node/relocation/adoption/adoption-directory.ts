@@ -3,6 +3,7 @@
  * peer, and the copy of the service's data until the object has it. All of it belongs to the peer's user: also root works there
  * with the rights of that user.
  */
+
 import {
   closeSync,
   constants,
@@ -17,6 +18,7 @@ import {
   writeFileSync
 } from 'node:fs'
 import { dirname, join } from 'node:path'
+import { hasCode } from '../../../src/error-codes.ts'
 import { spaceOf } from '../../../src/versions/state-store.ts'
 import { makeDirectories } from '../../files/directories.ts'
 import { syncNow } from '../../files/file-sync.ts'
@@ -77,7 +79,7 @@ export function readJson<T>(file: string): T | undefined {
   try {
     descriptor = openSync(file, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK)
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
+    if (hasCode(error, 'ENOENT')) return undefined
     throw error
   }
   try {

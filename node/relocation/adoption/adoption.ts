@@ -2,9 +2,11 @@
  * Brings a service with its data under the peer of its host, and back (SPEC Z4 to Z8). At each moment one of the two has the data
  * and may run: the service until the peer commits the installation, the object until the peer releases it.
  */
+
 import { statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
+import { errorMessage } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { pinnedOf } from '../../config/http-address.ts'
 import { CopiedFiles } from '../../files/copied-files.ts'
@@ -531,7 +533,7 @@ export class ServiceAdoption {
   /** Takes the installation back, unless the peer has committed it: then it goes on. */
   async #goBack(error: unknown): Promise<never> {
     const { say } = this.#init
-    const cause = error instanceof Error ? error.message : String(error)
+    const cause = errorMessage(error)
     say(`${cause}; the service starts again`)
     await this.cancel()
     const problem = error instanceof Refusal ? error.problem : cause

@@ -5,10 +5,12 @@
  * The journal has paths that are copied and commands that are run. It lies in the directory of the adoption; where another user than
  * root can write there, root keeps it in a directory of its own.
  */
+
 import { createHash } from 'node:crypto'
 import { existsSync, realpathSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import type { DatabaseSync } from 'node:sqlite'
+import { hasCode } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { makeDirectories, refuseLink } from '../../files/directories.ts'
 import type { Source } from '../../files/mirror.ts'
@@ -135,7 +137,7 @@ export function lockAdoption(data: string, name: string): DatabaseSync {
   try {
     statSync(directoryOf(data, name))
   } catch (cause) {
-    if ((cause as NodeJS.ErrnoException).code !== 'ENOENT') throw strange(data, cause)
+    if (!hasCode(cause, 'ENOENT')) throw strange(data, cause)
     throw new Refusal('Usage', `the peer of ${data} does not wait for the data of ${name}`, {
       fix: `start one that has no state of it with --adopt ${name}`
     })

@@ -1,6 +1,8 @@
 /** Tells the processes of a peer's objects that a backup copies their state, so that each leaves the file of its store as it is (SPEC D34). */
+
 import { closeSync, constants, rmSync } from 'node:fs'
 import { join } from 'node:path'
+import { errorCode } from '../../../src/error-codes.ts'
 import { bytePath } from '../../files/byte-paths.ts'
 import { HeldDirectory } from '../../files/held-directory.ts'
 import { openEntry } from '../../files/mirror.ts'
@@ -44,7 +46,7 @@ function tryIn(open: () => HeldDirectory, use: (directory: HeldDirectory) => voi
     directory = open()
     use(directory)
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === undefined) throw error
+    if (errorCode(error) === undefined) throw error
   } finally {
     directory?.close()
   }

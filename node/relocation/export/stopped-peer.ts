@@ -1,6 +1,8 @@
 /** A stopped peer leaves its fleet by its own store (SPEC Z12): no object starts until it is returned. */
+
 import { statSync } from 'node:fs'
 import { resolve } from 'node:path'
+import { hasCode } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { AWAY, isAwayIn } from '../../../src/overlay/rollout/departure.ts'
 import { openStore, type Store } from '../../store/store.ts'
@@ -46,7 +48,7 @@ function checkReached(data: string): void {
   try {
     statSync(data)
   } catch (cause) {
-    if ((cause as NodeJS.ErrnoException).code !== 'EACCES') throw cause
+    if (!hasCode(cause, 'EACCES')) throw cause
     throw new Refusal('Usage', `the user of the peer cannot go through the directories above ${data}`, {
       fix: 'run the command where the peer runs, such as in a container with this volume',
       cause

@@ -2,6 +2,7 @@
  * `scripts/hosts`: prepares the hosts' disk where there is a network, then runs everything else in namespaces of its own,
  * without a way out, which take all processes, mounts and links with them when they end.
  */
+
 import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync } from 'node:fs'
@@ -10,6 +11,7 @@ import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
+import { hasCode } from '../../../src/error-codes.ts'
 import { makeFleetDirectory } from './archive.ts'
 import { makeImage } from './image.ts'
 import { groupsOf } from './machine.ts'
@@ -107,7 +109,7 @@ async function removeGroup(path: string): Promise<void> {
     try {
       return await rmdir(path)
     } catch (error) {
-      if ((error as NodeJS.ErrnoException).code !== 'EBUSY' || performance.now() > bound) throw error
+      if (!hasCode(error, 'EBUSY') || performance.now() > bound) throw error
     }
   }
 }

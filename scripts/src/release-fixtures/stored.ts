@@ -3,10 +3,12 @@
  * upgrade. One peer is killed while it holds the permit; another has left. Keys, tickets, roots, upgrade files, statements and
  * a backup lie beside their data directories, and `answers.json` has what `upstart --json` answered meanwhile.
  */
+
 import { execFileSync } from 'node:child_process'
 import { appendFileSync, cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type Client, createClient } from '../../../node/client.ts'
+import { hasCode } from '../../../src/error-codes.ts'
 import { type Daemon, Daemons } from '../../../test/harness/daemons.ts'
 import { WAY_BACK } from '../../../test/node/cli/sets-way-back.ts'
 import { FAR, type Place, peerId, startPeer, until, upstart } from './programs.ts'
@@ -120,7 +122,7 @@ function kill(pid: number): void {
   try {
     process.kill(pid, 'SIGKILL')
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== 'ESRCH') throw error
+    if (!hasCode(error, 'ESRCH')) throw error
   }
 }
 

@@ -2,12 +2,14 @@
  * Runs and watches one mocha process. The process may take as long as it needs while its tests make progress. Mocha fails a
  * test that waits beyond its timeout. A test that blocks the event loop keeps mocha from doing so, and then the process is killed.
  */
+
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { closeSync, openSync, readFileSync, writeFileSync } from 'node:fs'
 import { getPriority, setPriority } from 'node:os'
 import { join } from 'node:path'
 import { StringDecoder } from 'node:string_decoder'
+import { hasCode } from '../../../src/error-codes.ts'
 import type { FileResult, Progress } from './reporter.ts'
 
 export interface MochaInit {
@@ -103,7 +105,7 @@ export class MochaProcess {
     try {
       process.kill(-this.#child.pid, 'SIGKILL')
     } catch (error) {
-      if ((error as NodeJS.ErrnoException).code !== 'ESRCH') throw error
+      if (!hasCode(error, 'ESRCH')) throw error
     }
   }
 
@@ -152,7 +154,6 @@ function lowerPriority(pid: number, by: number): void {
     writeFileSync(`/proc/${pid}/autogroup`, String(niceness))
   } catch (error) {
     // The system has no such scheduling, or does not allow the change now. The tests then only compete more.
-    if (!['ENOENT', 'EAGAIN', 'EACCES', 'EPERM', 'EROFS', 'ESRCH'].includes((error as NodeJS.ErrnoException).code!))
-      throw error
+    if (!hasCode(error, 'ENOENT', 'EAGAIN', 'EACCES', 'EPERM', 'EROFS', 'ESRCH')) throw error
   }
 }

@@ -3,12 +3,13 @@
  * way, waits until its group has a roster without it, sends its last record, and exits. After a crash the next process
  * goes on with that. A peer that has left takes no part until its host's operator returns it.
  */
+import { peersInReason } from '../../format.ts'
 import type { Statement } from '../../statements/statement.ts'
 import type { SelfRecord } from '../gossip/self-record.ts'
 import type { View } from '../gossip/view.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { MAX_OBEYED, type PermitRecord } from '../protocol/record.ts'
-import { type PermitState, shortPeer } from './permits.ts'
+import type { PermitState } from './permits.ts'
 
 /** From the last record to the end of the process: time to send it. */
 const FAREWELL_MS = 500
@@ -83,12 +84,12 @@ export class Departure {
       return `waits for a roster of group ${this.#context.group} without it; "upstart leave" or "upstart roster" states one`
     const successors = others.filter((peer) => this.#hasTakenOver(peer, newest))
     if (permit.adopted < newest || successors.length === 0)
-      return `waits until a member of roster ${newest} of group ${this.#context.group} has adopted it: ${others.map(shortPeer).join(', ')}`
+      return `waits until a member of roster ${newest} of group ${this.#context.group} has adopted it: ${peersInReason(...others)}`
     // Members that cannot be reached now receive the release from the others. This peer cannot send it again once it has left.
     const uninformed = others.filter((peer) => this.#countsGrant(peer))
     const isPassedOn = successors.some((peer) => !uninformed.includes(peer))
     if (isPassedOn && !uninformed.some((peer) => this.#context.isConnected(peer))) return undefined
-    return `waits until ${uninformed.map(shortPeer).join(', ')} received the release of its permit`
+    return `waits until ${peersInReason(...uninformed)} received the release of its permit`
   }
 
   /** A member counts its grant until it receives the release, and grants no other permit meanwhile. */

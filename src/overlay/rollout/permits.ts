@@ -17,6 +17,7 @@
  * k + 1 holders would need more than n·k grants of n members that give at most k each: impossible (P1, P2). Two rosters:
  * the quorum of adopters meets every quorum of r − 1, so every holder there, present or future, is inherited (P5, P6).
  */
+import { peersInReason } from '../../format.ts'
 import type { Roster } from '../../statements/statement-set.ts'
 import type { Grant, PermitRecord } from '../protocol/record.ts'
 
@@ -335,10 +336,10 @@ const sayDisputed = ({ group, number }: Roster): string =>
   `roster ${number} of group ${group} is disputed: two statements name different members; sign the next roster: upstart roster --group ${group}`
 
 const sayMissing = ({ group, number }: Roster, missing: readonly string[]): string =>
-  `roster ${number} of group ${group} was disputed, so roster ${number + 1} waits until ${missing.map(shortPeer).join(', ')} adopted it; exclude members that are gone for good: upstart exclude`
+  `roster ${number} of group ${group} was disputed, so roster ${number + 1} waits until ${peersInReason(...missing)} adopted it; exclude members that are gone for good: upstart exclude`
 
 const sayUnreported = (missing: readonly string[]): string =>
-  `waits for reports of ${missing.map(shortPeer).join(', ')}: after a start a peer does not know all that it granted`
+  `waits for reports of ${peersInReason(...missing)}: after a start a peer does not know all that it granted`
 
 /** Why no permit can be asked for now, in one sentence; undefined if it can. */
 export function permitObstacle(state: PermitState, view: PermitView): string | undefined {
@@ -368,7 +369,7 @@ export function permitObstacle(state: PermitState, view: PermitView): string | u
   const silent = unreported(view)
   if (missing.length < state.unavailable) return silent.length < state.unavailable ? undefined : sayUnreported(silent)
   // `upstart doctor` finds ⟨peer⟩ ⟨why⟩ in this text, of every release.
-  const causes = missing.map((one) => `${shortPeer(one.peer)} ${one.why}`).join(', ')
+  const causes = missing.map((one) => `${peersInReason(one.peer)} ${one.why}`).join(', ')
   const members = state.unavailable === 1 ? '1 member' : `${state.unavailable} members`
   return `waits since ${causes}: at most ${members} of group ${view.group} may be down`
 }
@@ -382,7 +383,7 @@ export function explainPermit(state: PermitState, view: PermitView, unavailable:
     const earlier = earlierAsker(candidate, view)
     return earlier === undefined
       ? `asks group ${view.group} for a permit`
-      : `waits for ${shortPeer(earlier)}, the next member of group ${view.group} to get a permit`
+      : `waits for ${peersInReason(earlier)}, the next member of group ${view.group} to get a permit`
   }
   const roster = view.roster(state.askedUnder)!
   return `has ${grantsFor(state, view, roster.members).length} of the ${quorum(roster.members.length, state.unavailable)} grants that a permit of group ${view.group} needs`
@@ -437,4 +438,3 @@ export function permitRecord(state: PermitState, group: string): PermitRecord {
 }
 
 const range = (from: number, to: number): number[] => Array.from({ length: to - from + 1 }, (_, i) => from + i)
-export const shortPeer = (peer: string): string => `…${peer.slice(-6)}`

@@ -4,6 +4,7 @@
  * A member that has stored the operator's `finish` statement says so in its annex, and `finish` runs only when all members have. From then
  * on such a member is downgraded only if another member proves that it will never agree (`server-downgrade.ts`).
  */
+import { peersInReason } from '../../format.ts'
 import type { ServerConstraint } from '../../schedule/schedule.ts'
 import type { Reason } from '../../schedule/verdict.ts'
 import { finishTarget } from '../../upgrade/server.ts'
@@ -11,7 +12,6 @@ import type { LineageVersion } from '../../upgrade/version-schema.ts'
 import type { FinishStep } from '../protocol/annex.ts'
 import type { Event } from '../protocol/events.ts'
 import type { FutureSosOwner } from './future-sos.ts'
-import { shortPeer } from './permits.ts'
 import type { FellowMember } from './rollout-components.ts'
 
 /** Delays before `finish` runs again after it has answered "not yet", and after it has failed, ms. */
@@ -72,7 +72,7 @@ export class ServerFinish {
     if (host.lacksRoster) {
       this.#reason = { kind: 'finish', sentence: 'runs "finish" once its group has a roster; sign one: upstart roster' }
     } else if (peers.length > 0) {
-      const sentence = `runs "finish" once ${peers.map(shortPeer).join(', ')} are ready at version ${version} and have given up the rollback`
+      const sentence = `runs "finish" once ${peersInReason(...peers)} are ready at version ${version} and have given up the rollback`
       this.#reason = { kind: 'finish', sentence, peers }
     } else if (isReady) {
       this.#isRunning = true

@@ -5,13 +5,13 @@
  * The invariant is that a member keeps its permit from its stop until it is ready again. `awaitsReady` in the object's state records that
  * durably, so the phases of the upgrade can end while the server is still catching up.
  */
+import { peersInReason } from '../../format.ts'
 import type { Reason, Wait } from '../../schedule/verdict.ts'
 import { findDowngrade, findServer } from '../../upgrade/server.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
 import type { Event } from '../protocol/events.ts'
 import { BEGUN, type ObjectState } from '../protocol/lifecycle.ts'
 import type { FutureSosOwner } from './future-sos.ts'
-import { shortPeer } from './permits.ts'
 import type { FellowMember } from './rollout-components.ts'
 import { forbidDowngrade, listRestricted } from './server-downgrade.ts'
 import { ServerFinish } from './server-finish.ts'
@@ -115,7 +115,7 @@ export class ServerMember {
       return { kind: 'ready', sentence: 'waits until its last upgrade is complete' }
     const peers = this.#findMembersBehind()
     if (peers.length > 0) {
-      const sentence = `waits until ${peers.map(shortPeer).join(', ')} run version ${state.current.version}, so that the cluster never mixes three versions`
+      const sentence = `waits until ${peersInReason(...peers)} run version ${state.current.version}, so that the cluster never mixes three versions`
       return { kind: 'turn', sentence, peers }
     }
     if (findServer(target.upgrade)?.leader !== true || !host.lacksGroup) return undefined

@@ -4,10 +4,10 @@
  * Both hooks come with the new version and may fail or hang, so nothing here holds a permit while it waits. The leader waits only for
  * members that can go before it. Of two members that both believe they lead, the one with the lower id goes first.
  */
+import { peersInReason } from '../../format.ts'
 import type { ServerConstraint } from '../../schedule/schedule.ts'
 import { type Wait, wait } from '../../schedule/verdict.ts'
 import type { Event, HostCommand } from '../protocol/events.ts'
-import { shortPeer } from './permits.ts'
 import type { FellowMember, ObjectHost } from './rollout-components.ts'
 
 /** How often a leader that waits asks whether it still leads, ms. */
@@ -70,7 +70,7 @@ export class ServerTurn {
     if (leads === undefined) return wait('turn', {}, 'runs the "leader" hook to find out whether it is the leader')
     this.#deferringSince ??= now
     const role = leads.failure === '' ? 'is the leader' : `may be the leader (${leads.failure})`
-    const sentence = `${role}, so it upgrades after ${peers.map(shortPeer).join(', ')}`
+    const sentence = `${role}, so it upgrades after ${peersInReason(...peers)}`
     const deferred = wait('leader', {}, sentence, dueMs > 0 ? dueMs : undefined)
     return { ...deferred, reason: { ...deferred.reason, peers } }
   }
@@ -94,7 +94,7 @@ export class ServerTurn {
     }
     const peers = members.filter(isPreparing).map(({ peer }) => peer)
     if (peers.length === 0) return undefined
-    const waits = wait('turn', {}, `waits until ${peers.map(shortPeer).join(', ')} have checked the version`, leftMs)
+    const waits = wait('turn', {}, `waits until ${peersInReason(...peers)} have checked the version`, leftMs)
     return { ...waits, reason: { ...waits.reason, peers } }
   }
 

@@ -57,8 +57,8 @@ describe('the steps of a schedule (SPEC W13)', () => {
       'all peers; 1 of each group at a time'
     ])
     assert.deepEqual(textsOf(waves([0.01, 0.5, 1], { every: '1h' })), [
-      'wave 1 of 3: up to 1 % of the fleet',
-      'wave 2 of 3: up to 50 % of the fleet',
+      'wave 1 of 3: up to 1% of the fleet',
+      'wave 2 of 3: up to 50% of the fleet',
       'all other peers'
     ])
     assert.deepEqual(textsOf(sequence(manual(), domains({ by: 'zone', order: ['a', 'b'], every: '1m' }))), [
@@ -70,7 +70,7 @@ describe('the steps of a schedule (SPEC W13)', () => {
     const careful = all(lock({ timeout: '2h' }), deadline(canary({ fraction: 0.05, soak: '1m' }), { after: '10m' }))
     assert.deepEqual(textsOf(careful, [guard({ failedAbove: 0 })]), [
       'while no program of the host holds a lock, or after 2h',
-      'canaries: 5 % of the fleet, or 10m have passed',
+      'canaries: 5% of the fleet, or 10m have passed',
       'all other peers; none while it goes badly elsewhere'
     ])
     const night = window({ cron: '0 2 * * *', duration: '2h', timezone: 'UTC' })
