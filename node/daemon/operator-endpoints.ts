@@ -3,7 +3,6 @@ import { timingSafeEqual } from 'node:crypto'
 import { Refusal } from '../../src/errors.ts'
 import { ROLLBACK_MANIFEST } from '../bundles/rollback.ts'
 import { placeOf } from '../config/http-address.ts'
-import { type Listener, listen } from '../http/listener.ts'
 import type { ObservedPeer } from '../http/readiness.ts'
 import { localToken } from '../keys/peer-key.ts'
 import { type ControlHandlers, type LockChange, serveControl } from '../network/operator-protocol.ts'
@@ -13,12 +12,14 @@ import { RolloutProgress } from '../operator/rollout-progress.ts'
 import type { Status } from '../operator/status.ts'
 import { statusOf } from '../operator/status-report.ts'
 import { RELEASE } from '../startup/package.ts'
+import { DashboardPort } from './dashboard-port.ts'
 import type { LocalListeners } from './local-listeners.ts'
 import type { Monitors } from './monitors.ts'
 import type { ObjectsAndCalls } from './objects-and-calls.ts'
 import type { Resources } from './resources.ts'
 import type { RunningCore } from './running-core.ts'
 import { heldEntry } from './service-directory.ts'
+import { sourceOf } from './settings-monitor.ts'
 
 type Below = Resources & RunningCore & Monitors & ObjectsAndCalls & { listeners: Pick<LocalListeners, 'configured'> }
 
@@ -27,7 +28,7 @@ export class OperatorEndpoints {
   readonly #below: Below
   readonly #rollout = new RolloutProgress()
   readonly #startedAt = performance.now()
-  #page: Listener | undefined
+  #page: DashboardPort | undefined
 
   constructor(below: Below) {
     const { bundles, core, loop, upcalls } = below
@@ -47,10 +48,14 @@ export class OperatorEndpoints {
 
   /** @throws Refusal if the address of the page cannot be opened */
   async start(): Promise<void> {
-    const { options, network } = this.#below
+    const { options, network, settings } = this.#below
     await serveControl(network, this.#controlHandlers())
     const place = placeOf(options.http) ?? null
-    if (place !== null) this.#page = await listen(place, this.#observedPeer(), options.log)
+    if (place === null) return
+    const page = new DashboardPort(place, this.#observedPeer(), options.log)
+    this.#page = page
+    settings.add(() => page.problems(sourceOf(options.sources, 'http'), options.http))
+    await page.open(options.awaitsPorts === true)
   }
 
   /** Closes the page. The control protocol ends with the network. */

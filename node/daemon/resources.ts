@@ -33,7 +33,7 @@ export interface PeerOptions extends Configuration {
   sources?: Sources
   /** The configuration file, which the peer reads again when it changes. @default none */
   source?: ConfigurationSource | undefined
-  /** Start although the port of a --gateway or --proxy is taken, and listen there once it is free. @default false */
+  /** Start although the port of a --gateway or --proxy is taken, or the address of a listener is missing, and listen there later. @default false */
   awaitsPorts?: boolean
   /** Another host than child processes. */
   host?: Host

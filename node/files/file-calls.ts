@@ -100,7 +100,7 @@ function byKoffi(): Library | undefined {
   }
 }
 
-/** Node's own way to call the system's library, which it still calls experimental. */
+/** Node's experimental way to call the system's library. Node 24 lacks it, and early releases of node 26 need `--experimental-ffi`. */
 function byNode(): Library | undefined {
   const ffi = withoutWarning(() => process.getBuiltinModule('node:ffi'))
   if (ffi === undefined) return undefined

@@ -5,6 +5,7 @@
 import { rm } from 'node:fs/promises'
 import { type AddressInfo, connect, createServer, type Server, type ServerOpts } from 'node:net'
 import type { Logger } from 'pino'
+import { hasCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import { isOwnHost, type Place } from '../config/http-address.ts'
 import { obstacle } from '../os/system-errors.ts'
@@ -14,6 +15,8 @@ import type { HttpServer, ServerLimits } from './server.ts'
 export interface Listener {
   /** URL for a browser, or `unix:` and the path of the socket. */
   readonly url: string
+  /** The IP address that it is bound to. A Unix socket has none. */
+  readonly address?: string | undefined
   close(): Promise<void>
 }
 
@@ -44,6 +47,7 @@ export async function listen(
     log.warn({ http: place }, 'every program that can reach this address can read the status of the fleet')
   return {
     url: urlOf(listener, place),
+    address: 'path' in place ? undefined : (listener.address() as AddressInfo).address,
     async close() {
       // A connection accepted while the server closes would keep it open.
       for (const one of [listener, ...others]) one.close()
@@ -55,6 +59,10 @@ export async function listen(
     }
   }
 }
+
+/** Whether a listener failed because the host lacks its address, or cannot resolve its name. Both may come late at a boot. */
+export const isAddressMissing = ({ cause }: Refusal): boolean =>
+  hasCode(cause, 'EADDRNOTAVAIL', 'ENOTFOUND', 'EAI_AGAIN')
 
 /** Connections that wait while this process is busy. Where there are more, the system lets a client try again after a second. */
 const BACKLOG = 4096
@@ -100,7 +108,7 @@ async function listenAt(server: Server, place: Place, flag: string): Promise<voi
       server.off('listening', resolve)
       const isTaken = cause.code === 'EADDRINUSE'
       const correct =
-        cause.code === 'EADDRNOTAVAIL' ? 'start again when it has come, or correct it' : 'correct the address'
+        cause.code === 'EADDRNOTAVAIL' ? 'give the host that address, or correct it' : 'correct the address'
       const fix = isTaken ? 'stop that program, or give another port (0: any free one)' : correct
       const text = `--${flag} ${name}: ${obstacle(cause)}`
       reject(new Refusal(isTaken ? 'AddressInUse' : 'Usage', text, { fix, cause }))

@@ -1,21 +1,38 @@
 /** This package as its programs see it: its release, and how node starts further processes and threads of its modules. */
-import { createRequire } from 'node:module'
-import { extname } from 'node:path'
+import { existsSync, readFileSync, statSync } from 'node:fs'
+import { extname, join, resolve } from 'node:path'
+import { isSystemError } from '../../src/error-codes.ts'
 
-function readRelease(): string {
-  const require = createRequire(import.meta.url)
-  // In the repository this file lies two folders below package.json, in the built package three.
-  for (const path of ['../../package.json', '../../../package.json']) {
-    try {
-      const { name, version } = require(path) as { name?: string; version?: string }
-      if (name === 'upstart-peer' && version !== undefined) return version
-    } catch (error) {
-      if ((error as NodeJS.ErrnoException).code !== 'MODULE_NOT_FOUND') throw error
-    }
-  }
-  return 'unknown'
+const isBuilt = import.meta.url.endsWith('.js')
+const ROOT = resolve(import.meta.dirname, isBuilt ? '../../..' : '../..')
+const read = (...path: string[]): string => readFileSync(resolve(ROOT, ...path), 'utf8').trim()
+
+/** The commit that a clone has checked out. Reading git's files is much faster than starting git, and every command does it. */
+function readHead(): string {
+  const own = statSync(join(ROOT, '.git')).isDirectory() ? '.git' : read('.git').replace('gitdir: ', '')
+  const head = read(own, 'HEAD')
+  if (!head.startsWith('ref: ')) return head
+  const ref = head.slice('ref: '.length)
+  // A worktree shares the branches of its main repository.
+  const shared = resolve(ROOT, own, existsSync(resolve(ROOT, own, 'commondir')) ? read(own, 'commondir') : '')
+  if (existsSync(join(shared, ref))) return read(shared, ref)
+  const packed = read(shared, 'packed-refs').split('\n')
+  return packed.find((line) => line.endsWith(` ${ref}`)) ?? ''
 }
 
+function readRelease(): string {
+  const { version } = JSON.parse(read('package.json')) as { version: string }
+  try {
+    const commit = isBuilt ? read('dist/commit') : readHead().slice(0, 8)
+    return /^[\w.-]{1,40}$/.test(commit) ? `${version}+${commit}` : version
+  } catch (error) {
+    // The sources were copied without their repository, or this user cannot read it.
+    if (isSystemError(error)) return version
+    throw error
+  }
+}
+
+/** The version of this package, with its commit as the build metadata of semantic versioning: `0.2.0+1a2b3c4d`. */
 export const RELEASE = readRelease()
 
 /** Flags of node with which a process or thread loads libraries as quickly as this one does. */

@@ -50,6 +50,7 @@ describe('the package, installed by its git URL (SPEC J7)', function () {
     if (status !== 0 && UNREACHED.test(stderr)) return this.skip() // lacks: a registry, or npm's cache of these packages
     assert.equal(status, 0, stderr)
     const said = execFileSync(join(project, 'node_modules/.bin/upstart'), ['--version'], { encoding: 'utf8' })
-    assert.equal(said.trim(), manifestOf(ROOT).version)
+    const commit = execFileSync('git', ['rev-parse', 'HEAD'], { cwd: repository, encoding: 'utf8' }).slice(0, 8)
+    assert.equal(said.trim(), `${manifestOf(ROOT).version}+${commit}`)
   })
 })

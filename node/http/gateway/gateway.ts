@@ -8,7 +8,7 @@ import { setTimeout as delay, setImmediate } from 'node:timers/promises'
 import type { Logger } from 'pino'
 import { Refusal } from '../../../src/errors.ts'
 import { isOwnHost, type Pinned, pinnedOf } from '../../config/http-address.ts'
-import { openPort, urlOf } from '../listener.ts'
+import { isAddressMissing, openPort, urlOf } from '../listener.ts'
 import { limitConnections } from '../request-origin.ts'
 import type { CallingPeer } from './calls.ts'
 import { MemoryBudget } from './memory-budget.ts'
@@ -48,7 +48,7 @@ export interface GatewayOptions extends Addresses {
   proxyWaitMs?: number | null
   /** Value of `--record-requests`. @default none */
   recordRequests?: string | null
-  /** Retry a port that another program uses, instead of throwing. @default false */
+  /** Retry a port that another program uses, or an address that the host lacks, instead of throwing. @default false */
   awaitsPorts?: boolean
 }
 
@@ -114,7 +114,7 @@ export async function openGateway(
     }
   }
   try {
-    await update(options, ({ code }) => awaitsPorts && code === 'AddressInUse')
+    await update(options, (refusal) => awaitsPorts && (refusal.code === 'AddressInUse' || isAddressMissing(refusal)))
   } catch (error) {
     await gateway.close(0)
     throw error

@@ -23,14 +23,12 @@
     chdir: "~"
   register: installed
   changed_when: "'changed' in installed.stdout_lines"
-  notify: restart the peer
 
 - name: copy the root of the fleet
   ansible.builtin.copy:
     src: "{{ fleet }}/root.json"
     dest: /etc/upstart-peer/root.json
     mode: '0644'
-  notify: restart the peer
 
 - name: ask for the id of the peer
   ansible.builtin.command: runuser -u upstart-peer -- upstart-peer --config /etc/upstart-peer/peer.yaml --peer-id
@@ -74,10 +72,20 @@
     chdir: /etc/upstart-peer
   register: configured
   changed_when: "'changed' in configured.stdout_lines"
-  notify: restart the peer
 
-- name: restart it if something has changed
-  ansible.builtin.meta: flush_handlers
+# A handler would be forgotten when a task before it fails. So the host records what the peer was last restarted with.
+- name: restart it if its release, root or configuration has changed since
+  ansible.builtin.shell: |
+    set -e
+    wanted=$(sha256sum /opt/upstart-peer/current/archive.sha256 root.json peer.yaml)
+    if [ "$wanted" = "$(cat started.sha256 2>/dev/null)" ]; then exit; fi
+    systemctl restart upstart-peer
+    echo "$wanted" >started.sha256
+    echo changed
+  args:
+    chdir: /etc/upstart-peer
+  register: restarted
+  changed_when: "'changed' in restarted.stdout_lines"
 
 - name: start it, also at each boot
   ansible.builtin.systemd:

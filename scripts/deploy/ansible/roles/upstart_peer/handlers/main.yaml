@@ -1,4 +1,0 @@
-- name: restart the peer
-  ansible.builtin.systemd:
-    name: upstart-peer
-    state: restarted
