@@ -1,61 +1,69 @@
 /**
- * Anti-entropy between neighbours, which guarantees delivery of roots, log, statements, records and annexes (SPEC O4 to O6). As in
- * Scuttlebutt two peers exchange version vectors and deltas. Unlike there a round starts with digests of whole sets: if they agree the
- * round ends after one message. Rounds back off while nothing changes.
+ * Anti-entropy between neighbours, which guarantees that roots, entries, statements, records and annexes reach every peer (SPEC O4 to O6).
+ * As in Scuttlebutt, two peers exchange version vectors and deltas. A round starts with hashes of whole sets, so it takes one message if
+ * the peers agree:
+ *
+ *     A → B   summary   the hashes of what A has
+ *     B → A   digest    what B has, item by item (only if the hashes differ)
+ *     A → B   delta     what B lacks, and A's own digest if A lacks something
+ *
+ * In a fleet larger than the view, no two views are equal, so such *full exchanges* are rare. Between them, a summary names the *urgent*
+ * records that have changed (`fresh`), and the receiver sends a `request` for those that it lacks.
  */
-
-import { listOf, SmallMap } from '../../small-map.ts'
+import { SmallMap } from '../../small-map.ts'
 import type { Head } from '../../upgrade/log.ts'
-import { MAX_DELTA_BYTES, MAX_ROOTS_TOLD, type Message, type MessageOf } from '../protocol/messages.ts'
+import type { Message, MessageOf } from '../protocol/messages.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { isNewer, type SignedRecord, type Stamp } from '../protocol/record.ts'
 import type { Census } from './census.ts'
 import type { ClockSkew } from './clock-skew.ts'
+import { deltaOf, type Missing } from './delta.ts'
+import { ExchangeSchedule } from './exchange-schedule.ts'
+import { PendingUpdates } from './pending-updates.ts'
 import type { Roots } from './roots.ts'
 import type { SelfRecord } from './self-record.ts'
 import type { View } from './view.ts'
 
+type Summary = MessageOf<'summary'>
+type Digest = MessageOf<'digest'>
+
 /**
- * How far the exchange with a neighbour is. Greeted: no summary was received yet. Met: one was, and did not need a full exchange. Else a hash
- * of both summaries at the last round that found a difference, and how many rounds in a row had found the same one before.
+ * The state of the exchange with a neighbour. It is `greeted` until the first summary or digest is handled, and `met` afterwards. After a
+ * summary that differed, it holds a hash of both peers' states, and the number of earlier rounds in a row that found the same difference.
  */
 type Exchange = 'greeted' | 'met' | { readonly states: number; readonly repeated: number }
-/**
- * A difference that remains for so many rounds, for each slice of the statements, is one that bounded views keep. It is not answered again
- * until either side changes.
- */
+
+/** What a digest covers. With `known` records, its sender does not want the records of peers that it does not know. */
+interface Scope {
+  readonly statements: 'all' | 'none'
+  readonly records: 'all' | 'known'
+}
+const EVERYTHING: Scope = { statements: 'all', records: 'all' }
+
+/** Bounded views can differ for good. After this many rounds for each slice of the statements, the same difference is ignored. */
 const MAX_REPEATED = 3
-
-/** Growth of the interval between rounds: in a small fleet, and in a large one with and without urgent updates. */
-const [GROWTH, UPDATES_GROWTH, LARGE_GROWTH] = [2, 4, 16]
-
-/** So many rounds precede the longest interval of a large fleet. */
-const ROUNDS_UNTIL_REST = 3
-
-/** Neighbours that get new counts of the census at once. With two each they reach nearly all peers. */
+/** The number of neighbours that receive new counts of the census at once. With two, the counts reach nearly all peers. */
 const COUNTS_FANOUT = 2
-/** Part of the longest intervals of a large fleet that a peer takes whose schedule waits for others. */
-const AWAITING = 1 / 6
-/** Requests for all updates are so many times rarer at most while nothing is new: each names the whole view, and so does its answer. */
-const CALM_PULLS = 4
-
-/** Least time between two rate-limited pulls from one peer. */
+/** The shortest time between two rate-limited pulls from one peer. */
 const PULL_AGAIN_MS = 500
 const MINUTE_MS = 60_000
-/** Approximate number of statements in a digest: larger sets are compared in slices by hash, one in each round. */
+/** The approximate number of statements in a digest. Larger sets are compared in slices by hash, one slice in each round. */
 const SLICE = 3000
-
-const NO_PEERS: never[] = []
-const NOTHING: Uint8Array[] = []
-const NO_HASHES: string[] = []
-
-/** An empty slice, index 1 of 1, for sets that agree. Every release reads it as: no statement to send or to request. */
+/** An empty slice, for sets that agree. Every release reads it as "no statement to send or to request". */
 const NO_SLICE: readonly [number, number] = [1, 1]
+const NONE: never[] = []
 
 /** The slice, out of `of`, that a statement belongs to. */
 export const sliceOf = (hash: string, of: number): number => Number.parseInt(hash.slice(0, 8), 16) % of
 const isInSlice = (hash: string, [index, of]: readonly [number, number]): boolean => sliceOf(hash, of) === index
 
+/**
+ * Sends and handles the messages of anti-entropy for one peer. It only reads the peer's state: `Ingest` verifies and stores what a delta
+ * brings, and `ExchangeSchedule` decides when a round starts.
+ *
+ * Nothing here is durable, because any later round repairs a lost message. The peer's own record is signed lazily (O5), so it is sealed
+ * before any view is compared or listed. A neighbour is never sent an entry or a statement that its root cannot verify (O27).
+ */
 export class AntiEntropy {
   readonly #context: PeerContext
   readonly #roots: Roots
@@ -63,24 +71,13 @@ export class AntiEntropy {
   readonly #census: Census
   readonly #clock: ClockSkew
   readonly #ownRecord: SelfRecord
-  /** By neighbour. */
+  readonly #schedule: ExchangeSchedule
   readonly #exchanges = new SmallMap<string, Exchange>()
   readonly #pulledAt = new SmallMap<string, number>()
-  /** Undefined while there are none, which is most of the time. */
+  /** It is undefined while no update is pending, which is most of the time. */
   #updates: PendingUpdates | undefined
-  /** Neighbours still to come in this cycle of rounds. */
-  #order: string[] = NO_PEERS
-  #intervalMs: number
-  #nextRound = 0
-  /** By so much the next round may be late, to go with counts of the census, ms. */
-  #patienceMs = 0
+  /** The slice of the statements that the last digest listed. */
   #slice = 0
-  /** In a fleet larger than the view: no full exchange of records before this time, ms. */
-  #fullExchangeAt = 0
-  /** In a fleet larger than the view: no request for all updates before this time, ms. */
-  #pullDueAt = 0
-  /** The time after the next such request, as a multiple of the least. */
-  #pullFactor = 1
 
   constructor(
     context: PeerContext,
@@ -92,56 +89,53 @@ export class AntiEntropy {
     this.#census = parts.census
     this.#clock = parts.clock
     this.#ownRecord = parts.ownRecord
-    this.#intervalMs = context.limits.roundMs
+    this.#schedule = new ExchangeSchedule(context)
   }
 
-  /** Resets the back-off after a change. @param updated peers whose new records other peers need soon */
-  wake(now: number, updated: readonly string[] = NO_PEERS): void {
+  // ---- when rounds start (O5)
+
+  /** Resets the back-off after a change. @param updated the peers whose new records other peers need soon */
+  wake(now: number, updated: readonly string[] = NONE): void {
     if (updated.length > 0) this.#updates ??= new PendingUpdates()
     for (const peer of updated) this.#updates!.add(peer)
-    this.#restartRounds(this.#context.limits.roundMs, now)
+    this.#schedule.restart('change', now)
   }
 
-  /**
-   * The same after a broadcast. Gossip repeats for some seconds what it lost, so in a large fleet the first round comes after that,
-   * and finds the few peers that still lack it.
-   */
   wakeAfterBroadcast(now: number): void {
-    const { fleet, limits } = this.#context
-    this.#restartRounds(limits.roundMs * (fleet.comparesSamples ? LARGE_GROWTH : 1), now)
+    this.#schedule.restart('broadcast', now)
   }
 
-  #restartRounds(intervalMs: number, now: number): void {
-    this.#context.report('nextRound')
-    this.#intervalMs = Math.min(this.#intervalMs, intervalMs)
-    this.#nextRound = Math.min(this.#nextRound, now + this.#jitter())
-    this.#patienceMs = 0
-    // Where one update has come others may have been missed.
-    this.#pullDueAt = Math.min(this.#pullDueAt, now + this.#context.limits.roundMaxLargeMs * AWAITING)
-    this.#pullFactor = 1
+  /** Brings the next round forward, for a change that can wait for `ms`. If `ms` is undefined, nothing has changed. */
+  scheduleWithin(ms: number | undefined, now: number): void {
+    if (ms !== undefined) this.#schedule.startWithin(ms, now)
   }
 
-  /**
-   * Rounds are as rare as they become while nothing changes, in a fleet larger than the view (SPEC M32).
-   * @param metAt when the neighbours came, and the first of them began a full exchange, ms
-   */
+  /** Skips to the state of a large fleet in which nothing has changed since the neighbours connected at `metAt` (SPEC M32). */
   rest(metAt: number, now: number): void {
-    const { roundMaxMs, roundMaxLargeMs, recordsMs } = this.#context.limits
-    this.#intervalMs = Math.max(roundMaxMs, roundMaxLargeMs)
-    this.#nextRound = now + this.#jitter()
-    this.#patienceMs = this.#intervalMs
-    this.#fullExchangeAt = metAt + this.#jittered(recordsMs)
+    this.#schedule.rest(metAt, now)
     for (const peer of this.#context.neighbours) this.#exchanges.set(peer, 'greeted')
-    this.#order = this.#context.generator.shuffle(this.#context.neighbours.slice()).slice(ROUNDS_UNTIL_REST)
     this.#stopSpreading()
   }
 
-  /** Brings the next round forward, for a change that can wait for `ms`. Undefined: nothing changed. */
-  scheduleWithin(ms: number | undefined, now: number): void {
-    if (ms === undefined || this.#nextRound === 0) return
-    this.#nextRound = Math.min(this.#nextRound, now + ms)
-    this.#patienceMs = 0
-    this.#context.report('nextRound')
+  /** Starts a round if one is due, and returns the time of the next round. */
+  tick(now: number): number {
+    const { neighbours } = this.#context
+    if (neighbours.length === 0) return Number.POSITIVE_INFINITY
+    const roundAt = this.#schedule.nextRoundAt(this.#census.dueAt, now)
+    if (now < roundAt) return roundAt
+    const counts = this.#census.takeDue(now)
+    const fanout = counts === undefined ? 1 : Math.min(COUNTS_FANOUT, neighbours.length)
+    for (let sent = 0; sent < fanout; sent++) this.sendSummary(this.#schedule.takeNeighbour(), counts)
+    const nextAt = this.#schedule.backOff(this.#updates?.areNew === true, now)
+    if (this.#schedule.isSlow) this.#stopSpreading()
+    return nextAt
+  }
+
+  /** Of two new neighbours, the one with the lower id starts a round. After a partition, each may know what no other neighbour does. */
+  greet(peer: string): void {
+    if (this.#exchanges.has(peer)) return
+    this.#exchanges.set(peer, 'greeted')
+    if (this.#context.self < peer) this.sendSummary(peer)
   }
 
   forget(peer: string): void {
@@ -150,59 +144,18 @@ export class AntiEntropy {
     this.#updates?.forget(peer)
   }
 
-  /** Starts a round if one is due. Returns when the next one is, ms. */
-  tick(now: number): number {
-    const { neighbours } = this.#context
-    if (neighbours.length === 0) return Number.POSITIVE_INFINITY
-    if (this.#nextRound === 0) this.#nextRound = now + this.#jitter()
-    const { dueAt } = this.#census
-    const nextAt = dueAt <= this.#nextRound + this.#patienceMs ? dueAt : this.#nextRound
-    if (now < nextAt) return nextAt
-    const counts = this.#census.takeDue(now)
-    const fanout = counts === undefined ? 1 : Math.min(COUNTS_FANOUT, neighbours.length)
-    for (let sent = 0; sent < fanout; sent++) this.sendSummary(this.#nextNeighbour(), counts)
-    const { roundMaxMs, roundMaxLargeMs } = this.#context.limits
-    const awaitsOthers = this.#context.awaitsOthers()
-    const largeMs = awaitsOthers ? roundMaxLargeMs * AWAITING : roundMaxLargeMs
-    const maxMs = this.#context.fleet.comparesSamples ? Math.max(roundMaxMs, largeMs) : roundMaxMs
-    this.#intervalMs = Math.min(maxMs, this.#intervalMs * this.#growth)
-    if (this.#intervalMs >= roundMaxMs) this.#stopSpreading()
-    this.#nextRound = now + this.#jitter()
-    const isCalm = this.#intervalMs > MINUTE_MS && this.#context.fleet.comparesSamples && !this.#hasNewUpdates
-    this.#patienceMs = isCalm && !awaitsOthers ? this.#intervalMs : 0
-    return this.#nextRound
+  /** A new neighbour has a different view, as after a partition. In a small fleet, the peers on both sides wait for each other's records. */
+  #onOtherSide(now: number): void {
+    if (this.#context.fleet.awaitsEveryChange) this.wake(now)
   }
 
-  /** Some neighbours have the updates by now, and spread them. The rest get them from here only while a schedule waits for other peers. */
-  #stopSpreading(): void {
-    if (!this.#context.awaitsOthers()) this.#updates = undefined
-    else if (this.#updates !== undefined) this.#updates.areNew = false
-  }
+  // ---- step 1: the summary
 
-  get #hasNewUpdates(): boolean {
-    return this.#updates?.areNew === true
-  }
-
-  /** Slower growth while there are updates, so that several neighbours get them before rounds are rare. */
-  get #growth(): number {
-    if (!this.#context.fleet.comparesSamples) return GROWTH
-    return this.#hasNewUpdates ? UPDATES_GROWTH : LARGE_GROWTH
-  }
-
-  /** All neighbours in turn, in a new random order each time. */
-  #nextNeighbour(): string {
-    const { neighbours } = this.#context
-    if (!this.#order.every((peer) => neighbours.includes(peer)))
-      this.#order = listOf(this.#order.filter((peer) => neighbours.includes(peer)))
-    if (this.#order.length === 0) this.#order = this.#context.generator.shuffle(neighbours.slice())
-    return this.#order.pop()!
-  }
-
-  sendSummary(peer: string, counts?: MessageOf<'summary'>['counts'], fresh = this.#updatesFor(peer)): void {
-    const isPull = this.#isPullDue()
-    // The receiver may compare the digests of both views. It does so rarely if these are samples of the fleet.
-    if (isPull || this.#context.time >= this.#fullExchangeAt) this.#ownRecord.seal()
-    const summary: MessageOf<'summary'> = {
+  sendSummary(peer: string, counts?: Summary['counts'], fresh = this.#updatesFor(peer)): void {
+    const isPull = this.#schedule.takePull()
+    // Only in these cases does the receiver compare the views.
+    if (isPull || this.#schedule.isFullExchangeDue(this.#context.time)) this.#ownRecord.seal()
+    const summary: Summary = {
       kind: 'summary',
       head: this.#context.log.head,
       statements: this.#context.statements.digest,
@@ -220,324 +173,231 @@ export class AntiEntropy {
     this.#send(peer, summary)
   }
 
-  /** Stamps of urgent records that this neighbour was not sent yet, and did not just name itself. */
-  #updatesFor(peer: string, theirs: readonly Stamp[] = NO_PEERS): SignedRecord['stamp'][] {
-    if (this.#updates === undefined || !this.#context.fleet.comparesSamples) return NO_PEERS
-    const changed = this.#updates.drainFor(peer)
-    if (changed.length === 0) return NO_PEERS
-    if (changed.includes(this.#context.self)) this.#ownRecord.seal()
-    const stamps = this.#view.urgentStamps(changed)
-    return theirs.length === 0 ? stamps : without(stamps, theirs)
-  }
-
-  /** Push and pull of urgent records alone, between two full exchanges. */
-  #exchangeUpdates(from: string, theirs: readonly Stamp[]): void {
-    const records = theirs.length === 0 ? NO_PEERS : this.#view.olderThan(theirs)
-    if (records.length > 0) this.#send(from, { kind: 'request', records })
-    const fresh = this.#updatesFor(from, theirs)
-    if (fresh.length > 0) this.sendSummary(from, undefined, fresh)
-  }
-
-  /** Whether to request all updates now: a peer whose schedule waits for others does so from time to time, in case it missed any. */
-  #isPullDue(): boolean {
-    if (!this.#context.fleet.comparesSamples) return true
-    const now = this.#context.time
-    if (now < this.#pullDueAt || !this.#context.awaitsOthers()) return false
-    // For such a peer these requests are no safeguard, but the way by which it learns.
-    if (this.#context.hosted.some((object) => object.countsReadyPeers)) this.#pullFactor = 1
-    this.#pullDueAt = now + this.#context.limits.roundMaxLargeMs * AWAITING * this.#pullFactor
-    this.#pullFactor = Math.min(CALM_PULLS, 2 * this.#pullFactor)
-    return true
-  }
-
-  /** Starts a first round with a new neighbour, from one of the two sides: after a partition it may know what no other neighbour does. */
-  greet(peer: string): void {
-    if (this.#exchanges.has(peer)) return
-    this.#exchanges.set(peer, 'greeted')
-    if (this.#context.self < peer) this.sendSummary(peer)
-  }
-
-  /** Answers a summary with a digest, unless both sides agree or the difference is known to remain. */
-  onSummary(from: string, summary: MessageOf<'summary'>, now: number): void {
-    const { comparesSamples } = this.#context.fleet
+  /** Responds with a digest, unless the peers agree, or their difference does not call for a full exchange. */
+  onSummary(from: string, summary: Summary, now: number): void {
+    const { log, statements, fleet } = this.#context
+    const isFirst = this.#exchanges.get(from) === 'greeted'
+    const agreesOnStatements = summary.statements === statements.digest
     const agreesOnLog =
-      summary.head.hash === this.#context.log.head.hash &&
-      summary.statements === this.#context.statements.digest &&
-      this.#roots.compare(summary.root) === 'same'
-    // In a fleet larger than the view no two views agree, so full exchanges are limited in rate.
-    const last = this.#exchanges.get(from)
-    const isFirst = last === 'greeted'
-    const isBetweenFullExchanges = agreesOnLog && comparesSamples && now < this.#fullExchangeAt
-    const skipsFullExchange =
-      agreesOnLog && comparesSamples && summary.news !== true && (isFirst || isBetweenFullExchanges)
-    // Here views are compared. An own record of long ago would make them look like those of the last exchange.
-    if (!skipsFullExchange) this.#ownRecord.seal()
-    const fresh = summary.fresh ?? NO_PEERS
-    // Nothing to answer, as in most rounds of a large fleet. To compare digests would cost more than all else here.
-    if (skipsFullExchange && !isFirst && fresh.length === 0 && this.#updates === undefined) return
-    // Without the field the sender has no annexes, or its release does not know them. In the first case it starts a round itself.
-    const agreesOnAnnexes = summary.annexes === undefined || summary.annexes === this.#view.annexes.digest
-    if (agreesOnLog && agreesOnAnnexes && summary.records === this.#view.digest) {
-      if (isFirst && !comparesSamples) this.#exchanges.set(from, 'met')
+      agreesOnStatements && summary.head.hash === log.head.hash && this.#roots.compare(summary.root) === 'same'
+    // Samples of a large fleet always differ. They are compared for a pull, and otherwise rarely and not between new neighbours.
+    const onlySamplesDiffer = agreesOnLog && fleet.comparesSamples
+    const isTooEarly = onlySamplesDiffer && !this.#schedule.isFullExchangeDue(now)
+    if (onlySamplesDiffer && summary.news !== true && (isFirst || isTooEarly))
+      return this.#exchangeUpdates(from, summary, isFirst)
+
+    this.#ownRecord.seal()
+    if (agreesOnLog && this.#agreesOnView(summary)) {
+      if (isFirst && !fleet.comparesSamples) this.#exchanges.set(from, 'met')
       return
     }
-    if (skipsFullExchange) {
-      if (isFirst) this.#exchanges.set(from, 'met')
-      return this.#exchangeUpdates(from, fresh)
-    }
-    if (isFirst) this.#onNewSide(now)
-    const states = this.#hashStates(summary)
+    if (isFirst) this.#onOtherSide(now)
+    if (this.#countRepetition(from, summary) >= MAX_REPEATED * this.#slices) return
+    const scope: Scope = { statements: agreesOnStatements ? 'none' : 'all', records: isTooEarly ? 'known' : 'all' }
+    this.#sendDigest(from, scope, { answer: true })
+  }
+
+  /** A summary without `annexes` comes from a release that does not know them, or from a peer that has none and starts a round itself. */
+  #agreesOnView({ records, annexes }: Summary): boolean {
+    return (annexes === undefined || annexes === this.#view.annexes.digest) && records === this.#view.digest
+  }
+
+  /** Records a difference, and returns how many rounds in a row have found the same difference before. */
+  #countRepetition(from: string, { root, head, statements, records, annexes }: Summary): number {
+    const own = this.#roots.headField.root
+    const mine = `${own?.hash ?? ''}/${this.#context.log.head.hash}/${this.#context.statements.digest}/${this.#view.digest}`
+    const theirs = `${root?.hash ?? ''}/${head.hash}/${statements}/${records}`
+    const ofAnnexes = annexes === undefined ? '' : ` ${this.#view.annexes.digest}/${annexes}`
+    const states = this.#context.hash53(`${mine} ${theirs}${ofAnnexes}`)
+    const last = this.#exchanges.get(from)
     const repeated = typeof last === 'object' && last.states === states ? last.repeated + 1 : 0
     this.#exchanges.set(from, { states, repeated })
-    if (repeated >= MAX_REPEATED * this.#slices) return
-    this.#sendDigest(from, true, summary.statements === this.#context.statements.digest, isBetweenFullExchanges)
+    return repeated
   }
 
-  /** A new neighbour has another view, as after a partition: in a small fleet the peers on both sides wait for what the others know. */
-  #onNewSide(now: number): void {
-    if (this.#context.fleet.awaitsEveryChange) this.wake(now)
+  // ---- step 2: the digest
+
+  /** Requests everything that a peer has and this peer lacks, outside of a round. */
+  pull(peer: string): void {
+    this.#sendDigest(peer, EVERYTHING, { answer: false })
   }
 
-  onDigest(from: string, digest: MessageOf<'digest'>, now: number): void {
-    this.#ownRecord.seal()
-    if (this.#exchanges.get(from) === 'greeted') {
-      this.#exchanges.set(from, 'met')
-      this.#onNewSide(now)
-    }
-    const isBetweenFullExchanges = digest.room === 0
-    if (!isBetweenFullExchanges) this.#fullExchangeAt = now + this.#jittered(this.#context.limits.recordsMs)
-    const slice = digest.slice ?? [0, 1]
-    const isSame = slice[0] >= slice[1]
-    const theirStatements = new Set(digest.statements)
-    const isMissing = (hash: string) => isInSlice(hash, slice) && !theirStatements.has(hash)
-    const records = this.#view.newerThan(digest.records, digest.room, this.#context.generator)
-    const order = this.#roots.compare(digest.root)
-    // A peer that does not know this peer's root would take what it signs for forged (SPEC O27).
-    const canVerify = order === 'same' || order === 'behind'
-    const entries = canVerify ? this.#roots.withoutLapsed(this.#context.log.missingFrom(digest.tips)) : []
-    const statements =
-      canVerify && !isSame ? [...this.#context.statements.all()].filter((one) => isMissing(one.hash)) : []
-    this.#sendDelta(from, {
-      roots: this.#roots.missingAt(digest.root),
-      entries: entries.map((one) => one.bytes),
-      statements: statements.map((one) => one.bytes).filter((bytes) => this.#roots.trust.covers('statement', bytes)),
-      ...this.#withAges(records, now),
-      annexes: this.#annexesFor(digest, records)
-    })
-    const isBehind =
-      !canVerify ||
-      // The sender's fleet is larger than its view, and this peer still has room for records.
-      (isBetweenFullExchanges && this.#context.fleet.keepsEveryRecord) ||
-      digest.tips.some((tip) => tip.version > 0 && !this.#context.log.has(tip.hash)) ||
-      digest.statements.some((hash) => !this.#context.statements.has(hash)) ||
-      this.#view.lacks(digest.records) ||
-      this.#view.lacksAnnex(digest.records, digest.annexes ?? NO_PEERS)
-    if (digest.answer && isBehind)
-      this.#sendDigest(from, false, isSame, isBetweenFullExchanges && this.#context.fleet.comparesSamples)
-  }
-
-  onRequest(from: string, { records }: MessageOf<'request'>, now: number): void {
-    this.#ownRecord.seal()
-    const newer = this.#view.newerOf(records)
-    const annexes = this.#annexesOf(newer)
-    this.#sendDelta(from, {
-      ...{ roots: NOTHING, entries: NOTHING, statements: NOTHING, annexes },
-      ...this.#withAges(newer, now)
-    })
-  }
-
-  /** Annexes of the records that are sent, and those that the other peer lacks for records that it has. */
-  #annexesFor({ records, annexes }: MessageOf<'digest'>, sent: readonly SignedRecord[]): Uint8Array[] {
-    if (annexes === undefined || this.#view.annexes.digest === undefined) return NOTHING
-    const missing = this.#view.annexes.newerThan(records, annexes).map(({ bytes }) => bytes)
-    return [...new Set([...missing, ...this.#annexesOf(sent)])]
-  }
-
-  #annexesOf(records: readonly SignedRecord[]): Uint8Array[] {
-    if (this.#view.annexes.digest === undefined) return NOTHING
-    return records.flatMap(({ record }) => this.#view.annexes.get(record.peer)?.bytes ?? [])
-  }
-
-  #withAges(records: readonly SignedRecord[], now: number): { records: Uint8Array[]; agesMs: number[] } {
-    return {
-      records: records.map((one) => one.bytes),
-      agesMs: records.map(({ record }) => this.#ageMs(record.peer, now))
-    }
-  }
-
-  /** Like `pull`, at most every `PULL_AGAIN_MS`: for triggers that other peers control, such as the log head in a call. */
+  /** Like `pull`, but at most once in `PULL_AGAIN_MS`. It is for triggers that other peers control, such as the log head in a call. */
   pullRateLimited(peer: string, now: number): void {
     if ((this.#pulledAt.get(peer) ?? Number.NEGATIVE_INFINITY) + PULL_AGAIN_MS > now) return
     this.#pulledAt.set(peer, now)
     this.pull(peer)
   }
 
-  /** Requests all that a peer has and this one lacks, outside of a round. */
-  pull(peer: string): void {
-    this.#sendDigest(peer, false)
-  }
-
-  /** Sends the roots after `theirs`, and nothing else. */
-  sendRoots(peer: string, theirs: Head | undefined): void {
-    this.#sendDelta(peer, {
-      roots: this.#roots.missingAt(theirs),
-      entries: NOTHING,
-      statements: NOTHING,
-      records: NOTHING,
-      agesMs: [],
-      annexes: NOTHING
-    })
-  }
-
-  /** Sends a new record at once to the peers that act on it (SPEC O5). */
-  push(peers: Iterable<string>, bytes: Uint8Array | undefined): void {
-    if (bytes === undefined) return
-    const message: Message = { kind: 'delta', entries: [], statements: [], records: [bytes], more: false }
-    for (const peer of peers) this.#send(peer, message)
-  }
-
-  get #slices(): number {
-    return Math.max(1, Math.ceil(this.#context.statements.size / SLICE))
-  }
-
-  /** A hash of both sides' summaries. */
-  #hashStates({ root, head, statements, records, annexes }: MessageOf<'summary'>): number {
-    const own = this.#roots.headField.root
-    const mine = `${own?.hash ?? ''}/${this.#context.log.head.hash}/${this.#context.statements.digest}/${this.#view.digest}`
-    const theirs = `${root?.hash ?? ''}/${head.hash}/${statements}/${records}`
-    const ofAnnexes = annexes === undefined ? '' : ` ${this.#view.annexes.digest}/${annexes}`
-    return this.#context.hash53(`${mine} ${theirs}${ofAnnexes}`)
-  }
-
-  /**
-   * @param isSame Both sides have the same statements, so none is named.
-   * @param isBetweenFullExchanges Only newer records are requested, and none of peers that are unknown here.
-   */
-  #sendDigest(to: string, answer: boolean, isSame = false, isBetweenFullExchanges = false): void {
+  /** @param answer whether the receiver sends its own digest back if it lacks something */
+  #sendDigest(to: string, scope: Scope, { answer }: { answer: boolean }): void {
     this.#ownRecord.seal()
     const records = this.#view.vector()
     this.#send(to, {
       kind: 'digest',
       ...this.#roots.headField,
       tips: this.#context.log.tips(),
-      ...this.#statementFields(isSame && this.#context.statements.size > 0),
+      ...this.#listStatements(scope),
       records,
       annexes: this.#view.annexes.vector(records),
-      room: isBetweenFullExchanges ? 0 : Math.min(1024, this.#view.room),
+      room: scope.records === 'known' ? 0 : Math.min(1024, this.#view.room),
       answer
     })
   }
 
-  #statementFields(isSame: boolean): Pick<MessageOf<'digest'>, 'statements' | 'slice'> {
-    if (isSame) return { statements: NO_HASHES, slice: [...NO_SLICE] }
+  #listStatements(scope: Scope): Pick<Digest, 'statements' | 'slice'> {
+    const { statements } = this.#context
+    if (scope.statements === 'none' && statements.size > 0) return { statements: NONE, slice: [...NO_SLICE] }
     const of = this.#slices
     this.#slice = (this.#slice + 1) % of
     const slice: [number, number] = [this.#slice, of]
-    const hashes = Array.from(this.#context.statements.all(), (one) => one.hash)
+    const hashes = Array.from(statements.all(), (one) => one.hash)
     return of === 1 ? { statements: hashes } : { statements: hashes.filter((hash) => isInSlice(hash, slice)), slice }
   }
 
-  /**
-   * Sends what fits into one message. Roots come first, since all else is verified by them: entries and statements wait until all roots
-   * are sent. What does not fit is left to the next digest.
-   */
-  #sendDelta(
-    to: string,
-    all: Pick<MessageOf<'delta'>, 'entries' | 'statements' | 'records'> & {
-      roots: Uint8Array[]
-      agesMs: number[]
-      annexes: Uint8Array[]
-    }
-  ): void {
-    let left = MAX_DELTA_BYTES
-    const fit = (list: Uint8Array[], max: number): Uint8Array[] => {
-      const fitting: Uint8Array[] = []
-      for (const bytes of list) {
-        if (fitting.length === max || bytes.byteLength > left) break
-        left -= bytes.byteLength
-        fitting.push(bytes)
-      }
-      return fitting
-    }
-    const roots = fit(all.roots, MAX_ROOTS_TOLD)
-    const hasAllRoots = roots.length === all.roots.length
-    const entries = hasAllRoots ? fit(all.entries, 64) : NOTHING
-    const statements = hasAllRoots ? fit(all.statements, 256) : NOTHING
-    const records = fit(all.records, 1024)
-    const annexes = fit(all.annexes, 1024)
-    const count = (parts: Uint8Array[][]): number => parts.reduce((sum, { length }) => sum + length, 0)
-    const sent = count([roots, entries, statements, records, annexes])
-    if (sent === 0) return
-    const more = sent < count([all.roots, all.entries, all.statements, all.records, all.annexes])
-    const ages = all.agesMs.some((ageMs) => ageMs > 0) ? { agesMs: all.agesMs.slice(0, records.length) } : {}
-    const rootField = roots.length === 0 ? {} : { roots }
-    const annexField = annexes.length === 0 ? {} : { annexes }
-    this.#send(to, { kind: 'delta', ...rootField, entries, statements, records, ...ages, ...annexField, more })
+  get #slices(): number {
+    return Math.max(1, Math.ceil(this.#context.statements.size / SLICE))
   }
 
-  /** Age of a peer's latest sign of life, in whole minutes. It travels with the record, so that a dead peer's does not get younger. */
-  #ageMs(peer: string, now: number): number {
-    const seenAt = peer === this.#context.self ? now : this.#view.lastSeenAt(peer)
-    return Math.max(0, Math.floor((now - seenAt) / MINUTE_MS)) * MINUTE_MS
+  /** Responds with what the sender lacks, and with a digest if the sender has something that this peer lacks. */
+  onDigest(from: string, digest: Digest, now: number): void {
+    this.#ownRecord.seal()
+    if (this.#exchanges.get(from) === 'greeted') {
+      this.#exchanges.set(from, 'met')
+      this.#onOtherSide(now)
+    }
+    const theirs = scopeOf(digest)
+    if (theirs.records === 'all') this.#schedule.onFullExchange(now)
+    const order = this.#roots.compare(digest.root)
+    const knowsTheirRoot = order === 'same' || order === 'behind'
+    const records = this.#view.newerThan(digest.records, digest.room, this.#context.generator)
+    this.#sendDelta(from, {
+      roots: this.#roots.missingAt(digest.root),
+      entries: knowsTheirRoot ? this.#entriesMissingIn(digest) : NONE,
+      statements: knowsTheirRoot && theirs.statements === 'all' ? this.#statementsMissingIn(digest) : NONE,
+      ...this.#withAges(records, now),
+      annexes: this.#annexesMissingIn(digest, records)
+    })
+    if (!digest.answer) return
+    // A sender that wants only known records has a full view. If this peer still has room, it asks for all records in return.
+    const wantsMore = theirs.records === 'known' && this.#context.fleet.keepsEveryRecord
+    if (!knowsTheirRoot || wantsMore || this.#lacksPartOf(digest))
+      this.#sendDigest(from, wantsMore ? { ...theirs, records: 'all' } : theirs, { answer: false })
+  }
+
+  #lacksPartOf({ tips, statements, records, annexes }: Digest): boolean {
+    return (
+      tips.some((tip) => tip.version > 0 && !this.#context.log.has(tip.hash)) ||
+      statements.some((hash) => !this.#context.statements.has(hash)) ||
+      this.#view.lacks(records) ||
+      this.#view.lacksAnnex(records, annexes ?? NONE)
+    )
+  }
+
+  // ---- step 3: the delta
+
+  /** Sends the roots after `theirs`, and nothing else. */
+  sendRoots(peer: string, theirs: Head | undefined): void {
+    this.#sendDelta(peer, { roots: this.#roots.missingAt(theirs) })
+  }
+
+  /** Sends a new record at once to the peers that act on it (O5). */
+  push(peers: Iterable<string>, bytes: Uint8Array | undefined): void {
+    if (bytes === undefined) return
+    const message: Message = { kind: 'delta', entries: [], statements: [], records: [bytes], more: false }
+    for (const peer of peers) this.#send(peer, message)
+  }
+
+  #sendDelta(to: string, missing: Missing): void {
+    const delta = deltaOf(missing)
+    if (delta !== undefined) this.#send(to, delta)
+  }
+
+  #entriesMissingIn({ tips }: Digest): Uint8Array[] {
+    return this.#roots.withoutLapsed(this.#context.log.missingFrom(tips)).map(({ bytes }) => bytes)
+  }
+
+  #statementsMissingIn({ statements, slice = [0, 1] }: Digest): Uint8Array[] {
+    const listed = new Set(statements)
+    return [...this.#context.statements.all()]
+      .filter(({ hash }) => isInSlice(hash, slice) && !listed.has(hash))
+      .map(({ bytes }) => bytes)
+      .filter((bytes) => this.#roots.trust.covers('statement', bytes))
+  }
+
+  /** The annexes that the neighbour lacks for the records that it has, and the annexes of the records that it is sent. */
+  #annexesMissingIn({ records, annexes }: Digest, sent: readonly SignedRecord[]): Uint8Array[] {
+    if (annexes === undefined || this.#view.annexes.digest === undefined) return NONE
+    const missing = this.#view.annexes.newerThan(records, annexes).map(({ bytes }) => bytes)
+    return [...new Set([...missing, ...this.#annexesOf(sent)])]
+  }
+
+  #annexesOf(records: readonly SignedRecord[]): Uint8Array[] {
+    if (this.#view.annexes.digest === undefined) return NONE
+    return records.flatMap(({ record }) => this.#view.annexes.get(record.peer)?.bytes ?? [])
+  }
+
+  /** A record is sent with the age of its peer's last sign of life, in whole minutes, so that forwarding does not renew it (O11). */
+  #withAges(records: readonly SignedRecord[], now: number): { records: Uint8Array[]; agesMs: number[] } {
+    const agesMs = records.map(({ record: { peer } }) => {
+      const seenAt = peer === this.#context.self ? now : this.#view.lastSeenAt(peer)
+      return Math.max(0, Math.floor((now - seenAt) / MINUTE_MS)) * MINUTE_MS
+    })
+    return { records: records.map(({ bytes }) => bytes), agesMs }
+  }
+
+  // ---- between full exchanges: urgent records only
+
+  /** Requests the urgent records that a summary names and this peer lacks, and names in return those that the summary did not. */
+  #exchangeUpdates(from: string, summary: Summary, isFirst: boolean): void {
+    const theirs = summary.fresh ?? NONE
+    // Most rounds of a large fleet stop here, before the comparison of the views, which is the most expensive part.
+    if (!isFirst && theirs.length === 0 && this.#updates === undefined) return
+    if (this.#agreesOnView(summary)) return
+    if (isFirst) this.#exchanges.set(from, 'met')
+    const records = this.#view.olderThan(theirs)
+    if (records.length > 0) this.#send(from, { kind: 'request', records })
+    const fresh = newerThan(theirs, this.#updatesFor(from))
+    if (fresh.length > 0) this.sendSummary(from, undefined, fresh)
+  }
+
+  onRequest(from: string, { records }: MessageOf<'request'>, now: number): void {
+    this.#ownRecord.seal()
+    const newer = this.#view.newerOf(records)
+    this.#sendDelta(from, { ...this.#withAges(newer, now), annexes: this.#annexesOf(newer) })
+  }
+
+  /** The stamps of the urgent records that this neighbour has not been told of. */
+  #updatesFor(peer: string): SignedRecord['stamp'][] {
+    if (this.#updates === undefined || !this.#context.fleet.comparesSamples) return NONE
+    const changed = this.#updates.drainFor(peer)
+    if (changed.length === 0) return NONE
+    if (changed.includes(this.#context.self)) this.#ownRecord.seal()
+    return this.#view.urgentStamps(changed)
+  }
+
+  /** By now some neighbours spread the updates. This peer tells the remaining neighbours only while its schedule waits for other peers. */
+  #stopSpreading(): void {
+    if (!this.#context.awaitsOthers()) this.#updates = undefined
+    else if (this.#updates !== undefined) this.#updates.areNew = false
   }
 
   #send(to: string, message: Message): void {
     this.#context.outbox.send({ type: 'send', to, message })
   }
-
-  #jitter(): number {
-    return this.#jittered(this.#intervalMs)
-  }
-
-  #jittered(ms: number): number {
-    return Math.ceil(ms * (0.75 + this.#context.generator.fraction() / 2))
-  }
 }
 
-/** The stamps that are newer than what the other peer has named. */
-function without(stamps: SignedRecord['stamp'][], theirs: readonly Stamp[]): SignedRecord['stamp'][] {
+const scopeOf = ({ slice, room }: Digest): Scope => ({
+  statements: slice !== undefined && slice[0] >= slice[1] ? 'none' : 'all',
+  records: room === 0 ? 'known' : 'all'
+})
+
+/** The stamps that a neighbour has not named, or has named in an older version. */
+function newerThan(theirs: readonly Stamp[], stamps: SignedRecord['stamp'][]): SignedRecord['stamp'][] {
+  if (theirs.length === 0 || stamps.length === 0) return stamps
   const named = new Map(theirs.map((stamp) => [stamp[0], stamp]))
   return stamps.filter((one) => {
     const known = named.get(one[0])
     return known === undefined || isNewer(one, known)
   })
-}
-
-const MAX_PENDING = 256
-
-/**
- * Peers whose records are to spread soon, in the order in which they changed (SPEC O4). Each neighbour gets only the changes since the last
- * message to it.
- */
-export class PendingUpdates {
-  /** There was a change since the rounds became rare. */
-  areNew = true
-  /** Number of changes so far. */
-  #count = 0
-  /** Peer → number of its last change, ascending. */
-  readonly #changes = new SmallMap<string, number>()
-  /** Neighbour → number of the change up to which it was sent all. */
-  readonly #sentUpTo = new SmallMap<string, number>()
-
-  add(peer: string): void {
-    this.areNew = true
-    this.#count += 1
-    this.#changes.delete(peer)
-    this.#changes.set(peer, this.#count)
-    if (this.#changes.size > MAX_PENDING) this.#changes.delete(this.#changes.keys().next().value!)
-  }
-
-  /** Peers that changed since the last call for this neighbour. */
-  drainFor(neighbour: string): string[] {
-    const sentUpTo = this.#sentUpTo.get(neighbour) ?? 0
-    if (sentUpTo === this.#count) return NO_PEERS
-    this.#sentUpTo.set(neighbour, this.#count)
-    const changed: string[] = []
-    for (const [peer, number] of this.#changes) if (number > sentUpTo) changed.push(peer)
-    return changed
-  }
-
-  forget(neighbour: string): void {
-    this.#sentUpTo.delete(neighbour)
-  }
 }

@@ -1,19 +1,22 @@
 /**
- * Which record a full view drops (SPEC O3): that of the stranger with the highest rank. Where no stranger is left a pinned one goes first,
- * then a neighbour's, then one of the own group, without whose records no permit can be obtained. The own record stays.
+ * Which record a full view drops (SPEC O3). It drops the stranger with the highest rank. If no stranger is left, it drops a pinned peer,
+ * then a neighbour, and last a member of its own group, whose record is needed to obtain a permit. It never drops its own record.
  */
 import type { PeerRecord, SignedRecord } from '../protocol/record.ts'
 import { hashOf, type PeerTable } from './peer-table.ts'
 
-/**
- * What a peer is to this one: itself, a member of its group, a neighbour, pinned because schedules judge by it (`judged-peers.ts`), or none of
- * these.
- */
+/** What another peer is to this peer. `judged-peers.ts` decides which peers are pinned. */
 export type Role = 'self' | 'member' | 'neighbour' | 'pinned' | 'stranger'
+
+export interface Roles {
+  /** Half of a view may be pinned. With this set, the search for a stranger skips those peers without reading their records. */
+  readonly pinned: ReadonlySet<string>
+  of(record: PeerRecord): Role
+}
 
 type Records = PeerTable<SignedRecord>
 
-/** A pseudorandom rank of a peer, another one for each salt. */
+/** A pseudorandom rank. Each peer uses its own salt, so the strangers with the lowest ranks are a different sample in each view. */
 export const rankOf = (peer: string, salt: number): number => rankOfHash(hashOf(peer), salt)
 
 function rankOfHash(hash: number, salt: number): number {
@@ -22,48 +25,32 @@ function rankOfHash(hash: number, salt: number): number {
   return (mixed ^ (mixed >>> 16)) >>> 1
 }
 
-/**
- * Of strangers a view stores those that rank lowest here: a random sample, which differs from peer to peer by the salt. Peers on which a
- * version failed come sooner, since guards of schedules look for them.
- */
+/** A view prefers peers on which a version has failed, because the guards of schedules look for them. */
+const preferringFailures = (rank: number, { hasFailed }: SignedRecord): number => (hasFailed ? rank / 4 : rank)
+
 export const evictionRankOf = (signed: SignedRecord, salt: number): number =>
-  evictionRank(rankOf(signed.record.peer, salt), signed)
+  preferringFailures(rankOf(signed.record.peer, salt), signed)
 
-const evictionRank = (rank: number, { hasFailed }: SignedRecord): number => rank / (hasFailed ? 4 : 1)
-
-/** Who is what to a peer. */
-export interface Roles {
-  /** Half of a view may be pinned: these are passed over without a look at their records. */
-  readonly pinned: ReadonlySet<string>
-  of(record: PeerRecord): Role
-}
-
-/** Undefined if the view has only the own record. */
+/** Returns undefined if the view has only the peer's own record. */
 export function victimOf(records: Records, salt: number, roles: Roles): SignedRecord | undefined {
-  // Always the last in the table, so that a record that was refused is not accepted later in place of another one.
+  // The choice within a role is fixed, so that a record that was refused is not accepted later in place of another record.
   const last = (role: Role): SignedRecord | undefined =>
     records.values.findLast(({ record }) => roles.of(record) === role)
   return worstStranger(records, salt, roles) ?? last('pinned') ?? last('neighbour') ?? last('member')
 }
 
-/** The stranger that is dropped first. @param mayHaveFailed false: of those on which no version failed */
+/** The stranger that is dropped first. @param mayHaveFailed false skips the peers on which a version has failed */
 export function worstStranger(
-  { hashes, peers, values }: Records,
+  records: Records,
   salt: number,
   roles: Roles,
   mayHaveFailed = true
 ): SignedRecord | undefined {
-  let worst: SignedRecord | undefined
-  let most = -1
-  for (let at = 0; at < hashes.length; at++) {
-    // A failure only lowers the rank, so most records need not be read.
-    const rank = rankOfHash(hashes[at]!, salt)
-    if (rank <= most || roles.pinned.has(peers[at]!)) continue
-    const one = values[at]!
-    const effective = evictionRank(rank, one)
-    if (effective <= most || (one.hasFailed && !mayHaveFailed) || roles.of(one.record) !== 'stranger') continue
-    worst = one
-    most = effective
-  }
-  return worst
+  return records.findHighest(
+    (hash) => rankOfHash(hash, salt),
+    (peer, signed, rank) => {
+      if (roles.pinned.has(peer) || (signed.hasFailed && !mayHaveFailed)) return undefined
+      return roles.of(signed.record) === 'stranger' ? preferringFailures(rank, signed) : undefined
+    }
+  )
 }

@@ -1,14 +1,9 @@
-/**
- * A map from peers to what is known of them, with the time of each peer's last sign of life. Its order follows from the peers' names alone,
- * whenever they came.
- */
-
 const NONE: never[] = []
-/** Names of peers begin alike, and end in random characters. */
+/** Peer ids share a prefix, so only their last characters are hashed. */
 const LAST_CHARACTERS = 8
 const HASHES = 2 ** 21
 
-/** A hash of a peer's name, below `HASHES`. */
+/** A hash of a peer's id, below `HASHES`. */
 export function hashOf(peer: string): number {
   let hash = 0
   for (let at = Math.max(0, peer.length - LAST_CHARACTERS); at < peer.length; at++)
@@ -16,12 +11,18 @@ export function hashOf(peer: string): number {
   return (hash ^ (hash >>> 15)) >>> 11
 }
 
+/**
+ * A map from peers to values, with the time of each peer's last sign of life. It takes much less memory than a `Map` of objects, which
+ * matters in a simulated fleet of a million peers.
+ *
+ * A row is one index into four arrays, which are sorted by the hash of the peer's id. The order therefore does not depend on when a peer
+ * was added. The arrays are replaced when a peer is added or deleted, so callers may change the table while they iterate over it.
+ */
 export class PeerTable<Known> {
-  /** Four lists in the same order, ascending by hash. They are replaced when a peer comes or goes, so callers may iterate meanwhile. */
   #hashes: readonly number[] = NONE
   #peers: readonly string[] = NONE
   #known: Known[] = NONE
-  /** s */
+  /** In seconds, because small integers need no allocation. */
   #lastSeen: number[] = NONE
 
   get size(): number {
@@ -34,10 +35,6 @@ export class PeerTable<Known> {
   get values(): readonly Known[] {
     return this.#known
   }
-  /** `hashOf` each of `peers`. */
-  get hashes(): readonly number[] {
-    return this.#hashes
-  }
 
   has(peer: string): boolean {
     return this.#find(peer) >= 0
@@ -46,13 +43,34 @@ export class PeerTable<Known> {
     const at = this.#find(peer)
     return at < 0 ? undefined : this.#known[at]
   }
-  /** In whole seconds, ms; 0 if the peer is unknown. */
+  /** Returns milliseconds, rounded down to a whole second, or 0 for an unknown peer. */
   lastSeenAt(peer: string): number {
     const at = this.#find(peer)
     return at < 0 ? 0 : this.#lastSeen[at]! * 1000
   }
 
-  /** @param seenAt a sign of life, perhaps not the last one, ms */
+  /**
+   * Returns the value with the highest score. `boundOf` gives an upper bound for the score from `hashOf(peer)` alone, so that most values
+   * are never read. `scoreOf` returns undefined for a value that does not qualify. Scores are not negative.
+   */
+  findHighest(
+    boundOf: (hash: number) => number,
+    scoreOf: (peer: string, known: Known, bound: number) => number | undefined
+  ): Known | undefined {
+    let found: Known | undefined
+    let highest = -1
+    for (let at = 0; at < this.#hashes.length; at++) {
+      const bound = boundOf(this.#hashes[at]!)
+      if (bound <= highest) continue
+      const score = scoreOf(this.#peers[at]!, this.#known[at]!, bound)
+      if (score === undefined || score <= highest) continue
+      found = this.#known[at]
+      highest = score
+    }
+    return found
+  }
+
+  /** @param seenAt the time of a sign of life, in ms. It is ignored if a later one is known. */
   set(peer: string, known: Known, seenAt: number): void {
     const at = this.#find(peer)
     if (at < 0) return this.#insert(peer, known, seenAt)
@@ -60,7 +78,7 @@ export class PeerTable<Known> {
     this.#lastSeen[at] = Math.max(this.#lastSeen[at]!, secondsOf(seenAt))
   }
 
-  /** Returns what is known of the peer. @param seenAt as for `set` */
+  /** Records a sign of life like `set`, and returns the peer's value. */
   markSeen(peer: string, seenAt: number): Known | undefined {
     const at = this.#find(peer)
     if (at < 0) return undefined
@@ -93,7 +111,7 @@ export class PeerTable<Known> {
     return -1
   }
 
-  /** The first place of a hash that is not lower. Hashes are spread evenly, so it is near this one's share of the list. */
+  /** The index of the first hash that is not lower. Hashes are evenly distributed, so the search starts at an interpolated index. */
   #firstFrom(hash: number): number {
     const hashes = this.#hashes
     let at = Math.floor((hash / HASHES) * hashes.length)

@@ -15,8 +15,8 @@ import { hasLeft, isNewer, type PeerRecord, type SignedRecord, type Stamp } from
 import { Annexes, type AnnexStamp, NO_ANNEXES } from './annexes.ts'
 import type { Census } from './census.ts'
 import { evictionRankOf, type Role, type Roles, rankOf, victimOf, worstStranger } from './eviction.ts'
-import type { NamedSets } from './judged-peers.ts'
 import { JudgedPeers } from './judged-peers.ts'
+import type { NamedSets } from './named-sets.ts'
 import { hashOf, PeerTable } from './peer-table.ts'
 
 /** Unknown peers that a full view accepts in an exchange, so that its sample changes. */
@@ -24,6 +24,10 @@ const STRANGERS_WHEN_FULL = 8
 const MAX_TOMBSTONES = 1024
 const NO_MEMBERS: ReadonlySet<string> = new Set()
 
+/**
+ * Stores the newest verified record and annex of each known peer, and decides which of them fit. It never holds more than `limits.view`
+ * records. The digest, the pinned peers (`judged`) and `context.fleet` always reflect exactly the stored records.
+ */
 export class View {
   readonly #context: PeerContext
   readonly #census: Census
@@ -191,7 +195,7 @@ export class View {
     this.#strangers = preferred.length
     this.#isLarge = true
     this.#noteSize()
-    this.judged.onFilled()
+    this.judged.invalidate()
     this.#note()
   }
 

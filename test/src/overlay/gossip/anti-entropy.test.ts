@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
-import { PendingUpdates } from '../../../../src/overlay/gossip/anti-entropy.ts'
 import { Gossip } from '../../../../src/overlay/gossip/gossip-components.ts'
+import { PendingUpdates } from '../../../../src/overlay/gossip/pending-updates.ts'
 import { NO_FIELDS } from '../../../../src/overlay/protocol/annex.ts'
 import type { Effect } from '../../../../src/overlay/protocol/events.ts'
 import { type Message, messageSchema } from '../../../../src/overlay/protocol/messages.ts'

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
-import { JudgedPeers, NamedSets } from '../../../../src/overlay/gossip/judged-peers.ts'
+import { JudgedPeers } from '../../../../src/overlay/gossip/judged-peers.ts'
+import { NamedSets } from '../../../../src/overlay/gossip/named-sets.ts'
 import type { View } from '../../../../src/overlay/gossip/view.ts'
 import type { PeerContext } from '../../../../src/overlay/protocol/peer-context.ts'
 import { type ObjectRecord, type PeerRecord, signedRecord } from '../../../../src/overlay/protocol/record.ts'

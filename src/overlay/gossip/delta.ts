@@ -1,0 +1,43 @@
+/** Fits what a neighbour lacks into one message (SPEC O4, O27). */
+import { MAX_DELTA_BYTES, MAX_ROOTS_TOLD, type MessageOf } from '../protocol/messages.ts'
+
+/** The signed bytes that a neighbour lacks. */
+export interface Missing {
+  roots?: Uint8Array[]
+  entries?: Uint8Array[]
+  statements?: Uint8Array[]
+  records?: Uint8Array[]
+  /** For each record, the age of its peer's last sign of life. */
+  agesMs?: number[]
+  annexes?: Uint8Array[]
+}
+
+const NOTHING: never[] = []
+
+/**
+ * Returns undefined if there is nothing to send. Entries and statements are included only if all roots fit, because the receiver verifies
+ * them with the roots. If something is left out, `more` makes the receiver send another digest.
+ */
+export function deltaOf(missing: Missing): MessageOf<'delta'> | undefined {
+  let bytesLeft = MAX_DELTA_BYTES
+  let more = false
+  const fit = (all: Uint8Array[] = NOTHING, maxCount: number): Uint8Array[] => {
+    let count = 0
+    while (count < Math.min(all.length, maxCount) && all[count]!.byteLength <= bytesLeft)
+      bytesLeft -= all[count++]!.byteLength
+    if (count < all.length) more = true
+    return all.slice(0, count)
+  }
+  const roots = fit(missing.roots, MAX_ROOTS_TOLD)
+  const hasAllRoots = !more
+  const entries = hasAllRoots ? fit(missing.entries, 64) : NOTHING
+  const statements = hasAllRoots ? fit(missing.statements, 256) : NOTHING
+  const records = fit(missing.records, 1024)
+  const annexes = fit(missing.annexes, 1024)
+  if ([roots, entries, statements, records, annexes].every((part) => part.length === 0)) return undefined
+  // Empty optional fields are left out, because peers of earlier releases refuse fields that they do not know.
+  const ages = missing.agesMs?.some((ageMs) => ageMs > 0) ? { agesMs: missing.agesMs.slice(0, records.length) } : {}
+  const rootField = roots.length === 0 ? {} : { roots }
+  const annexField = annexes.length === 0 ? {} : { annexes }
+  return { kind: 'delta', ...rootField, entries, statements, records, ...ages, ...annexField, more }
+}

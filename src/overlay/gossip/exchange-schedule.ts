@@ -1,0 +1,133 @@
+/** When a peer exchanges state with its neighbours (SPEC O4, O5). `anti-entropy.ts` says what it sends then. */
+import { listOf } from '../../small-map.ts'
+import type { PeerContext } from '../protocol/peer-context.ts'
+
+/** The factor by which the interval between rounds grows: in a small fleet, and in a large one with and without new updates. */
+const [GROWTH, UPDATES_GROWTH, LARGE_GROWTH] = [2, 4, 16]
+/** The number of rounds after which a large fleet reaches its longest interval. */
+const ROUNDS_UNTIL_REST = 3
+/** A peer whose schedule waits for other peers uses this fraction of a large fleet's longest interval. */
+const AWAITING = 1 / 6
+/** The interval between pulls grows up to this factor while nothing is new, because a pull and its response list the whole view. */
+const MAX_PULL_FACTOR = 4
+/** Only a round that is rarer than this may be delayed to carry the counts of the census. */
+const DELAYABLE_MS = 60_000
+const NO_PEERS: never[] = []
+
+/**
+ * The three timers of anti-entropy. A *round* sends a summary to one neighbour. A *full exchange* compares whole views. A *pull* asks a
+ * neighbour for all urgent records, in case one was missed. In a fleet that fits into the view, every round may do all three.
+ *
+ * The interval between rounds only grows in `backOff`, and every change shortens it again. A change never postpones a round or a pull.
+ * Each neighbour has one round before any neighbour has a second one.
+ */
+export class ExchangeSchedule {
+  readonly #context: PeerContext
+  #intervalMs: number
+  /** It is 0 until the peer has its first neighbour. */
+  #roundAt = 0
+  /** The next round may be this late, so that one message can also carry the counts of the census. */
+  #slackMs = 0
+  /** The neighbours that have not had their round in this cycle. */
+  #remaining: string[] = NO_PEERS
+  #fullExchangeAt = 0
+  #pullAt = 0
+  #pullFactor = 1
+
+  constructor(context: PeerContext) {
+    this.#context = context
+    this.#intervalMs = context.limits.roundMs
+  }
+
+  /** Whether the rounds have backed off to at least the longest interval of a small fleet. */
+  get isSlow(): boolean {
+    return this.#intervalMs >= this.#context.limits.roundMaxMs
+  }
+
+  /** Resets the back-off. After a broadcast, a large fleet waits longer: gossip retries lost messages for some seconds anyway. */
+  restart(cause: 'change' | 'broadcast', now: number): void {
+    const { fleet, limits } = this.#context
+    const factor = cause === 'broadcast' && fleet.comparesSamples ? LARGE_GROWTH : 1
+    this.#intervalMs = Math.min(this.#intervalMs, limits.roundMs * factor)
+    this.#advanceRoundTo(now + this.#jittered(this.#intervalMs))
+    // If one update has arrived, others may have been missed.
+    this.#pullAt = Math.min(this.#pullAt, now + limits.roundMaxLargeMs * AWAITING)
+    this.#pullFactor = 1
+  }
+
+  /** Makes the next round start within `ms`, without a change to the back-off. */
+  startWithin(ms: number, now: number): void {
+    if (this.#roundAt !== 0) this.#advanceRoundTo(now + ms)
+  }
+
+  #advanceRoundTo(time: number): void {
+    this.#roundAt = Math.min(this.#roundAt, time)
+    this.#slackMs = 0
+    this.#context.report('nextRound')
+  }
+
+  /** Sets the timers as they are in a large fleet in which nothing has changed since the neighbours connected at `metAt` (SPEC M32). */
+  rest(metAt: number, now: number): void {
+    const { limits, generator, neighbours } = this.#context
+    this.#intervalMs = Math.max(limits.roundMaxMs, limits.roundMaxLargeMs)
+    this.#roundAt = now + this.#jittered(this.#intervalMs)
+    this.#slackMs = this.#intervalMs
+    this.onFullExchange(metAt)
+    this.#remaining = generator.shuffle(neighbours.slice()).slice(ROUNDS_UNTIL_REST)
+  }
+
+  /** The time of the next round. It is the time at which the census has counts to send, unless that would be too late. */
+  nextRoundAt(countsDueAt: number, now: number): number {
+    if (this.#roundAt === 0) this.#roundAt = now + this.#jittered(this.#intervalMs)
+    return countsDueAt <= this.#roundAt + this.#slackMs ? countsDueAt : this.#roundAt
+  }
+
+  /** Returns all neighbours in turn, in a new random order for each cycle. */
+  takeNeighbour(): string {
+    const { neighbours, generator } = this.#context
+    if (!this.#remaining.every((peer) => neighbours.includes(peer)))
+      this.#remaining = listOf(this.#remaining.filter((peer) => neighbours.includes(peer)))
+    if (this.#remaining.length === 0) this.#remaining = generator.shuffle(neighbours.slice())
+    return this.#remaining.pop()!
+  }
+
+  /** Schedules the next round and returns its time. New updates slow the back-off, so that several neighbours receive them early. */
+  backOff(hasNewUpdates: boolean, now: number): number {
+    const { roundMaxMs, roundMaxLargeMs } = this.#context.limits
+    const isLarge = this.#context.fleet.comparesSamples
+    const awaitsOthers = this.#context.awaitsOthers()
+    const largeMs = Math.max(roundMaxMs, awaitsOthers ? roundMaxLargeMs * AWAITING : roundMaxLargeMs)
+    const largeGrowth = hasNewUpdates ? UPDATES_GROWTH : LARGE_GROWTH
+    this.#intervalMs = isLarge
+      ? Math.min(largeMs, this.#intervalMs * largeGrowth)
+      : Math.min(roundMaxMs, this.#intervalMs * GROWTH)
+    this.#roundAt = now + this.#jittered(this.#intervalMs)
+    const isUrgent = awaitsOthers || (hasNewUpdates && !this.isSlow)
+    this.#slackMs = isLarge && !isUrgent && this.#intervalMs > DELAYABLE_MS ? this.#intervalMs : 0
+    return this.#roundAt
+  }
+
+  isFullExchangeDue(now: number): boolean {
+    return now >= this.#fullExchangeAt
+  }
+
+  onFullExchange(now: number): void {
+    this.#fullExchangeAt = now + this.#jittered(this.#context.limits.recordsMs)
+  }
+
+  /** Whether the summary that is sent now is a pull. In a large fleet, only a peer whose schedule waits for other peers pulls. */
+  takePull(): boolean {
+    const { fleet, limits, time } = this.#context
+    if (!fleet.comparesSamples) return true
+    if (time < this.#pullAt || !this.#context.awaitsOthers()) return false
+    // A peer that counts ready peers learns of them only through pulls, so its pulls do not back off.
+    if (this.#context.hosted.some((object) => object.countsReadyPeers)) this.#pullFactor = 1
+    this.#pullAt = time + limits.roundMaxLargeMs * AWAITING * this.#pullFactor
+    this.#pullFactor = Math.min(MAX_PULL_FACTOR, 2 * this.#pullFactor)
+    return true
+  }
+
+  #jittered(ms: number): number {
+    return Math.ceil(ms * (0.75 + this.#context.generator.fraction() / 2))
+  }
+}

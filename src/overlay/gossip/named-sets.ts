@@ -1,0 +1,43 @@
+import type { PeerContext } from '../protocol/peer-context.ts'
+import { newestKeptEntry } from '../protocol/snapshot.ts'
+
+const KEY = 'named'
+/** This is more than the newest schedules of an upgrade log name together, because one schedule names at most 16 sets. */
+const MAX_SETS = 256
+
+/**
+ * Remembers which of the sets that a schedule names by a label have had a member since the upgrade arrived (SPEC S47). A schedule skips a
+ * set that has lost its members, but waits for a set that never had any, because the label may be misspelt. The notes are durable, since
+ * a restarted peer could not tell the two cases apart. A note is only dropped when `MAX_SETS` newer notes exist.
+ */
+export class NamedSets {
+  /** Upgrades up to this version arrived under a release that took no notes, so their sets count as known. `SelfRecord` persists it. */
+  readonly before: number
+  readonly #context: PeerContext
+  /** One hash of upgrade, object and set for each note, with the oldest first. */
+  #known: readonly number[]
+
+  /** @param snapshot what earlier steps persisted */
+  constructor(context: PeerContext, snapshot: ReadonlyMap<string, unknown>) {
+    this.#context = context
+    this.#known = (snapshot.get(KEY) as number[] | undefined) ?? []
+    const peer = snapshot.get('peer') as { notedAfter?: number } | undefined
+    this.before = peer === undefined ? 0 : (peer.notedAfter ?? newestKeptEntry(snapshot))
+  }
+
+  /** Notes that the set has a member. */
+  note(entry: string, object: string, set: string): void {
+    const hash = this.#hash(entry, object, set)
+    if (this.#known.includes(hash)) return
+    this.#known = [...this.#known, hash].slice(-MAX_SETS)
+    this.#context.outbox.persist(KEY, this.#known)
+  }
+
+  has({ hash, version }: { hash: string; version: number }, object: string, set: string): boolean {
+    return version <= this.before || this.#known.includes(this.#hash(hash, object, set))
+  }
+
+  #hash(entry: string, object: string, set: string): number {
+    return this.#context.hash53(`${entry} ${object} ${set}`)
+  }
+}

@@ -1,0 +1,179 @@
+/** A panel: the peers that the schedule of an upgrade judges, such as its canaries, a wave or a domain (SPEC O9, S7, S40 to S42). */
+import type { Candidate, VersionState } from '../../schedule/peer-sample.ts'
+import { type Filter, type FirstWave, filterKey, MILLION } from '../../schedule/schedule.ts'
+import type { StatementSet } from '../../statements/statement-set.ts'
+import type { PeerContext } from '../protocol/peer-context.ts'
+import { hasLeft, isWrittenOff, type PeerRecord } from '../protocol/record.ts'
+import { statusIn } from '../protocol/version-status.ts'
+import type { NamedSets } from './named-sets.ts'
+import { type PinListener, Ranking, type Records } from './ranking.ts'
+import type { Judged } from './watched-upgrades.ts'
+
+/** This many peers after a first wave are awaited like its members, because they replace members that leave. */
+const NEXT_IN_LINE = 4
+const NO_PEERS: never[] = []
+
+export interface PanelListener extends PinListener {
+  readonly named: NamedSets
+  /** Other peers need the record of this peer soon. */
+  onNews(peer: string): void
+}
+
+/** Most fleets have no statement that removes a peer, and this test is much cheaper than `isWrittenOff`. */
+export const mayWriteOff = (statements: StatementSet): boolean =>
+  statements.mayHave('leave') || statements.mayHave('exclude')
+
+/** S9: a peer counts for an object's schedules if it hosts the object, has not left, and was not removed by an operator. */
+export function countsFor(object: string, record: PeerRecord, statements: StatementSet): boolean {
+  if (record.objects[object] === undefined || hasLeft(record)) return false
+  return !mayWriteOff(statements) || !isWrittenOff(record, statements)
+}
+
+/**
+ * Ranks the peers that match one filter of one upgrade's schedule, and reports the *news* among their records (O9): a peer is pinned, a
+ * pinned peer no longer matches, or an awaited peer changes its state. The *awaited* peers are those that a schedule judges, or soon may.
+ * They are a prefix of the pinned peers, and differ from them only in a panel from which a first wave is taken.
+ *
+ * A peer's place in a panel never changes, so a new record can only add the peer, remove it, or change its state.
+ */
+export class PanelRanking extends Ranking {
+  /** The time since which a schedule has seen the same pinned peers (S8). A change clears it, and the next evaluation sets it. */
+  settledSince: number | undefined
+  readonly #listener: PanelListener
+  readonly #object: string
+  readonly #filter: Filter
+  /** The version that the peers are compared with. It is undefined while the upgrade log lacks the class that the filter names. */
+  #subject: Judged | undefined
+  #firstWave: FirstWave | undefined
+
+  /** The panel is empty until `configure` is called. */
+  constructor(context: PeerContext, listener: PanelListener, { entry, object }: Judged, filter: Filter) {
+    super(context, listener, entry.hash, 0)
+    this.#listener = listener
+    this.#object = object
+    this.#filter = filter
+  }
+
+  isOf({ entry, object }: Judged, filter: Filter): boolean {
+    if (entry.hash !== this.salt || object !== this.#object) return false
+    return filter === this.#filter || filterKey(filter) === filterKey(this.#filter)
+  }
+
+  /** Adapts the panel to the upgrade log. A later entry may leave it less room, or bring the version that its filter names. */
+  configure(own: Judged, limit: number, firstWave?: FirstWave): this {
+    const filter = this.#filter
+    const subject =
+      filter.by === 'class' ? this.context.log.schemaOf(this.salt).lineageAt(filter.class, filter.version) : own
+    if (limit !== this.limit || subject?.entry !== this.#subject?.entry) this.isStale = true
+    this.#subject = subject
+    this.limit = limit
+    this.#firstWave = filter.by === 'place' && filter.from === 0 && filter.to === MILLION ? firstWave : undefined
+    return this
+  }
+
+  /** The peers that a schedule sees: the pinned peers, or for a label all matching peers of the view (S41). */
+  get members(): readonly Candidate[] {
+    const { ranked, limit } = this
+    if (this.#subject === undefined) return NO_PEERS
+    return this.#filter.by === 'label' || ranked.length <= limit ? ranked : ranked.slice(0, limit)
+  }
+
+  awaits(peer: string): boolean {
+    return this.#isAwaitedAt(this.indexOf(peer))
+  }
+
+  protected rank(record: PeerRecord): number | undefined {
+    const filter = this.#filter
+    if (this.#subject === undefined || !countsFor(this.#subject.object, record, this.context.statements))
+      return undefined
+    if (filter.by === 'label' && !filter.values.includes(record.labels[filter.label] ?? '')) return undefined
+    const place = this.ownPlaceOf(record.peer)
+    const isOutside = filter.by === 'place' && (place * MILLION < filter.from || place * MILLION >= filter.to)
+    return isOutside ? undefined : place
+  }
+
+  protected candidateOf(record: PeerRecord, place: number): Candidate {
+    const { state, reason } = statusIn(record, this.#subject!.object, this.#subject!.entry)
+    return { peer: record.peer, place, state, reason }
+  }
+
+  update(record: PeerRecord): void {
+    const at = this.indexOf(record.peer)
+    const place = this.rank(record)
+    if (at >= 0 && place !== undefined) {
+      const before = this.ranked[at]!.state
+      this.ranked[at] = this.candidateOf(record, place)
+      this.#reportChange(at, before)
+    } else if (at >= 0) {
+      this.removeAt(at)
+      // Other peers wait for this peer until they receive the record that shows that it no longer matches.
+      if (at < this.limit) this.#listener.onNews(record.peer)
+    } else if (place !== undefined) {
+      const isPinned = this.insert(record, place)
+      if (this.ranked.length === 1) this.#noteMember()
+      if (!isPinned) return
+      this.settledSince = undefined
+      this.#listener.onNews(record.peer)
+    }
+  }
+
+  protected override removeAt(at: number): void {
+    const awaited = this.#countAwaited()
+    super.removeAt(at)
+    if (at >= this.limit) return
+    this.settledSince = undefined
+    if (this.ranked.length >= this.limit) {
+      // Another peer moves up to be pinned. It is left out here, so that `refresh` finds it and reports it as news.
+      this.ranked.length = this.limit - 1
+      this.isStale = true
+    }
+    // Another peer moves up to be awaited. Its earlier changes were not news, so other peers may not know them.
+    if (at < awaited && awaited <= this.ranked.length) this.#reportChange(awaited - 1, 'waits')
+  }
+
+  override refresh(view: Records): void {
+    const before = this.ranked.slice(0, this.limit)
+    const awaitedBefore = this.#countAwaited()
+    this.search(view)
+    for (const [at, peer] of this.pinned.entries()) {
+      const last = before.findIndex((other) => other.peer === peer)
+      if (last < 0) this.#listener.onNews(peer)
+      else this.#reportChange(at, last < awaitedBefore ? before[last]!.state : 'waits')
+    }
+  }
+
+  /** Unlike `refresh`, this reports no news. */
+  override search(view: Records): boolean {
+    const hasChanged = super.search(view)
+    if (this.ranked.length === 0) return hasChanged
+    this.#noteMember()
+    // An empty panel stays settled, for example after an exclusion, because there is no peer to wait for.
+    if (hasChanged) this.settledSince = undefined
+    return hasChanged
+  }
+
+  /** Reports the peer at an index if it is awaited, and its state differs from `before` in a way that matters to the schedule. */
+  #reportChange(at: number, before: VersionState): void {
+    const { peer, state } = this.ranked[at]!
+    // A panel by place treats peers that know of the upgrade like peers that do not.
+    const isAlike = state === before || (this.#filter.by === 'place' && isWaiting(before) && isWaiting(state))
+    if (!isAlike && this.#isAwaitedAt(at)) this.#listener.onNews(peer)
+  }
+
+  #isAwaitedAt(at: number): boolean {
+    if (at < 0 || at >= this.limit) return false
+    const wave = this.#firstWave
+    return wave === undefined || at < wave.count + NEXT_IN_LINE || this.ranked[at]!.place * MILLION < wave.perMillion
+  }
+
+  #countAwaited(): number {
+    const first = this.ranked.findIndex((_, at) => !this.#isAwaitedAt(at))
+    return first < 0 ? this.ranked.length : first
+  }
+
+  #noteMember(): void {
+    if (this.#filter.by === 'label') this.#listener.named.note(this.salt, this.#object, filterKey(this.#filter))
+  }
+}
+
+const isWaiting = (state: VersionState): boolean => state === 'waits' || state === 'behind'

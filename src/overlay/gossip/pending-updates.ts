@@ -1,0 +1,40 @@
+import { SmallMap } from '../../small-map.ts'
+
+const MAX_PENDING = 256
+const NO_PEERS: never[] = []
+
+/**
+ * The peers whose new records must spread soon (SPEC O4). Changes are numbered, and each neighbour has a cursor into them, so a neighbour
+ * is told of each change at most once. Only the newest `MAX_PENDING` peers are kept; a pull finds the others.
+ */
+export class PendingUpdates {
+  /** Whether a peer was added since the rounds became slow. */
+  areNew = true
+  #count = 0
+  /** The number of each peer's last change, in ascending order. */
+  readonly #changes = new SmallMap<string, number>()
+  /** The number of the last change that each neighbour was told of. */
+  readonly #sentUpTo = new SmallMap<string, number>()
+
+  add(peer: string): void {
+    this.areNew = true
+    this.#count += 1
+    this.#changes.delete(peer)
+    this.#changes.set(peer, this.#count)
+    if (this.#changes.size > MAX_PENDING) this.#changes.delete(this.#changes.keys().next().value!)
+  }
+
+  /** Returns the peers that changed since the last call for this neighbour. */
+  drainFor(neighbour: string): string[] {
+    const sentUpTo = this.#sentUpTo.get(neighbour) ?? 0
+    if (sentUpTo === this.#count) return NO_PEERS
+    this.#sentUpTo.set(neighbour, this.#count)
+    const changed: string[] = []
+    for (const [peer, number] of this.#changes) if (number > sentUpTo) changed.push(peer)
+    return changed
+  }
+
+  forget(neighbour: string): void {
+    this.#sentUpTo.delete(neighbour)
+  }
+}

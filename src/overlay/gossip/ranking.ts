@@ -1,0 +1,168 @@
+/** Orders of peers that are the same on every peer, so that all views pin the same records (SPEC O9, O25). */
+import type { Candidate } from '../../schedule/peer-sample.ts'
+import type { Schema } from '../../upgrade/version-schema.ts'
+import type { PeerContext } from '../protocol/peer-context.ts'
+import { hasLeft, type PeerRecord } from '../protocol/record.ts'
+import { placeOf } from './places.ts'
+
+/** The part of the view that rankings read. */
+export interface Records {
+  get(peer: string): PeerRecord | undefined
+  all(): readonly { readonly record: PeerRecord }[]
+}
+
+export interface PinListener {
+  /** One peer was pinned. `displaced` is the peer that this ranking no longer pins as a result. */
+  onPinned(peer: string, displaced: string | undefined): void
+  /** The pinned peers have changed in any other way. */
+  onPinsChanged(): void
+}
+
+/**
+ * The peers of the view that meet some condition, in ascending order of place. The first `limit` of them are *pinned*: the view stores
+ * their records and offers them first. The listener is told of every change to the pinned peers.
+ *
+ * `update` and `remove` keep the list in step with the view. When the condition itself changes, the ranking becomes *stale*, and must not
+ * be read until `refresh` has searched the view again.
+ */
+export abstract class Ranking {
+  isStale = true
+  protected ranked: Candidate[] = []
+  protected limit: number
+  protected readonly context: PeerContext
+  protected readonly salt: string
+  readonly #listener: PinListener
+
+  constructor(context: PeerContext, listener: PinListener, salt: string, limit: number) {
+    this.context = context
+    this.#listener = listener
+    this.salt = salt
+    this.limit = limit
+  }
+
+  /** The place of a peer in this ranking, or undefined if the peer does not meet the condition. */
+  protected abstract rank(record: PeerRecord): number | undefined
+  protected abstract candidateOf(record: PeerRecord, place: number): Candidate
+  /** The view has stored a new record. */
+  abstract update(record: PeerRecord): void
+
+  get pinned(): string[] {
+    return this.ranked.slice(0, this.limit).map(({ peer }) => peer)
+  }
+
+  /** The pinned peer that a new one would displace. It is undefined while there is room. */
+  get lastPinned(): Candidate | undefined {
+    return this.ranked[this.limit - 1]
+  }
+
+  pins(peer: string): boolean {
+    const at = this.indexOf(peer)
+    return at >= 0 && at < this.limit
+  }
+
+  /** Whether a record that the view does not have yet would be pinned. */
+  wouldPin(record: PeerRecord): boolean {
+    const place = this.rank(record)
+    return place !== undefined && place < (this.lastPinned?.place ?? 1)
+  }
+
+  remove(peer: string): void {
+    const at = this.indexOf(peer)
+    if (at >= 0) this.removeAt(at)
+  }
+
+  refresh(view: Records): void {
+    this.search(view)
+  }
+
+  /** Ranks all records of the view. Returns whether the pinned peers have changed. */
+  protected search(view: Records): boolean {
+    const before = this.pinned
+    this.ranked = []
+    this.isStale = false
+    for (const { record } of view.all()) {
+      const place = this.rank(record)
+      if (place !== undefined) this.ranked.push(this.candidateOf(record, place))
+    }
+    this.ranked.sort((a, b) => a.place - b.place)
+    const after = this.pinned
+    if (after.length === before.length && after.every((peer, at) => peer === before[at])) return false
+    this.#listener.onPinsChanged()
+    return true
+  }
+
+  /** Returns whether the peer is pinned. */
+  protected insert(record: PeerRecord, place: number): boolean {
+    const at = firstAbove(this.ranked, place)
+    this.ranked.splice(at, 0, this.candidateOf(record, place))
+    if (at >= this.limit) return false
+    this.#listener.onPinned(record.peer, this.ranked[this.limit]?.peer)
+    return true
+  }
+
+  protected removeAt(at: number): void {
+    this.ranked.splice(at, 1)
+    if (at < this.limit) this.#listener.onPinsChanged()
+  }
+
+  protected ownPlaceOf(peer: string): number {
+    return placeOf(this.context.authority, this.salt, peer)
+  }
+
+  /** Returns −1 if the peer is not ranked. A peer is ranked at its own place, or a whole number below it (see `FurthestBehind`). */
+  protected indexOf(peer: string): number {
+    const { ranked } = this
+    if (ranked.length === 0) return -1
+    const own = this.ownPlaceOf(peer)
+    for (let behind = 0; own - behind >= ranked[0]!.place; behind++)
+      for (let at = firstAbove(ranked, own - behind) - 1; at >= 0 && ranked[at]!.place === own - behind; at--)
+        if (ranked[at]!.peer === peer) return at
+    return -1
+  }
+}
+
+/** O25: the peers whose objects are the most versions behind. Each missing version lowers a peer's place by one. */
+export class FurthestBehind extends Ranking {
+  protected rank(record: PeerRecord): number | undefined {
+    const behind = versionsBehind(record, this.context.log.schema)
+    return behind === 0 ? undefined : this.ownPlaceOf(record.peer) - behind
+  }
+
+  protected candidateOf({ peer }: PeerRecord, place: number): Candidate {
+    return { peer, place, state: 'behind', reason: '' }
+  }
+
+  update(record: PeerRecord): void {
+    const at = this.indexOf(record.peer)
+    const place = this.rank(record)
+    if (at >= 0 && this.ranked[at]!.place === place) return
+    if (at >= 0) this.removeAt(at)
+    if (place !== undefined) this.insert(record, place)
+  }
+}
+
+/** The index of the first candidate with a higher place, or the length if there is none. */
+function firstAbove(ranked: readonly Candidate[], place: number): number {
+  let low = 0
+  for (let high = ranked.length; low < high; ) {
+    const middle = (low + high) >> 1
+    if (ranked[middle]!.place > place) high = middle
+    else low = middle + 1
+  }
+  return low
+}
+
+/** The most versions by which an object is behind the newest. An object without state needs only the newest version. */
+function versionsBehind(record: PeerRecord, schema: Schema): number {
+  let most = 0
+  if (hasLeft(record)) return most
+  for (const object in record.objects) {
+    const { version } = record.objects[object]!
+    if (version === 0) continue
+    const versions = schema.versions(object)
+    let behind = 0
+    while (behind < versions.length && versions[versions.length - 1 - behind]!.version > version) behind += 1
+    most = Math.max(most, behind)
+  }
+  return most
+}
