@@ -1,11 +1,11 @@
 /**
  * `scripts/bench http`: requests to a service through a peer's `--proxy` and through nginx, and translated by a simulation object and by a
  * proxy that does the same by hand, in turns with requests to the service itself. Ratios count: absolute times are this machine's.
- * `--only passed,translated,bodies,slow` chooses.
+ * `--only passed,translated,bodies,slow` chooses. `--against COMMIT` adds a peer of that commit as a second baseline.
  */
-import { spawn } from 'node:child_process'
+import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { readFile } from 'node:fs/promises'
+import { mkdir, readFile, symlink } from 'node:fs/promises'
 import { connect } from 'node:net'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
@@ -21,6 +21,9 @@ const { values } = parseArgs({
   options: {
     rounds: { type: 'string', default: '5' },
     minutes: { type: 'string', default: '3' },
+    /** In each round with 32 connections. Many short rounds suit a machine that has other work. */
+    requests: { type: 'string', default: '20000' },
+    against: { type: 'string' },
     /** Length of the downloads and uploads. */
     megabytes: { type: 'string', default: '1000' },
     /** Clients that read nothing. */
@@ -32,9 +35,10 @@ const { values } = parseArgs({
 const topics = values.only.split(',')
 const pace = { rounds: Number(values.rounds), endsAt: performance.now() + Number(values.minutes) * 60_000 }
 const LOADS = [
-  { load: '32 connections', connections: 32, requests: 20_000, least: 0.6 },
-  { load: '1 connection', connections: 1, requests: 4_000, least: 0.5 }
+  { load: '32 connections', connections: 32, requests: Number(values.requests), least: 0.6 },
+  { load: '1 connection', connections: 1, requests: Number(values.requests) / 5, least: 0.5 }
 ]
+const ROOT = join(import.meta.dirname, '../../..')
 const SOURCES = join(import.meta.dirname, 'http')
 const GET = 'GET / HTTP/1.1\r\nHost: localhost\r\nUser-Agent: bench\r\nAccept: */*\r\n\r\n'
 /** Its answer differs between the versions. */
@@ -55,18 +59,30 @@ interface Contender {
 const workerOf = async (pid: number): Promise<number> =>
   Number(await readFile(`/proc/${pid}/task/${pid}/children`, 'latin1').catch(() => pid))
 
-/** A peer that runs version 2 of the service, confined where bubblewrap works. @returns its process and its listeners */
-async function startPeer(fleet: LiveFleet) {
+/** Unpacks a commit, which uses the packages of this checkout. @returns the path of its `upstart-peer` */
+async function checkOut(commit: string, directory: string): Promise<string> {
+  await mkdir(directory)
+  const input = execFileSync('git', ['archive', commit], { cwd: ROOT, maxBuffer: 2 ** 30 })
+  execFileSync('tar', ['x', '-C', directory], { input })
+  await symlink(join(ROOT, 'node_modules'), join(directory, 'node_modules'))
+  return join(directory, 'node/bin/upstart-peer.js')
+}
+
+/** A peer that runs version 2 of the service, confined where bubblewrap works. @returns its processes and its listeners */
+async function startPeer(fleet: LiveFleet, name: string, program?: string) {
   const [direct, simulated, calls] = [await freePort(), await freePort(), await freePort()]
   const proxies = ['--proxy', `Service@2=127.0.0.1:${direct}`, '--proxy', `Service@1=127.0.0.1:${simulated}`]
   const flags = ['--sandbox', 'auto', ...proxies, '--gateway', `Echo@1=127.0.0.1:${calls}`]
-  const daemon = await fleet.spawn('p0', 'g0', [], { flags })
+  const daemon = await fleet.spawn(name, 'g0', [], { flags, ...(program === undefined ? {} : { program }) })
   const client = await fleet.client(daemon.addresses)
   for (const version of [1, 2]) {
-    await client.injectUpgrade(await fleet.pack('', join(SOURCES, `service${version}`)))
+    upgrades[version] ??= await fleet.pack('', join(SOURCES, `service${version}`))
+    await client.injectUpgrade(upgrades[version])
     await until(`version ${version} serves`, async () => allAt(await client.status(), 'Service', version, 1), 120_000)
   }
-  return { process: daemon.process, direct, simulated, calls }
+  const pid = daemon.process.pid!
+  const hosted = hostedProcesses(join(fleet.directory, name)).filter(({ version }) => version === 2)
+  return { pid, translating: [pid, ...hosted.map((one) => one.pid)], direct, simulated, calls }
 }
 
 async function listens(port: number): Promise<boolean> {
@@ -83,6 +99,8 @@ const residentMib = async (pid: number): Promise<number> =>
   Number(/VmRSS:\s+(\d+)/.exec(await readFile(`/proc/${pid}/status`, 'utf8'))![1]) / 1024
 
 const fleet = await LiveFleet.create()
+/** By version. Both peers get the same ones. */
+const upgrades: Awaited<ReturnType<LiveFleet['pack']>>[] = []
 const own = await freePort()
 const service = spawn(process.execPath, [join(SOURCES, 'service1/server.ts')], {
   env: { ...process.env, PORT: String(own) },
@@ -105,10 +123,8 @@ process.once('exit', endOthers)
 for (const signal of ['SIGTERM', 'SIGINT'] as const) process.once(signal, () => process.exit(1))
 try {
   await until('the service listens', async () => (await listens(own)) && (await listens(byHand)))
-  const peer = await startPeer(fleet)
-  const pid = peer.process.pid!
-  // Of translated requests the daemon sees only the first of each connection. What it does otherwise has nothing to do with them.
-  const translating = hostedProcesses(fleet.directory).flatMap((one) => (one.version === 2 ? [one.pid] : []))
+  const peer = await startPeer(fleet, 'p0')
+  const { pid, translating } = peer
   const found: Contender[] = [
     { topic: 'passed', name: 'service', port: own, request: GET, pids: [service.pid!] },
     { topic: 'passed', name: '--proxy', port: peer.direct, request: GET, pids: [pid] },
@@ -127,6 +143,14 @@ try {
     const pids = [await workerOf(nginx.pid!)]
     found.splice(1, 0, { topic: 'passed', name: 'nginx', port: before, request: GET, pids })
   }
+  const commit = values.against
+  if (commit !== undefined) {
+    const other = await startPeer(fleet, 'p1', await checkOut(commit, join(fleet.directory, 'checkout')))
+    const name = `through an SO, ${commit}`
+    found.push({ topic: 'translated', name, port: other.simulated, request: TRANSLATED, pids: other.translating })
+    const next = found.findIndex((one) => one.name === '--proxy')
+    found.splice(next, 0, { topic: 'passed', name: commit, port: other.direct, request: GET, pids: [other.pid] })
+  }
   const contenders = found.filter(({ topic }) => topics.includes(topic))
   const baseline = nginx === undefined ? 'service' : 'nginx'
   const [rows, figures]: [Row[], Figure[]] = [[], []]
@@ -137,7 +161,7 @@ try {
     const endsAt = performance.now() + (pace.endsAt - performance.now()) / parts
     const rounds: Rounds = new Map(contenders.map(({ name }) => [name, []]))
     for (let round = -1; !isOver({ ...pace, endsAt }, round); round++)
-      for (const { name, port, request, pids } of contenders) {
+      for (const { name, port, request, pids } of round % 2 === 0 ? contenders : contenders.toReversed()) {
         const share = name === '--gateway' ? 8 : request === TRANSLATED ? 2 : 1
         const before = await spentUs(pids)
         const timed = await client.call.run({ port, request, connections, requests: requests / share })
@@ -150,13 +174,19 @@ try {
       against(`requests/s, ${load}`, atLeast(least, perSecond))
       const laterMs = compared(rounds, '--proxy', baseline, (ours, other) => (ours.p99Us - other.p99Us) / 1000)
       against(`p99 later by, ${load}`, atMost(2, laterMs, 'ms'))
+      if (commit !== undefined) {
+        const ratio = (key: 'perSecond' | 'cpuUs') =>
+          compared(rounds, '--proxy', commit, (ours, other) => ours[key] / other[key])
+        rows.push({ what: `requests/s, ${load}`, baseline: commit, ...atLeast(0.95, ratio('perSecond')) })
+        rows.push({ what: `CPU time per request, ${load}`, baseline: commit, ...atMost(1.05, ratio('cpuUs')) })
+      }
     }
     if (topics.includes('translated')) {
       const ratio = (key: 'perSecond' | 'cpuUs') =>
         compared(rounds, '--proxy, through an SO', 'proxy by hand', (ours, other) => ours[key] / other[key])
       const baseline = 'proxy by hand'
-      rows.push({ what: `translated requests/s, ${load}`, baseline, ...atLeast(1, ratio('perSecond')) })
-      rows.push({ what: `processor time to translate one, ${load}`, baseline, ...atMost(1, ratio('cpuUs')) })
+      rows.push({ what: `translated requests/s, ${load}`, baseline, ...atLeast(0.8, ratio('perSecond')) })
+      rows.push({ what: `CPU time per translated request, ${load}`, baseline, ...atMost(1.25, ratio('cpuUs')) })
     }
   }
 
