@@ -10,13 +10,7 @@ import type { Event } from '../../src/overlay/protocol/events.ts'
 import type { Resolved } from '../../src/overlay/rollout/hosted-objects.ts'
 import type { HostedObject } from '../../src/overlay/rollout/object-upgrade.ts'
 import type { Router } from '../calls/router.ts'
-import {
-  failureOf,
-  type PassedRequest,
-  type Route,
-  type Service,
-  type SettledRoute
-} from '../http/gateway/passthrough.ts'
+import type { PassedRequest, Route, Service, SettledRoute } from '../http/gateway/passthrough.ts'
 import type { IncomingCalls } from './incoming-calls.ts'
 import type { ObjectSupervisor, Running } from './object-supervisor.ts'
 import type { PeerChanges } from './peer-changes.ts'
@@ -192,29 +186,6 @@ class ObjectService implements Service {
 
   connect(): Promise<Socket> {
     return this.running.process.connect(this.#called.version)
-  }
-
-  /** Undefined where the program answers, or where the object has no process of its own. */
-  get lend(): Service['lend'] {
-    const { process } = this.running
-    if (!this.leavesOpen || process.lend === undefined) return undefined
-    return (handle, host) => {
-      const { returned, recall } = process.lend!(handle, this.#called.version, host)
-      const request: PassedRequest = {
-        onStopping: () => {
-          recall(false)
-          return false
-        },
-        cut: () => recall(true)
-      }
-      this.running.requests.add(request)
-      const counted = returned.then((connection) => {
-        for (const [name, count] of Object.entries(connection?.outcomes ?? {}))
-          for (let left = count; left > 0; left--) this.#count(failureOf(name))
-        return connection
-      })
-      return { returned: counted.finally(() => this.running.requests.delete(request)), recall }
-    }
   }
 
   begin(request: PassedRequest): void {

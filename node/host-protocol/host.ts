@@ -2,7 +2,6 @@
  * The interface between the daemon and the host, which runs the code of objects in processes (`process-host.ts`; SPEC H). Tests also
  * run it inside their own process; one contract suite tests both forms.
  */
-import type { SendHandle } from 'node:child_process'
 import type { Socket } from 'node:net'
 import type { ScheduleFacts } from '../../src/schedule/custom-api.ts'
 import type { Interface } from '../../src/upgrade/manifest.ts'
@@ -12,7 +11,6 @@ import type { DelegateCall } from '../../src/versions/caller-side-links.ts'
 import type { Count } from '../../src/versions/class-metrics.ts'
 import type { Call, CallSignal, Target } from '../encoding/call.ts'
 import type { Encoded } from '../encoding/encoded-value.ts'
-import type { Returned } from '../http1/lent-connection.ts'
 
 /** Argument of hosted processes that log the values with which failed calls were made. */
 export const LOG_ARGUMENTS = '--log-arguments'
@@ -131,17 +129,6 @@ export interface Started {
   stale: number[]
 }
 
-/** A client whose connection another process reads for a short time. */
-export interface LentClient {
-  /**
-   * What was read of the next request, when this process is to read on; null if the connection did not arrive there. Rejects if the process
-   * has ended, perhaps within an answer.
-   */
-  returned: Promise<Returned | null>
-  /** The object stops. @param isCut the running request is not waited for */
-  recall(isCut: boolean): void
-}
-
 /** One object's process. Calls are accepted only between `serve` and `stop`. */
 export interface ObjectProcess {
   /** Opens state and starts every link: no calls yet, outward calls are observers only. */
@@ -165,11 +152,6 @@ export interface ObjectProcess {
    * simulation objects translate.
    */
   connect(version: number): Promise<Socket>
-  /**
-   * Has simulation objects answer a client on its own connection. Absent in hosts without processes.
-   * @param host the header that the listener has accepted
-   */
-  lend?(handle: SendHandle, version: number, host: string | undefined): LentClient
   /**
    * The file of the store becomes complete and stays as it is, with all changes beside it, and what changes from now on is listed, for
    * a copy that follows (SPEC H15). False ends both, which is not awaited. Absent in hosts without processes.

@@ -2,7 +2,7 @@
  * The daemon's side of one hosted process (SPEC H4, H5, H6): starts it with a clean environment and its own working directory, records
  * it, and watches its use of memory and processors.
  */
-import { type ChildProcess, type SendHandle, spawn } from 'node:child_process'
+import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdtemp, rm } from 'node:fs/promises'
 import type { Socket } from 'node:net'
@@ -13,7 +13,7 @@ import { CallError, Refusal } from '../../src/errors.ts'
 import { makeDirectories } from '../files/directories.ts'
 import { removeTree } from '../files/state-files.ts'
 import { within } from '../host-protocol/deadlines.ts'
-import { type LentClient, LOG_ARGUMENTS, NotStarted } from '../host-protocol/host.ts'
+import { LOG_ARGUMENTS, NotStarted } from '../host-protocol/host.ts'
 import { type Handlers, IpcChannel, MAX_ERROR_LENGTH } from '../host-protocol/ipc.ts'
 import { ASIDE, eachLine, type Log } from '../host-protocol/log-throttle.ts'
 import { killGroup, type TaskCounts, taskCounts } from '../os/processes.ts'
@@ -156,20 +156,6 @@ export class HostedProcess {
     } finally {
       this.#connecting.delete(id)
     }
-  }
-
-  /**
-   * Has the process answer a client of this version on the client's own connection, for a short time. This process does not read it
-   * meanwhile, and has it still when the other one ends.
-   * @param handle of the connection, as node has it
-   */
-  lend(handle: SendHandle, version: number, host: string | undefined): LentClient {
-    this.#lastConnection += 1
-    const id = this.#lastConnection
-    const returned = this.conversation.request('lend', id, version, host ?? null)
-    // Without the socket the process answers that none has come.
-    this.#process.send(id, handle, () => undefined)
-    return { returned, recall: (isCut) => this.conversation.notify('recall', id, isCut) }
   }
 
   #onSocket(id: unknown, socket: Socket | undefined): void {

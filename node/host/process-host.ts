@@ -1,5 +1,4 @@
 /** The host that runs each object, transform and probe in a separate process (SPEC H1, H2). */
-import type { SendHandle } from 'node:child_process'
 import type { Socket } from 'node:net'
 import { dirname, join, resolve } from 'node:path'
 import { z } from 'zod'
@@ -20,7 +19,6 @@ import type {
   GuestPlan,
   GuestProcess,
   HostCall,
-  LentClient,
   LinkPlan,
   ObjectPlan,
   ObjectProcess,
@@ -73,12 +71,6 @@ const encodedSchema = z.custom<Encoded>((value) => value instanceof Encoded)
 const startedSchema = z.strictObject({ stale: z.array(versionSchema).max(1000), acceptsConnections: z.boolean() })
 
 const followedSchema = z.strictObject({ count: z.int(), left: z.int() })
-
-const returnedSchema = z.strictObject({
-  unread: z.instanceof(Uint8Array),
-  isClosed: z.boolean(),
-  outcomes: z.record(z.string().max(64), z.int().min(1))
-})
 
 const metricNameSchema = z.string().regex(/^[a-z][a-z0-9_]{0,63}$/)
 
@@ -459,11 +451,6 @@ class ChildObject implements ObjectProcess {
 
   connect(version: number): Promise<Socket> {
     return this.#hosted.connect(version)
-  }
-
-  lend(handle: SendHandle, version: number, host: string | undefined): LentClient {
-    const { returned, recall } = this.#hosted.lend(handle, version, host)
-    return { returned: returned.then((value) => returnedSchema.nullable().parse(value)), recall }
   }
 
   async health(): Promise<void> {

@@ -4,7 +4,7 @@
  */
 import { STATUS_CODES } from 'node:http'
 import type { Socket } from 'node:net'
-import { type BodyReader, ERROR_HEADER, pairsIn, type RequestHead, readRequestHead } from './framing.ts'
+import { type BodyReader, ERROR_HEADER, pairsIn, readRequestHead } from './framing.ts'
 import {
   type Body,
   BytesBody,
@@ -13,8 +13,7 @@ import {
   drained,
   endToEndHeaders,
   type HttpRequest,
-  type HttpResponse,
-  isEndless
+  type HttpResponse
 } from './message.ts'
 import { bodyText, HttpError, headersOf, type Problem, serviceProblemOf, untranslatable } from './problem.ts'
 import { lasting, withReusedBuffer } from './reused-buffer.ts'
@@ -24,17 +23,6 @@ import { StreamedBody } from './streamed-body.ts'
 export type Respond = (response: HttpResponse) => Promise<void> | undefined
 /** Resolves when everything about the request is over. */
 export type Responder = (request: HttpRequest, respond: Respond) => Promise<unknown>
-
-/** Decides about the requests of a client whose own connection this is, for a time. */
-export interface Gate {
-  /** Whether a request is answered here. @param head undefined while a part of it is missing */
-  admits(head: RequestHead | undefined): boolean
-  /** A request has ended. @param outcome `ok`, or the name of its error */
-  ended(outcome: string): void
-  /** The client has taken a part of its answer. */
-  taken(): void
-  closed(): void
-}
 
 /** Pause between two interim answers to a client that has ended its request. */
 const PROBE_MS = 1_000
@@ -78,16 +66,9 @@ export class RequestConnection {
   /** What was read last is needed longer. */
   #isBufferUsed = false
   #probe: NodeJS.Timeout | undefined
-  /** Absent where the listener of the peer is between this connection and its client. */
-  readonly #gate: Gate | undefined
-  /** Another process has the connection. */
-  #isDetached = false
-  /** An answer in chunks that has no end of its own. */
-  #endless: Body | null = null
 
   /** @param accepted nothing of it was read */
-  constructor(accepted: Socket, responder: Responder, gate?: Gate) {
-    this.#gate = gate
+  constructor(accepted: Socket, responder: Responder) {
     const socket = withReusedBuffer(accepted, (_, bytes) => {
       this.#isBufferUsed = false
       try {
@@ -103,49 +84,7 @@ export class RequestConnection {
     socket.on('end', () => this.#onEnd())
     socket.on('error', () => undefined)
     socket.on('close', () => this.#onClose())
-    if (gate !== undefined) socket.on('drain', () => gate.taken())
     socket.resume()
-  }
-
-  get isBusy(): boolean {
-    return this.#client !== null
-  }
-
-  /** The client does not take its answer. */
-  get isBlocked(): boolean {
-    return this.#socket.writableNeedDrain
-  }
-
-  /**
-   * Leaves the connection, which another process has too, between two requests, when the client has taken the last answer.
-   * @returns what was read of the next request; undefined if the connection has ended
-   */
-  async detach(): Promise<Buffer | undefined> {
-    const socket = this.#socket
-    this.#isDetached = true
-    socket.pause()
-    if (socket.writableLength > 0) await new Promise((resolve) => socket.write(EMPTY, resolve))
-    const isOpen = !socket.destroyed
-    socket.destroy()
-    return isOpen ? this.#unread : undefined
-  }
-
-  /** Ends the running request without its answer, or with a part of it. */
-  cut(error: Error): void {
-    // Without a running request the client has not taken its last answer.
-    if (this.#client === null || this.#isAnswered) return void this.#socket.destroy()
-    this.#isAnswered = true
-    this.#refuse('', error)
-    this.#socket.destroySoon()
-  }
-
-  /** Ends an event stream between two events. Its client connects again. */
-  endStream(): void {
-    if (this.#endless === null) return
-    this.#endless.cancel(new Error('the object stops'))
-    this.#endless = null
-    this.#socket.write('0\r\n\r\n')
-    this.#socket.destroySoon()
   }
 
   #lasting(bytes: Buffer): Buffer {
@@ -156,7 +95,6 @@ export class RequestConnection {
 
   #onClose(): void {
     clearInterval(this.#probe)
-    if (!this.#isDetached) this.#gate?.closed()
     const reason = new Error('the client has disconnected')
     this.#body?.fail(reason)
     this.#client?.disconnect()
@@ -198,11 +136,10 @@ export class RequestConnection {
     const bytes = this.#unread
     if (bytes.length === 0) return
     const end = bytes.indexOf(HEAD_END)
-    if (end === -1) return void this.#gate?.admits(undefined)
+    if (end === -1) return
     const head = readRequestHead(bytes.toString('latin1', 0, end + HEAD_END.length))
     const { method, target, text, length, body: reader, expects } = head
     const rest = bytes.subarray(end + HEAD_END.length)
-    if (this.#gate?.admits(head) === false) return
     const problem = untranslatable(method, !reader.isOver, head.upgrade)
     const client = new WaitingClient(this.#closed.signal)
     this.#client = client
@@ -226,41 +163,34 @@ export class RequestConnection {
   }
 
   async #answer(request: HttpRequest, problem: Problem | undefined): Promise<void> {
-    let outcome = 'ok'
     try {
       if (problem !== undefined) throw new HttpError(problem)
       await this.#responder(request, (response) => {
-        if (this.#isAnswered) throw new Error('the request was cut')
+        if (this.#isAnswered) throw new Error('the request already has a response')
         this.#isAnswered = true
         return this.#send(request.method, response)
       })
       if (!this.#isAnswered) throw new Error('the request was not answered')
     } catch (error) {
       if (this.#isAnswered) return void this.#socket.destroy()
-      outcome = this.#refuse(request.method, error)
+      this.#refuse(request.method, error)
     }
     clearInterval(this.#probe)
     request.body?.cancel(new Error('the request is answered'))
     this.#client = null
-    this.#endless = null
-    this.#gate?.ended(outcome)
-    if (this.#isDetached) return
     if (this.#socket.readableEnded) this.#socket.destroySoon()
     else if (this.#reader!.isOver) this.#next()
   }
 
-  /** @returns the name of the error */
-  #refuse(method: string, error: unknown): string {
+  #refuse(method: string, error: unknown): void {
     const problem = serviceProblemOf(error)
     const { title = 'Fault' } = problem
-    const { connection: _, ...headers } = headersOf(problem)
     // For the listener, which counts the failures of objects.
-    if (this.#gate === undefined) Object.assign(headers, { connection: ERROR_HEADER, [ERROR_HEADER]: title })
+    const headers = { ...headersOf(problem), connection: ERROR_HEADER, [ERROR_HEADER]: title }
     const body = Buffer.from(bodyText(problem))
     const lines = Object.entries(headers).map(([name, value]) => `${name}: ${value}\r\n`)
     const first = `HTTP/1.1 ${problem.status} ${STATUS_CODES[problem.status] ?? ''}\r\n`
     this.#write(`${first}${lines.join('')}Content-Length: ${body.length}\r\n\r\n`, method === 'HEAD' ? EMPTY : body)
-    return title
   }
 
   #send(method: string, { status, reason, headers, body }: HttpResponse): Promise<void> | undefined {
@@ -272,10 +202,7 @@ export class RequestConnection {
       if (length === undefined || !/^trailer$/i.test(name)) text += `${name}: ${value}\r\n`
     if (!hasBody) text += '\r\n'
     else text += length === undefined ? 'Transfer-Encoding: chunked\r\n\r\n' : `Content-Length: ${length}\r\n\r\n`
-    if (whole === undefined) {
-      if (length === undefined && isEndless(headers)) this.#endless = body
-      return this.#sendBody(text, body!, length === undefined)
-    }
+    if (whole === undefined) return this.#sendBody(text, body!, length === undefined)
     this.#write(text, whole)
     return this.#socket.writableNeedDrain ? drained(this.#socket) : undefined
   }

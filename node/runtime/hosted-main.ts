@@ -20,10 +20,8 @@ import {
   type TransformPlan
 } from '../host-protocol/host.ts'
 import { encoded, IpcChannel } from '../host-protocol/ipc.ts'
-import type { LentConnection, Returned } from '../http1/lent-connection.ts'
 import { lacksSpace } from '../os/system-errors.ts'
 import { type StateChanges, watchBackups } from '../sqlite/object-state.ts'
-import { ArrivingClients, type ClientHandle } from './arriving-clients.ts'
 import type { CallerSideObjects } from './caller-side-objects.ts'
 import {
   callHandlers,
@@ -40,8 +38,6 @@ import { runObjectOnce, runTransformOnce } from './warm-up.ts'
 
 type VisitArguments = [run: number, method: string, callId: string, held: boolean, timeoutMs: number, args: Encoded]
 
-/** Bound on the arrival of a socket after its announcement, ms. */
-const SOCKET_MS = 5_000
 /** File descriptor of the pipe. */
 const PIPE = 3
 
@@ -90,12 +86,6 @@ const conversation = new IpcChannel(new Socket({ fd: PIPE, readable: true, writa
       return reported(`the simulation object of version ${link.version} did not start`, runtime().simulate(link))
     },
     connect: async ([id, version]: [number, number]) => sendSocket(id, await runtime().connect(version)),
-    lend: ([id, version, host]: [number, number, string | null]) => lend(id, version, host ?? undefined),
-    recall: ([id, isCut]: [number, boolean]) => {
-      const connection = lent.get(id)
-      if (isCut) connection?.cut()
-      else connection?.recall()
-    },
     remove: ([versions]: [number[]]) => runtime().remove(versions),
     stop: async ([boundMs]: [number]) => {
       const stopped = await runtime().stop(boundMs)
@@ -158,29 +148,6 @@ const conversation = new IpcChannel(new Socket({ fd: PIPE, readable: true, writa
     }
   }
 })
-
-/** Clients whose connections the daemon lends, by their numbers. */
-const arriving = new ArrivingClients()
-const lent = new Map<number, LentConnection>()
-process.on('message', (id, handle) => arriving.arrive(id, handle as unknown as ClientHandle | undefined))
-
-/** @returns null if the socket did not arrive: at the limit on open files the system drops it */
-async function lend(id: number, version: number, host: string | undefined): Promise<Returned | null> {
-  const handle = await arriving.take(id, SOCKET_MS)
-  if (handle === undefined) return null
-  try {
-    const connection = await runtime()
-      .lend(version, handle, host)
-      .catch((error) => {
-        handle.close()
-        throw error
-      })
-    lent.set(id, connection)
-    return await connection.returned
-  } finally {
-    lent.delete(id)
-  }
-}
 
 const passOn = ({ args, ...call }: OutwardCall): Promise<Value> => ask('outward', call, args)
 

@@ -34,11 +34,9 @@ import { countdown, within } from '../host-protocol/deadlines.ts'
 import type { GuestPlan, LinkPlan, ObjectPlan, Started } from '../host-protocol/host.ts'
 import { InFlight } from '../host-protocol/in-flight.ts'
 import { encoded, type Handlers } from '../host-protocol/ipc.ts'
-import type { LentConnection } from '../http1/lent-connection.ts'
 import { connectFailure, connectTo, type ServiceAddress } from '../http1/service-address.ts'
 import type { Step } from '../http1/tunnel.ts'
 import { filesOf, ObjectState, STORE_CHANGED } from '../sqlite/object-state.ts'
-import type { ClientHandle } from './arriving-clients.ts'
 import type { RequestService } from './request-service.ts'
 
 /** What the object's code can use outside of its process. */
@@ -177,11 +175,6 @@ export class ObjectRuntime {
       throw connectFailure(error)
     })
     return socket
-  }
-
-  /** Answers a client of a version on its own connection for a short time. */
-  async lend(version: number, client: ClientHandle, host: string | undefined): Promise<LentConnection> {
-    return (await this.#serviceOf(version)).lend(client, host)
   }
 
   /** Whether no code stands between the clients of a version and the current object. */

@@ -5,15 +5,13 @@
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
 import { rmSync } from 'node:fs'
-import { connect, createServer, type Server, Socket } from 'node:net'
+import { connect, createServer, type Server, type Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join, relative } from 'node:path'
 import type { Value } from '../../src/versions/author-api.ts'
-import { LentConnection } from '../http1/lent-connection.ts'
 import type { HttpRequest } from '../http1/message.ts'
 import { RequestConnection, type Respond } from '../http1/request-connection.ts'
 import { forward, type Step } from '../http1/tunnel.ts'
-import type { ClientHandle } from './arriving-clients.ts'
 
 /** Calls the method `http` of the version. */
 type CallHttp = (step: Step) => Promise<Value>
@@ -42,11 +40,6 @@ export class RequestService {
     socket.pause()
     await once(socket, 'connect')
     return socket
-  }
-
-  /** Answers a client on its own connection for a short time. @param host the header that the listener has accepted */
-  lend(handle: ClientHandle, host: string | undefined): LentConnection {
-    return new LentConnection(new Socket({ handle }), (request, respond) => this.#answer(request, respond), host)
   }
 
   close(): void {

@@ -3,11 +3,9 @@
  * requests and answers pass between the client and the service, and only their framing is followed. Each request is routed by itself.
  */
 
-import type { SendHandle } from 'node:child_process'
 import { STATUS_CODES } from 'node:http'
 import type { Socket } from 'node:net'
 import { CALL_ERROR_NAMES, CallError, type CallErrorName } from '../../../src/errors.ts'
-import type { LentClient } from '../../host-protocol/host.ts'
 import { ClientPauses } from '../../http1/client-pauses.ts'
 import {
   FramingError,
@@ -27,8 +25,6 @@ export interface Service {
   connect(): Promise<Socket>
   /** It closes no connection that waits for a next request. */
   readonly leavesOpen?: boolean
-  /** Has the process answer a busy client on its own connection, for a short time. */
-  readonly lend?: ((handle: SendHandle, host: string | undefined) => LentClient) | undefined
   /** The process does not stop before the request has ended, as long as the drain allows. */
   begin(request: PassedRequest): void
   /** @param error undefined if the service answered */
@@ -101,23 +97,15 @@ interface Exchange {
   closes: boolean
   /** The request can be sent again if a reused connection turns out to be closed. */
   isRepeatable: boolean
-  /** The client sent it at once after its last answer. */
-  isHurried: boolean
 }
 
 /**
  * What the connection of a client does.
  * - reading: it waits for a request, or for the rest of a head
  * - waiting: its object changes version
- * - lent: the process of the object answers on the client's own connection
  * - refused: the last answer is on its way, and what the client still sends is discarded
  */
-type State =
-  | { is: 'reading' }
-  | { is: 'waiting'; abandoned: AbortController }
-  | { is: 'lent'; client: LentClient }
-  | Exchange
-  | { is: 'refused' }
+type State = { is: 'reading' } | { is: 'waiting'; abandoned: AbortController } | Exchange | { is: 'refused' }
 
 const READING: State = { is: 'reading' }
 const REFUSED: State = { is: 'refused' }
@@ -130,8 +118,6 @@ const SAFE_METHODS = new Set(['GET', 'HEAD', 'OPTIONS'])
 const REUSE_MS = 1_000
 /** Time for the head of a request, time that a refused client may still send, and longest pause of a client. */
 const [HEAD_MS, REFUSED_MS, IDLE_MS] = [10_000, 10_000, 300_000]
-/** Longest pause between an answer and the next request of a busy client, and pause after requests for which it is not lent. */
-const [HURRY_MS, UNLENT_MS] = [100, 10_000]
 /** A larger piece is not copied behind the head. */
 const MAX_COPIED_BYTES = 16 * 1024
 
@@ -147,7 +133,6 @@ export class ProxyConnection implements PassedRequest {
   #hasEnded = false
   #isServiceFull = false
   #isPaused = false
-  #unlentUntil = 0
   /** Since the client began a head, or within its request. */
   #pauses = new ClientPauses(performance.now())
 
@@ -171,7 +156,6 @@ export class ProxyConnection implements PassedRequest {
     const idleMs = this.#pauses.lastsMs(now)
     switch (this.#state.is) {
       case 'waiting':
-      case 'lent':
         return
       case 'passing':
         if (this.#waitsForClient(this.#state) && idleMs > IDLE_MS)
@@ -197,8 +181,7 @@ export class ProxyConnection implements PassedRequest {
 
   /** Ends the connection, after the running request if there is one. */
   close(): void {
-    if (this.#state.is === 'lent') this.#state.client.recall(false)
-    else if (!this.isBusy) this.#client.destroy()
+    if (!this.isBusy) this.#client.destroy()
   }
 
   destroy(): void {
@@ -270,7 +253,6 @@ export class ProxyConnection implements PassedRequest {
   readonly #onClose = (): void => {
     const state = this.#state
     if (state.is === 'waiting') state.abandoned.abort()
-    else if (state.is === 'lent') state.client.recall(true)
     else if (state.is === 'passing')
       this.#end(state, state.phase === 'tunnel' ? undefined : new CallError('Cancelled', 'the client has disconnected'))
     this.#dropService()
@@ -387,8 +369,7 @@ export class ProxyConnection implements PassedRequest {
       partial: EMPTY,
       response: null,
       closes: false,
-      isRepeatable: false,
-      isHurried: this.#kept !== null && now - this.#kept.usedAt < HURRY_MS
+      isRepeatable: false
     }
     this.#state = exchange
     this.#pauses = new ClientPauses(now)
@@ -601,37 +582,6 @@ export class ProxyConnection implements PassedRequest {
       this.#discardRest()
     } else if (this.#unread.length > 0) this.#next()
     else if (this.#hasEnded) this.#client.end()
-    else if (exchange.isHurried && this.#kept !== null && this.#client.writableLength === 0) void this.#lend(exchange)
-    this.#regulate()
-  }
-
-  async #lend({ service, head }: Exchange): Promise<void> {
-    const { lend } = service
-    const now = performance.now()
-    if (lend === undefined || now < this.#unlentUntil || this.#listener.tap !== undefined) return
-    const handle = stopReading(this.#client)
-    const client = lend(handle as unknown as SendHandle, head.host)
-    this.#state = { is: 'lent', client }
-    let returned: Awaited<LentClient['returned']>
-    try {
-      returned = await client.returned
-    } catch {
-      // The process has ended, perhaps within an answer.
-      this.#state = READING
-      return this.#reset()
-    }
-    if (this.#client.destroyed) return
-    this.#state = READING
-    if (returned?.isClosed || this.#listener.isClosing) return void this.#client.destroy()
-    if (returned === null || returned.unread.length > 0) this.#unlentUntil = performance.now() + UNLENT_MS
-    this.#pauses.restart(performance.now())
-    if (this.#kept !== null) this.#kept.usedAt = performance.now()
-    this.#client.resume()
-    handle.reading = true
-    handle.readStart()
-    if (returned === null || returned.unread.length === 0) return
-    this.#unread = Buffer.from(returned.unread)
-    this.#next()
     this.#regulate()
   }
 
@@ -676,23 +626,8 @@ const ignore = (): void => undefined
 const takesMore = ({ head, phase }: Exchange): boolean => phase === 'tunnel' || !head.body.isOver
 
 /** For the counts of calls. @param name of the error with which a simulation object has answered */
-export const failureOf = (name = ''): CallError | undefined =>
+const failureOf = (name = ''): CallError | undefined =>
   CALL_ERROR_NAMES.has(name) ? new CallError(name as CallErrorName, 'a simulation object has answered so') : undefined
-
-interface Handle {
-  reading: boolean
-  readStart(): void
-  readStop(): void
-}
-
-/** At once: after `pause` node reads on until its buffer is full, and what it reads would be lost to another process. */
-function stopReading(socket: Socket): Handle {
-  const { _handle: handle } = socket as unknown as { _handle: Handle }
-  socket.pause()
-  handle.reading = false
-  handle.readStop()
-  return handle
-}
 
 const unknownOutcome = (text: string): CallError => new CallError('OutcomeUnknown', text)
 

@@ -6,8 +6,7 @@ import { text } from 'node:stream/consumers'
 import { setTimeout as delay } from 'node:timers/promises'
 import { pino } from 'pino'
 import { type Gateway, openGateway } from '../../../../node/http/gateway/gateway.ts'
-import type { PassedRequest, Service, SettledRoute } from '../../../../node/http/gateway/passthrough.ts'
-import type { Returned } from '../../../../node/http1/lent-connection.ts'
+import type { PassedRequest, SettledRoute } from '../../../../node/http/gateway/passthrough.ts'
 import { CallError } from '../../../../src/errors.ts'
 import { until } from '../../../harness/fleet.ts'
 import { callingPeer } from './calling-peer.ts'
@@ -235,37 +234,6 @@ describe('requests that pass through', () => {
       assert.equal(await received(client, expected.slice(-7)), expected)
       client.destroy()
     }
-  })
-
-  it('Y8 a busy client is lent to the process of its object, and served again with what that has read', async () => {
-    const port = await serve(answering([]))
-    const { service } = route as Extract<SettledRoute, { by: 'connection' }>
-    const lent: PromiseWithResolvers<Returned | null>[] = []
-    const lend: Service['lend'] = (_, host) => {
-      assert.equal(host, 'localhost')
-      lent.push(Promise.withResolvers())
-      return { returned: lent.at(-1)!.promise, recall: () => undefined }
-    }
-    route = { by: 'connection', service: { ...service, leavesOpen: true, lend } }
-    const request = `GET / HTTP/1.1\r\n${HOST}\r\n`
-    const client = send(port, '')
-    for (let round = 0; round < 2; round++) {
-      client.write(request)
-      assert.equal(await received(client, 'ok'), OK)
-    }
-    await until('the client is lent', () => lent.length === 1)
-    lent[0]!.resolve({ unread: Buffer.from(request.slice(0, 9)), isClosed: false, outcomes: {} })
-    client.write(request.slice(9))
-    assert.equal(await received(client, 'ok'), OK)
-    client.destroy()
-    const other = send(port, '')
-    for (let round = 0; round < 2; round++) {
-      other.write(request)
-      assert.equal(await received(other, 'ok'), OK)
-    }
-    await until('the other client is lent', () => lent.length === 2)
-    lent[1]!.reject(new Error('the process was killed'))
-    await assert.rejects(text(other), { code: 'ECONNRESET' })
   })
 
   it('Y9 an answer that breaks off does not look whole', async () => {
