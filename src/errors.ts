@@ -2,6 +2,7 @@
  * The typed errors of the project: failed calls and refused inputs, and their one codec. Programs and tests compare the `name`;
  * the message is for people, and says what is wrong and how to fix it.
  */
+import { findPhrase, PHRASES } from './earlier-releases.ts'
 
 /** What an error means, and what to do. docs/signals.md is written from these tables. */
 export interface ErrorMeaning {
@@ -118,28 +119,46 @@ const NOT_EXECUTED: ReadonlySet<string> = new Set<CallErrorName>([
   'Forbidden',
   'Misplaced'
 ])
-/** These state it at the end of their message, since that is all that peers of every release send of it. */
+/** With these names, a call may or may not have started. */
 const MAY_HAVE_WAITED: ReadonlySet<string> = new Set<CallErrorName>(['DeadlineExceeded', 'Cancelled'])
-const ENDED_WAITING = /\b(not|before (it|the call) was) (executed|sent)$/
 
-/** A failed call. Only `Unavailable` has `retryAfterMs`, only `Misplaced` has `serves`. */
+/** How the object's process stopped during a call: for using too much memory, or for any other reason. */
+export type Crash = 'out-of-memory' | 'other'
+
+/**
+ * A failed call. Only `Unavailable` has `retryAfterMs`, only `Misplaced` has `serves`, and only `OutcomeUnknown` has `crash`. If `executed`
+ * or `crash` is not given, as when the error comes from another process, it is read from the message.
+ */
 export class CallError extends Error {
-  /** `no`: the call may be repeated, also with another id. */
+  /** `no`: the call may be retried, also with another id. */
   readonly executed: Executed
+  readonly crash: Crash | undefined
   readonly retryAfterMs: number | undefined
   readonly serves: ServedRange | undefined
   constructor(
     name: CallErrorName,
     message: string,
-    options: { retryAfterMs?: number; serves?: ServedRange; cause?: unknown } = {}
+    options: { retryAfterMs?: number; serves?: ServedRange; executed?: Executed; crash?: Crash; cause?: unknown } = {}
   ) {
     super(message, options)
     this.name = name
-    const isWithout = NOT_EXECUTED.has(name) || (MAY_HAVE_WAITED.has(name) && ENDED_WAITING.test(message))
-    this.executed = isWithout ? 'no' : 'maybe'
+    if (MAY_HAVE_WAITED.has(name)) this.executed = options.executed ?? executedIn(message)
+    else this.executed = NOT_EXECUTED.has(name) ? 'no' : 'maybe'
+    this.crash = name === 'OutcomeUnknown' ? (options.crash ?? crashIn(message)) : undefined
     this.retryAfterMs = options.retryAfterMs
     this.serves = options.serves
   }
+}
+
+/** The error of a call that timed out or was cancelled before it started. */
+export const notExecuted = (name: 'DeadlineExceeded' | 'Cancelled', message: string): CallError =>
+  new CallError(name, message, { executed: 'no' })
+
+const executedIn = (message: string): Executed => (findPhrase(message, 'notExecuted') ? 'no' : 'maybe')
+
+function crashIn(message: string): Crash | undefined {
+  if (findPhrase(message, 'outOfMemory')) return 'out-of-memory'
+  return findPhrase(message, 'crashed') ? 'other' : undefined
 }
 
 export const CALL_ERROR_NAMES: ReadonlySet<string> = new Set(Object.keys(CALL_ERRORS))
@@ -395,7 +414,16 @@ const MAX_NAME_LENGTH = 64
 export function encodeError(thrown: unknown, maxMessageLength = Number.POSITIVE_INFINITY): ErrorFields {
   const error = thrown instanceof Error ? thrown : new Error(String(thrown))
   const family = error instanceof CallError ? 'call' : error instanceof Refusal ? 'refusal' : 'other'
-  return { family, ...textsOf(error, maxMessageLength), ...hintsOf(error) }
+  const { name, message } = textsOf(error, maxMessageLength)
+  return { family, name, message: withOutcome(error, message, maxMessageLength), ...hintsOf(error) }
+}
+
+/** Only the message tells the receiver whether the call was executed. The outcome is appended if the wording would not convey it. */
+function withOutcome(error: Error, message: string, maxLength: number): string {
+  if (!(error instanceof CallError && MAY_HAVE_WAITED.has(error.name)) || executedIn(message) === error.executed)
+    return message
+  const outcome = `; ${error.executed === 'no' ? PHRASES.notExecuted : PHRASES.maybeExecuted}`
+  return message.slice(0, maxLength - outcome.length) + outcome
 }
 
 /** A CallError, a Refusal, or an Error with the name that was sent. A call error of an unknown name is a plain Error. */

@@ -1,5 +1,5 @@
 /** The calling end of a wire (SPEC N8, N9): many calls in flight, credit, deadlines, and the outcome of each when the wire breaks. */
-import { CallError, type CallErrorName } from '../../src/errors.ts'
+import { CallError, type CallErrorName, type Executed } from '../../src/errors.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
 import { type Call, nameOf } from '../encoding/call.ts'
 import type { Encoded } from '../encoding/encoded-value.ts'
@@ -112,9 +112,13 @@ export class CallClient {
     return true
   }
 
-  #fault(pending: PendingCall, name: CallErrorName, why: string, retryAfterMs?: number): void {
+  #fault(
+    pending: PendingCall,
+    name: CallErrorName,
+    why: string,
+    options: { retryAfterMs?: number; executed?: Executed } = {}
+  ): void {
     if (!this.#end(pending)) return
-    const options = retryAfterMs === undefined ? {} : { retryAfterMs }
     pending.reject(new CallError(name, `${nameOf(pending.call)} at ${this.#wire.peer}: ${why}`, options))
   }
 
@@ -137,7 +141,7 @@ export class CallClient {
       this.#waitingBytes += pending.cost
     } else {
       const why = `${this.#waiting.size} calls wait for this peer already`
-      this.#fault(pending, 'Unavailable', why, WAITING_RETRY_MS)
+      this.#fault(pending, 'Unavailable', why, { retryAfterMs: WAITING_RETRY_MS })
     }
   }
 
@@ -150,7 +154,7 @@ export class CallClient {
   /** Ends a call for its caller. If it was sent, the callee is told to cancel it, and its answer returns the credit. */
   #abandon(pending: PendingCall, name: CallErrorName, why: string): void {
     const isSent = this.#sent.get(pending.id) !== undefined
-    this.#fault(pending, name, isSent ? why : `${why}; not executed`)
+    this.#fault(pending, name, isSent ? why : `${why}; not executed`, { executed: isSent ? 'maybe' : 'no' })
     if (this.#waiting.delete(pending)) this.#waitingBytes -= pending.cost
     else if (isSent) this.#batch.push([writeFrame({ kind: 'cancel', id: pending.id })])
   }

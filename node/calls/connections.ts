@@ -2,7 +2,7 @@
  * The wires for calls (SPEC N7 to N11): one per pair of peers and direction, opened on demand by the side that calls, closed when
  * it has been idle for a while.
  */
-import { CallError } from '../../src/errors.ts'
+import { CallError, notExecuted } from '../../src/errors.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
 import type { Call } from '../encoding/call.ts'
 import type { Encoded } from '../encoding/encoded-value.ts'
@@ -123,7 +123,7 @@ class CallConnections implements Calls {
     }
     const { promise: ended, reject } = Promise.withResolvers<never>()
     const cancel = (): void =>
-      reject(new CallError('Cancelled', `call to ${peer}: cancelled by its caller; not executed`))
+      reject(notExecuted('Cancelled', `call to ${peer}: cancelled by its caller; not executed`))
     const expire = (): void =>
       reject(new CallError('Unavailable', `peer ${peer} did not answer within ${exactDuration(Math.round(timeoutMs))}`))
     const timer = setTimeout(expire, timeoutMs)

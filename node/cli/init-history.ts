@@ -1,9 +1,10 @@
 /** The versions that the next one follows (SPEC C27): those of the fleet, or those in the given files. */
+
 import { existsSync } from 'node:fs'
 import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
+import { findPhrase } from '../../src/earlier-releases.ts'
 import { Refusal } from '../../src/errors.ts'
-import { LAST_TRY_FAILED } from '../../src/overlay/rollout/adoptions.ts'
 import type { Status } from '../operator/status.ts'
 import { unwritable } from '../os/system-errors.ts'
 import type { Terminal } from './command-output.ts'
@@ -54,7 +55,7 @@ export function replacementFor(status: Known): Replacement {
 function fateOf({ health = [], peers }: Known, version: number) {
   const known = health.flatMap(({ versions }) => versions.filter((one) => one.version === version))
   const objects = peers.flatMap((one) => Object.values(one.objects))
-  const isAdopted = objects.some(({ why, reason }) => why?.kind === 'adoption' && reason.includes(LAST_TRY_FAILED))
+  const isAdopted = objects.some(({ why, reason }) => why?.kind === 'adoption' && findPhrase(reason, 'adoptionFailed'))
   /** Peers without state begin with the newest version. The others take each one, unless a later one replaces it. */
   const isBarred = objects.some((one) => one.version > 0 && one.failed.some((failure) => failure.version === version))
   return {

@@ -3,7 +3,7 @@
 import { join } from 'node:path'
 import type { Logger } from 'pino'
 import { errorMessage } from '../../src/error-codes.ts'
-import { CallError } from '../../src/errors.ts'
+import { CallError, notExecuted } from '../../src/errors.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
 import type { PlacedLink, Placement } from '../../src/versions/placement.ts'
 import type { Encoded } from '../encoding/encoded-value.ts'
@@ -182,7 +182,7 @@ async function planOf(link: PlacedLink, path: BundlePath): Promise<GuestPlan['li
 /** An abort ends this wait only: other calls may need the process that starts. */
 function unlessAborted<T>(promise: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
   return new Promise((resolve, reject) => {
-    const abort = (): void => reject(new CallError('Cancelled', 'cancelled before it was executed'))
+    const abort = (): void => reject(notExecuted('Cancelled', 'cancelled before it was executed'))
     if (signal?.aborted) abort()
     signal?.addEventListener('abort', abort, { once: true })
     promise.then(resolve, reject).finally(() => signal?.removeEventListener('abort', abort))

@@ -1,5 +1,5 @@
 /** Bounds on waiting: for an answer of a process, and for the end of a call (SPEC H10). */
-import { CallError } from '../../src/errors.ts'
+import { CallError, notExecuted } from '../../src/errors.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
 import type { Encoded } from '../encoding/encoded-value.ts'
 import type { HostCall } from './host.ts'
@@ -24,8 +24,8 @@ type Awaited = Pick<HostCall, 'timeoutMs' | 'signal'>
 
 /** Throws if the caller does not wait for an answer any more. */
 export function checkAwaited({ timeoutMs, signal }: Awaited): void {
-  if (timeoutMs <= 0) throw new CallError('DeadlineExceeded', 'no time was left for the call; it was not executed')
-  if (signal?.aborted) throw new CallError('Cancelled', 'cancelled before it was executed')
+  if (timeoutMs <= 0) throw notExecuted('DeadlineExceeded', 'no time was left for the call; it was not executed')
+  if (signal?.aborted) throw notExecuted('Cancelled', 'cancelled before it was executed')
 }
 
 /** Calls `end` at the deadline or cancellation of a call, unless the returned function is called before. */

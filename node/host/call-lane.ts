@@ -5,7 +5,7 @@
  * An object has two lanes: one for the methods that wait for its lock, and one for the concurrent ones, which must not wait behind
  * them.
  */
-import { CallError } from '../../src/errors.ts'
+import { CallError, notExecuted } from '../../src/errors.ts'
 import type { Encoded } from '../encoding/encoded-value.ts'
 import type { HostCall } from '../host-protocol/host.ts'
 
@@ -244,6 +244,6 @@ export class CallLane {
 
 const costOf = (args: Encoded): number => CALL_BYTES + args.bytes.byteLength
 
-const cancelled = (): CallError => new CallError('Cancelled', 'cancelled by its caller; not executed')
+const cancelled = (): CallError => notExecuted('Cancelled', 'cancelled by its caller; not executed')
 
 const answerMs = (leftMs: number): number => Math.max(LEAST_ANSWER_MS, ANSWER_SHARE * leftMs)

@@ -2,12 +2,14 @@
  * The network of one peer (SPEC N1, N2, N5, N6): sessions with other peers of the fleet, ordered messages, gossip, and wires for
  * other protocols. Tests also run it in memory.
  */
+
 import { Refusal } from '../../src/errors.ts'
 import type { Message, MessageOf } from '../../src/overlay/protocol/messages.ts'
 import { repeat } from '../os/repeating.ts'
 import type { Discovery } from './discovery.ts'
+import { OVERLAY_VERSIONS, type OverlayVersion } from './earlier-releases.ts'
 import { GossipsubGossip, gossipTopics, MAX_BYTES } from './gossipsub.ts'
-import { Inbound, Outbound, OVERLAY_VERSIONS, type OverlayVersion } from './peer-session.ts'
+import { Inbound, Outbound } from './peer-session.ts'
 import type { RelayLimits } from './relay-server.ts'
 import { Relays } from './relays.ts'
 import { createNode, Libp2pTransport, type TransportInit } from './transport.ts'

@@ -3,10 +3,12 @@
  * has a bounded queue, in which pieces wait for all other messages; the receiving end validates, and reads no faster than its
  * consumer.
  */
+
 import { Refusal } from '../../src/errors.ts'
 import { MAX_MESSAGE_BYTES, type Message, type MessageOf, messageSchema } from '../../src/overlay/protocol/messages.ts'
 import { decode } from '../encoding/cbor.ts'
 import { FrameReader, frameAround, frameOf, isUnshared } from '../encoding/frames.ts'
+import { inVersion, OVERLAY_VERSIONS, type OverlayVersion, sendsWholePieces } from './earlier-releases.ts'
 import { IncomingPiece, OutgoingPiece, type PartMessage, partOf, RECEIVED } from './piece-parts.ts'
 import { SendWindow } from './send-window.ts'
 import type { Wire } from './wire.ts'
@@ -26,33 +28,6 @@ function frameOfMessage(message: Message): Uint8Array[] {
   return frame
 }
 
-/** Versions of the protocol, the newest first. */
-export const OVERLAY_VERSIONS = ['1.2.0', '1.1.0'] as const
-export type OverlayVersion = (typeof OVERLAY_VERSIONS)[number]
-
-/**
- * A message as a release reads it that speaks only an earlier version: such a release ends the session on a field that it
- * does not know (SPEC J3). Undefined where nothing is left to send.
- */
-export function inVersion(message: Message, version: OverlayVersion): Message | undefined {
-  if (version === '1.2.0') return message
-  if (message.kind === 'seek' || message.kind === 'queued' || message.kind === 'withdraw') return undefined
-  return 'annexes' in message ? withoutAnnexes(message) : message
-}
-
-/** One message for many neighbours is converted once. */
-const plainMessages = new WeakMap<Message, Message>()
-
-function withoutAnnexes(message: Message & { annexes?: unknown }): Message {
-  let plain = plainMessages.get(message)
-  if (plain === undefined) {
-    const { annexes, ...others } = message
-    plain = others as Message
-    plainMessages.set(message, plain)
-  }
-  return plain
-}
-
 interface Queued {
   /** Undefined for one of the session itself. */
   message: Message | undefined
@@ -65,7 +40,7 @@ const lengthOf = (frame: readonly Uint8Array[]): number => frame.reduce((sum, on
 export class Outbound {
   readonly #overflow: (reason: string) => void
   #wire: Wire | undefined
-  #version: OverlayVersion = OVERLAY_VERSIONS[0]
+  #version: OverlayVersion = OVERLAY_VERSIONS[0]!
   #isWritable = false
   #isEnded = false
   #queue: Queued[] = []
@@ -191,7 +166,7 @@ export class Outbound {
   #sendPart(): boolean {
     const piece = this.#pieces[0]
     if (piece === undefined) return false
-    const isWhole = this.#version === '1.1.0'
+    const isWhole = sendsWholePieces(this.#version)
     const frame = isWhole ? frameOfMessage(piece.message) : piece.next(this.#window)
     if (frame === undefined) return false
     if (!isWhole && piece.isSent && isUnshared(piece.message.bytes)) this.#wire?.spend?.(piece.message.bytes)

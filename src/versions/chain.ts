@@ -2,7 +2,7 @@
  * The chain of one object (SPEC V1 to V12): past SOs, the current object, future SOs. Each link knows only its neighbour toward
  * the current object. A call at version x goes to link x.
  */
-import { CallError } from '../errors.ts'
+import { CallError, notExecuted } from '../errors.ts'
 import type { CallTarget, Value } from './author-api.ts'
 import type { ChainCall, ChainComponents } from './chain-interface.ts'
 import { type Caller, Execution, textOf } from './execution.ts'
@@ -383,12 +383,12 @@ export class Chain {
     return this.#inside(hold, caller, () => {
       if (link.fault !== null) throw unavailable(`${link.title} is not served here: ${link.fault}`)
       if (ticket !== undefined) {
-        if (ticket.cancelled) throw new CallError('Cancelled', 'the caller cancelled it before it was executed')
+        if (ticket.cancelled) throw notExecuted('Cancelled', 'the caller cancelled it before it was executed')
         ticket.begin?.()
       }
       // A process that was busy reads the call late, and its cancellation later still.
       if (caller.operation.stage === 'waiting' && caller.operation.leftMs() <= 0)
-        throw new CallError('DeadlineExceeded', 'its time was over before it was executed')
+        throw notExecuted('DeadlineExceeded', 'its time was over before it was executed')
       const checked = () => simulates !== undefined && checkPlacement(this.#links, called.version, simulates)
       checked()
       caller.operation.stage = 'running'
@@ -438,7 +438,7 @@ export class Chain {
     if (acquired !== undefined) await acquired
     let pending: Promise<void> | undefined
     try {
-      if (operation.cut) throw new CallError('Cancelled', 'the object was stopped before the call was executed')
+      if (operation.cut) throw notExecuted('Cancelled', 'the object was stopped before the call was executed')
       if (hold === 'exclusive') this.#commits.join()
       return await code()
     } finally {
@@ -489,10 +489,10 @@ export class Chain {
     // What the code has read must be durable before it is sent to another node. (Code that holds an object cannot wait.)
     if (frame?.held !== true) await this.#commits.pending
     const { signal } = target
-    if (signal?.aborted) throw new CallError('Cancelled', 'the caller cancelled it before it was sent')
+    if (signal?.aborted) throw notExecuted('Cancelled', 'the caller cancelled it before it was sent')
     const operation = frame?.operation
     const timeoutMs = Math.min(target.timeoutMs ?? OUTWARD_TIMEOUT_MS, operation?.leftMs() ?? Number.POSITIVE_INFINITY)
-    if (timeoutMs <= 0) throw new CallError('DeadlineExceeded', 'the time of the running call is over; it was not sent')
+    if (timeoutMs <= 0) throw notExecuted('DeadlineExceeded', 'the time of the running call is over; it was not sent')
     const derived =
       operation?.callId === undefined ? this.#components.newCallId() : `${operation.callId}.${++operation.outward}`
     const answer = this.#components.outward({

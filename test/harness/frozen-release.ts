@@ -1,4 +1,5 @@
 /** Releases of `test/fixtures/releases`, as `scripts/freeze.ts` froze them (SPEC J3). */
+
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { mkdirSync, mkdtempSync, readFileSync } from 'node:fs'
@@ -9,14 +10,15 @@ import { pathToFileURL } from 'node:url'
 import { isDeepStrictEqual as isAlike } from 'node:util'
 import type { Credentials } from '../../node/index.ts'
 import type { Place } from '../../scripts/src/release-fixtures/programs.ts'
+import { EARLIER_RELEASES } from '../../src/earlier-releases.ts'
 import { inProcess } from '../node/cli/in-process.ts'
 import { removeDirectory } from './removal.ts'
 
 const ROOT = join(import.meta.dirname, '../..')
 const RELEASES = join(ROOT, 'test/fixtures/releases')
 
-/** Their names, the oldest first. The hash of a commit does not tell its age, so the order is written out. */
-export const releases: readonly string[] = ['0.1.0-779d497', '0.1.0-a584021c', '0.1.0-a511d902']
+/** The names of the supported releases, oldest first. */
+export const releases: readonly string[] = EARLIER_RELEASES.map(({ name }) => name)
 
 /** The same disk under two releases: that which stored what lies there, and the present one. */
 export class FrozenRelease {

@@ -26,6 +26,24 @@ describe('errors of calls', () => {
       assert.equal(executedOf('DeadlineExceeded', sent), 'maybe', sent)
   })
 
+  it('N9: a stated outcome reaches the caller, whatever the wording and the length of the message', () => {
+    for (const executed of ['no', 'maybe'] as const)
+      for (const message of ['too late', 'the second part was not sent', `${'long '.repeat(50)}; not executed`]) {
+        const sent = encodeError(new CallError('Cancelled', message, { executed }), 100)
+        assert.ok(sent.message.length <= 100)
+        assert.equal((decodeError(sent, 100) as CallError).executed, executed, message)
+      }
+  })
+
+  it('J3: a crash is read from the messages that every release sends', () => {
+    const crashOf = (message: string) =>
+      (decodeError({ family: 'call', name: 'OutcomeUnknown', message }) as CallError).crash
+    const crashed = "the object's process ended during the call"
+    assert.equal(crashOf(`${crashed}: it exited with code 1`), 'other')
+    assert.equal(crashOf(`Shop@1.buy: ${crashed}: it used 600 MiB of memory; 512 are allowed`), 'out-of-memory')
+    assert.equal(crashOf('the connection ended before the answer'), undefined)
+  })
+
   it('N9: other errors say it by their name', () => {
     const nested = 'Shop@1.buy: Unavailable: Seats does not serve now; not executed'
     assert.equal(executedOf('ApplicationError', nested), 'maybe')

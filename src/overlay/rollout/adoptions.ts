@@ -2,6 +2,7 @@
  * Classes whose first state on this peer is the data of a service that runs on its host already (SPEC Z1 to Z4). The object is
  * installed when `upstart adopt` has copied that data, and stops for good when the service takes its data back.
  */
+import { PHRASES } from '../../earlier-releases.ts'
 import type { UpgradeLog } from '../../upgrade/log.ts'
 import { findDowngrade } from '../../upgrade/server.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
@@ -38,8 +39,6 @@ export interface AdoptedObject {
 type AdoptEvent = Extract<Event, { type: 'adopt' }>
 type Adoptions = ReadonlyMap<string, Adoption>
 const KEY = 'adoptions'
-/** In the reason of an object that waits for the data of a service. */
-export const LAST_TRY_FAILED = 'the last try failed'
 const NONE: Adoptions = new Map()
 
 export class AdoptedClasses {
@@ -81,7 +80,7 @@ export class AdoptedClasses {
     if (adoption === undefined || adoption.step === 'given' || adoption.step === 'prepared') return undefined
     if (adoption.step === 'returned')
       return `its data returns to the service that had it: upstart adopt ${object} --undo`
-    const failure = adoption.failure === undefined ? '' : ` (${LAST_TRY_FAILED}: ${adoption.failure})`
+    const failure = adoption.failure === undefined ? '' : ` (${PHRASES.adoptionFailed}: ${adoption.failure})`
     return `waits for the data of the service that runs on this host: upstart adopt ${object}${failure}`
   }
 

@@ -1,6 +1,6 @@
 /** A few cores that send each other messages in virtual time, of the present release or of the one before annexes. */
 
-import { inVersion, type OverlayVersion } from '../../../node/network/peer-session.ts'
+import { inVersion, type OverlayVersion } from '../../../node/network/earlier-releases.ts'
 import { Peer } from '../../../src/overlay/peer.ts'
 import type { Annex, SignedAnnex } from '../../../src/overlay/protocol/annex.ts'
 import type { Effect, Event } from '../../../src/overlay/protocol/events.ts'

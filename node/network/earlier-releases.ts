@@ -1,0 +1,26 @@
+/** Sessions with peers of earlier releases (SPEC J3), which close a session when a message has a field or kind that they do not know. */
+import { EARLIER_RELEASES } from '../../src/earlier-releases.ts'
+import type { Message } from '../../src/overlay/protocol/messages.ts'
+
+const OWN_VERSION = '1.2.0'
+export type OverlayVersion = typeof OWN_VERSION | (typeof EARLIER_RELEASES)[number]['overlay']
+/** The versions of the overlay protocol that this release speaks, newest first. */
+export const OVERLAY_VERSIONS: readonly OverlayVersion[] = [
+  ...new Set([OWN_VERSION, ...EARLIER_RELEASES.map(({ overlay }) => overlay).reverse()] as const)
+]
+
+/** Version 1.1.0 sends a piece of a bundle in one message. */
+export const sendsWholePieces = (version: OverlayVersion): boolean => version === '1.1.0'
+
+/** A message that is sent to many neighbours is converted once. */
+const converted = new WeakMap<Message, Message>()
+
+/** Returns the message as a peer of that version can read it, or undefined if the version has no such message. */
+export function inVersion(message: Message, version: OverlayVersion): Message | undefined {
+  if (version === OWN_VERSION) return message
+  if (message.kind === 'seek' || message.kind === 'queued' || message.kind === 'withdraw') return undefined
+  if (!('annexes' in message)) return message
+  const { annexes, ...others } = message
+  if (!converted.has(message)) converted.set(message, others as Message)
+  return converted.get(message)
+}
