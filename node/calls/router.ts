@@ -40,6 +40,8 @@ export interface RouterInit {
   local?(call: ReceivedCall): Promise<Encoded>
   /** One attempt at another peer. @default `calls.call` */
   attempt?(candidate: Candidate, call: Call): Promise<Encoded>
+  /** Whether a result counts as a failed call, like an HTTP response with status 500. @default none does */
+  isFailure?(call: Call, result: Encoded): boolean
   reachable(peer: string): boolean
   /** The peers that may serve a call: the named one, members of the group, or all that host the class, this one included. */
   candidates(className: string, version: number, to: Target): Candidate[]
@@ -165,7 +167,7 @@ export class Router {
           try {
             const attempted = timeoutMs === call.timeoutMs ? call : { ...call, timeoutMs }
             const value = await this.#attempt(candidates[index]!, attempted)
-            this.count(call, 'ok')
+            this.count(call, this.#init.isFailure?.(call, value) === true ? 'ApplicationError' : 'ok')
             return value
           } catch (error) {
             if (this.#after(attempts, error) === 'next candidate') index += 1

@@ -9,12 +9,15 @@ import type { Peer } from '../../src/overlay/peer.ts'
 import type { Event } from '../../src/overlay/protocol/events.ts'
 import type { Resolved } from '../../src/overlay/rollout/hosted-objects.ts'
 import type { HostedObject } from '../../src/overlay/rollout/object-upgrade.ts'
+import type { CallCounter } from '../calls/call-counter.ts'
+import { RequestWatch } from '../calls/request-watch.ts'
 import type { Router } from '../calls/router.ts'
 import type { PassedRequest, Route, Service, SettledRoute } from '../http/gateway/passthrough.ts'
 import type { IncomingCalls } from './incoming-calls.ts'
 import type { ObjectSupervisor, Running } from './object-supervisor.ts'
 import type { PeerChanges } from './peer-changes.ts'
 import type { ReturningService } from './returning-service.ts'
+import type { ServedCalls } from './served-calls.ts'
 import { candidates } from './service-directory.ts'
 
 /** Longest wait for a process that has ended and is started again, and for a simulation object, ms. */
@@ -23,7 +26,8 @@ const [RESTART_MS, SIMULATE_MS] = [5_000, 30_000]
 export interface HttpRoutesInit {
   peer: Peer
   calls: Pick<IncomingCalls, 'checkAccess' | 'reportCalled'>
-  objects: Pick<ObjectSupervisor, 'serving'>
+  objects: Pick<ObjectSupervisor, 'serving' | 'countRefusal'>
+  served: Pick<ServedCalls, 'counterOf'>
   router: Pick<Router, 'count'>
   changes: PeerChanges
   /** The service that takes back the data of an adopted object. */
@@ -31,7 +35,6 @@ export interface HttpRoutesInit {
   post(event: Event): void
   /** Why this peer answers no calls. */
   refusal(): CallError | undefined
-  ended(object: string, attempt: number, error: unknown): void
 }
 
 /**
@@ -92,6 +95,14 @@ export class HttpRoutes {
       if (leftMs <= 0 || signal.aborted) return { by: 'refusal', refusal: route.refusal }
       await changes.until(() => this.route(className, version).by !== 'waiting' || undefined, leftMs, signal)
     }
+  }
+
+  /** Counts a request that reached no object. */
+  countRefusal(className: string, version: number, refusal: CallError): void {
+    const { peer, objects, router } = this.#init
+    router.count({ class: className, version, method: HTTP_METHOD }, refusal.name)
+    const object = peer.resolve(className, version)?.object
+    if (object !== undefined && peer.objects.has(object)) objects.countRefusal(object, version, refusal)
   }
 
   #plan(className: string, version: number): Plan {
@@ -169,8 +180,8 @@ class ObjectService implements Service {
   readonly running: Running
   /** Its process closes no connection that waits, but a program may. */
   readonly leavesOpen: boolean
-  readonly #init: HttpRoutesInit
-  readonly #called: { class: string; version: number; object: string }
+  readonly #version: number
+  readonly #counter: CallCounter
 
   constructor(
     init: HttpRoutesInit,
@@ -178,31 +189,35 @@ class ObjectService implements Service {
     called: { class: string; version: number; object: string },
     isTranslated: boolean
   ) {
-    this.#init = init
+    const { object, version } = called
     this.running = running
-    this.#called = called
+    this.#version = version
     this.leavesOpen = isTranslated
+    const served = init.served.counterOf(object, running, version)
+    const call = { class: called.class, version, method: HTTP_METHOD }
+    // This peer both makes and serves the request.
+    this.#counter = {
+      failureOf: served.failureOf,
+      count: (error, durationMs) => {
+        const outcome = (error as CallError | undefined)?.name ?? 'ok'
+        served.count(error, durationMs)
+        init.router.count(call, outcome)
+        if (outcome !== 'Retired') init.calls.reportCalled(object, call)
+      }
+    }
   }
 
   connect(): Promise<Socket> {
-    return this.running.process.connect(this.#called.version)
+    return this.running.process.connect(this.#version)
   }
 
-  begin(request: PassedRequest): void {
+  begin(request: PassedRequest, now: number): RequestWatch {
     this.running.requests.add(request)
+    return new RequestWatch(this.#counter, now)
   }
 
-  end(request: PassedRequest, error: CallError | undefined): void {
+  end(request: PassedRequest): void {
     this.running.requests.delete(request)
-    this.#count(error)
-  }
-
-  #count(error: CallError | undefined): void {
-    const { calls, router, ended } = this.#init
-    const { class: className, version, object } = this.#called
-    ended(object, this.running.attempt, error)
-    router.count({ class: className, version, method: HTTP_METHOD }, error?.name ?? 'ok')
-    if (error === undefined) calls.reportCalled(object, { version })
   }
 }
 

@@ -32,6 +32,8 @@ export interface IncomingCallsInit {
   authorization: CallerAuthorization
   objects: Pick<ObjectSupervisor, 'call'>
   changes: PeerChanges
+  /** Reports that a version is in use. */
+  called(object: string, version: number): void
   post(event: Event): void
 }
 
@@ -66,8 +68,9 @@ export class IncomingCalls {
     const { from, by } = call
     const callerVersion = peer.view.get(from)?.objects[object]?.version ?? null
     const timely = served === undefined ? { ...call, timeoutMs: Math.max(1, deadline - performance.now()) } : call
-    const value = await objects.call(object, timely, from === peer.id ? by : undefined, from)
+    // A client whose calls fail needs the version, too.
     this.reportCalled(object, call)
+    const value = await objects.call(object, timely, from === peer.id ? by : undefined, from)
     if (from !== peer.id) this.#count(object, call.version, callerVersion)
     return value
   }
@@ -97,7 +100,7 @@ export class IncomingCalls {
       const key = `${object}/${called}`
       if (this.#reportedHours.get(key) === hour) continue
       this.#reportedHours.set(key, hour)
-      this.#init.post({ type: 'called', object, version: called })
+      this.#init.called(object, called)
     }
   }
 

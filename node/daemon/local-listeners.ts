@@ -16,7 +16,7 @@ export interface LocalListenersInit
   extends Pick<Resources, 'options'>,
     Pick<RunningCore, 'core' | 'changes' | 'post'>,
     Pick<Monitors, 'conflict'>,
-    Pick<ObjectsAndCalls, 'objects' | 'incomingCalls' | 'router' | 'metrics'> {
+    Pick<ObjectsAndCalls, 'objects' | 'incomingCalls' | 'router' | 'served'> {
   /** Class → the service that takes its data back. */
   returning: ReadonlyMap<string, ReturningService>
 }
@@ -158,7 +158,7 @@ export class LocalListeners {
 
 /** The peer as its listeners use it. */
 async function callingPeer(init: LocalListenersInit): Promise<CallingPeer> {
-  const { core, changes, post, conflict, objects, incomingCalls, router, metrics, returning } = init
+  const { core, changes, post, conflict, objects, incomingCalls, router, served, returning } = init
   const { HttpRoutes } = await import('./http-routes.ts')
   const routes = new HttpRoutes({
     peer: core,
@@ -169,13 +169,14 @@ async function callingPeer(init: LocalListenersInit): Promise<CallingPeer> {
     post,
     refusal: () => conflict.refusal,
     returning: (object) => returning.get(object),
-    ended: (object, attempt, error) => metrics.onCallEnded(object, attempt, error)
+    served
   })
   return {
     id: core.id,
     call: (request) => router.call(request),
     interfaceOf: (name, version) => core.resolve(name, version)?.upgrade.interface,
     route: (name, version) => routes.route(name, version),
-    settledRoute: (...wanted) => routes.settledRoute(...wanted)
+    settledRoute: (...wanted) => routes.settledRoute(...wanted),
+    countRefusal: (...refused) => routes.countRefusal(...refused)
   }
 }

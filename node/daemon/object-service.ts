@@ -3,11 +3,14 @@
 import { CallError } from '../../src/errors.ts'
 import { HTTP_METHOD } from '../../src/http-method.ts'
 import type { Value } from '../../src/versions/author-api.ts'
+import { ABANDONED_MS, hangError, isCancellation } from '../calls/call-counter.ts'
 import type { CallSignal } from '../encoding/call.ts'
 import type { Encoded } from '../encoding/encoded-value.ts'
 import type { HostCall, ObjectProcess } from '../host-protocol/host.ts'
 import { type SlotHolder, SlotPool } from '../network/slot-pool.ts'
 import type { PassedRequests } from './passed-requests.ts'
+import type { ServedCalls } from './served-calls.ts'
+import { type OnEnded, TunnelledRequests } from './tunnelled-requests.ts'
 
 /** Calls that may wait for one object. Beyond it the caller with the most waiting calls loses its first one. */
 const MAX_WAITING = 1024
@@ -145,8 +148,8 @@ type ServiceState =
 export interface ObjectServiceInit {
   /** Whether another member of the group serves the object. @default none does */
   isServedElsewhere?(object: string): boolean
-  /** A call to the process of an attempt has ended; `error` is undefined if it succeeded. */
-  ended?(object: string, attempt: number, error: unknown): void
+  /** @default calls are not counted */
+  served?: Pick<ServedCalls, 'counterOf'>
 }
 
 /** What upgrades have cost the callers of an object. */
@@ -163,6 +166,9 @@ export class ObjectService {
   readonly #init: ObjectServiceInit
   readonly #gate: CallQueue
   #state: ServiceState = { name: 'down' }
+  /** The process that serves, or that served last. */
+  #last: Running | undefined
+  readonly #tunnelled = new TunnelledRequests()
   readonly #unavailableMs: number[] = []
   readonly #unavailableAt: number[] = []
   #cutCalls = 0
@@ -194,6 +200,7 @@ export class ObjectService {
   serve(running: Running): void {
     const before = this.#state
     this.#state = { name: 'serving', running }
+    this.#last = running
     running.process.serve()
     if ('since' in before) {
       this.#unavailableMs.push(performance.now() - before.since)
@@ -266,13 +273,14 @@ export class ObjectService {
     const { running } = this
     if (running === undefined) return this.#callLate(call, by, from)
     const begun = performance.now()
+    const ended = this.#watch(running, call, begun)
     return running.process.call(call).then(
       (value) => {
-        this.#init.ended?.(this.#object, running.attempt, undefined)
+        ended?.(value)
         return value
       },
       (error) => {
-        const left = this.#leftAfter(running, error, call.timeoutMs - (performance.now() - begun))
+        const left = this.#leftAfter(running, error, call.timeoutMs - (performance.now() - begun), ended)
         return this.#callLate({ ...call, timeoutMs: left }, by, from)
       }
     )
@@ -287,18 +295,24 @@ export class ObjectService {
       if (isLate && by === object)
         throw new CallError('Unavailable', `${object} does not serve now, not even its own code`, { retryAfterMs: 100 })
       const boundMs = isLate && this.#init.isServedElsewhere?.(object) ? WAIT_BESIDE_OTHERS_MS : undefined
-      if (isLate) left = await gate.wait(left, call.signal, from, boundMs)
+      try {
+        if (isLate) left = await gate.wait(left, call.signal, from, boundMs)
+      } catch (error) {
+        if (boundMs === undefined) this.countRefusal(call.version, error)
+        throw error
+      }
       const { running } = this
       if (running === undefined)
         throw new CallError('Unavailable', `${object} is not running here`, { retryAfterMs: 200 })
       if (isLate) this.#late += 1
       const begun = performance.now()
+      const ended = this.#watch(running, call, begun)
       try {
         const value = await running.process.call({ ...call, timeoutMs: left })
-        this.#init.ended?.(object, running.attempt, undefined)
+        ended?.(value)
         return value
       } catch (error) {
-        left = this.#leftAfter(running, error, left - (performance.now() - begun))
+        left = this.#leftAfter(running, error, left - (performance.now() - begun), ended)
       } finally {
         if (isLate && --this.#late === 0) this.#caughtUp?.()
       }
@@ -306,16 +320,57 @@ export class ObjectService {
   }
 
   /** Throws the error of a call, unless the call was not executed because its object was stopped. Then it waits for the object. */
-  #leftAfter(called: Running, error: unknown, left: number): number {
-    this.#init.ended?.(this.#object, called.attempt, error)
+  #leftAfter(called: Running, error: unknown, left: number, ended: OnEnded | undefined): number {
     const isStopped = this.running !== called && !this.#gate.isShut
-    if (!isStopped || !(error instanceof CallError) || error.name !== 'Unavailable' || left <= 1) throw error
+    const waits = isStopped && error instanceof CallError && error.name === 'Unavailable' && left > 1
+    ended?.(undefined, waits ? POSTPONED : error)
+    if (!waits) throw error
     return left
   }
 
   /** A raw request that the object has begun goes on while it stops (SPEC D29). */
   async #continue(call: HostCall): Promise<Encoded> {
-    if (this.#state.name === 'stopping') return await this.#state.running.process.call({ ...call, continues: true })
-    throw new CallError('OutcomeUnknown', `${this.#object} was stopped before this request had ended; send it again`)
+    const ended = this.#last && this.#watch(this.#last, call, performance.now())
+    try {
+      if (this.#state.name !== 'stopping')
+        throw new CallError(
+          'OutcomeUnknown',
+          `${this.#object} was stopped before this request had ended; send it again`
+        )
+      const value = await this.#state.running.process.call({ ...call, continues: true })
+      ended?.(value)
+      return value
+    } catch (error) {
+      ended?.(undefined, error)
+      throw error
+    }
+  }
+
+  /** @returns what counts the call when it has ended */
+  #watch(running: Running, call: HostCall, begun: number): OnEnded | undefined {
+    const counter = this.#init.served?.counterOf(this.#object, running, call.version)
+    if (counter === undefined) return undefined
+    if (call.method === HTTP_METHOD) return this.#tunnelled.onCall(call.args, counter)
+    return (_, error) => {
+      const durationMs = performance.now() - begun
+      const hangs = error !== POSTPONED && isCancellation(error) && durationMs >= ABANDONED_MS
+      counter.count(hangs ? hangError(durationMs) : error, durationMs)
+    }
+  }
+
+  /** Counts a call that reached no process. The version is at fault only if its process has died, not if an upgrade has stopped it. */
+  countRefusal(version: number, error: unknown): void {
+    const last = this.#last
+    if (this.#state.name !== 'down' || last === undefined || this.#gate.isShut) return
+    this.#init.served?.counterOf(this.#object, last, version).count(error)
+  }
+
+  /** Counts a connection to the `ports` of a server. @param error undefined if the server has accepted it */
+  countConnection(error: CallError | undefined): void {
+    const last = this.#last
+    if (last !== undefined) this.#init.served?.counterOf(this.#object, last, last.version).count(error)
   }
 }
+
+/** A call that waits for the next process is counted there. */
+const POSTPONED = new CallError('Cancelled', 'the call waits for the next process')

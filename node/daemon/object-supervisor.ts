@@ -160,7 +160,12 @@ export class ObjectSupervisor {
     const { host, peer, group, schema, bundlePath, outward, ports, isRollingOut, post } = this.#init
     hosted.server ??= new HostedServer({
       ...{ object, host, peer, group, bundlePath, post },
-      ports: { addresses: [], waitMs: PORT_WAIT_MS, ...ports?.(object) },
+      ports: {
+        addresses: [],
+        waitMs: PORT_WAIT_MS,
+        counted: (error) => hosted.service.countConnection(error),
+        ...ports?.(object)
+      },
       schema: (version) => schema(object, version),
       directoryOf: (attempt) => this.#directory(object, attempt),
       isRollingOut: () => isRollingOut?.(object) ?? false,
@@ -224,6 +229,11 @@ export class ObjectSupervisor {
    */
   call(object: string, call: HostCall, by?: string, from?: string): Promise<Encoded> {
     return this.#hosted(object).service.call(call, by, from)
+  }
+
+  /** Counts a request that was refused before it reached the object. */
+  countRefusal(object: string, version: number, error: unknown): void {
+    this.#hosted(object).service.countRefusal(version, error)
   }
 
   /** The process that answers calls now; undefined while the object is stopped. */

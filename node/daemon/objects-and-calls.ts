@@ -1,6 +1,7 @@
 /** The layer of the daemon that runs the objects of a peer, and makes and answers calls. */
 import { join } from 'node:path'
 import type { Logger } from 'pino'
+import { HTTP_METHOD } from '../../src/http-method.ts'
 import type { Event } from '../../src/overlay/protocol/events.ts'
 import { type Calls, createCalls } from '../calls/connections.ts'
 import { Router } from '../calls/router.ts'
@@ -16,6 +17,7 @@ import type { Monitors } from './monitors.ts'
 import { ObjectSupervisor, type ObjectSupervisorInit } from './object-supervisor.ts'
 import type { Resources } from './resources.ts'
 import type { RunningCore } from './running-core.ts'
+import { type IsFailure, ServedCalls } from './served-calls.ts'
 import {
   absenceOf,
   candidates,
@@ -25,6 +27,7 @@ import {
   mayHostForCaller,
   versionsOf
 } from './service-directory.ts'
+import { statusOf } from './tunnelled-requests.ts'
 
 /** Bound on stopping an object when the daemon ends. */
 export const STOP_MS = 2_500
@@ -36,6 +39,7 @@ export interface ObjectsAndCalls {
   /** Object → the fraction of its state that is transformed. */
   readonly progress: ReadonlyMap<string, number>
   readonly metrics: CallMetrics
+  readonly served: ServedCalls
   readonly counters: LazyClassCounters
   readonly authorization: CallerAuthorization
   readonly calls: Calls
@@ -56,13 +60,15 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
   }
   const metrics = new CallMetrics({ post: postHealth })
   upcalls.on('watchLoad', (thresholds) => metrics.watchLoad(thresholds))
+  const isFailure: IsFailure = (_, status) => status >= 500 && status <= 599
+  const served = new ServedCalls({ metrics, isFailure, now: Date.now })
 
   const progress = new Map<string, number>()
   const counters = new LazyClassCounters(logs.objects)
   const objects = createSupervisor(below, {
     post: postHealth,
     progress: (object, fraction) => progress.set(object, fraction),
-    ended: (object, attempt, error) => metrics.onCallEnded(object, attempt, error),
+    served,
     stops: (object, attempt) => metrics.onStopped(object, attempt),
     outward: (object) => ({
       // The one cycle among the parts: an object calls through the router, and the router calls objects.
@@ -78,20 +84,22 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
   upcalls.on('run', (command) => objects.run(command))
 
   const authorization = new CallerAuthorization(core)
-  const incomingCalls = new IncomingCalls({ peer: core, authorization, objects, changes, post })
+  const called = (object: string, version: number): void => post({ type: 'called', object, version })
+  const incomingCalls = new IncomingCalls({ peer: core, authorization, objects, changes, called, post })
   const serve: Serve = (call) => {
     const { refusal } = conflict
     return refusal === undefined ? incomingCalls.call(call) : Promise.reject(refusal)
   }
   const calls = createPeerCalls(below)
   const callerSideCalls = createCallerSideCalls(below, calls, objects)
-  const router: Router = createRouter(below, calls, callerSideCalls, serve)
+  const router: Router = createRouter(below, calls, callerSideCalls, serve, isFailure)
 
   let stopped: Promise<unknown> | undefined
   return {
     objects,
     progress,
     metrics,
+    served,
     counters,
     authorization,
     calls,
@@ -108,7 +116,7 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
 
 function createSupervisor(
   { options, host, sandbox, release, network, core, loop, upcalls, logs, settings, annex }: Below,
-  handlers: Pick<ObjectSupervisorInit, 'post' | 'progress' | 'ended' | 'stops' | 'outward'>
+  handlers: Pick<ObjectSupervisorInit, 'post' | 'progress' | 'served' | 'stops' | 'outward'>
 ): ObjectSupervisor {
   const kept = new KeptStates(join(options.data, 'kept'), (object, text) => {
     loop.alarm('StateKept', `${object}: ${text}`)
@@ -180,12 +188,22 @@ function createCallerSideCalls(
   })
 }
 
-function createRouter({ network, core }: Below, calls: Calls, callerSideCalls: CallerSideCalls, local: Serve): Router {
+function createRouter(
+  { network, core }: Below,
+  calls: Calls,
+  callerSideCalls: CallerSideCalls,
+  local: Serve,
+  isFailure: IsFailure
+): Router {
   return new Router({
     self: core.id,
     calls,
     local,
     attempt: (candidate, call) => callerSideCalls.call(candidate, call),
+    isFailure: ({ class: className, version, method }, result) => {
+      const status = method === HTTP_METHOD ? statusOf(result) : undefined
+      return status !== undefined && isFailure(core.resolve(className, version)?.object ?? className, status)
+    },
     reachable: (peer) => network.reachable(peer),
     candidates: (className, version, to) => candidates(core, className, version, to),
     roster: (group, number) => core.statements.roster(group, number),

@@ -57,6 +57,6 @@ export class ReturningService implements Service {
   }
 
   /** Requests to it are not counted: no version of the class answers them. */
-  begin(): void {}
+  begin(): undefined {}
   end(): void {}
 }

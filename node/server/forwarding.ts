@@ -11,14 +11,27 @@ const NOTHING = Buffer.alloc(0)
 
 /**
  * @param accepted a connection from which nothing has been read; it must not be used afterwards
- * @param refused the connection to the port could not be opened
+ * @param settled called once: with an error if the server refuses or drops the connection before its first byte, otherwise without one
  * @returns the client's socket, which is closed when the exchange is over
  */
-export function forward(accepted: Socket, port: number, refused: (error: Error) => void): Socket {
+export function forward(accepted: Socket, port: number, settled: (error?: Error) => void): Socket {
+  let isSettled = false
+  const settle = (error?: Error): void => {
+    if (isSettled) return
+    isSettled = true
+    settled(error)
+  }
   const client: Socket = withReusedBuffer(accepted, (_, bytes) => pass(bytes, client, server))
-  const onread = reusedBuffer((bytes) => pass(bytes, server, client))
+  const onread = reusedBuffer((bytes) => {
+    settle()
+    return pass(bytes, server, client)
+  })
   const server: Socket = connect({ host: '127.0.0.1', port, allowHalfOpen: true, noDelay: true, onread })
-  server.once('error', refused).once('connect', () => server.off('error', refused))
+  server.once('error', settle).once('close', () => settle())
+  server.once('end', () => {
+    // A server may close an idle connection, and it follows a client that has closed its own half.
+    if (client.bytesRead > 0 && !client.readableEnded) settle(new Error('it closed the connection without a response'))
+  })
   passEnding(client, server)
   passEnding(server, client)
   return client

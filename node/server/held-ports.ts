@@ -5,6 +5,7 @@
  * connections are accepted and wait. Nothing is read from a connection that waits, so no request is ever sent twice.
  */
 import { createServer, type Server, type Socket } from 'node:net'
+import { CallError } from '../../src/errors.ts'
 import { holdersOf, isPortTaken } from '../os/listening-ports.ts'
 import { obstacle } from '../os/system-errors.ts'
 import { cut, forward } from './forwarding.ts'
@@ -23,8 +24,10 @@ export interface HeldPortsInit {
    * @default 10000
    */
   unreadyMs?: number
-  /** A connection that waited too long was closed, or the server did not accept one. */
+  /** A connection has failed, or could not be accepted. */
   failed?(reason: string): void
+  /** Called once for each connection. @param error undefined unless the connection has failed */
+  counted?(error: CallError | undefined): void
 }
 
 /** Connections younger than this when the server is about to stop probably carry a single request, so they get this long to finish, ms. */
@@ -134,7 +137,7 @@ export class HeldPorts {
     client.on('error', () => client.destroy())
     if (!this.#isHolding) return void this.#pass(client, port)
     const refuse = (why: string): void => {
-      this.#init.failed?.(`a connection to port ${port} was closed, because ${why}`)
+      this.#fail(`a connection to port ${port} was closed, because ${why}`)
       client.resetAndDestroy()
     }
     if (this.#waiting.size >= this.#init.maxWaiting) return refuse('too many connections wait for the server')
@@ -146,11 +149,17 @@ export class HeldPorts {
     })
   }
 
+  #fail(reason: string): void {
+    this.#init.failed?.(reason)
+    this.#init.counted?.(new CallError('Unavailable', reason))
+  }
+
   #pass(client: Socket, port: number): Socket {
     const inner = this.#wanted.get(port)!
-    const passed = forward(client, inner, (error) =>
-      this.#init.failed?.(`the server did not accept a connection on port ${inner}: ${obstacle(error)}`)
-    )
+    const passed = forward(client, inner, (error) => {
+      if (error === undefined) this.#init.counted?.(undefined)
+      else this.#fail(`the server did not accept a connection on port ${inner}: ${obstacle(error)}`)
+    })
     this.#passed.set(passed, performance.now())
     passed.once('close', () => {
       this.#passed.delete(passed)

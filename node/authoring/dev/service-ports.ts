@@ -19,6 +19,7 @@ export async function openServicePort({ running, version, place }: ServicePort):
     call: () => Promise.reject(new CallError('Unavailable', 'a service under development answers on connections only')),
     interfaceOf: () => running.interfaceOf(version),
     route,
+    countRefusal: () => undefined,
     settledRoute: async () => ({ by: 'connection' as const, service: serviceOf(running, version) })
   }
   return await openGateway(

@@ -1,5 +1,6 @@
 /** The routes of a `--gateway` listener (SPEC Y7): calls to its class at its version, and their description in OpenAPI. */
 import type { FastifyInstance } from 'fastify'
+import type { CallError } from '../../../src/errors.ts'
 import type { Interface } from '../../../src/upgrade/manifest.ts'
 import type { CallRequest, Value } from '../../../src/versions/author-api.ts'
 import type { Pinned } from '../../config/http-address.ts'
@@ -25,6 +26,8 @@ export interface CallingPeer {
   route(className: string, version: number): Route
   /** The same, after the object has changed version if it does so now. */
   settledRoute(className: string, version: number, waitMs: number, signal: AbortSignal): Promise<SettledRoute>
+  /** Counts a raw request that its route has refused. */
+  countRefusal(className: string, version: number, refusal: CallError): void
 }
 
 export function addCalls(

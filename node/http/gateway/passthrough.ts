@@ -6,6 +6,7 @@
 import { STATUS_CODES } from 'node:http'
 import type { Socket } from 'node:net'
 import { CALL_ERROR_NAMES, CallError, type CallErrorName } from '../../../src/errors.ts'
+import type { RequestWatch } from '../../calls/request-watch.ts'
 import { ClientPauses } from '../../http1/client-pauses.ts'
 import {
   FramingError,
@@ -25,10 +26,12 @@ export interface Service {
   connect(): Promise<Socket>
   /** It closes no connection that waits for a next request. */
   readonly leavesOpen?: boolean
-  /** The process does not stop before the request has ended, as long as the drain allows. */
-  begin(request: PassedRequest): void
-  /** @param error undefined if the service answered */
-  end(request: PassedRequest, error: CallError | undefined): void
+  /**
+   * The process does not stop before the request has ended, as long as the drain allows.
+   * @returns what counts the request; undefined if it is not counted
+   */
+  begin(request: PassedRequest, now: number): RequestWatch | undefined
+  end(request: PassedRequest): void
 }
 
 /** A request under way, as the process that stops sees it. */
@@ -68,6 +71,8 @@ export interface ProxyListener {
   route(): Route
   /** Waits while the object changes version. */
   settled(signal: AbortSignal): Promise<SettledRoute>
+  /** Counts a request that reached no object. */
+  countRefusal(refusal: CallError): void
   /** Answers the requests of a connection by calls. What was read of it is unread again. */
   serveByCalls(client: Socket): void
   /** The listener closes, and each connection after its running request. */
@@ -87,6 +92,7 @@ interface Exchange {
   readonly service: Service
   readonly head: RequestHead
   readonly tap: Tap | undefined
+  readonly watch: RequestWatch | undefined
   /** Null while connecting. */
   socket: Socket | null
   /** Part of the head of the answer. */
@@ -109,6 +115,7 @@ type State = { is: 'reading' } | { is: 'waiting'; abandoned: AbortController } |
 
 const READING: State = { is: 'reading' }
 const REFUSED: State = { is: 'refused' }
+const CLIENT_LEFT = new CallError('Cancelled', 'the client has disconnected')
 const EMPTY = Buffer.alloc(0)
 const HEAD_END = '\r\n\r\n'
 /** Bytes of later requests that are read before the running one is answered. */
@@ -158,8 +165,9 @@ export class ProxyConnection implements PassedRequest {
       case 'waiting':
         return
       case 'passing':
-        if (this.#waitsForClient(this.#state) && idleMs > IDLE_MS)
-          this.#fail(this.#state, unknownOutcome('the client has stopped reading'))
+        if (!this.#waitsForClient(this.#state)) this.#state.watch?.onWaiting(now)
+        else if (idleMs > IDLE_MS)
+          this.#fail(this.#state, unknownOutcome('the client has stopped reading'), CLIENT_LEFT)
         return
       case 'reading':
         if (this.#kept !== null && now - this.#kept.usedAt > REUSE_MS) this.#dropService()
@@ -241,20 +249,30 @@ export class ProxyConnection implements PassedRequest {
 
   readonly #onEnd = (): void => {
     this.#hasEnded = true
-    if (this.#state.is === 'passing') this.#passEnd(this.#state)
-    else if (!this.isBusy) this.#client.end()
+    if (this.#state.is === 'passing') {
+      // A client that only closes its own half does so directly after the request, so a late end means that it has given up.
+      this.#noteAbandoned(this.#state)
+      this.#passEnd(this.#state)
+    } else if (!this.isBusy) this.#client.end()
+  }
+
+  #noteAbandoned(exchange: Exchange): void {
+    if (!this.#waitsForClient(exchange)) exchange.watch?.onAbandoned(performance.now())
   }
 
   readonly #onDrain = (): void => {
     this.#move()
+    this.#exchange?.watch?.onProgress(performance.now())
     this.#kept?.socket.resume()
   }
 
   readonly #onClose = (): void => {
     const state = this.#state
     if (state.is === 'waiting') state.abandoned.abort()
-    else if (state.is === 'passing')
-      this.#end(state, state.phase === 'tunnel' ? undefined : new CallError('Cancelled', 'the client has disconnected'))
+    else if (state.is === 'passing') {
+      if (this.#kept?.socket.isPaused() !== true) this.#noteAbandoned(state)
+      this.#end(state, CLIENT_LEFT)
+    }
     this.#dropService()
   }
 
@@ -311,6 +329,7 @@ export class ProxyConnection implements PassedRequest {
       case 'waiting':
         return void this.#wait(head, length)
       case 'refusal':
+        this.#listener.countRefusal(route.refusal)
         return this.#refuse(problemOf(route.refusal), head.method)
     }
   }
@@ -365,6 +384,7 @@ export class ProxyConnection implements PassedRequest {
       service,
       head,
       tap: this.#listener.tap?.(head),
+      watch: service.begin(this, now),
       socket: null,
       partial: EMPTY,
       response: null,
@@ -373,7 +393,6 @@ export class ProxyConnection implements PassedRequest {
     }
     this.#state = exchange
     this.#pauses = new ClientPauses(now)
-    service.begin(this)
     const kept = this.#kept
     const isRepeatable = head.body.isOver && SAFE_METHODS.has(head.method)
     // A service may close a connection at any time between two requests, and nothing would tell whether it has read the second.
@@ -427,7 +446,8 @@ export class ProxyConnection implements PassedRequest {
   }
 
   #passRequest(exchange: Exchange, bytes: Buffer): void {
-    const { head, socket, phase, tap } = exchange
+    const { head, socket, phase, tap, watch } = exchange
+    watch?.onProgress(performance.now())
     let end = bytes.length
     try {
       if (phase !== 'tunnel') end = head.body.read(bytes, 0, tap?.sent)
@@ -493,6 +513,7 @@ export class ProxyConnection implements PassedRequest {
     exchange.phase = 'answering'
     exchange.response = response
     exchange.partial = EMPTY
+    watchResponse(exchange, response)
     // A client that was not told to continue does not send its body.
     const isUnsent = head.expects && !head.body.isOver
     exchange.closes = !head.keepsAlive || response.body.endsWithConnection || isUnsent || this.#listener.isClosing
@@ -512,6 +533,7 @@ export class ProxyConnection implements PassedRequest {
   }
 
   #passAnswer(exchange: Exchange, response: ResponseHead, bytes: Buffer): void {
+    exchange.watch?.onProgress(performance.now())
     const end = response.body.read(bytes, 0, exchange.tap?.received)
     this.#write(exchange.socket!, end === bytes.length ? bytes : bytes.subarray(0, end))
     this.#onAnswered(exchange, response, end < bytes.length)
@@ -538,6 +560,7 @@ export class ProxyConnection implements PassedRequest {
     if (exchange.head.upgrade === undefined) throw new FramingError('it changes a protocol without being asked')
     exchange.phase = 'tunnel'
     exchange.response = response
+    watchResponse(exchange, response)
     this.#client.write(`${response.text}Upgrade: ${response.upgrade ?? ''}\r\nConnection: Upgrade\r\n\r\n`, 'latin1')
     if (rest.length > 0) this.#write(exchange.socket!, rest)
     if (this.#unread.length > 0) this.#passRequest(exchange, this.#unread)
@@ -549,6 +572,8 @@ export class ProxyConnection implements PassedRequest {
     const exchange = this.#exchange
     if (exchange === null || exchange.socket !== socket) return void socket.destroy()
     const { phase, response, isRepeatable } = exchange
+    // Most services drop a request when its client has closed the connection.
+    const counted = this.#hasEnded ? CLIENT_LEFT : undefined
     if (phase === 'tunnel') {
       this.#client.end()
       if (!isClean) this.#end(exchange, undefined)
@@ -557,12 +582,12 @@ export class ProxyConnection implements PassedRequest {
       exchange.socket = null
       exchange.isRepeatable = false
       if (isRepeatable && exchange.partial.length === 0) void this.#connect(exchange)
-      else this.#fail(exchange, unknownOutcome('the service closed the connection without an answer'))
+      else this.#fail(exchange, unknownOutcome('the service closed the connection without an answer'), counted)
     } else if (response.body.endsWithConnection && isClean) {
       if (exchange.head.body.isOver) exchange.tap?.end(response)
       this.#endEarly(exchange, '')
     } else if (!response.body.isOver)
-      this.#fail(exchange, unknownOutcome('the service closed the connection within its answer'))
+      this.#fail(exchange, unknownOutcome('the service closed the connection within its answer'), counted)
     else this.#discardBody()
   }
 
@@ -576,7 +601,7 @@ export class ProxyConnection implements PassedRequest {
     const { phase, head, response, closes } = exchange
     if (phase !== 'answering' || !response!.body.isOver || !(head.body.isOver || closes)) return
     if (head.body.isOver) exchange.tap?.end(response!)
-    this.#end(exchange, failureOf(response!.failure))
+    this.#end(exchange, undefined)
     if (closes || this.#listener.isClosing) {
       this.#client.end()
       this.#discardRest()
@@ -585,10 +610,13 @@ export class ProxyConnection implements PassedRequest {
     this.#regulate()
   }
 
-  /** Ends the request without its whole answer. */
-  #fail(exchange: Exchange, error: CallError | FramingError): void {
+  /**
+   * Ends the request without its whole response.
+   * @param counted the error as which the request counts, where the service is not at fault
+   */
+  #fail(exchange: Exchange, error: CallError | FramingError, counted?: CallError): void {
     const isCall = error instanceof CallError
-    this.#end(exchange, isCall ? error : new CallError('Cancelled', error.message))
+    this.#end(exchange, counted ?? (isCall ? error : CLIENT_LEFT))
     this.#dropService()
     if (exchange.response === null) {
       const problem = isCall ? problemOf(error) : { status: 400, title: 'Malformed', detail: error.message }
@@ -604,14 +632,16 @@ export class ProxyConnection implements PassedRequest {
   }
 
   #end(exchange: Exchange, error: CallError | undefined): void {
-    const { service, socket, phase, response, tap } = exchange
+    const { service, socket, phase, response, tap, watch } = exchange
+    const now = performance.now()
+    watch?.end(error, now)
     tap?.close()
     this.#state = READING
     this.#isServiceFull = false
     const isOpen = phase === 'answering' && response!.keepsAlive && socket?.writable === true
-    if (this.#kept !== null && error === undefined && isOpen) this.#kept.usedAt = performance.now()
+    if (this.#kept !== null && error === undefined && isOpen) this.#kept.usedAt = now
     else this.#dropService()
-    service.end(this, error)
+    service.end(this)
   }
 
   #dropService(): void {
@@ -625,9 +655,15 @@ const ignore = (): void => undefined
 
 const takesMore = ({ head, phase }: Exchange): boolean => phase === 'tunnel' || !head.body.isOver
 
-/** For the counts of calls. @param name of the error with which a simulation object has answered */
-const failureOf = (name = ''): CallError | undefined =>
-  CALL_ERROR_NAMES.has(name) ? new CallError(name as CallErrorName, 'a simulation object has answered so') : undefined
+function watchResponse({ watch }: Exchange, response: ResponseHead): void {
+  const { status, length, failure = '' } = response
+  const hasLength = length !== undefined
+  const isEndless = status === 101 || (!hasLength && isEventStream(response))
+  const error = CALL_ERROR_NAMES.has(failure)
+    ? new CallError(failure as CallErrorName, `an adapter responded with status ${status}`)
+    : undefined
+  watch?.onResponse({ status, hasLength, isEndless, error }, performance.now())
+}
 
 const unknownOutcome = (text: string): CallError => new CallError('OutcomeUnknown', text)
 

@@ -10,6 +10,7 @@ import {
 } from 'node:http'
 import { createServer, type Server, type Socket } from 'node:net'
 import { setTimeout as delay } from 'node:timers/promises'
+import type { CallError } from '../../../src/errors.ts'
 import { isOwnHost } from '../../config/http-address.ts'
 import { MAX_HEAD_BYTES, type RequestHead } from '../../http1/framing.ts'
 import { INTERNAL_ERROR, type Problem, sendProblem, serviceProblemOf } from '../../http1/problem.ts'
@@ -100,6 +101,11 @@ export class ProxyServer implements ProxyListener {
   settled(signal: AbortSignal): Promise<SettledRoute> {
     const { peer, pinned, waitMs } = this.#init
     return peer.settledRoute(pinned.class, pinned.version, waitMs, signal)
+  }
+
+  countRefusal(refusal: CallError): void {
+    const { peer, pinned } = this.#init
+    peer.countRefusal(pinned.class, pinned.version, refusal)
   }
 
   serveByCalls(client: Socket): void {

@@ -34,7 +34,7 @@ const MIN_CALL_MS = 300_000
 
 export async function answerByCalls(
   { pinned, peer: { call, id }, waitMs, budget }: ProxyServerInit,
-  listener: Pick<ProxyListener, 'route' | 'settled' | 'isClosing'>,
+  listener: Pick<ProxyListener, 'route' | 'settled' | 'countRefusal' | 'isClosing'>,
   request: IncomingMessage,
   response: ServerResponse
 ): Promise<void> {
@@ -52,7 +52,10 @@ export async function answerByCalls(
   const signal = disconnectSignal(response)
   const now = listener.route()
   const route: SettledRoute = now.by === 'waiting' ? await listener.settled(signal) : now
-  if (route.by === 'refusal') throw route.refusal
+  if (route.by === 'refusal') {
+    listener.countRefusal(route.refusal)
+    throw route.refusal
+  }
   // A service may have a different state on each peer, so its clients stay with the local one.
   const home = route.by === 'connection' ? id : route.peer
   const step = (args: Step, peer: string | null): Promise<Value> => {

@@ -244,19 +244,31 @@ export class Census {
     return sketches
   }
 
-  /** This peer answered a call at this version of an object. */
+  /** This peer has served a call at this version of an object. */
   onCall(object: string, version: number): void {
-    const entry = this.#context.log.schema.at(object, version)?.entry
-    const key = keyOf(object, entry === undefined ? '' : shortHash(entry.hash))
-    const line = this.#lineAt(this.#lines, key)
-    const hour = Math.floor(this.#context.unixTime() / HOUR_MS)
-    if (line === undefined || line.called >= hour) return
-    this.#lines.set(key, { ...line, called: hour })
+    this.#refresh()
+    this.#noteCall(object, version, Math.floor(this.#context.unixTime() / HOUR_MS))
+  }
+
+  /** A version without a line counts for the oldest one that has a line: retiring that version would retire the older ones, too. */
+  #noteCall(object: string, version: number, hour: number): void {
+    const versions = this.#counted.byObject.get(object) ?? []
+    const counted = versions.findLast(({ entry }) => entry.version <= version) ?? versions[0]
+    if (counted === undefined) return
+    const line = this.#lineOf(this.#lines, counted)
+    if (line.called >= hour) return
+    this.#lines.set(counted.key, { ...line, called: hour })
     this.#digest = undefined
+  }
+
+  /** The oldest version of an object that has a line; 0 if the object is not known. */
+  oldestVersion(object: string): number {
+    return this.#refresh().byObject.get(object)?.[0]?.entry.version ?? 0
   }
 
   /** Start of the hour in which any peer last answered a call at this version, Unix ms; 0 if none is known. */
   lastCall(object: string, entry: Entry): number {
+    this.#refresh()
     return (this.#lines.get(keyOf(object, shortHash(entry.hash)))?.called ?? 0) * HOUR_MS
   }
 
@@ -373,6 +385,7 @@ export class Census {
     const counted = countedVersions(log.schema)
     this.#counted = counted
     this.#digest = undefined
+    const tooOld = [...this.#lines.values()].filter(({ object, version }) => version < this.oldestVersion(object))
     for (const lines of [this.#lines, this.#previous]) {
       for (const [key, known] of lines) {
         const line = this.#lineAt(lines, key)
@@ -383,6 +396,7 @@ export class Census {
         if (line !== known) this.#own = this.#own.filter((one) => !isLifted(one))
       }
     }
+    for (const { object, version, called } of tooOld) this.#noteCall(object, version, called)
     this.#addOwn()
     return counted
   }

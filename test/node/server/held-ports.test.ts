@@ -81,6 +81,35 @@ describe('the ports of a server (SPEC X10)', () => {
       assert.equal(await codeOf(other!), 'ECONNRESET')
     })
 
+  it('Y25 each connection counts once, and fails if the server refuses it or drops it without a response', async () => {
+    const outcomes: string[] = []
+    const counted = (count: number) => until(`${count} connections are counted`, () => outcomes.length === count)
+    await open({ counted: (error?: Error) => outcomes.push(error?.name ?? 'ok') })
+    ports.release()
+    await codeOf(dial())
+    const server = await listen()
+    const ends = [
+      (one: Socket) => one.end('response'),
+      (one: Socket) => one.end(),
+      (one: Socket) => one.resetAndDestroy()
+    ]
+    for (const [index, end] of ends.entries()) {
+      dial()
+        .on('error', () => undefined)
+        .write('request')
+      const [socket] = await once(server, 'connection')
+      await once(socket, 'data')
+      end(socket)
+      await counted(index + 2)
+    }
+    // A health check of a load balancer connects and leaves.
+    dial().end()
+    const [probed] = await once(server, 'connection')
+    probed.resume().once('end', () => probed.end())
+    await counted(5)
+    assert.deepEqual(outcomes, ['Unavailable', 'ok', 'Unavailable', 'Unavailable', 'ok'])
+  })
+
   it('a client that does not read slows the server down, and then receives everything', async () => {
     const [client, server] = await pair()
     const piece = numbered(2 ** 20)

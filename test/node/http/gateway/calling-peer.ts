@@ -6,4 +6,11 @@ import type { SettledRoute } from '../../../../node/http/gateway/passthrough.ts'
 export const callingPeer = (
   call: CallingPeer['call'],
   route: () => SettledRoute = () => ({ by: 'calls', peer: null })
-): CallingPeer => ({ id: 'me', call, interfaceOf: () => undefined, route, settledRoute: async () => route() })
+): CallingPeer => ({
+  id: 'me',
+  call,
+  interfaceOf: () => undefined,
+  route,
+  settledRoute: async () => route(),
+  countRefusal: () => undefined
+})

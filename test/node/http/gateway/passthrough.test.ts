@@ -5,6 +5,7 @@ import { type AddressInfo, connect, createServer, type Server, type Socket } fro
 import { text } from 'node:stream/consumers'
 import { setTimeout as delay } from 'node:timers/promises'
 import { pino } from 'pino'
+import { RequestWatch } from '../../../../node/calls/request-watch.ts'
 import { type Gateway, openGateway } from '../../../../node/http/gateway/gateway.ts'
 import type { PassedRequest, SettledRoute } from '../../../../node/http/gateway/passthrough.ts'
 import { CallError } from '../../../../src/errors.ts'
@@ -46,11 +47,12 @@ describe('requests that pass through', () => {
           await once(socket, 'connect')
           return socket
         },
-        begin: (request) => void running.add(request),
-        end: (request, error) => {
-          running.delete(request)
-          outcomes.push(error?.name ?? 'ok')
-        }
+        begin: (request, now) => {
+          running.add(request)
+          const count = (error: unknown) => void outcomes.push((error as Error | undefined)?.name ?? 'ok')
+          return new RequestWatch({ count, failureOf: () => undefined }, now)
+        },
+        end: (request) => void running.delete(request)
       }
     }
     const said: string[] = []
@@ -290,7 +292,8 @@ describe('requests that pass through', () => {
     assert.ok(written < 100_000_000, `${written} bytes are on their way`)
     client.destroy()
     await until('the request has ended', () => outcomes.length === 1)
-    assert.deepEqual(outcomes, ['Cancelled'])
+    assert.equal(running.size, 0)
+    assert.deepEqual(outcomes, ['ok'], 'the service has responded, and is not at fault')
   })
 
   it('Y9 a request is cut when its object has stopped, an event stream ends between two events', async () => {

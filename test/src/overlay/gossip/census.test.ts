@@ -406,6 +406,20 @@ describe('census (SPEC O21 to O24)', () => {
     assert.equal(last('peer-3'), hour, 'an hour far ahead is of a clock that is wrong')
   })
 
+  it('R7: a call at a version without a line counts for the oldest line, also when upgrades remove its line later', () => {
+    const fleet = settled(10, 6)
+    const [called, asked] = [fleet.members.get('peer-0')!.census, fleet.members.get('peer-3')!.census]
+    const hour = Math.floor(fleet.now / 3_600_000) * 3_600_000
+    called.onCall(OBJECT, 1)
+    fleet.rounds(8)
+    const hours = (...versions: number[]) => versions.map((version) => asked.lastCall(OBJECT, fleet.log.at(version)!))
+    assert.deepEqual(hours(3, 4, 5, 6), [hour, 0, 0, 0])
+    const schedule = { when: gradual({ over: '1h' }), constraints: [] }
+    fleet.log.add(fleet.world.makeEntry({ lineages: ['A'], schedule, pieces: 1, future: true, past: true }))
+    assert.equal(asked.oldestVersion(OBJECT), 4)
+    assert.deepEqual(hours(4, 5, 6, 7), [hour, 0, 0, 0])
+  })
+
   it('O24: the log bounds what is counted, and a neighbour that lies can only raise counts', () => {
     const fleet = settled(10, 6)
     const { census } = fleet.members.get('peer-0')!
