@@ -175,11 +175,18 @@ export async function openUpgradeFile(file: string | Uint8Array): Promise<Upgrad
   }
 }
 
+/** The signed entry of an upgrade file. Its signatures are not verified. */
+export async function readEntry(path: string): Promise<Envelope<Manifest>> {
+  const file = await openUpgradeFile(path)
+  await file.close()
+  return file.envelope
+}
+
 /** Writes an upgrade file atomically, and replaces an existing one. */
 export async function writeUpgradeFile(
   path: string,
   entry: Uint8Array,
-  bundle: AsyncIterable<Uint8Array>,
+  bundle: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
   bundleLength: number
 ): Promise<void> {
   const partial = `${path}.partial`

@@ -107,14 +107,14 @@ export const isFailing = ({ matrix, check }: ClassReport): boolean =>
 const isWrong = (report: ClassReport): boolean => report.check?.ok === false || isFailing(report)
 
 /** Checks the way back of an upgrade like any other one, as the step after it (SPEC U12). Without one there is no report. */
-export async function checkWayBack(
+export async function checkRollback(
   source: string,
   options: CheckOptions,
   progress: (text: string, share: number) => void
 ): Promise<ClassReport[]> {
-  const { withWayBack } = await import('../authoring/pack/way-back.ts')
+  const { withRollback } = await import('../authoring/pack/pack-rollback.ts')
   const { parent = [] } = options
-  const reports = await withWayBack(
+  const reports = await withRollback(
     source,
     parent,
     async (undo, upgrade) => {
@@ -161,7 +161,7 @@ async function checkCommand(source: string, options: CheckOptions, terminal: Ter
   if (options.replay !== undefined) return await replayCommand(source, options, options.replay)
   const progress = (text: string, share: number) => terminal.progress?.(text, share)
   const { plan, reports: there, kept } = await checkSource(source, options, progress)
-  const back = await checkWayBack(source, options, progress)
+  const back = await checkRollback(source, options, progress)
   const reports = [...there, ...back]
   const retired = options.retired === undefined ? '' : ` --retired ${options.retired}`
   const parents = (options.parent ?? []).map((path) => ` --parent ${path}`).join('') + retired

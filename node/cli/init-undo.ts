@@ -3,6 +3,7 @@ import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { Refusal } from '../../src/errors.ts'
 import type { ClassUpgrade, Simulation } from '../../src/upgrade/manifest.ts'
+import { type Former, formerSources } from '../authoring/scaffold/rollback-scaffold.ts'
 import {
   fileNameOf,
   type Running,
@@ -10,7 +11,6 @@ import {
   type Sources,
   simulation
 } from '../authoring/scaffold/scaffold.ts'
-import { type Former, formerSources } from '../authoring/scaffold/way-back-scaffold.ts'
 import { isProgram, moduleFor, programOf, type RunningClass, runningOf } from './previous-sources.ts'
 
 export interface Undone {

@@ -81,15 +81,19 @@ async function obstacleNotes({ envelope }: UpgradeFile, hash: string, connection
   const logged = status.log.find((one) => one.hash === hash)
   const end = logged === undefined ? undefined : endText(status, logged)
   if (end !== undefined) return [end]
-  const ungrouped = outsideGroups(envelope.content, status)
-  if (classes.every(({ schedule }) => namedPeers(schedule).length === 0)) return ungrouped
+  const isFinal = logged?.rollback === false && classes.some(({ from }) => from !== null)
+  const notes = [
+    ...(isFinal ? [`version ${logged.version} has no rollback, so "upstart undo" will be refused`] : []),
+    ...outsideGroups(envelope.content, status)
+  ]
+  if (classes.every(({ schedule }) => namedPeers(schedule).length === 0)) return notes
   const { peers } = status
   const labels = peers.filter(({ left, gone }) => !left && gone !== true).map((one) => one.labels)
   const fix = 'give the label to these peers (upstart-peer --label), or replace the upgrade'
   const unknown = classes.flatMap(({ to, schedule }) =>
     unknownPeers(schedule, labels).map((text) => `${to}: ${text}; ${fix}`)
   )
-  return [...ungrouped, ...unknown]
+  return [...notes, ...unknown]
 }
 
 async function injectUpgrade(

@@ -1,17 +1,17 @@
 /** `upstart pack` (SPEC C5, C29): makes an upgrade file of the sources in a directory. */
+import { rm } from 'node:fs/promises'
 import { basename, dirname } from 'node:path'
 import type { Command } from 'commander'
 import { attempt, Refusal } from '../../src/errors.ts'
 import { blindSpots, namedPeers } from '../../src/schedule/limits-of-schedules.ts'
-import type { Envelope } from '../../src/trust/signed-metadata.ts'
 import type { Manifest } from '../../src/upgrade/manifest.ts'
 import type { ChainReport } from '../authoring/check/chain-check.ts'
 import type { BuiltFile } from '../authoring/pack/build.ts'
 import type { FinishedUpgrade, Packed } from '../authoring/pack/pack.ts'
 import type { TypeReport } from '../authoring/types/type-errors.ts'
-import { openUpgradeFile } from '../bundles/upgrade-file.ts'
+import { readEntry } from '../bundles/upgrade-file.ts'
 import { sayBytes, table } from '../os/text-layout.ts'
-import { chainEffort, checkSource, checkWayBack, isFailing, RETIRED_OPTION, STRICT_OPTION } from './check.ts'
+import { chainEffort, checkRollback, checkSource, isFailing, RETIRED_OPTION, STRICT_OPTION } from './check.ts'
 import { type Answer, type Terminal, withAction } from './command-output.ts'
 import {
   collect,
@@ -33,14 +33,9 @@ interface PackOptions extends SigningOptions {
   strict?: boolean
   retired?: number
   undo: boolean
+  requireUndo?: boolean
   expires: string
   out?: string
-}
-
-async function readEntry(path: string): Promise<Envelope<Manifest>> {
-  const file = await openUpgradeFile(path)
-  await file.close()
-  return file.envelope
 }
 
 /** Runs the short check (SPEC Q12). @returns what it ran, and its hints; undefined without specifications @throws Refusal CheckFailed */
@@ -57,7 +52,7 @@ async function checkBeforePacking(
   const { breachLines, historyText, hintLines } = await import('../authoring/check/text.ts')
   const back = reports.some(isFailing)
     ? []
-    : await checkWayBack(source, options, (text, share) => terminal.progress?.(text, share))
+    : await checkRollback(source, options, (text, share) => terminal.progress?.(text, share))
   const wrong = [...reports, ...back].find(isFailing)
   if (wrong !== undefined) {
     const again = `upstart check ${source}${parents.map((path) => ` --parent ${path}`).join('')}`
@@ -147,9 +142,26 @@ async function checkTypes(source: string, isAsked: boolean): Promise<TypeReport>
   return await typeErrors(dirname(upgrade), [`./${basename(upgrade)}`, ...modules])
 }
 
+/** @returns whether the version can be undone @throws Refusal CheckFailed if it cannot, but has to; the file is then removed */
+async function checkRollbackIn({ path, manifest, lack }: Packed, options: PackOptions): Promise<boolean> {
+  const { hasRollback } = await import('../authoring/pack/rollback-file.ts')
+  const { parent: paths = [], requireUndo = false } = options
+  const parents = await Promise.all(paths.map(readEntry))
+  if (await hasRollback(path, paths[parents.findIndex(({ hash }) => hash === manifest.parent)])) return true
+  // A class that is new has no earlier code to return to.
+  if (!requireUndo || manifest.classes.every(({ from }) => from === null)) return false
+  await rm(path)
+  const why = lack ?? 'it replaces another version, so its rollback has to be written in the directory "undo"'
+  throw new Refusal('CheckFailed', `version ${manifest.version} has no rollback, so no file was written: ${why}`, {
+    fix: 'to release it without one, leave out --require-undo'
+  })
+}
+
 async function packCommand(source: string, options: PackOptions, terminal: Terminal): Promise<Answer> {
   if (options.strict === true && !options.check)
     throw new Refusal('Usage', '--strict needs the check that --no-check skips', { fix: 'give only one of them' })
+  if (options.requireUndo === true && !options.undo)
+    throw new Refusal('Usage', '--require-undo contradicts --no-undo', { fix: 'give only one of them' })
   const trust = await readTrust(options.root)
   const parents = await Promise.all((options.parent ?? []).map(readEntry))
   parents.sort((a, b) => a.content.version - b.content.version)
@@ -158,11 +170,12 @@ async function packCommand(source: string, options: PackOptions, terminal: Termi
   const { checked, hints = [] } =
     (options.check ? await checkBeforePacking(source, options, terminal) : undefined) ?? {}
   // Loads the compiler, which other commands do without.
-  const { pack, packWithWayBack } = await import('../authoring/pack/way-back.ts')
+  const { pack } = await import('../authoring/pack/pack.ts')
+  const { packWithRollback } = await import('../authoring/pack/pack-rollback.ts')
   const chains: ChainReport[] = []
   const verify = async (finished: FinishedUpgrade) =>
     void chains.push(...(await checkChainsOf(finished, options, terminal)))
-  const packed = await (options.undo ? packWithWayBack : pack)({
+  const packed = await (options.undo ? packWithRollback : pack)({
     source,
     checked,
     retired: options.retired,
@@ -175,6 +188,7 @@ async function packCommand(source: string, options: PackOptions, terminal: Termi
     out: options.out ?? `v${version}.upgrade`,
     signers
   })
+  const rollback = await checkRollbackIn(packed, options)
   const entry = await readEntry(packed.path)
   const signatures = attempt(() => trust.signatures('targets', entry))
   const { path } = packed
@@ -184,18 +198,19 @@ async function packCommand(source: string, options: PackOptions, terminal: Termi
   const edited = options.check ? await editedSources(source, packed.manifest, options.parent ?? []) : []
   const warnings = [...packed.warnings, ...edited, ...useless]
   const types = await checkTypes(source, options.check)
-  return await answerOf({ ...packed, warnings }, { hints, chains, types }, signers.length, options)
+  return await answerOf({ ...packed, warnings }, { hints, chains, types, rollback }, signers.length, options)
 }
 
 interface Checks {
   hints: string[]
   chains: ChainReport[]
   types: TypeReport
+  rollback: boolean
 }
 
 async function answerOf(
   packed: Packed,
-  { hints, chains, types }: Checks,
+  { hints, chains, types, rollback }: Checks,
   signatures: number,
   options: PackOptions
 ): Promise<Answer> {
@@ -233,6 +248,7 @@ async function answerOf(
       bundle: { length, pieces: pieces.length, sha256 },
       contents,
       signatures,
+      rollback,
       checked: checked ?? null,
       chains,
       warnings,
@@ -265,6 +281,7 @@ export function packCommands(program: Command, terminal: Terminal): void {
         .option(...STRICT_OPTION)
         .option(...RETIRED_OPTION, wholeNumber)
         .option('--no-undo', 'leave out the rollback for "upstart undo", which about doubles the bundle')
+        .option('--require-undo', 'fail unless "upstart undo" can roll the version back')
         .option('--expires <time>', 'last time at which it can be injected: a duration or a time', '30d')
         .addOption(outOption('upgrade file to write (default: vN.upgrade)'))
     ),

@@ -4,7 +4,7 @@ import type { Command } from 'commander'
 import { Refusal } from '../../src/errors.ts'
 import { parseEntry, signEntry } from '../../src/trust/signed-metadata.ts'
 import type { Rehearsal, RehearsalInit } from '../authoring/rehearse/rehearse.ts'
-import { openUpgradeFile, writeUpgradeFile } from '../bundles/upgrade-file.ts'
+import { openUpgradeFile, readEntry, writeUpgradeFile } from '../bundles/upgrade-file.ts'
 import type { RehearsedForm } from '../library/forms/rehearsal.ts'
 import { type Answer, type Terminal, withAction } from './command-output.ts'
 import { collect, readBounded } from './options.ts'
@@ -136,9 +136,7 @@ const MAX_RECORD_BYTES = 65 * 1024 * 1024
 
 /** A record changes the entry, which would invalidate its signatures. */
 async function checkUnsigned(upgrade: string): Promise<void> {
-  const file = await openUpgradeFile(upgrade)
-  await file.close()
-  if (file.envelope.keys.length > 0)
+  if ((await readEntry(upgrade)).keys.length > 0)
     throw new Refusal('Usage', `${upgrade} is signed, and --record would invalidate the signatures`, {
       fix: 'pack it again without --sign, rehearse it, then sign it'
     })

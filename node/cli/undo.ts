@@ -3,7 +3,7 @@ import { Refusal } from '../../src/errors.ts'
 import type { Trust } from '../../src/trust/trust.ts'
 import type { Manifest } from '../../src/upgrade/manifest.ts'
 import { findDowngrade, findServer } from '../../src/upgrade/server.ts'
-import { isWayBack, writeWayBack } from '../authoring/pack/way-back.ts'
+import { isRollback, writeRollback } from '../authoring/pack/rollback-file.ts'
 import { openUpgradeFile } from '../bundles/upgrade-file.ts'
 import { forbidRollback, listRefusingGroups } from '../operator/server-rollback.ts'
 import type { LoggedUpgrade, Status } from '../operator/status.ts'
@@ -75,7 +75,7 @@ export async function undo(connect: Connect, options: UndoOptions, terminal: Ter
     const before = await replacedBefore(status, newest, connection)
     const replaced = before && { upgrade: before.envelope, bundle: bundleOf(before, terminal) }
     const path = options.out ?? `undo-${version}.upgrade`
-    const manifest = await writeWayBack({
+    const manifest = await writeRollback({
       upgrade: upgrade.envelope,
       bundle: bundleOf(upgrade, terminal),
       replaced,
@@ -87,8 +87,8 @@ export async function undo(connect: Connect, options: UndoOptions, terminal: Ter
     if (manifest === undefined) {
       const isOne =
         before !== undefined &&
-        (await isWayBack(upgrade.envelope, { upgrade: before.envelope, bundle: bundleOf(before, terminal) }))
-      throw noWayBack(newest, isOne)
+        (await isRollback(upgrade.envelope, { upgrade: before.envelope, bundle: bundleOf(before, terminal) }))
+      throw noRollback(newest, isOne)
     }
     const { json, text } = await send(connection, trust, path, manifest, terminal)
     const notes = [...listRefusingGroups(status, newest), ...describeReturningCallers(manifest)]
@@ -126,7 +126,7 @@ async function replacedBefore(
 }
 
 /** @param isRollback it is what this command made: a repeated command means the same version */
-function noWayBack({ version, replaces, servers = [] }: LoggedUpgrade, isRollback: boolean): Refusal {
+function noRollback({ version, replaces, servers = [] }: LoggedUpgrade, isRollback: boolean): Refusal {
   if (isRollback)
     return new Refusal('Usage', `version ${version} is itself a rollback and has none of its own`, {
       fix: `see its progress with "upstart wait ${version}"; to bring version ${version - 1} again, corrected: upstart init --again ${version - 1}`

@@ -3,10 +3,10 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { THIS_UPGRADE } from '../../bundles/rollback.ts'
-import { openUpgradeFile } from '../../bundles/upgrade-file.ts'
+import { readEntry } from '../../bundles/upgrade-file.ts'
 import { withTemporaryDirectory } from '../../files/temporary-directories.ts'
 import type { FinishedUpgrade } from '../pack/pack.ts'
-import { packWithWayBack } from '../pack/way-back.ts'
+import { packWithRollback } from '../pack/pack-rollback.ts'
 
 /** @param files upgrade files of earlier versions @returns the result of `use`, or the refusal of `pack` */
 export async function withTrialPack<Result>(
@@ -15,19 +15,14 @@ export async function withTrialPack<Result>(
   retired: number | undefined,
   use: (finished: FinishedUpgrade) => Promise<Result>
 ): Promise<Result | Refusal> {
-  const parents: FinishedUpgrade['upgrade'][] = []
-  for (const path of files) {
-    const file = await openUpgradeFile(path)
-    await file.close()
-    parents.push(file.envelope)
-  }
+  const parents = await Promise.all(files.map(readEntry))
   parents.sort((a, b) => a.content.version - b.content.version)
   const fleet = parents[0]?.content.fleet ?? THIS_UPGRADE
   const finished: FinishedUpgrade[] = []
   const verify = async (upgrade: FinishedUpgrade) => void finished.push(upgrade)
   try {
     await withTemporaryDirectory(join(tmpdir(), 'upstart-check-'), (work) =>
-      packWithWayBack({
+      packWithRollback({
         source,
         fleet,
         parents,

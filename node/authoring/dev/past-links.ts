@@ -5,7 +5,7 @@ import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import { UpgradeLog } from '../../../src/upgrade/log.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { unpackBundle } from '../../bundles/archive.ts'
-import { openUpgradeFile } from '../../bundles/upgrade-file.ts'
+import { openUpgradeFile, readEntry } from '../../bundles/upgrade-file.ts'
 import { chainLinks } from '../../daemon/chain-plan.ts'
 import type { LinkPlan } from '../../host-protocol/host.ts'
 import type { ClassInForce } from '../pack/former-code.ts'
@@ -18,13 +18,7 @@ export interface Parent {
 
 /** @returns ascending by version */
 export async function readParents(paths: readonly string[]): Promise<Parent[]> {
-  const parents = await Promise.all(
-    paths.map(async (path) => {
-      const file = await openUpgradeFile(path)
-      await file.close()
-      return { path, envelope: file.envelope }
-    })
-  )
+  const parents = await Promise.all(paths.map(async (path) => ({ path, envelope: await readEntry(path) })))
   return parents.sort((a, b) => a.envelope.content.version - b.envelope.content.version)
 }
 

@@ -6,7 +6,7 @@ import { Refusal } from '../../../src/errors.ts'
 import type { ClassDefinition } from '../../../src/upgrade/define.ts'
 import type { Interface } from '../../../src/upgrade/manifest.ts'
 import { hasFormMethods, withoutFormMethods } from '../../../src/versions/form-methods.ts'
-import { openUpgradeFile } from '../../bundles/upgrade-file.ts'
+import { readEntry } from '../../bundles/upgrade-file.ts'
 import { PACKAGE, withModules } from './author-modules.ts'
 import { type BundledFiles, type ClassInForce, formerCode } from './former-code.ts'
 import { inspect, type Statics } from './module-exports.ts'
@@ -18,9 +18,8 @@ export const PASSING_PAST = '.passing-past.js'
 export async function lineageOf(last: ClassInForce, paths: readonly string[]): Promise<ClassInForce[]> {
   const entries = new Map<string, ClassInForce['entry']>()
   for (const path of paths) {
-    const file = await openUpgradeFile(path)
-    await file.close()
-    entries.set(file.envelope.hash, file.envelope)
+    const entry = await readEntry(path)
+    entries.set(entry.hash, entry)
   }
   const lineage = [last]
   for (let entry = entries.get(last.entry.content.parent); entry; entry = entries.get(entry.content.parent)) {

@@ -6,7 +6,7 @@ import { existsSync } from 'node:fs'
 import { dirname, join, relative, resolve } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
-import { openUpgradeFile } from '../../bundles/upgrade-file.ts'
+import { readEntry } from '../../bundles/upgrade-file.ts'
 import { findUpgrade, readDefinition } from './author-modules.ts'
 import { buildModules, bundledPath } from './build.ts'
 import { formerCode } from './former-code.ts'
@@ -32,12 +32,11 @@ export async function editedSources(
   const directory = dirname(await findUpgrade(source))
   const notes: string[] = []
   for (const path of paths) {
-    const file = await openUpgradeFile(path)
-    await file.close()
-    const { version } = file.envelope.content
+    const entry = await readEntry(path)
+    const { version } = entry.content
     const released = resolve(directory, `../v${version}`)
     if (released === directory || !['ts', 'js'].some((one) => existsSync(join(released, `upgrade.${one}`)))) continue
-    const edited = await editedIn(released, path, file.envelope).catch((error: unknown) => {
+    const edited = await editedIn(released, path, entry).catch((error: unknown) => {
       if (!(error instanceof Refusal)) throw error
       notes.push(`the sources of version ${version} were not compared with ${path}: ${error.problem}`)
       return []

@@ -56,6 +56,8 @@ export interface PackOptions {
   files?: readonly string[]
   /** The newest version that the fleet has retired. Its callers need not be served. @default none */
   retired?: number | undefined
+  /** A derived rollback has its ways by construction, so it can be packed without the whole log. @default false */
+  isDerived?: boolean
   /** Tests the finished upgrade before its file is written, and throws to refuse it. @default none */
   verify?: (finished: FinishedUpgrade) => Promise<void>
 }
@@ -75,6 +77,8 @@ export interface Packed {
   warnings: string[]
   /** Files of the bundle, largest first. */
   contents: BuiltFile[]
+  /** Why it was packed without a rollback, if its author can change that. */
+  lack?: string | undefined
 }
 
 /** Classes that call `name` and that the upgrade does not change. */
@@ -170,6 +174,7 @@ function checkReplaced(
 ): void {
   const { version, parent } = content
   if (content.replaces !== undefined && options.parents[0]?.content.version !== 1) {
+    if (options.isDerived === true) return
     throw new Refusal('StaleParent', `version ${version} replaces others, so all earlier versions are needed`, {
       fix: 'give their upgrade files as --parent, from version 1'
     })
@@ -292,12 +297,8 @@ export async function pack(options: PackOptions): Promise<Packed> {
   )
 }
 
-async function writeWith(path: string, entry: Uint8Array, bundle: Uint8Array): Promise<void> {
-  const whole = (async function* () {
-    yield bundle
-  })()
-  await writeUpgradeFile(path, entry, whole, bundle.length)
-}
+const writeWith = (path: string, entry: Uint8Array, bundle: Uint8Array): Promise<void> =>
+  writeUpgradeFile(path, entry, [bundle], bundle.length)
 
 /** The same for an upgrade that is built in another way. @param build is given the classes that the upgrade replaces */
 export async function packBuilt(

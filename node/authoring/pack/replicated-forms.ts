@@ -6,7 +6,7 @@
 import { Refusal } from '../../../src/errors.ts'
 import type { ClassDefinition, UpgradeDefinition } from '../../../src/upgrade/define.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
-import { openUpgradeFile } from '../../bundles/upgrade-file.ts'
+import { readEntry } from '../../bundles/upgrade-file.ts'
 import { type FormFacts, newFormKey, type ReplicatedFacts } from '../../library/replicated/form-keys.ts'
 import { buildModules, bundledPath } from './build.ts'
 import { staticsIn } from './earlier-versions.ts'
@@ -73,9 +73,7 @@ async function packedForms(
   paths: readonly string[]
 ): Promise<FormFacts[] | undefined> {
   for (const path of paths) {
-    const file = await openUpgradeFile(path)
-    await file.close()
-    const { envelope: entry } = file
+    const entry = await readEntry(path)
     const upgrade = entry.content.classes.find((one) => one.to === to || one.to === from)
     if (entry.content.version === version && upgrade !== undefined) return await formsOf({ upgrade, entry }, [path])
   }

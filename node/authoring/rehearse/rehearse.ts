@@ -33,7 +33,7 @@ import type { RecordedRequest } from '../../http1/recorded-request.ts'
 import type { RehearsedForm } from '../../library/forms/rehearsal.ts'
 import { withPlan } from '../check/check-input.ts'
 import { inspect } from '../pack/module-exports.ts'
-import { writeWayBack } from '../pack/way-back.ts'
+import { writeRollback } from '../pack/rollback-file.ts'
 import { findingIn, rehearsalModule, resultIn } from './form-rehearsal.ts'
 import { compareStatuses, type PlayedRequests, RequestPlayer, type Statuses } from './request-player.ts'
 import { checkIsolation, type RehearsedServer, rehearseServer } from './server-rehearsal.ts'
@@ -181,7 +181,7 @@ async function rehearseBack(
   const { envelope } = files[0]!
   const out = join(work, 'undo.upgrade')
   const init = { upgrade: envelope, bundle: files[0]!.bundle(), out, expiresMs: 0, signers: async () => [] }
-  if ((await writeWayBack(init)) === undefined)
+  if ((await writeRollback(init)) === undefined)
     return { rollback: null, noRollback: 'it was packed without one, so "upstart undo" will be refused' }
   const file = await openUpgradeFile(out)
   try {

@@ -50,7 +50,7 @@ function move(from: LinkState, to: LinkState): void {
   renameSync(from.directory, to.directory)
 }
 
-/** For peers that skip a version that was rolled back: its future SO becomes its past SO, and keeps what it has stored. */
+/** The migration for peers that skip a version that was rolled back. They keep their state, and what the adapter of that version has stored. */
 export const handOver = (): TransformFunction =>
   Object.assign(
     ({ old, new: next, skipped }: TransformContext): void => {

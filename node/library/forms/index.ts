@@ -1,4 +1,5 @@
 /** What authors import from 'upstart-peer/forms': how the state of a class differs from that of the version before (SPEC V15). */
+export { handOver } from './adapter-state.ts'
 export {
   type EntryForm,
   type EntryForms,

@@ -10,7 +10,7 @@ import { join } from 'node:path'
 import { type Client, createClient } from '../../../node/client.ts'
 import { hasCode } from '../../../src/error-codes.ts'
 import { type Daemon, Daemons } from '../../../test/harness/daemons.ts'
-import { WAY_BACK } from '../../../test/node/cli/sets-way-back.ts'
+import { ROLLBACK } from '../../../test/node/cli/sets-rollback.ts'
 import { FAR, type Place, peerId, startPeer, until, upstart } from './programs.ts'
 import { storeShop } from './shop.ts'
 
@@ -163,7 +163,7 @@ async function packSets(fleet: Fleet, sources: string): Promise<void> {
   for (const name of ['models.ts', 'package.json', 'v1', 'v2'])
     cpSync(join(sources, 'examples/sets', name), join(directory, 'sets', name), { recursive: true })
   mkdirSync(join(directory, 'sets/v2/undo'))
-  for (const [name, text] of Object.entries(WAY_BACK)) writeFileSync(join(directory, 'sets/v2/undo', name), text)
+  for (const [name, text] of Object.entries(ROLLBACK)) writeFileSync(join(directory, 'sets/v2/undo', name), text)
   const options = ['--root', 'sets.root.json', '--no-check', '--sign', 'alice', ...FAR]
   await fleet.run('pack', 'sets/v1', '-o', 'sets1.upgrade', ...options)
   await fleet.run('pack', 'sets/v2', '-o', 'sets2.upgrade', '--parent', 'sets1.upgrade', ...options)

@@ -2,11 +2,12 @@
 import assert from 'node:assert/strict'
 import { cp, mkdir, readFile, writeFile } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
-import { packWithWayBack, writeWayBack } from '../../../node/authoring/pack/way-back.ts'
+import { packWithRollback } from '../../../node/authoring/pack/pack-rollback.ts'
+import { writeRollback } from '../../../node/authoring/pack/rollback-file.ts'
 import { openUpgradeFile, type UpgradeFile } from '../../../node/bundles/upgrade-file.ts'
 import { LiveFleet, until } from '../../harness/fleet.ts'
 import { FAR } from '../../src/upgrade/fleet.ts'
-import { WAY_BACK } from './sets-way-back.ts'
+import { ROLLBACK } from './sets-rollback.ts'
 
 const SETS = resolve(import.meta.dirname, '../../../examples/sets')
 const CORRECTION = `import { defineUpgrade, immediately } from 'upstart-peer'
@@ -31,7 +32,7 @@ describe('the way back from a correction', function () {
     await cp(at('sets/v2'), at('sets/v3'), { recursive: true })
     await writeFile(at('sets/v3/upgrade.ts'), CORRECTION)
     await mkdir(at('sets/v2/undo'))
-    for (const [name, text] of Object.entries(WAY_BACK)) await writeFile(at('sets/v2/undo', name), text)
+    for (const [name, text] of Object.entries(ROLLBACK)) await writeFile(at('sets/v2/undo', name), text)
 
     const peer = await fleet.embed('p0', 'g0')
     const client = await fleet.client()
@@ -45,7 +46,7 @@ describe('the way back from a correction', function () {
         at(`${version}.upgrade`),
         files.map((one) => one.envelope)
       ]
-      await packWithWayBack({ ...pack, source, parents, out })
+      await packWithRollback({ ...pack, source, parents, out })
       files.push(await openUpgradeFile(out))
       await client.injectUpgrade(out)
       const runs = () => peer.status().objects['IntSet']?.version === version
@@ -55,7 +56,7 @@ describe('the way back from a correction', function () {
     const [, second, third] = files as [UpgradeFile, UpgradeFile, UpgradeFile]
     const replaced = { upgrade: second.envelope, bundle: second.bundle() }
     const init = { upgrade: third.envelope, bundle: third.bundle(), replaced, out: at('4.upgrade'), expiresMs: FAR }
-    const manifest = await writeWayBack({ ...init, signers: async () => signers })
+    const manifest = await writeRollback({ ...init, signers: async () => signers })
     assert.deepEqual([manifest?.version, manifest?.replaces], [4, [third.envelope.hash]])
     await client.injectUpgrade(await readFile(at('4.upgrade')))
     await until(

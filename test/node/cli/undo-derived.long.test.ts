@@ -1,7 +1,8 @@
 /** SPEC U14: the rollback that follows from an upgrade without forms, of a class that each peer has for itself and of a replicated one. */
 import assert from 'node:assert/strict'
 import { join, resolve } from 'node:path'
-import { packWithWayBack, writeWayBack } from '../../../node/authoring/pack/way-back.ts'
+import { packWithRollback } from '../../../node/authoring/pack/pack-rollback.ts'
+import { writeRollback } from '../../../node/authoring/pack/rollback-file.ts'
 import { openUpgradeFile, type UpgradeFile } from '../../../node/bundles/upgrade-file.ts'
 import type { Client, RunningPeer } from '../../../node/index.ts'
 import { allAt, LiveFleet, until } from '../../harness/fleet.ts'
@@ -45,14 +46,14 @@ describe('the rollback that follows from an upgrade', function () {
     for (const [at, source] of sources.entries()) {
       const out = join(fleet.directory, `${at + 1}.upgrade`)
       const [parents, paths] = [files.map((one) => one.envelope), files.map((one) => one.path)]
-      await packWithWayBack({ ...init, source, parents, files: paths, out })
+      await packWithRollback({ ...init, source, parents, files: paths, out })
       files.push(await openUpgradeFile(out))
       await run(out, at + 1)
     }
     const [, second] = files
     const out = join(fleet.directory, 'undo.upgrade')
     const upgrade = { upgrade: second!.envelope, bundle: second!.bundle() }
-    await writeWayBack({ ...upgrade, out, expiresMs: FAR, signers: async () => signers })
+    await writeRollback({ ...upgrade, out, expiresMs: FAR, signers: async () => signers })
     await run(out, 3)
     for (const file of files) await file.close()
   }

@@ -2,11 +2,12 @@
 import assert from 'node:assert/strict'
 import { cp, mkdir, writeFile } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
-import { packWithWayBack, writeWayBack } from '../../../node/authoring/pack/way-back.ts'
+import { packWithRollback } from '../../../node/authoring/pack/pack-rollback.ts'
+import { writeRollback } from '../../../node/authoring/pack/rollback-file.ts'
 import { openUpgradeFile } from '../../../node/bundles/upgrade-file.ts'
 import { type Daemon, LiveFleet, NO_SANDBOX, until } from '../../harness/fleet.ts'
 import { FAR } from '../../src/upgrade/fleet.ts'
-import { WAY_BACK } from './sets-way-back.ts'
+import { ROLLBACK } from './sets-rollback.ts'
 
 const SETS = resolve(import.meta.dirname, '../../../examples/sets')
 const ELEMENTS = [1, 2, 3, 4, 5]
@@ -20,11 +21,11 @@ describe('the way back on a peer that is killed', function () {
     for (const name of ['models.ts', 'package.json', 'v1', 'v2'])
       await cp(join(SETS, name), at('sets', name), { recursive: true })
     await mkdir(at('sets/v2/undo'))
-    const slow = WAY_BACK['transform.ts'].replace(
+    const slow = ROLLBACK['transform.ts'].replace(
       'void {',
       'void {\n  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2_000)'
     )
-    for (const [name, text] of Object.entries({ ...WAY_BACK, 'transform.ts': slow }))
+    for (const [name, text] of Object.entries({ ...ROLLBACK, 'transform.ts': slow }))
       await writeFile(at('sets/v2/undo', name), text)
 
     await fleet.processes.spawnAll([{ name: 'p0', group: 'g0', flags: NO_SANDBOX }])
@@ -45,11 +46,11 @@ describe('the way back on a peer that is killed', function () {
 
     const signers = fleet.keys.release.slice(0, 2)
     const pack = { fleet: fleet.keys.trust.fleet, expiresMs: FAR, signers }
-    await packWithWayBack({ ...pack, source: at('sets/v1'), parents: [], out: at('1.upgrade') })
+    await packWithRollback({ ...pack, source: at('sets/v1'), parents: [], out: at('1.upgrade') })
     await client.injectUpgrade(at('1.upgrade'))
     await runs(1)
     const first = await openUpgradeFile(at('1.upgrade'))
-    await packWithWayBack({ ...pack, source: at('sets/v2'), parents: [first.envelope], out: at('2.upgrade') })
+    await packWithRollback({ ...pack, source: at('sets/v2'), parents: [first.envelope], out: at('2.upgrade') })
     await client.injectUpgrade(at('2.upgrade'))
     await runs(2)
     for (const x of ELEMENTS)
@@ -57,7 +58,7 @@ describe('the way back on a peer that is killed', function () {
 
     const second = await openUpgradeFile(at('2.upgrade'))
     const init = { upgrade: second.envelope, bundle: second.bundle(), out: at('3.upgrade') }
-    await writeWayBack({ ...init, expiresMs: FAR, signers: async () => signers })
+    await writeRollback({ ...init, expiresMs: FAR, signers: async () => signers })
     await Promise.all([first.close(), second.close()])
     await client.injectUpgrade(at('3.upgrade'))
     for (let kills = 0; kills < 2; kills++) {

@@ -11,7 +11,7 @@ import { until } from '../../harness/fleet.ts'
 import { removeDirectory } from '../../harness/removal.ts'
 import { FakeFleet } from './fake-fleet.ts'
 import { type Ended, inProcess } from './in-process.ts'
-import { WAY_BACK } from './sets-way-back.ts'
+import { ROLLBACK } from './sets-rollback.ts'
 
 const SETS = resolve(import.meta.dirname, '../../../examples/sets')
 
@@ -58,19 +58,19 @@ describe('upstart undo', function () {
   })
 
   it('U12: a way back that breaks its specification, or replaces nothing, is refused when the upgrade is packed @long', async () => {
-    const wrong = WAY_BACK['transform.ts'].replace(/past\.state\.put.*/, '')
-    await write({ ...WAY_BACK, 'transform.ts': wrong })
+    const wrong = ROLLBACK['transform.ts'].replace(/past\.state\.put.*/, '')
+    await write({ ...ROLLBACK, 'transform.ts': wrong })
     const pack = 'pack v2 --parent v1.upgrade --sign alice --sign bob -o v2.upgrade'
     const broken = await run(pack)
     assert.match(broken.error, /^upstart: CheckFailed: the rollback to class IntSet violates its specification/)
-    await write({ 'upgrade.ts': WAY_BACK['upgrade.ts'].replace(/ {2}replaces.*\n| {6}ways.*\n/g, '') })
+    await write({ 'upgrade.ts': ROLLBACK['upgrade.ts'].replace(/ {2}replaces.*\n| {6}ways.*\n/g, '') })
     assert.match((await run(`${pack} --no-check`)).error, /v2\/undo: .*write "replaces: \[2\]"/)
   })
 
   it('U12: a way back that cannot start is refused, where the code before it can', async () => {
     const stale = `import Former from '../../v1/int-set.ts'
 export default class IntSet extends Former { start() { throw new Error('a stale copy') } }`
-    await write({ ...WAY_BACK, 'int-set.ts': stale })
+    await write({ ...ROLLBACK, 'int-set.ts': stale })
     const { error } = await run('pack v2 --parent v1.upgrade --no-check -o v2.upgrade')
     assert.match(error, /^upstart: CheckFailed: .*v2\/undo: IntSet cannot start: .*a stale copy.*; remove upgrade\.ts/)
   })
@@ -112,7 +112,7 @@ export default class IntSet extends Former { start() { throw new Error('a stale 
   })
 
   it('C37: the old code has the state of the newer one, whose callers go on @long', async () => {
-    await write(WAY_BACK)
+    await write(ROLLBACK)
     const packed = await upstart('pack v2 --parent v1.upgrade --sign alice --sign bob -o v2.upgrade')
     assert.match(packed, /undo\/bundle\.tar/)
     await upstart('call IntSet insert 1 --at 1')

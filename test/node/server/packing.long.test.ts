@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { hash, randomBytes } from 'node:crypto'
 import { chmodSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { writeWayBack } from '../../../node/authoring/pack/way-back.ts'
+import { writeRollback } from '../../../node/authoring/pack/rollback-file.ts'
 import { openUpgradeFile } from '../../../node/bundles/upgrade-file.ts'
 import { freePort } from '../../harness/daemons.ts'
 import { LiveFleet } from '../../harness/fleet.ts'
@@ -90,7 +90,7 @@ describe('what pack makes of servers (SPEC X; real peers)', function () {
     const rollbackIn = async (version: number) => {
       const file = await openUpgradeFile(join(fleet.directory, `${version}.upgrade`))
       const init = { upgrade: file.envelope, bundle: file.bundle(), expiresMs: 0, signers: async () => [] }
-      return await writeWayBack({ ...init, out: join(fleet.directory, 'back') }).finally(() => file.close())
+      return await writeRollback({ ...init, out: join(fleet.directory, 'back') }).finally(() => file.close())
     }
     const migration = "transform: { command: ['true'] }"
     await toy.pack(1)

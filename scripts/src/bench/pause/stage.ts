@@ -5,7 +5,8 @@ import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { promisify } from 'node:util'
-import { packWithWayBack, writeWayBack } from '../../../../node/authoring/pack/way-back.ts'
+import { packWithRollback } from '../../../../node/authoring/pack/pack-rollback.ts'
+import { writeRollback } from '../../../../node/authoring/pack/rollback-file.ts'
 import { openUpgradeFile, type UpgradeFile } from '../../../../node/bundles/upgrade-file.ts'
 import type { Client } from '../../../../node/index.ts'
 import { familyOf, unlessGone } from '../../../../node/os/processes.ts'
@@ -74,7 +75,7 @@ export class Stage {
     await stage.#pack('program-same', 'program')
     const [form, out] = [stage.#upgrades.get('form')!, stage.#pathOf('undo')]
     const signers = async () => stage.#fleet.keys.release.slice(0, 2)
-    await writeWayBack({ upgrade: form.envelope, bundle: form.bundle(), out, expiresMs: FAR, signers })
+    await writeRollback({ upgrade: form.envelope, bundle: form.bundle(), out, expiresMs: FAR, signers })
     stage.#upgrades.set('undo', await openUpgradeFile(out))
     return stage
   }
@@ -86,7 +87,7 @@ export class Stage {
   async #pack(name: Step | First, parent?: First): Promise<void> {
     const { trust, release } = this.#fleet.keys
     const out = this.#pathOf(name)
-    await packWithWayBack({
+    await packWithRollback({
       ...{ source: join(import.meta.dirname, name), fleet: trust.fleet, expiresMs: FAR, out },
       ...(parent === undefined
         ? { parents: [] }

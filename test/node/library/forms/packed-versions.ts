@@ -1,7 +1,8 @@
 /** Packs versions, each on those before. */
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
-import { packWithWayBack, writeWayBack } from '../../../../node/authoring/pack/way-back.ts'
+import { packWithRollback } from '../../../../node/authoring/pack/pack-rollback.ts'
+import { writeRollback } from '../../../../node/authoring/pack/rollback-file.ts'
 import { openUpgradeFile } from '../../../../node/bundles/upgrade-file.ts'
 import type { Envelope } from '../../../../src/trust/signed-metadata.ts'
 import type { Manifest } from '../../../../src/upgrade/manifest.ts'
@@ -27,7 +28,7 @@ export async function packVersions(
   for (const source of sources) {
     const out = join(directory, `v${files.length + 1}.upgrade`)
     const init = { source, fleet, parents: [...parents], files: [...files], expiresMs: FAR, out }
-    const { warnings } = await packWithWayBack(init)
+    const { warnings } = await packWithRollback(init)
     packed.push({ file: out, warnings })
     files.push(out)
     parents.push(await envelopeOf(out))
@@ -46,7 +47,7 @@ export async function rollbackOf(path: string): Promise<string> {
   const file = await openUpgradeFile(path)
   const out = `${path}.undo`
   const init = { upgrade: file.envelope, bundle: file.bundle(), out, expiresMs: FAR, signers: async () => [] }
-  assert(await writeWayBack(init), 'it was packed with its rollback')
+  assert(await writeRollback(init), 'it was packed with its rollback')
   await file.close()
   return out
 }

@@ -1,7 +1,8 @@
 /**
- * Generates the way back from a version (SPEC C27, U12): the code before it, and simulation objects that are those of the version, in
- * each other's place. What is left to its author is the state, if its format changes. For versions that were packed without one.
+ * Generates the sources of a rollback for a version that was packed without one (SPEC C27, U12): the previous code, and the version's
+ * simulation objects in exchanged roles. The author has to add the migration back if the format of the state has changed.
  */
+import { describeRollback } from '../pack/rollback-plan.ts'
 import {
   fileNameOf,
   modelsFile,
@@ -17,22 +18,11 @@ import {
   wayFile
 } from './scaffold.ts'
 
-/** What the state of a peer becomes that never ran the version. Without it callers of the version would miss what they wrote there. */
-const handOver = (since: number, version: number): string => `import { cpSync } from 'node:fs'
-import type { TransformContext } from 'upstart-peer'
+/** Without this migration, callers of the undone version would lose what they wrote on peers that never ran it. */
+const handOver = (version: number): string => `import { handOver } from 'upstart-peer/forms'
 
-type State = TransformContext['old']
-
-function copy(from: State, to: State): void {
-  for (const [key, value] of from.state.entries()) to.state.put(key, value)
-  cpSync(from.directory, to.directory, { recursive: true, verbatimSymlinks: true })
-}
-
-/** Peers that never ran version ${version} keep their state, and what its simulation object has stored for callers. */
-export default function fromVersion${since}({ old, new: next, skipped }: TransformContext): void {
-  copy(old, next)
-  for (const { future, past } of skipped) if (future !== null) copy(future, past)
-}
+/** Peers that never ran version ${version} keep their state, and what its adapter has stored for callers. */
+export default handOver()
 `
 
 /** A class in force before the version that is undone. Paths are as seen from the new sources. */
@@ -64,14 +54,12 @@ export function formerSources(
   }
   const all = [...running, ...programs]
   const sources: Sources = {
-    'upgrade.ts': upgradeFile(version + 1, `back to the code before version ${version}`, all.map(upgradeText), [
-      version
-    ]),
+    'upgrade.ts': upgradeFile(version + 1, describeRollback(version), all.map(upgradeText), [version]),
     'transform.ts': all.some(({ converts }) => converts) ? unwritten(version) : TRANSFORM
   }
   for (const { name, since, simulations } of all) {
     const file = fileNameOf(name)
-    sources[wayFile(file, since)] = handOver(since, version)
+    sources[wayFile(file, since)] = handOver(version)
     sources[`past-${file}.ts`] = `/** Serves callers of version ${version}, as before the upgrade. */
 export { default } from '${simulations.future}'
 `

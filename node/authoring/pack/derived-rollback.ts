@@ -1,26 +1,26 @@
 /**
- * The rollback that follows from an upgrade as it is packed (SPEC U14): the next version, with the code before the upgrade as peers have
- * it. Its simulation objects are those of the upgrade in exchanged roles. Of classes with forms its callers share their state with those
+ * Derives the modules of a rollback from its plan and from the packed upgrade (SPEC U14). The rollback has the previous code as peers have
+ * it, and the simulation objects of the upgrade in exchanged roles. For a class with a form, its callers share their state with the callers
  * of the version that it brings back.
  */
-
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { defaultSchedule } from '../../../src/schedule/dsl.ts'
-import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { ClassDefinition, UpgradeDefinition } from '../../../src/upgrade/define.ts'
-import type { ClassUpgrade, Interface, Manifest } from '../../../src/upgrade/manifest.ts'
+import type { ClassUpgrade, Interface } from '../../../src/upgrade/manifest.ts'
 import type { Needs } from '../../../src/upgrade/permissions.ts'
 import { moduleOfRelease } from '../../../src/upgrade/same-release.ts'
+import { findServer } from '../../../src/upgrade/server.ts'
 import { hasFormMethods, withoutFormMethods } from '../../../src/versions/form-methods.ts'
 import { withTemporaryDirectory } from '../../files/temporary-directories.ts'
 import { type BuiltTransform, type BuiltUpgrade, buildTexts } from './built-upgrade.ts'
 import { copyModule, linkedTransformText } from './derived.ts'
 import { PASSING_PAST } from './earlier-versions.ts'
 import { type ClassInForce, filesOf, formerCode } from './former-code.ts'
+import { isPlainService, type RollbackPlan } from './rollback-plan.ts'
 import { isService, releasesOf, sharedClassText, sharedServiceText, sharedSimulationText } from './same-release.ts'
 
-export interface DerivedWayBack {
+export interface DerivedRollback {
   definition: UpgradeDefinition
   build(): Promise<BuiltUpgrade>
 }
@@ -43,56 +43,54 @@ interface Parts {
 
 /** `pack` gives modules that start programs such names. */
 const isProgram = (module: string): boolean => module.endsWith('.object.js')
-/** Its only method takes requests. */
-const isPlainService = (one: Interface): boolean => isService(one) && Object.keys(one.methods).length === 1
-
-/** Why a class has no rollback, with what its author has to add; undefined if it has one. */
-export function lackOf(
-  { from, to, transform, future, past, interface: own }: ClassUpgrade,
-  built: BuiltUpgrade
-): string | undefined {
-  if (from === null || built.former.has(from)) return undefined
-  if (transform !== null && !built.undo.has(to))
-    return `this version converts the state of ${to}; write ./undo/transform.ts, which converts it back, or name a program that does: undo: { command: ['python3', './undo/transform.py'] }`
-  if (future === null && past !== 'subtype' && !isPlainService(own))
-    return `${to} has no future simulation object, which would serve callers of this version after the rollback; write "future"`
-  return undefined
-}
 
 /**
- * @param upgrade the version that it undoes
- * @param before the classes in force before that version
+ * @param undone the hash of the upgrade that is rolled back
  * @param paths upgrade files of earlier versions, which have their code
  */
-export async function deriveWayBack(
-  { hash, content }: Envelope<Manifest>,
+export async function deriveRollback(
+  { version, description, classes: planned }: RollbackPlan,
+  undone: string,
   built: BuiltUpgrade,
-  before: ReadonlyMap<string, ClassInForce>,
   paths: readonly string[]
-): Promise<DerivedWayBack> {
+): Promise<DerivedRollback> {
   const parts: Parts = { texts: {}, copied: new Map() }
   const classes: ClassDefinition[] = []
-  for (const upgrade of content.classes) {
-    const { from, to } = upgrade
-    if (from === null) continue
-    const replaced = before.get(from)!
-    const code = built.former.get(from) ?? (await formerCode(replaced, paths))
-    const former = copyModule(`${from}.former`, replaced.upgrade.object, code, parts.copied)
-    const changed = { upgrade, replaced, former, built, undo: built.undo.get(to) }
-    classes.push(built.former.has(from) ? formedBack(changed, parts) : exchangedBack(changed, parts))
+  for (const { upgrade, replaced, isServer } of planned) {
+    const { to: from, object } = replaced.upgrade
+    const formed = isServer ? undefined : built.former.get(from)
+    const former = copyModule(`${from}.former`, object, formed ?? (await formerCode(replaced, paths)), parts.copied)
+    const define = isServer ? serverBack : formed === undefined ? exchangedBack : formedBack
+    classes.push(define({ upgrade, replaced, former, built, undo: built.undo.get(upgrade.to) }, parts))
   }
-  const definition: UpgradeDefinition = {
-    version: content.version + 1,
-    description: `back to the code before version ${content.version}`,
-    replaces: [hash],
-    classes,
-    programs: {}
-  }
+  const definition: UpgradeDefinition = { version, description, replaces: [undone], classes, programs: {} }
   const build = () =>
     withTemporaryDirectory(join(tmpdir(), 'upstart-undo-'), (directory) =>
       buildTexts(directory, definition, parts.texts, parts.copied)
     )
   return { definition, build }
+}
+
+/** A class that is a server, or was one (SPEC X11). It gets the previous version's module as peers have it. */
+function serverBack({ upgrade, replaced, former, undo }: ChangedClass, parts: Parts): ClassDefinition {
+  const old = replaced.upgrade
+  const server = findServer(old)
+  const role = server !== undefined ? 'server' : isProgram(old.object) ? 'object' : 'class'
+  const object = moduleOfRelease(old.to, undefined, role)
+  parts.texts[object] = again(former)
+  const { when, constraints } = defaultSchedule(true)
+  return {
+    ...commonFields(upgrade, replaced),
+    object,
+    transform: undo === undefined ? null : writtenTransform(old.to, undo.module.endsWith('.undo.js'), undo, parts),
+    // Members that never left the previous version keep their data in place.
+    ways: [{ from: replaced.entry.hash, transform: null }],
+    future: null,
+    past: null,
+    schedule: { when, constraints: server === undefined ? constraints : [...constraints, server] },
+    // The migration back reads the data of the undone version, so it may need the programs and settings of that version.
+    needs: bothNeeds(old.needs, undo && { files: upgrade.needs?.files ?? [] })
+  }
 }
 
 /** A class whose author has described the change by a form. */
@@ -163,7 +161,7 @@ function exchangedBack(changed: ChangedClass, parts: Parts): ClassDefinition {
   return {
     ...commonFields(upgrade, replaced),
     object,
-    transform: undo === undefined ? null : writtenTransform(from!, upgrade, undo, parts),
+    transform: undo === undefined ? null : writtenTransform(from!, isProgram(upgrade.object), undo, parts),
     ways: [{ from: replaced.entry.hash, transform: handOver(changed, parts) }],
     future: servedBefore(changed, parts),
     past: passingForms(servedAfter(changed, parts), changed, parts),
@@ -176,14 +174,9 @@ function exchangedBack(changed: ChangedClass, parts: Parts): ClassDefinition {
 const copyUndo = (from: string, { module, files }: BuiltTransform, copied: Parts['copied']): string =>
   copyModule(`${from}.undo`, module, files, copied)
 
-function writtenTransform(
-  from: string,
-  { object }: ClassUpgrade,
-  undo: BuiltTransform,
-  { texts, copied }: Parts
-): string {
+function writtenTransform(from: string, isCommand: boolean, undo: BuiltTransform, { texts, copied }: Parts): string {
   const [name, written] = [`./${from}.conversion.js`, copyUndo(from, undo, copied)]
-  texts[name] = isProgram(object) ? again(written) : linkedTransformText(written)
+  texts[name] = isCommand ? again(written) : linkedTransformText(written)
   return name
 }
 

@@ -3,7 +3,8 @@ import assert from 'node:assert/strict'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { packWithWayBack, writeWayBack } from '../../../../node/authoring/pack/way-back.ts'
+import { packWithRollback } from '../../../../node/authoring/pack/pack-rollback.ts'
+import { writeRollback } from '../../../../node/authoring/pack/rollback-file.ts'
 import { openUpgradeFile } from '../../../../node/bundles/upgrade-file.ts'
 import type { Schedule } from '../../../../src/schedule/schedule.ts'
 import { FAR, testFleet } from '../../../src/upgrade/fleet.ts'
@@ -22,7 +23,7 @@ describe('the way back', function () {
   it('U12: goes at once to the peers that the version was for, and needs groups only where that did', async () => {
     const source = await writeSources(join(directory, 'v1'), INT_SET)
     const init = { fleet: trust.fleet, expiresMs: FAR }
-    await packWithWayBack({ ...init, source, parents: [], out: join(directory, '1.upgrade') })
+    await packWithRollback({ ...init, source, parents: [], out: join(directory, '1.upgrade') })
     const first = await openUpgradeFile(join(directory, '1.upgrade'))
     await first.close()
 
@@ -39,14 +40,14 @@ export default defineUpgrade({ version: ${version}, description: 'sets', ${more}
         'undo/upgrade.ts': upgradeOf(3, 'replaces: [2],').replace("'subtype',", "'subtype', ways: { 1: null },"),
         'undo/int-set.ts': INT_SET['int-set.ts']!
       }
-      await packWithWayBack({
+      await packWithRollback({
         ...init,
         source: await writeSources(join(directory, 'v2'), sources),
         parents: [first.envelope],
         out
       })
       const file = await openUpgradeFile(out)
-      const found = await writeWayBack({
+      const found = await writeRollback({
         upgrade: file.envelope,
         bundle: file.bundle(),
         out: join(directory, 'undo.upgrade'),

@@ -1,5 +1,5 @@
 /** The way back from version 2 of examples/sets, whose sets have colours, to version 1: path in `v2/undo` → text. */
-export const WAY_BACK = {
+export const ROLLBACK = {
   'upgrade.ts': `import { defineUpgrade } from 'upstart-peer'
 export default defineUpgrade({
   version: 3,

@@ -1,0 +1,180 @@
+/**
+ * Packs an upgrade together with its rollback (SPEC U12). The rollback is the next version: `pack` derives it, unless the author has written
+ * it in the directory `undo` next to `upgrade.ts`. It is stored in the bundle, so the signatures of the upgrade cover it and every peer has it.
+ */
+import { existsSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { dirname, join } from 'node:path'
+import { Refusal } from '../../../src/errors.ts'
+import type { Envelope } from '../../../src/trust/signed-metadata.ts'
+import { MAX_BUNDLE_BYTES, type Manifest } from '../../../src/upgrade/manifest.ts'
+import { findServer } from '../../../src/upgrade/server.ts'
+import { THIS_UPGRADE } from '../../bundles/rollback.ts'
+import { openUpgradeFile, readEntry } from '../../bundles/upgrade-file.ts'
+import { withTemporaryDirectory } from '../../files/temporary-directories.ts'
+import { findUpgrade, readDefinition } from './author-modules.ts'
+import type { BuiltUpgrade } from './built-upgrade.ts'
+import { deriveRollback } from './derived-rollback.ts'
+import { classesInForce } from './former-code.ts'
+import { type Packed, type PackOptions, pack, packBuilt } from './pack.ts'
+import { findLack, finishRollback, forbidsRollback, planRollback, type RollbackPlan } from './rollback-plan.ts'
+import { storeRollback } from './stored-rollback.ts'
+
+const DIRECTORY = 'undo'
+
+interface WrittenRollback {
+  /** Directory of its sources. */
+  source: string
+  /** Why it is left out; undefined if it is complete. */
+  lack: string | undefined
+}
+
+/** The hand-written rollback of the upgrade with these sources; undefined if there is none. */
+async function findWrittenRollback(source: string): Promise<WrittenRollback | undefined> {
+  const upgrade = await findUpgrade(source)
+  const directory = join(dirname(upgrade), DIRECTORY)
+  if (!['upgrade.ts', 'upgrade.js'].some((name) => existsSync(join(directory, name)))) return undefined
+  const [there, back] = [await readDefinition(upgrade), await readDefinition(await findUpgrade(directory))]
+  if (forbidsRollback(there.classes))
+    throw new Refusal('Malformed', `version ${there.version} has undo: 'never', but ${directory} has a rollback`, {
+      fix: 'remove one of the two'
+    })
+  const converted = there.classes.find(
+    ({ from, to, transform }) =>
+      from !== null && transform !== null && back.classes.find((one) => one.from === to)?.transform === null
+  )
+  if (converted === undefined) return { source: directory, lack: undefined }
+  const lack = `version ${there.version} converts the state of ${converted.to}, and ${directory} does not convert it back, so "upstart undo" will be refused; name a "transform" there`
+  return { source: directory, lack }
+}
+
+/** Packs an upgrade together with its rollback, hand-written or derived. */
+export async function packWithRollback(options: PackOptions): Promise<Packed> {
+  const found = await findWrittenRollback(options.source)
+  if (found === undefined) return await packWithDerived(options)
+  const { source, lack } = found
+  const written = async (init: PackOptions): Promise<Packed> => {
+    try {
+      const packed = await pack({ ...init, source })
+      const { files = [], parents } = options
+      if (files.length > 0) {
+        const { tryRollback } = await import('./rollback-trial.ts')
+        // A second copy of a server must never run, because it could join its cluster.
+        const before = new Map([...classesInForce(parents)].filter(([, one]) => findServer(one.upgrade) === undefined))
+        const classes = packed.manifest.classes.filter((one) => findServer(one) === undefined)
+        await tryRollback({ path: packed.path, manifest: { ...packed.manifest, classes }, before, files })
+      }
+      return packed
+    } catch (error) {
+      throw ofRollback(source, error)
+    }
+  }
+  // The rollback follows the upgrade, so it may need the upgrade's code as well as that of the parents.
+  const beside: PackOptions['beside'] = (upgrade, built, writeTo) =>
+    withTemporaryDirectory(join(tmpdir(), 'upstart-undo-'), async (work) => {
+      const own = join(work, 'this.upgrade')
+      await writeTo(own)
+      const packIt = (init: PackOptions) => written({ ...init, retired: options.retired })
+      return await packRollback(packIt, upgrade, built, { ...options, files: [...(options.files ?? []), own] }, source)
+    })
+  if (lack === undefined) return await pack({ ...options, beside })
+  const packed = await pack(options)
+  return { ...packed, lack, warnings: [...packed.warnings, lack] }
+}
+
+/** Runs `use` with the sources of the rollback, and with the upgrade as a file, against which they are checked. */
+export async function withRollback<Result>(
+  source: string,
+  parents: readonly string[],
+  use: (source: string, upgrade: string) => Promise<Result>,
+  retired?: number
+): Promise<Result | undefined> {
+  const found = await findWrittenRollback(source)
+  if (found === undefined || found.lack !== undefined) return undefined
+  const earlier = await Promise.all(parents.map(readEntry))
+  earlier.sort((a, b) => a.content.version - b.content.version)
+  return await withTemporaryDirectory(join(tmpdir(), 'upstart-undo-'), async (work) => {
+    const out = join(work, 'this.upgrade')
+    // Version 1 has no rollback, and `pack` says so.
+    const fleet = earlier[0]?.content.fleet ?? THIS_UPGRADE
+    await pack({ source, fleet, parents: earlier, files: parents, retired, expiresMs: 0, out })
+    return await use(found.source, out)
+  })
+}
+
+/** Packs an upgrade together with the rollback that follows from it, where nothing is missing for that. */
+async function packWithDerived(options: PackOptions): Promise<Packed> {
+  const notes: string[] = []
+  let lack: string | undefined
+  const packed = await pack({
+    ...options,
+    beside: async (upgrade, built) => {
+      const { classes, replaces, version } = upgrade.content
+      const { files = [], parents } = options
+      const plan = planRollback(upgrade.content, classesInForce(parents))
+      if (replaces !== undefined || files.length === 0 || plan.classes.length === 0) return new Map()
+      if (forbidsRollback(classes)) {
+        lack = "it has undo: 'never'"
+        return new Map()
+      }
+      const lacks = plan.classes.flatMap((one) => findLack(one, built) ?? [])
+      const found = lacks.length > 0 ? lacks.join('; ') : await derivedFiles(plan, upgrade, built, options)
+      if (typeof found !== 'string') return found
+      lack = found
+      notes.push(`"upstart undo" will be refused for version ${version}, since no rollback follows from it: ${found}`)
+      return new Map()
+    }
+  })
+  return { ...packed, lack, warnings: [...packed.warnings, ...notes] }
+}
+
+/** @returns the files of the rollback, or why there is none @throws Refusal if its author has written a part of it */
+async function derivedFiles(
+  plan: RollbackPlan,
+  upgrade: Envelope<Manifest>,
+  built: BuiltUpgrade,
+  options: PackOptions
+): Promise<ReadonlyMap<string, Uint8Array> | string> {
+  try {
+    const { definition, build } = await deriveRollback(plan, upgrade.hash, built, options.files ?? [])
+    const packIt = (init: PackOptions) => packBuilt({ ...init, isDerived: true }, definition, build)
+    const files = await packRollback(packIt, upgrade, built, options, 'the derived rollback')
+    const bytes = [...built.modules.values(), ...files.values()].reduce((sum, { length }) => sum + length, 0)
+    return bytes < MOST_BYTES ? files : `with the code of the version before, the bundle would be too large`
+  } catch (error) {
+    if (!(error instanceof Refusal)) throw error
+    if (built.undo.size === 0) return error.message
+    throw new Refusal(error.code, `the rollback: ${error.problem}`, { fix: error.fix, cause: error })
+  }
+}
+
+/** An archive is a little larger than its files. */
+const MOST_BYTES = 0.99 * MAX_BUNDLE_BYTES
+
+/** @param name of its sources, in messages */
+async function packRollback(
+  packIt: (init: PackOptions) => Promise<Packed>,
+  upgrade: Envelope<Manifest>,
+  built: BuiltUpgrade,
+  { source, fleet, parents, rivals = [], expiresMs, files = [] }: PackOptions,
+  name: string
+): Promise<ReadonlyMap<string, Uint8Array>> {
+  return await withTemporaryDirectory(join(tmpdir(), 'upstart-undo-'), async (work) => {
+    const out = join(work, 'undo.upgrade')
+    const init = { source, fleet, parents: [...parents, upgrade], expiresMs, out }
+    const { manifest } = await packIt({ ...init, rivals, files })
+    const known = finishRollback(manifest, upgrade, parents, name)
+    const file = await openUpgradeFile(out)
+    const chunks: Uint8Array[] = []
+    for await (const chunk of file.bundle()) chunks.push(chunk)
+    await file.close()
+    return await storeRollback(known, Buffer.concat(chunks), built.modules)
+  })
+}
+
+/** Names what an error of the inner upgrade is about, and how to do without. */
+function ofRollback(source: string, error: unknown): unknown {
+  if (!(error instanceof Refusal)) return error
+  const fix = `this is the rollback, for "upstart undo"; to pack the upgrade without one, remove ${source}`
+  return new Refusal(error.code, `${source}: ${error.message} (${fix})`, { cause: error })
+}

@@ -1,0 +1,128 @@
+/** Turns the rollback in the bundle of an upgrade into an upgrade file of its own, for `upstart undo` (SPEC U12, C37). */
+import { existsSync } from 'node:fs'
+import { readFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { canonicalHash } from '../../../src/canonical-json.ts'
+import { attempt, Refusal } from '../../../src/errors.ts'
+import type { Signer } from '../../../src/trust/keys.ts'
+import { addSignature, type Envelope, signEntry } from '../../../src/trust/signed-metadata.ts'
+import type { Manifest } from '../../../src/upgrade/manifest.ts'
+import { unpackBundle } from '../../bundles/archive.ts'
+import { completedRollback, corrects, ROLLBACK_MANIFEST } from '../../bundles/rollback.ts'
+import { openUpgradeFile, readEntry, type UpgradeFile, writeUpgradeFile } from '../../bundles/upgrade-file.ts'
+import { withTemporaryDirectory, withUnfinishedFile } from '../../files/temporary-directories.ts'
+import { loadRollback } from './stored-rollback.ts'
+
+/** An upgrade, and its bundle. */
+export interface PackedUpgrade {
+  upgrade: Envelope<Manifest>
+  bundle: AsyncIterable<Uint8Array>
+}
+
+export interface RollbackInit extends PackedUpgrade {
+  /** The version before, if this one replaced it. Its rollback serves where this one has none, and only corrected the code. */
+  replaced?: PackedUpgrade | undefined
+  /** The upgrade file to write. */
+  out: string
+  expiresMs: number
+  /** Called once it is known that there is a rollback. */
+  signers(): Promise<readonly Signer[]>
+  /** Throws if the signed entry is of no use: then no file is written. */
+  check?: (entry: Uint8Array) => void
+}
+
+interface FoundRollback {
+  manifest: Manifest
+  /** Its bundle. */
+  code: Uint8Array
+}
+
+/** The rollback that was packed with an upgrade. */
+async function packedRollback(
+  { upgrade, bundle }: PackedUpgrade,
+  unpacked: string
+): Promise<FoundRollback | undefined> {
+  await unpackBundle(bundle, unpacked, upgrade.content.bundle)
+  if (!existsSync(join(unpacked, ROLLBACK_MANIFEST))) return undefined
+  const manifest = completedRollback(await readFile(join(unpacked, ROLLBACK_MANIFEST), 'utf8'), upgrade)
+  return { manifest, code: await loadRollback(unpacked, manifest) }
+}
+
+/** The rollback of a version, for one that replaced it with the same state and methods. Peers may hold either. */
+function inherited(
+  { manifest, code }: FoundRollback,
+  replaced: Envelope<Manifest>,
+  upgrade: Envelope<Manifest>
+): FoundRollback {
+  const { version } = upgrade.content
+  const replaces = (manifest.replaces ?? []).map((hash) => (hash === replaced.hash ? upgrade.hash : hash))
+  const classes = manifest.classes.map((one) => ({
+    ...one,
+    ways: [...(one.ways ?? []), { entry: replaced.hash, transform: one.transform }]
+  }))
+  return { manifest: { ...manifest, version: version + 1, parent: upgrade.hash, replaces, classes }, code }
+}
+
+/** Whether an upgrade is the rollback of the version before it. */
+export async function isRollback({ content }: Envelope<Manifest>, before: PackedUpgrade): Promise<boolean> {
+  const found = await withTemporaryDirectory(join(tmpdir(), 'upstart-undo-'), (work) =>
+    packedRollback(before, join(work, 'bundle'))
+  )
+  return found !== undefined && canonicalHash(found.manifest) === canonicalHash(content)
+}
+
+/** The rollback of an upgrade: its own, or the one that it inherits. */
+function findRollback({
+  upgrade,
+  bundle,
+  replaced
+}: PackedUpgrade & Pick<RollbackInit, 'replaced'>): Promise<FoundRollback | undefined> {
+  return withTemporaryDirectory(join(tmpdir(), 'upstart-undo-'), async (work) => {
+    const own = await packedRollback({ upgrade, bundle }, join(work, 'bundle'))
+    if (own !== undefined || replaced === undefined || !corrects(upgrade.content, replaced.upgrade.content)) return own
+    const earlier = await packedRollback(replaced, join(work, 'replaced'))
+    if (earlier === undefined || canonicalHash(earlier.manifest) === canonicalHash(upgrade.content)) return undefined
+    return inherited(earlier, replaced.upgrade, upgrade)
+  })
+}
+
+/** Writes the rollback of an upgrade as an upgrade file. The result is undefined if the upgrade has no rollback. */
+export async function writeRollback(init: RollbackInit): Promise<Manifest | undefined> {
+  const { out, expiresMs, signers, check } = init
+  const found = await findRollback(init)
+  if (found === undefined) return undefined
+  const { manifest, code } = found
+  const keys = await signers()
+  const begun = await signedBefore(out, manifest, check)
+  const entry = begun === undefined ? signEntry(manifest, expiresMs, keys) : keys.reduce(addSignature, begun)
+  check?.(entry)
+  await withUnfinishedFile(`${out}.partial`, () => writeUpgradeFile(out, entry, [code], code.length))
+  const file = await openUpgradeFile(out)
+  await file.verify().finally(() => file.close())
+  return manifest
+}
+
+/** The entry of the same rollback, if others have begun to sign it in this file: their signatures stay. */
+async function signedBefore(
+  path: string,
+  manifest: Manifest,
+  check: RollbackInit['check']
+): Promise<Uint8Array | undefined> {
+  if (!existsSync(path)) return undefined
+  const { bytes, content, expires } = await readEntry(path)
+  const isSame = expires > Date.now() && canonicalHash(content) === canonicalHash(manifest)
+  return isSame && !(attempt(() => check?.(bytes)) instanceof Refusal) ? bytes : undefined
+}
+
+/** Whether `upstart undo` can roll back an upgrade file. @param parent the upgrade file of the version before it */
+export async function hasRollback(path: string, parent: string | undefined): Promise<boolean> {
+  const [own, before] = [await openUpgradeFile(path), parent === undefined ? undefined : await openUpgradeFile(parent)]
+  const packed = ({ envelope, bundle }: UpgradeFile): PackedUpgrade => ({ upgrade: envelope, bundle: bundle() })
+  const isReplaced = before !== undefined && own.envelope.content.replaces?.includes(before.envelope.hash) === true
+  try {
+    return (await findRollback({ ...packed(own), replaced: isReplaced ? packed(before) : undefined })) !== undefined
+  } finally {
+    await Promise.all([own.close(), before?.close()])
+  }
+}

@@ -1,0 +1,139 @@
+/**
+ * The plan of a rollback (SPEC U12, U14, X11): which classes it brings back, what their author has to supply, and its schedule. `pack` derives
+ * a rollback from the plan or checks a hand-written one against it, and `init --undo` writes sources for it.
+ */
+import { Refusal } from '../../../src/errors.ts'
+import { placesOf, type Schedule } from '../../../src/schedule/schedule.ts'
+import type { Envelope } from '../../../src/trust/signed-metadata.ts'
+import type { ClassUpgrade, Interface, Manifest } from '../../../src/upgrade/manifest.ts'
+import { findServer } from '../../../src/upgrade/server.ts'
+import { THIS_UPGRADE } from '../../bundles/rollback.ts'
+import type { BuiltUpgrade } from './built-upgrade.ts'
+import { type ClassInForce, classesInForce } from './former-code.ts'
+import { isService } from './same-release.ts'
+
+/** A class that the undone version changes. */
+export interface ClassRollback {
+  upgrade: ClassUpgrade
+  /** The class that comes back. */
+  replaced: ClassInForce
+  /** Whether either version is a server. Its rollback then has no simulation objects. */
+  isServer: boolean
+}
+
+export interface RollbackPlan {
+  version: number
+  description: string
+  /** A class that the undone version introduced has no earlier code, and stays as it is. */
+  classes: ClassRollback[]
+}
+
+/** @param before the classes in force before the undone version */
+export function planRollback(
+  undone: Pick<Manifest, 'version'> & { classes: readonly ClassUpgrade[] },
+  before: ReadonlyMap<string, ClassInForce>
+): RollbackPlan {
+  const classes = undone.classes.flatMap((upgrade) => {
+    const replaced = upgrade.from === null ? undefined : before.get(upgrade.from)
+    if (replaced === undefined) return []
+    return [{ upgrade, replaced, isServer: (findServer(upgrade) ?? findServer(replaced.upgrade)) !== undefined }]
+  })
+  return { version: undone.version + 1, description: describeRollback(undone.version), classes }
+}
+
+export const describeRollback = (undone: number): string => `back to the code before version ${undone}`
+
+/** Whether the author of a server has written `undo: 'never'`. One such class is enough, because a rollback undoes a whole version. */
+export const forbidsRollback = (classes: readonly { schedule: Schedule }[]): boolean =>
+  classes.some((one) => findServer(one)?.undo === 'never')
+
+/** Its only method takes requests. */
+export const isPlainService = (one: Interface): boolean => isService(one) && Object.keys(one.methods).length === 1
+
+/** What the author has to add before the rollback of a class can be derived; undefined if nothing is missing. */
+export function findLack({ upgrade, isServer }: ClassRollback, built: BuiltUpgrade): string | undefined {
+  const { from, to, transform, future, past } = upgrade
+  const lacksMigration = transform !== null && !built.undo.has(to)
+  if (isServer) {
+    if (!lacksMigration) return undefined
+    const never = findServer(upgrade) === undefined ? '' : `, or write undo: 'never'`
+    return `this version migrates the data of ${to}; name the migration back, as in undo: { command: ['./migrate-back.sh'] }${never}`
+  }
+  if (built.former.has(from!)) return undefined
+  if (lacksMigration)
+    return `this version converts the state of ${to}; write ./undo/transform.ts, which converts it back, or name a program that does: undo: { command: ['python3', './undo/transform.py'] }`
+  if (future === null && past !== 'subtype' && !isPlainService(upgrade.interface))
+    return `${to} has no future simulation object, which would serve callers of this version after the rollback; write "future"`
+  return undefined
+}
+
+/**
+ * The manifest of a rollback, derived or written by hand, as its upgrade stores it. The hash of the upgrade depends on this manifest, so a
+ * placeholder stands for that hash.
+ *
+ * @param parents the entries before the undone one
+ * @param name of the rollback's sources, in messages
+ */
+export function finishRollback(
+  rollback: Manifest,
+  { hash, content }: Envelope<Manifest>,
+  parents: readonly Envelope<Manifest>[],
+  name: string
+): Manifest {
+  if (rollback.replaces?.includes(hash) !== true)
+    throw new Refusal('Malformed', `${name}: the rollback of version ${content.version} has to replace it`, {
+      fix: `write "replaces: [${content.version}]"`
+    })
+  const classes = rollback.classes.map((one) => {
+    const came = content.classes.find(({ to }) => to === one.from)
+    const own = { ...one.schedule, constraints: one.schedule.constraints.filter(({ kind }) => kind !== 'server') }
+    const { when, constraints } = withoutDelay(own, came?.schedule)
+    return { ...one, schedule: { when, constraints: [...constraints, ...markRollback(one, content, parents)] } }
+  })
+  const replaces = rollback.replaces.map((one) => (one === hash ? THIS_UPGRADE : one))
+  return { ...rollback, parent: THIS_UPGRADE, replaces, classes }
+}
+
+/**
+ * A rollback is urgent: no canaries and no waiting times, but one member of a group at a time. It goes to the peers that the version
+ * was for, and asks for permits where that did: else it would bring the class to all others, or wait for groups that do not exist.
+ *
+ * @param came the schedule of the version
+ */
+function withoutDelay(schedule: Schedule, came: Schedule | undefined): Schedule {
+  const { when, constraints } = schedule
+  const isPlain =
+    (when.kind === 'immediately' || when.kind === 'where') && constraints.every(({ kind }) => kind === 'rolling')
+  if (isPlain) return schedule
+  const own = placesOf(when)
+  const rolls = came === undefined || came.constraints.some(({ kind }) => kind === 'rolling')
+  return {
+    when: own.kind === 'immediately' && came !== undefined ? placesOf(came.when) : own,
+    constraints: rolls ? [{ kind: 'rolling', by: 'group', unavailable: 1 }] : []
+  }
+}
+
+/**
+ * The constraints that mark one class of a rollback, derived or written by hand. `finish` is left out, because the version that comes back
+ * was finished before, and the next version must not wait for that again.
+ *
+ * @param undone the upgrade that is rolled back
+ * @param parents the entries before it
+ */
+function markRollback(
+  rollback: ClassUpgrade,
+  undone: Manifest,
+  parents: readonly Envelope<Manifest>[]
+): Schedule['constraints'] {
+  const server = findServer(rollback)
+  const came = undone.classes.find(({ to }) => to === rollback.from)
+  const marks: Schedule['constraints'][number][] = []
+  if (server !== undefined) {
+    const { finish: _, ...kept } = server
+    marks.push(kept)
+  }
+  if (came === undefined || (server === undefined && findServer(came) === undefined)) return marks
+  const standing = classesInForce(parents.filter(({ hash }) => undone.replaces?.includes(hash) !== true))
+  const former = standing.get(rollback.to) ?? standing.get(came.from ?? '')
+  return [...marks, { kind: 'downgrade', to: former?.entry.content.version ?? undone.version - 1 }]
+}
