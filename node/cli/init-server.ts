@@ -1,16 +1,34 @@
 /** `upstart init --server` (SPEC X14): describes version 1 of a server from its unit, its process, or the options. */
+
 import { existsSync, readFileSync, statSync } from 'node:fs'
-import { basename, isAbsolute, join, relative, resolve } from 'node:path'
+import { basename, join, relative, resolve } from 'node:path'
 import { Refusal } from '../../src/errors.ts'
 import type { ServerCommand } from '../../src/upgrade/server-recipe.ts'
 import { isInside } from '../authoring/pack/file-trees.ts'
 import { LOCALHOST_WARNING } from '../authoring/pack/server-checks.ts'
-import { dataElsewhere, dataOf, outermost, placed, type RunningService } from '../authoring/scaffold/running-service.ts'
+import { wordsOf } from '../authoring/pack/started-program.ts'
+import { bundleProgram } from '../authoring/scaffold/bundled-program.ts'
+import {
+  dataElsewhere,
+  dataOf,
+  type HostSetup,
+  listHostFiles,
+  listSources,
+  outermost,
+  placed,
+  type RunningService
+} from '../authoring/scaffold/running-service.ts'
 import type { Sources } from '../authoring/scaffold/scaffold.ts'
 import { READY_HOOK, writeFirstServer } from '../authoring/scaffold/server-scaffold.ts'
-import { quoted, wordsOf } from '../authoring/scaffold/service-command.ts'
+import { quoted } from '../authoring/scaffold/service-command.ts'
 import { FILES } from '../authoring/scaffold/service-copy.ts'
-import { classNameOf, factsOfProcess, NO_FACTS, type ServiceFacts } from '../authoring/scaffold/service-facts.ts'
+import {
+  classNameOf,
+  factsOfProcess,
+  guessData,
+  NO_FACTS,
+  type ServiceFacts
+} from '../authoring/scaffold/service-facts.ts'
 import { variablesOf } from '../authoring/scaffold/service-variables.ts'
 import { readStop } from '../authoring/scaffold/stop-settings.ts'
 import { factsOfUnit } from '../authoring/scaffold/unit-facts.ts'
@@ -20,16 +38,11 @@ import { checkService, givenValues, NOTHING, type ServiceOptions } from './init-
 
 export interface DescribedServer {
   service: RunningService
-  /** Whether `service.directory` exists and has files that belong into the bundle. */
-  hasFiles: boolean
   sources: Sources
   notes: readonly string[]
-  /** The commands that start the peer of a host, and that give it the data there. */
-  commands: { peer: string; adopt: string[] }
+  setup: HostSetup
 }
 
-/** Confined programs see these directories of the host. */
-const SYSTEM = /^\/(usr|bin|sbin|lib|lib64)\//
 const isDirectory = (path: string): boolean => statSync(path, { throwIfNoEntry: false })?.isDirectory() === true
 
 const RETITLED =
@@ -75,7 +88,7 @@ async function readAnswers(options: ServiceOptions, facts: ServiceFacts, termina
   const program = wordsOf(command)[0] ?? ''
   const own = findOwnFiles(options, facts, program)
   const places = [facts.directory, facts.runsIn].filter((path) => path !== undefined).filter((path) => path !== own)
-  const found = outermost([...facts.writes, ...places]).filter(
+  const found = outermost([...facts.writes, ...places, ...guessData(facts, command, own)]).filter(
     (path) => existsSync(path) && !path.startsWith('/var/log/')
   )
   const isRunning = options.unit !== undefined || options.pid !== undefined
@@ -94,17 +107,18 @@ async function readAnswers(options: ServiceOptions, facts: ServiceFacts, termina
   })
 }
 
-/** @param directory where the sources are written */
+/** The sources of `version` are written to `directory`. */
 export async function describeServer(
   options: ServiceOptions,
-  directory: string,
+  { directory, version }: { directory: string; version: number },
   terminal: Terminal
 ): Promise<DescribedServer> {
   const facts = await findFacts(options)
   const { command, port, program, own, writes } = await readAnswers(options, facts, terminal)
-  const service = checkService({
+  const described = checkService({
     name: options.class?.[0] ?? classNameOf(basename(program)),
     directory: own ?? resolve(directory, FILES),
+    hasFiles: own !== undefined,
     ...{ command, port, isOne: false, needsNetwork: true, unit: facts.unit },
     writes: outermost(writes.map((path) => resolve(own ?? '.', path))),
     environment: { ...facts.environment, ...givenValues(options) },
@@ -116,12 +130,14 @@ export async function describeServer(
     throw new Refusal('Usage', `${own} has a file ready.sh, which is the name of the hook that this command writes`, {
       fix: 'rename that file, and name it as "ready" afterwards'
     })
+  const { service, notes: ofProgram } = bundleProgram(described, (options.pid ?? options.unit) !== undefined)
   const { host } = variablesOf(service)
   const line = placeCommand(service)
   const needs = listHostFiles(service)
   const stopping = facts.stop === undefined ? undefined : readStop(facts.stop)
   const ports = [...new Set([port, ...(facts.ports ?? [])])]
   const sources = writeFirstServer({
+    version,
     name: service.name,
     command: line,
     environment: host === null ? undefined : { file: host.file, names: host.names },
@@ -136,11 +152,12 @@ export async function describeServer(
     ...(stopping?.notes ?? [
       'the server will be stopped with SIGTERM, and killed after a minute; if it needs something else, write "stop"'
     ]),
-    ...adviseOnPlaces(service, program, needs),
+    ...ofProgram,
+    ...adviseOnPlaces(service, needs),
     `the server listens on port ${ports.join(', ')} itself, so it refuses connections while it restarts; "ports" lets the peer hold them, but ${LOCALHOST_WARNING}`
   ]
   const allowed = [...needs, ...(host === null ? [] : [host.file])]
-  return { service, hasFiles: own !== undefined, sources, notes, commands: listCommands(service, allowed) }
+  return { service, sources, notes, setup: describeSetup(service, allowed) }
 }
 
 const PLAIN = /^[\w@%+=:,./-]+( [\w@%+=:,./-]+)*$/
@@ -165,18 +182,10 @@ function placeCommand(service: RunningService): ServerCommand {
   return variables.length === 0 ? start : `export ${variables.join(' ')}; ${start}`
 }
 
-/** Files that the command names, such as its configuration, which confined code would not see. */
-function listHostFiles(service: RunningService): string[] {
-  const words = [...wordsOf(service.command), ...Object.values(service.environment)]
-  const paths = words.map((word) => placed(service, word).replace(/^-[\w-]+=/, ''))
-  const isFile = (path: string): boolean => existsSync(path) && statSync(path).isFile()
-  return [...new Set(paths.filter((path) => isAbsolute(path) && !SYSTEM.test(path) && isFile(path)))]
-}
-
 /** A larger file is hardly a configuration. */
 const MAX_SETTINGS_BYTES = 1024 * 1024
 
-function adviseOnPlaces(service: RunningService, program: string, needs: readonly string[]): string[] {
+function adviseOnPlaces(service: RunningService, needs: readonly string[]): string[] {
   const told = [service.command, ...Object.values(service.environment)].join(' ')
   const notes = dataElsewhere(service)
     .filter(({ path }) => !told.includes(path))
@@ -196,8 +205,6 @@ function adviseOnPlaces(service: RunningService, program: string, needs: readonl
     notes.push(
       `each host has to provide ${needs.join(', ')}; a confined server can write only to its state directory, so check the log, pid and socket files that are configured there`
     )
-  if (!program.includes('/') || !isInside(service.directory, resolve(service.directory, program)))
-    notes.push(`${program} is installed on each host and is not packed; to ship another build, put it into ./${FILES}`)
   if (OPERATORS.test(service.command))
     notes.push(
       '"command" is a line for the shell; start the server with "exec" there, so that it receives the stop signal'
@@ -208,18 +215,13 @@ function adviseOnPlaces(service: RunningService, program: string, needs: readonl
   ]
 }
 
-function listCommands(service: RunningService, allowed: readonly string[]): DescribedServer['commands'] {
-  const { name, port, unit } = service
-  const from = dataOf(service).map((one) => `--from ${quoted(`${one.path}=${one.name}`)}`)
-  const flags = [
-    ...['network', ...allowed].map((one) => `--allow ${quoted(one)}`),
-    ...(from.length === 0 ? [] : [`--adopt ${name}`])
-  ]
+function describeSetup(service: RunningService, allowed: readonly string[]): HostSetup {
+  const { name, port, unit = 'UNIT' } = service
+  const from = listSources(service)
   return {
-    peer: `upstart-peer --data PEER --root root.json --group GROUP ${flags.join(' ')}`,
-    adopt:
-      from.length === 0
-        ? []
-        : [[`upstart adopt ${name} --data PEER --port ${port} --unit ${unit ?? 'UNIT'}`, ...from].join(' ')]
+    name,
+    isServer: true,
+    settings: { label: [], allow: ['network', ...allowed], adopt: from.length === 0 ? [] : [name], proxy: [] },
+    adopt: from.length === 0 ? undefined : [`--port ${port} --unit ${unit}`, ...from].join(' ')
   }
 }

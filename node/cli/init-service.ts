@@ -65,7 +65,8 @@ export const isOfService = (options: ServiceOptions): boolean =>
 
 /** What is known, and what is guessed. */
 interface Known {
-  directory: string
+  /** The directory with its code. A program that is installed on the host may have none. */
+  own: string | undefined
   facts: ServiceFacts
   guessed: ServiceFacts
 }
@@ -73,7 +74,7 @@ interface Known {
 /** Without a terminal there is no answer. */
 type Ask = NonNullable<Terminal['ask']>
 
-async function findFacts({ service, pid, unit }: ServiceOptions, ask: Ask | undefined): Promise<Known> {
+async function findFacts({ service, pid, unit, command }: ServiceOptions, ask: Ask | undefined): Promise<Known> {
   const [{ factsOfProcess, guessFacts, NO_FACTS }, { factsOfUnit }] = await Promise.all([
     import('../authoring/scaffold/service-facts.ts'),
     import('../authoring/scaffold/unit-facts.ts')
@@ -88,17 +89,33 @@ async function findFacts({ service, pid, unit }: ServiceOptions, ask: Ask | unde
   const facts: ServiceFacts = {
     ...ofUnit,
     ...ofProcess,
+    // A process may have overwritten its command line.
+    ...(ofUnit.command === undefined ? {} : { command: ofUnit.command }),
     environment: { ...ofProcess.environment, ...ofUnit.environment },
     writes: [...ofUnit.writes, ...ofProcess.writes],
     notes: [...ofUnit.notes, ...ofProcess.notes]
   }
+  const { findSystemProgram } = await import('../authoring/scaffold/bundled-program.ts')
+  const isInstalled = (pid ?? unit) !== undefined && findSystemProgram(command ?? facts.command ?? '') !== undefined
+  // A packaged service runs in the root directory, or in the directory of its data.
+  if (
+    service === undefined &&
+    isInstalled &&
+    (facts.directory ?? '/var/').startsWith('/var/') &&
+    !facts.directory?.startsWith('/var/www/')
+  )
+    return {
+      own: undefined,
+      facts,
+      guessed: { ...NO_FACTS, writes: facts.directory === undefined ? [] : [facts.directory] }
+    }
   const directory = known ?? facts.directory ?? (await askDirectory(facts, ask))
   if (!existsSync(directory) || !statSync(directory).isDirectory())
     throw new Refusal('Usage', `--service ${directory}: there is no such directory`, {
       fix: 'name the one with the code'
     })
   const absolute = resolve(directory)
-  return { directory: absolute, facts, guessed: await guessFacts(absolute) }
+  return { own: absolute, facts, guessed: await guessFacts(absolute) }
 }
 
 /** For a service that runs in the root directory, as daemons do, or whose unit names none. */
@@ -120,10 +137,11 @@ export interface Described {
   notes: readonly string[]
 }
 
+const NO_DATA_FOUND = `. No data was found, but a service may open its files only when it writes; give --writes ${NOTHING} only if it has no data`
+
 /** Asks for what the options and the facts leave open. @throws Refusal that names the missing options, with the guesses */
-export async function readService(options: ServiceOptions, terminal: Terminal): Promise<Described> {
-  const { directory, facts, guessed } = await findFacts(options, terminal.ask)
-  const [{ classNameOf }, { isInside }, { quoted }, { outermost }] = await Promise.all([
+async function readAnswers(options: ServiceOptions, { own, facts, guessed }: Known, terminal: Terminal) {
+  const [{ guessData }, { isInside }, { quoted }, { outermost }] = await Promise.all([
     import('../authoring/scaffold/service-facts.ts'),
     import('../authoring/pack/file-trees.ts'),
     import('../authoring/scaffold/service-command.ts'),
@@ -141,38 +159,61 @@ export async function readService(options: ServiceOptions, terminal: Terminal): 
     options.command ?? facts.command ?? (await ask('what starts it', start, `--command ${quoted(String(start))}`))
   const port =
     options.port ?? facts.port ?? Number(await ask('port on which it listens', String(usual), `--port ${usual}`))
-  const found = outermost([...facts.writes, ...guessed.writes])
-    .map((path) => (isInside(directory, path) ? relative(directory, path) : path))
-    .filter((path) => existsSync(resolve(directory, path)))
-  const names = found.length === 0 ? [NOTHING] : found
-  const writes =
-    options.writes ??
-    (
-      await ask(
-        'files and directories with its data',
-        names.join(', '),
-        names.map((name) => `--writes ${quoted(name)}`).join(' ')
-      )
-    ).split(/\s*,\s*/)
+  const found = outermost([...facts.writes, ...guessed.writes, ...guessData(facts, command, own)])
+    .filter((path) => existsSync(path) && !path.startsWith('/var/log/'))
+    .map((path) => (own !== undefined && isInside(own, path) ? relative(own, path) : path))
+  const names = found.length === 0 ? ['PATH'] : found
+  const question = `files and directories with its data ("${NOTHING}" if it has none)`
+  const flags = names.map((name) => `--writes ${quoted(name)}`).join(' ')
+  const writes = options.writes ?? (await ask(question, names.join(', '), flags)).split(/\s*,\s*/)
   const isOne =
     options.one === true ||
     (options.eachHost !== true &&
       /^n/i.test(await ask('does each host have one, with its own data?', 'yes', '--one or --each-host')))
-  if (missing.length > 0)
-    throw new Refusal('Usage', 'some answers are missing', { fix: `add, as it is right: ${missing.join(' ')}` })
-  const { class: [name = classNameOf(directory)] = [], network: needsNetwork = false } = options
-  const paths = outermost(writes.filter((path) => path !== NOTHING).map((path) => resolve(directory, path)))
-  const service = {
-    ...{ name, directory, command, port, writes: paths, isOne, needsNetwork },
+  if (missing.length > 0) {
+    const hint = options.writes === undefined && found.length === 0 ? NO_DATA_FOUND : ''
+    throw new Refusal('Usage', `some answers are missing${hint}`, { fix: `add, as it is right: ${missing.join(' ')}` })
+  }
+  const paths = outermost(writes.filter((path) => path !== NOTHING).map((path) => resolve(own ?? '.', path)))
+  const isNamed = (path: string): boolean =>
+    paths.some((one) => one === path || isInside(one, path) || isInside(path, one))
+  const unnamed = outermost(facts.writes).filter((path) => existsSync(path) && !isNamed(path))
+  return { command, port, writes: paths, isOne, unnamed }
+}
+
+/** @param files where the files of the service are written */
+export async function readService(options: ServiceOptions, files: string, terminal: Terminal): Promise<Described> {
+  const known = await findFacts(options, terminal.ask)
+  const { own, facts } = known
+  const directory = own ?? resolve(files)
+  const { command, unnamed, ...answers } = await readAnswers(options, known, terminal)
+  const [{ classNameOf, withoutNpm }, { bundleProgram, findSystemProgram }, { DIRECT_CLIENTS }] = await Promise.all([
+    import('../authoring/scaffold/service-facts.ts'),
+    import('../authoring/scaffold/bundled-program.ts'),
+    import('../authoring/pack/server-checks.ts')
+  ])
+  const { class: [name = classNameOf(own ?? findSystemProgram(command) ?? '')] = [], network: needsNetwork = false } =
+    options
+  const described = checkService({
+    ...{ name, directory, hasFiles: own !== undefined, needsNetwork, ...answers },
+    command: await withoutNpm(directory, command),
+    runsIn: own === undefined ? facts.directory : undefined,
     environment: { ...(await dotenvOf(directory, options)), ...facts.environment, ...givenValues(options) },
     variablesFile: facts.variablesFile,
     unit: facts.unit,
     published: new Set(options.env?.map((one) => one.replace(/=.*/s, ''))),
     included: new Set(options.include?.map((path) => relative(directory, resolve(directory, path))))
-  }
-  const { DIRECT_CLIENTS } = await import('../authoring/pack/server-checks.ts')
-  const advice = needsNetwork ? [`${name} may use the network; ${DIRECT_CLIENTS} ("upstart init --server")`] : []
-  return { service: checkService(service), notes: [...facts.notes, ...advice] }
+  })
+  const { service, notes } = bundleProgram(described, (options.pid ?? options.unit) !== undefined)
+  const others = (facts.ports ?? []).filter((port) => port !== service.port)
+  const advice = [
+    needsNetwork && `${name} may use the network; ${DIRECT_CLIENTS} ("upstart init --server")`,
+    unnamed.length > 0 &&
+      `the service writes to ${unnamed.join(', ')}, which --writes does not name; that data is not handed over`,
+    others.length > 0 &&
+      `the service also listens on port ${others.join(', ')}, and the peer serves only port ${service.port}; if clients need the other ports, use --server`
+  ].filter((note) => note !== false)
+  return { service, notes: [...facts.notes, ...notes, ...advice] }
 }
 
 /** `--env NAME=VALUE` sets a variable that the service does not have yet. */

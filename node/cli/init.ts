@@ -1,5 +1,5 @@
 /** `upstart init` (SPEC C27): writes the sources of a first or next version, which pass `check` and `pack` as they are; `undo` (C37). */
-import { existsSync } from 'node:fs'
+import { existsSync, statSync } from 'node:fs'
 import { chmod, mkdir, rm, writeFile } from 'node:fs/promises'
 import { basename, dirname, join, relative, resolve } from 'node:path'
 import type { Command } from 'commander'
@@ -378,11 +378,16 @@ function answerOf(written: Written): Answer {
   return { json: { data: [], ...written }, text: lines.join('\n') }
 }
 
-async function writeFirst(service: string, options: InitOptions, terminal: Terminal): Promise<Answer> {
+async function writeFirst(
+  connect: Connect,
+  service: string,
+  options: InitOptions,
+  terminal: Terminal
+): Promise<Answer> {
   if (options.class === undefined) {
     const running = await terminal.ask?.('directory of a service that runs already, to begin with it', NO_SERVICE)
     if (running !== undefined && running !== NO_SERVICE)
-      return await writeRunning(service, { ...options, service: running }, terminal)
+      return await writeRunning(connect, service, { ...options, service: running }, terminal)
   }
   const directory = join(service, 'v1')
   const names = options.class ?? [(await terminal.ask?.('name of the first class', FIRST_CLASS)) ?? FIRST_CLASS]
@@ -394,7 +399,7 @@ async function writeFirst(service: string, options: InitOptions, terminal: Termi
     version: 1,
     classes: names,
     files,
-    next: firstCommands(directory, options),
+    next: await firstCommands(directory, options),
     replaces: [],
     notes: []
   })
@@ -405,95 +410,144 @@ async function firstSources(names: readonly string[], { replicated }: InitOption
   return (await import('../authoring/scaffold/scaffold.ts')).firstVersion(names)
 }
 
-function firstCommands(directory: string, { root }: InitOptions): string[] {
+/** The commands that pack and inject a version. A new root is proposed only where no fleet is known. */
+async function firstCommands(directory: string, { root }: InitOptions, version = 1, parents: readonly string[] = []) {
+  const installed = root === undefined ? (await import('./init-fleet.ts')).findInstalledPeer()?.root : undefined
+  const hasFleet = root !== undefined || installed !== undefined || parents.length > 0
   const trust = [
     'upstart keygen me',
     'upstart root new --open --root me.pub --sign me',
     'export UPSTART_ROOT=root.json'
   ]
+  const flags = parents.map((path) => ` --parent ${relative('.', path)}`).join('')
   return [
-    ...(root === undefined ? trust : []),
-    `upstart pack ${directory} --sign ${root === undefined ? 'me' : 'KEYFILE'} -o v1.upgrade`,
-    'upstart inject v1.upgrade'
+    ...(hasFleet ? [] : trust),
+    ...(installed === undefined ? [] : [`export UPSTART_ROOT=${installed}`]),
+    `upstart pack ${directory}${flags} --sign ${hasFleet ? 'KEYFILE' : 'me'} -o v${version}.upgrade`,
+    `upstart inject v${version}.upgrade`
   ]
 }
 
-/** Version 1 of a service that runs already. */
-async function writeRunning(upgrades: string, options: InitOptions, terminal: Terminal): Promise<Answer> {
-  const { service, notes } = await readService(options, terminal)
-  const { hostCommands, serviceSources } = await import('../authoring/scaffold/service-scaffold.ts')
-  const sources = await serviceSources(service)
-  return await writeService(upgrades, options, {
-    service,
-    sources,
-    notes,
-    hasFiles: true,
-    commands: hostCommands(service)
-  })
+/** The first version of a service that runs already, or of a server. It follows the versions that the fleet has. */
+async function writeRunning(
+  connect: Connect,
+  upgrades: string,
+  options: InitOptions,
+  terminal: Terminal
+): Promise<Answer> {
+  const { findHistory } = await import('./init-fleet.ts')
+  const { history, notes: unknown } = await findHistory(connect, upgrades, options, terminal)
+  const files = await openAll(history?.paths ?? [])
+  const [replaced] = files.filter(({ envelope }) => history?.replacement.hashes.has(envelope.hash))
+  if (replaced !== undefined)
+    throw new Refusal('Usage', `version ${replaced.envelope.content.version} ${CAUSES[history!.replacement.cause]}`, {
+      fix: 'release its replacement first ("upstart init --running"), and add the service afterwards'
+    })
+  const version = (files.at(-1)?.envelope.content.version ?? 0) + 1
+  const place = { directory: join(upgrades, `v${version}`), version }
+  const described =
+    options.server === true
+      ? await (await import('./init-server.ts')).describeServer(options, place, terminal)
+      : await describeService(options, place, terminal)
+  const { name, isOne } = described.service
+  if (files.some(({ envelope }) => envelope.content.classes.some(({ to }) => to === name)))
+    throw new Refusal('Usage', `the fleet already has a class ${name}`, {
+      fix: `give the service another name with --class, or write the next version of ${name} with "upstart init --running --class ${name}"`
+    })
+  const everywhere = `every peer of the fleet installs ${name}. Before you inject it, prepare the peer of each host that runs the service, or ${name} starts there without data; "where" in its schedule limits it to some hosts`
+  const notes = [
+    ...described.notes,
+    ...unknown,
+    ...(history?.notes ?? []),
+    ...(version > 1 && !isOne ? [everywhere] : [])
+  ]
+  const commands = await firstCommands(place.directory, options, version, history?.paths)
+  return await writeService(upgrades, place, { ...described, notes }, commands)
 }
 
-/** Version 1 of a server, whether it runs already or not. */
-async function writeServer(upgrades: string, options: InitOptions, terminal: Terminal): Promise<Answer> {
-  const { describeServer } = await import('./init-server.ts')
-  const { READY_HOOK } = await import('../authoring/scaffold/server-scaffold.ts')
-  const directory = join(upgrades, 'v1')
-  const answer = await writeService(upgrades, options, await describeServer(options, directory, terminal))
-  await chmod(join(directory, READY_HOOK), 0o755)
-  return answer
+type VersionPlace = Pick<Written, 'directory' | 'version'>
+
+async function describeService(
+  options: InitOptions,
+  { directory, version }: VersionPlace,
+  terminal: Terminal
+): Promise<DescribedServer> {
+  const { FILES } = await import('../authoring/scaffold/service-copy.ts')
+  const { service, notes } = await readService(options, join(directory, FILES), terminal)
+  const { describeSetup, serviceSources } = await import('../authoring/scaffold/service-scaffold.ts')
+  const setup = describeSetup(service, version)
+  return { service, sources: await serviceSources(service, version), notes, setup }
 }
 
-async function writeService(upgrades: string, options: InitOptions, described: DescribedServer): Promise<Answer> {
-  const { service, sources, notes: known, hasFiles, commands } = described
-  const [{ copyService }, { variablesOf }, { dataOf }] = await Promise.all([
+/** @param commands pack the version, and the last one injects it */
+async function writeService(
+  upgrades: string,
+  { directory, version }: VersionPlace,
+  { service, sources, notes: known, setup }: DescribedServer,
+  commands: readonly string[]
+): Promise<Answer> {
+  const [{ copyService }, { variablesOf }, { dataOf }, { READY_HOOK }, fleet] = await Promise.all([
     import('../authoring/scaffold/service-copy.ts'),
     import('../authoring/scaffold/service-variables.ts'),
-    import('../authoring/scaffold/running-service.ts')
+    import('../authoring/scaffold/running-service.ts'),
+    import('../authoring/scaffold/server-scaffold.ts'),
+    import('./init-fleet.ts')
   ])
-  const directory = join(upgrades, 'v1')
+  // The names of the data depend on what lies next to the code, so they are fixed before anything is written.
+  const [data, { host }] = [dataOf(service), variablesOf(service)]
   const files = await writeSources(directory, sources)
+  const hasFiles = service.hasFiles || service.program !== undefined
   const copying = hasFiles ? copyService(service, directory, upgrades) : Promise.resolve<string[]>([])
   const notes = await copying.catch(async (error: unknown) => {
     // Half of the files would be taken for all of them.
     await rm(directory, { recursive: true, force: true })
     throw error
   })
+  if (setup.isServer) await chmod(join(directory, READY_HOOK), 0o755)
   await ensurePackage(upgrades)
-  const { host } = variablesOf(service)
-  const prepared = host === null ? [] : await writeVariables(upgrades, host)
+  const installed = fleet.findInstalledPeer()
+  const prepared = host === null ? [] : await writeVariables(upgrades, host, installed?.data)
   if (host !== null)
     notes.push(
       `${host.names.join(', ')}: each host has the values in ${host.file}, which the user of the peer must be able to read; those that all may know go into the bundle with --env NAME`
     )
-  const { peer, adopt } = commands
-  const [inject, ...before] = firstCommands(directory, options).reverse()
+  const { peer, adopt } = fleet.listHostCommands(setup, installed)
   return answerOf({
     directory,
-    version: 1,
+    version,
     classes: [service.name],
     files: hasFiles ? [...files, 'service'] : files,
-    next: [...before.reverse(), ...prepared, peer, inject!, ...adopt],
+    next: [...commands.slice(0, -1), ...prepared, ...peer, commands.at(-1)!, ...adopt],
     replaces: [],
-    notes: [...known, ...notes],
-    data: dataOf(service)
+    notes: [...known, ...notes, ...(setup.notes ?? [])],
+    data
   })
 }
 
 /** Writes the values that this host has beside the versions. @returns the command that brings them to their place */
-async function writeVariables(upgrades: string, { file, text }: HostVariables): Promise<string[]> {
+async function writeVariables(upgrades: string, { file, text }: HostVariables, data?: string): Promise<string[]> {
   if (text === null) return []
   const draft = join(upgrades, basename(file))
   await writeFile(draft, text, { mode: 0o600 }).catch(unwritable(draft))
   // An earlier file keeps its mode.
   await chmod(draft, 0o600)
-  return [`install -D -m 600 ${relative('.', draft)} ${file}`]
+  // The user of the peer has to read the file.
+  const place = [data, data && dirname(data)].find((path) => path !== undefined && existsSync(path))
+  const owner = place === undefined ? '' : `-o ${statSync(place).uid} `
+  return [`install -D -m 600 ${owner}${relative('.', draft)} ${file}`]
 }
 
 /** @throws Refusal if options ask for different things, of which all but one would be ignored */
 function checkOneTask(options: InitOptions): void {
   const tasks = (['server', 'client', 'again', 'undo', 'repack'] as const).filter((name) => options[name] !== undefined)
-  const other = (['parent', 'running', 'replicated', 'one'] as const).find((name) => options[name] !== undefined)
+  const other = (['replicated', 'one'] as const).find((name) => options[name] !== undefined)
   if (options.server === true && other !== undefined)
-    throw new Refusal('Usage', `--server writes version 1 of a server on every peer, so it cannot have --${other}`, {
+    throw new Refusal('Usage', `--server writes a server for every peer, so it cannot have --${other}`, {
+      fix: 'give one of them'
+    })
+  const task = tasks.find((name) => name !== 'server') ?? (options.replicated === true ? 'replicated' : undefined)
+  if (task !== undefined && isOfService(options))
+    throw new Refusal('Usage', `--${task} cannot be combined with the options that describe a running service`, {
       fix: 'give one of them'
     })
   if (tasks.length > 1)
@@ -528,7 +582,10 @@ export function initCommands(program: Command, terminal: Terminal, connect: Conn
           collect
         )
         .option('--replicated', 'its classes keep their state on a majority of their group')
-        .option('--server', 'write version 1 of a server, to which clients connect directly; also with --unit or --pid')
+        .option(
+          '--server',
+          'write the first version of a server, to which clients connect directly; also with --unit or --pid'
+        )
         .option('--parent <file>', 'write the version after the one in this upgrade file (repeatable)', collect)
         .option('--running', 'write the version after the newest one of the fleet, whose upgrade files it fetches')
         .option('--undo', 'with --parent or --running: roll back to the code before the newest version')
@@ -558,6 +615,8 @@ export function initCommands(program: Command, terminal: Terminal, connect: Conn
         throw new Refusal('Usage', `${service} is the directory of one version`, {
           fix: `give the one above it, which holds all versions: ${join(service, '..')}`
         })
+      if (options.server === true || isOfService(options))
+        return await writeRunning(connect, service, options, terminal)
       const write = options.again !== undefined ? writeAgain : options.undo === true ? writeUndo : writeNext
       if (options.running === true || (options.again !== undefined && options.parent === undefined))
         return await write(service, await historyOfFleet(connect, service, options, terminal), options)
@@ -566,9 +625,7 @@ export function initCommands(program: Command, terminal: Terminal, connect: Conn
           'Usage',
           '--undo needs the versions so far: give --running, or their upgrade files with --parent'
         )
-      if (options.server === true) return await writeServer(service, options, terminal)
-      if (isOfService(options)) return await writeRunning(service, options, terminal)
-      if (options.parent === undefined) return await writeFirst(service, options, terminal)
+      if (options.parent === undefined) return await writeFirst(connect, service, options, terminal)
       return await write(service, await historyOfFiles(connect, options.parent, options), options)
     }
   )

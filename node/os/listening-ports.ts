@@ -1,6 +1,6 @@
 /** On which ports of this host programs listen, and which do. A look at the system's table disturbs no client, unlike a trial to listen. */
 import { closeSync, existsSync, openSync, readdirSync, readFileSync, readlinkSync, readSync } from 'node:fs'
-import { createServer, SocketAddress } from 'node:net'
+import { createServer, isIPv4, SocketAddress } from 'node:net'
 import { endianness } from 'node:os'
 import { join } from 'node:path'
 import { processIds, unlessUnreadable } from './processes.ts'
@@ -49,6 +49,28 @@ export function addressesOf(pids: readonly number[]): ListeningAddress[] {
     .filter(({ inode }) => open.has(`socket:[${inode}]`))
     .map(({ local }) => ({ address: addressIn(local), port: portIn(local) }))
 }
+
+/** The addresses on which any program listens on this port. Linux only. */
+export function addressesOn(port: number): string[] {
+  const found = listeners().flatMap(({ local }) => (portIn(local) === port ? [addressIn(local)] : []))
+  return [...new Set(found.map((address) => address.replace(/^::ffff:(?=\d+\.)/, '')))]
+}
+
+export const isWildcard = (address: string): boolean => address === '0.0.0.0' || address === '::'
+
+/** Whether a listener of node on `host` accepts the connections to `address`. On `::` it accepts both families. */
+export const covers = (host: string, address: string): boolean =>
+  host === address ||
+  host === '::' ||
+  (host === '0.0.0.0' && isIPv4(address)) ||
+  (host === 'localhost' && (address === '127.0.0.1' || address === '::1'))
+
+/** Two listeners of which one covers the other cannot be open together. */
+export const withoutCovered = (addresses: readonly string[]): string[] =>
+  [...new Set(addresses)].filter((address) => !addresses.some((host) => host !== address && covers(host, address)))
+
+export const formatAddress = ({ address, port }: ListeningAddress): string =>
+  `${address.includes(':') ? `[${address}]` : address}:${port}`
 
 /** What the file descriptors of a process refer to. */
 function descriptorsOf(pid: number): string[] {

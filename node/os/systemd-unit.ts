@@ -23,10 +23,10 @@ export async function showUnit<Name extends string>(
       })
     }
   )
-  const lines = stdout.split('\n').filter((line) => line.includes('='))
-  const found = Object.fromEntries(
-    lines.map((line) => [line.slice(0, line.indexOf('=')), line.slice(line.indexOf('=') + 1)])
-  )
+  const found: Record<string, string> = {}
+  // A property with several values, such as EnvironmentFiles, has a line for each of them.
+  for (const [, name = '', value = ''] of stdout.matchAll(/^(\w+)=(.*)$/gm))
+    found[name] = found[name] === undefined ? value : `${found[name]}\n${value}`
   if (found['LoadState'] === 'not-found')
     throw new Refusal('Usage', `systemd knows no unit ${unit}`, { fix: 'see "systemctl list-units --all"' })
   return found as Partial<Record<Name, string>>

@@ -2,9 +2,10 @@
  * Programs in other languages that an upgrade names instead of modules (SPEC Y1): their files, and the modules that start them.
  * Packages, and files that a bundle cannot have one by one, travel as one archive, which the program's module unpacks (SPEC Y20).
  */
+
 import { createHash } from 'node:crypto'
 import { readFile, stat } from 'node:fs/promises'
-import { join, relative } from 'node:path'
+import { basename, join, relative } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { pathSchema } from '../../../src/names.ts'
 import { filesOf, type Program } from '../../../src/upgrade/program.ts'
@@ -15,6 +16,7 @@ import { checkSizes, createTreeArchive, type FoundFile, findFiles, outwardLinks,
 import { withoutSecrets } from './secrets.ts'
 import { checkCommands } from './server-checks.ts'
 import { SharedFiles } from './shared-files.ts'
+import { adviseOnHostCode } from './started-program.ts'
 
 /** Name of the module in the upgrade → the program. */
 export type Programs = Readonly<Record<string, Program>>
@@ -61,7 +63,8 @@ export async function packPrograms(directory: string, programs: Programs): Promi
     one.type === 'file' && one.tree === null && pathSchema.safeParse(one.path).success
   const areMany = [...all.values()].filter(isPlain).length > MAX_PLAIN_FILES
 
-  const warnings = [...secretNotes(left), ...outwardLinks([...all.values()])]
+  const hostCode = [...found].flatMap(([module, files]) => hostCodeNotes(module, programs[module]!, files))
+  const warnings = [...hostCode, ...secretNotes(left), ...outwardLinks([...all.values()])]
   const shipped: PackedPrograms = {
     ...{ programs: {}, sources: [], linked: [], files: new Map(), packages: new Map() },
     warnings
@@ -105,6 +108,13 @@ export async function packPrograms(directory: string, programs: Programs): Promi
 async function isShared(directory: string, { path, bytes }: FoundFile, lenders: SharedFiles | undefined) {
   if (lenders?.hasLength(bytes) !== true || isSource(path)) return false
   return lenders.find(await readFile(join(directory, path))) !== undefined
+}
+
+function hostCodeNotes(module: string, program: Program, files: readonly FoundFile[]): string[] {
+  if (program.role === 'transform') return []
+  const paths = files.filter(({ type }) => type === 'file').map(({ path }) => relative(program.directory ?? '.', path))
+  const note = adviseOnHostCode(program.command, paths)
+  return note === undefined ? [] : [`${basename(module).split('.')[0]}: ${note}`]
 }
 
 function secretNotes(left: ReadonlyMap<string, string>): string[] {

@@ -1,19 +1,28 @@
 /** A service that runs already, as version 1 of a class takes it over (SPEC C31). */
-import { lstatSync, realpathSync } from 'node:fs'
-import { basename, dirname, join, relative, resolve } from 'node:path'
+
+import { existsSync, lstatSync, realpathSync, statSync } from 'node:fs'
+import { basename, dirname, isAbsolute, join, relative, resolve } from 'node:path'
 import { isInside } from '../pack/file-trees.ts'
+import { isInterpreter, wordsOf } from '../pack/started-program.ts'
+import { quoted } from './service-command.ts'
+import type { ServiceFacts } from './service-facts.ts'
 
 export interface RunningService {
   /** Name of its class. */
   name: string
   /** Absolute path. */
   directory: string
+  /** Whether `directory` exists and has files that belong into the bundle. */
+  hasFiles: boolean
+  /** A program of the host that is copied into the bundle: its absolute path, and its path in the directory. */
+  program?: { from: string; to: string }
+  /** The working directory of a service without files of its own. */
+  runsIn?: string | undefined
   /** As in a shell, in that directory. */
   command: string
   port: number
   environment: Readonly<Record<string, string>>
-  /** The file that has them all, where hosts have one already. */
-  variablesFile?: string | undefined
+  variablesFile?: ServiceFacts['variablesFile'] | undefined
   /** Variables whose values may be in the bundle, which every peer gets. */
   published: ReadonlySet<string>
   /** Files that travel although they may hold secrets, relative to the directory. */
@@ -28,6 +37,24 @@ export interface RunningService {
   unit?: string | undefined
 }
 
+/** What the peer of a host needs to take a service over. */
+export interface HostSetup {
+  /** The class. */
+  name: string
+  isServer: boolean
+  /** The values of these flags of `upstart-peer`. */
+  settings: Record<'label' | 'allow' | 'adopt' | 'proxy', readonly string[]>
+  /** The options of `upstart adopt`. A service without data has none. */
+  adopt: string | undefined
+  /** What the operator has to know about these settings. */
+  notes?: readonly string[]
+}
+
+type Places = Pick<RunningService, 'directory' | 'writes' | 'runsIn'>
+
+/** The name of data that is the whole state directory. */
+export const WHOLE = '.'
+
 /** Data of the service, and its path in the state directory. */
 export interface ServiceData {
   path: string
@@ -39,7 +66,9 @@ export const outermost = (paths: readonly string[]): string[] =>
   [...new Set(paths)].filter((path) => !paths.some((other) => isInside(other, path)))
 
 /** Data beside the code stays where it is; what lies elsewhere gets a name there. */
-export function dataOf({ directory, writes }: Pick<RunningService, 'directory' | 'writes'>): ServiceData[] {
+export function dataOf({ directory, writes, runsIn }: Places): ServiceData[] {
+  // A service that runs in the directory of its data may name its files by relative paths.
+  if (writes.length === 1 && writes[0] === runsIn) return [{ path: runsIn!, name: WHOLE }]
   const taken = new Set<string>()
   return writes.map((path) => {
     if (isInside(directory, path)) return { path, name: relative(directory, path) }
@@ -67,18 +96,32 @@ function leadsTo(link: string, path: string): boolean {
 }
 
 /** Data outside of its directory, which the service has to be told the new place of. */
-export const dataElsewhere = (service: Pick<RunningService, 'directory' | 'writes'>): ServiceData[] =>
+export const dataElsewhere = (service: Places): ServiceData[] =>
   dataOf(service).filter(({ path }) => !isInside(service.directory, path))
 
 /** A text with the places that the service has under a peer, where it runs in its directory. */
-export function placed(service: Pick<RunningService, 'directory' | 'writes'>, text: string): string {
+export function placed(service: Places, text: string): string {
   let changed = text
   for (const { path, name } of dataElsewhere(service)) changed = changed.replaceAll(path, name)
   return changed.replaceAll(`${service.directory}/`, '').replaceAll(service.directory, '.')
 }
 
-/** Links to programs of the system stay as they are. */
+/** Confined programs see these directories of the host. */
 const SYSTEM = /^\/(usr|bin|sbin|lib|lib64)\//
+
+/** Files that the command names, such as its configuration, which confined code would not see. */
+export function listHostFiles(service: RunningService): string[] {
+  const values = Object.values(service.environment)
+  const words = [...wordsOf(service.command), ...values, ...values.flatMap(wordsOf)]
+  const paths = words.map((word) => placed(service, word).replace(/^-[\w.-]+=/, ''))
+  const isFile = (path: string): boolean => existsSync(path) && statSync(path).isFile()
+  const isNeeded = (path: string): boolean => isAbsolute(path) && !SYSTEM.test(path) && !isInterpreter(path)
+  return [...new Set(paths.filter((path) => isNeeded(path) && isFile(path)))]
+}
+
+/** The `--from` options of `upstart adopt`. */
+export const listSources = (service: Places): string[] =>
+  dataOf(service).map(({ path, name }) => `--from ${quoted(name === WHOLE ? path : `${path}=${name}`)}`)
 
 /**
  * The target of a link in the copy of the directory. Links to its code and its data follow these; others lead where they did. Undefined

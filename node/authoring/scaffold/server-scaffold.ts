@@ -7,6 +7,7 @@ import { FILES } from './service-copy.ts'
 export const READY_HOOK = `${FILES}/ready.sh`
 
 export interface FirstServer {
+  version: number
   name: string
   command: ServerCommand
   environment: ServerRecipe['environment']
@@ -31,18 +32,27 @@ const unlessEmpty = <Item>(list: readonly Item[] | undefined) => (list?.length ?
 const writeNeeds = (files: readonly string[] | undefined): string =>
   writeFields({ needs: unlessEmpty(files) && { files } }, OF_CLASS)
 
-export function writeFirstServer({ name, command, environment, files, stop, ports, needs }: FirstServer): Sources {
+export function writeFirstServer({
+  version,
+  name,
+  command,
+  environment,
+  files,
+  stop,
+  ports,
+  needs
+}: FirstServer): Sources {
   const port = ports[0]!
   const inner = port < 55_536 ? port + 10_000 : port - 10_000
   const recipe = writeFields({ command, environment, files: unlessEmpty(files), stop }, OF_RECIPE)
   const upgrade = `import { defineUpgrade } from 'upstart-peer'
 
 export default defineUpgrade({
-  version: 1,
+  version: ${version},
   description: '${name}, as a server',
   classes: {
     ${name}: {
-      server: {
+${writeFields({ new: version > 1 || undefined }, OF_CLASS)}      server: {
         // These files are installed in the state directory. The server runs there, and has to keep its data there.
         directory: './${FILES}',
 ${recipe}        // Review this hook. The next member stops as soon as it succeeds.

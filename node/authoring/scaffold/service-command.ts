@@ -12,17 +12,6 @@ export interface Command {
   secrets: Record<string, string>
 }
 
-const WORDS = /(?:[^\s'"\\]|\\.|'[^']*'|"(?:\\.|[^"\\])*")+/g
-
-/** The words of a text as systemd and shells read them. */
-export const wordsOf = (text: string): string[] =>
-  (text.match(WORDS) ?? []).map((word) =>
-    word.replace(
-      /'([^']*)'|"((?:\\.|[^"\\])*)"|\\(.)/g,
-      (_, plain, escaped, one) => plain ?? one ?? escaped.replace(/\\([\\"$`])/g, '$1')
-    )
-  )
-
 /** Options whose values are secret. */
 const SECRET_OPTION =
   /^-+([\w-]*(?:password|passwd|passphrase|requirepass|masterauth|secret|token|api-?key|credential)[\w-]*)(?:=(.*))?$/is

@@ -67,7 +67,12 @@ export async function copyService(service: RunningService, to: string, upgrades:
       } else if (entry.isFile()) await copyFile(path, place, constants.COPYFILE_FICLONE).catch(unwritable(place))
     }
   }
-  await copy(directory, join(to, FILES))
+  if (service.hasFiles) await copy(directory, join(to, FILES))
+  if (service.program !== undefined) {
+    const place = join(to, FILES, service.program.to)
+    await mkdir(dirname(place), { recursive: true }).catch(unwritable(place))
+    await copyFile(service.program.from, place).catch(unwritable(place))
+  }
   for (const { path, name } of dataOf(service))
     if ((await stat(path)).isDirectory()) await mkdir(join(to, FILES, name), { recursive: true })
   if (left.length > 0)
@@ -92,7 +97,7 @@ async function environmentNotes(settings: string): Promise<string[]> {
 export async function linkedData(service: RunningService): Promise<ReadonlySet<string>> {
   const elsewhere = dataElsewhere(service)
   const found = new Set<string>()
-  if (elsewhere.length === 0) return found
+  if (elsewhere.length === 0 || !service.hasFiles) return found
   for (const entry of await readdir(service.directory, { withFileTypes: true, recursive: true })) {
     if (!entry.isSymbolicLink()) continue
     const link = join(entry.parentPath, entry.name)

@@ -2,10 +2,12 @@
  * What can be found out about a service that runs already (SPEC C31): from its process and the files in its directory. Facts of the last
  * kind are guesses, which a user has to confirm.
  */
+import { existsSync } from 'node:fs'
 import { readdir, readFile, readlink, stat } from 'node:fs/promises'
-import { basename, isAbsolute, join, relative, resolve } from 'node:path'
+import { basename, dirname, isAbsolute, join, relative, resolve } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { isInside } from '../pack/file-trees.ts'
+import { findStarted, isInterpreter, wordsOf } from '../pack/started-program.ts'
 import { interpreterNote } from './interpreter.ts'
 import { commandOf, quoted } from './service-command.ts'
 import type { UnitStop } from './stop-settings.ts'
@@ -25,8 +27,8 @@ export interface ServiceFacts {
   stop?: UnitStop
   /** Variables that the command needs. */
   environment: Readonly<Record<string, string>>
-  /** The file that has them all, where hosts have one already. */
-  variablesFile?: string
+  /** The only environment file of its unit, and the variables that a peer would read from it. */
+  variablesFile?: { path: string; values: Readonly<Record<string, string>> }
   /** Absolute paths of what it writes. */
   writes: readonly string[]
   /** The name of its unit in systemd. */
@@ -183,6 +185,25 @@ export async function namesInCode(directory: string, names: ReadonlySet<string>)
       if (names.has(word)) found.add(word)
   }
   return found
+}
+
+/** Directories that hold code, settings, logs or sockets. */
+const NOT_DATA = /^\/(usr|bin|sbin|lib|lib64|etc|opt|run|dev|proc|sys|var\/(log|run))(\/|$)/
+
+/** Where a service may keep data that it does not have open: paths that its command or variables name, and its usual directory in /var/lib. */
+export function guessData({ environment, unit }: ServiceFacts, command: string, code: string | undefined): string[] {
+  const isCode = (path: string): boolean =>
+    code !== undefined && (path === code || isInside(code, path) || isInside(path, code))
+  const words = [command, ...Object.values(environment)].flatMap(wordsOf).map((word) => word.replace(/^[\w.-]+=/, ''))
+  const usual = unit === undefined ? [] : [`/var/lib/${unit.replace(/(@.*)?\.service$/, '')}`]
+  return [
+    ...words.filter(
+      (word) => /^\/[^/]+\/[^/]/.test(word) && !isInterpreter(word) && word !== findStarted(command)?.code
+    ),
+    ...usual
+  ]
+    .map((path) => (!existsSync(path) && /^\/var\/lib\/[^/]+\/[^/]/.test(path) ? dirname(path) : resolve(path)))
+    .filter((path) => existsSync(path) && !NOT_DATA.test(path) && !isCode(path))
 }
 
 const ENTRY_FILES = ['server.js', 'index.js', 'app.js', 'main.js', 'server.ts', 'server.py', 'app.py', 'main.py']

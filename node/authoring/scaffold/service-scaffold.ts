@@ -1,17 +1,29 @@
 /**
- * Writes version 1 of a service that runs already (SPEC C31): a copy of its directory without its data, and the upgrade that runs it
+ * Writes the first version of a service that runs already (SPEC C31): a copy of its directory without its data, and the upgrade that runs it
  * there as it is.
  */
+import { basename } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
-import { dataElsewhere, dataOf, placed, type RunningService } from './running-service.ts'
+import { isOwnHost } from '../../config/http-address.ts'
+import { addressesOn, formatAddress, isWildcard, withoutCovered } from '../../os/listening-ports.ts'
+import { isInterpreter } from '../pack/started-program.ts'
+import {
+  dataElsewhere,
+  type HostSetup,
+  listHostFiles,
+  listSources,
+  placed,
+  type RunningService,
+  WHOLE
+} from './running-service.ts'
 import { fileNameOf, literal, type Sources } from './scaffold.ts'
 import { quoted } from './service-command.ts'
 import { FILES, linkedData } from './service-copy.ts'
-import { withInterpreter, withoutNpm } from './service-facts.ts'
+import { withInterpreter } from './service-facts.ts'
 import { variablesOf } from './service-variables.ts'
 
 /** The upgrade that runs the service as it is. */
-export async function serviceSources(service: RunningService): Promise<Sources> {
+export async function serviceSources(service: RunningService, version: number): Promise<Sources> {
   const { name, port, isOne, needsNetwork, included } = service
   const command = await commandOf(service)
   const { host } = variablesOf(service)
@@ -32,18 +44,20 @@ export async function serviceSources(service: RunningService): Promise<Sources> 
         listen: ${port},
         http: true
       }`
-  const needs = needsNetwork ? ['needs: { network: true }'] : []
+  const files = listHostFiles(service)
+  const needed = { ...(needsNetwork ? { network: true } : {}), ...(files.length === 0 ? {} : { files }) }
+  const needs = Object.keys(needed).length === 0 ? [] : [`needs: ${literal(needed)}`]
   const label = labelOf(name)
   const schedule = `// There is one of it: only peers that were started with --label ${label}=here host it.
       schedule: { when: where(${literal({ [label]: 'here' })}), constraints: [] }`
   const upgrade = `import { defineUpgrade${isOne ? ', where' : ''} } from 'upstart-peer'
 
 export default defineUpgrade({
-  version: 1,
+  version: ${version},
   description: '${name}, as it ran before',
   classes: {
     ${name}: {
-      ${[object, ...needs, ...(isOne ? [schedule] : [])].join(',\n      ')}
+      ${[...(version > 1 ? ['new: true'] : []), object, ...needs, ...(isOne ? [schedule] : [])].join(',\n      ')}
     }
   }
 })
@@ -51,23 +65,28 @@ export default defineUpgrade({
   return { 'upgrade.ts': upgrade }
 }
 
-/** What starts the peer of a host, and what gives it the data of the service there. */
-export function hostCommands(service: RunningService): { peer: string; adopt: string[] } {
-  const { name, port, isOne } = service
-  const data = dataOf(service)
+/** The listeners take over the addresses on which the service listens now. */
+export function describeSetup(service: RunningService, version: number): HostSetup {
+  const { name, port, isOne, needsNetwork, unit = 'UNIT' } = service
+  const from = listSources(service)
   const { host } = variablesOf(service)
-  const flags = [
-    ...(isOne ? [`--label ${labelOf(name)}=here`] : []),
-    ...(host === null ? [] : [`--allow ${quoted(host.file)}`]),
-    ...(data.length === 0 ? [] : [`--adopt ${name}`]),
-    `--proxy ${name}@1=127.0.0.1:${port}`
-  ]
-  const from = data.map((one) => `--from ${quoted(`${one.path}=${one.name}`)}`)
-  const adopt = [`upstart adopt ${name} --data PEER`, ...from, `--port ${port}`, ...(isOne ? [] : ['--each-host'])]
-  return {
-    peer: `upstart-peer --data PEER --root root.json ${flags.join(' ')}`,
-    adopt: data.length === 0 ? [] : [`${adopt.join(' ')} --unit ${service.unit ?? 'UNIT'}`]
+  const addresses = addressesOn(port)
+  const hosts = addresses.length === 0 ? ['127.0.0.1'] : withoutCovered(addresses)
+  const settings = {
+    label: isOne ? [`${labelOf(name)}=here`] : [],
+    allow: [...(needsNetwork ? ['network'] : []), ...listHostFiles(service), ...(host === null ? [] : [host.file])],
+    adopt: from.length === 0 ? [] : [name],
+    proxy: hosts.map((address) => `${name}@${version}=${formatAddress({ address, port })}`)
   }
+  const adopt = [...from, `--port ${port}`, ...(isOne ? [] : ['--each-host']), `--unit ${unit}`].join(' ')
+  const specific = addresses.filter((address) => !isWildcard(address) && !isOwnHost({ host: address, port }))
+  const notes = [
+    addresses.length === 0 &&
+      `nothing listens on port ${port} here, so the addresses of the service are unknown; if it has clients on other hosts, replace 127.0.0.1 in --proxy`,
+    specific.length > 0 &&
+      `the service listens on ${specific.join(', ')}, which the peer takes over; change its command or settings so that the program itself listens on 127.0.0.1 or on all addresses`
+  ].filter((note) => note !== false)
+  return { name, isServer: false, settings, adopt: from.length === 0 ? undefined : adopt, notes }
 }
 
 /** The label of the peers that host a service of which there is one. */
@@ -82,17 +101,21 @@ const ASSIGNMENT = /^[A-Za-z_]\w*=/
 async function commandOf(service: RunningService): Promise<string[]> {
   const { directory, port } = service
   const toldPort = (text: string): string => text.replace(new RegExp(`(?<![\\w.])${port}(?![\\w.])`, 'g'), '$PORT')
-  const given = await withoutNpm(directory, service.command)
+  const given = service.command
   const told = [given, ...Object.values(service.environment)].join(' ')
   const linked = await linkedData(service)
-  const missing = dataElsewhere(service).find(({ path }) => !told.includes(path) && !linked.has(path))
+  const missing = dataElsewhere(service).find(
+    ({ path, name }) => name !== WHOLE && !told.includes(path) && !linked.has(path)
+  )
   if (missing !== undefined)
     throw new Refusal(
       'Usage',
       `--writes ${missing.path}: this lies outside of ${directory}, and the command does not name it, so the service could not be given another place`,
       { fix: 'name it in --command, by an argument or a variable' }
     )
-  const own = await withInterpreter(directory, placed(service, given).replace(/^\/\S*\//, ''))
+  // Peers find interpreters by their names, and node is their own.
+  const named = placed(service, given).replace(/^\/\S+/, (word) => (isInterpreter(word) ? basename(word) : word))
+  const own = await withInterpreter(directory, named)
   const assigned = variablesOf(service).bundled.map(([name, value]) => {
     const parts = toldPort(placed(service, value)).split('$PORT')
     return { name, text: `${name}=${parts.map((part) => (part === '' ? '' : quoted(part))).join('$PORT')}` }

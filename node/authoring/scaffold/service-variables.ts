@@ -4,6 +4,7 @@
  */
 
 import { existsSync } from 'node:fs'
+import { formatVariables } from '../../library/program/host-variables.ts'
 import { placed, type RunningService } from './running-service.ts'
 import { fileNameOf } from './scaffold.ts'
 
@@ -42,10 +43,12 @@ export function variablesOf(service: RunningService): ServiceVariables {
   if (secret.length === 0) return { bundled, host: null }
   const names = secret.map(([variable]) => variable)
   const values = secret.map(([variable, value]) => [variable, placed(service, value)] as const)
-  const isSame = secret.every(([, value], at) => value === values[at]![1])
-  if (variablesFile !== undefined && isSame) return { bundled, host: { file: variablesFile, names, text: null } }
-  const text = values
-    .map(([variable, value]) => `${variable}="${value.replace(/[\\"$`]/g, String.raw`\$&`)}"\n`)
-    .join('')
+  // The file of the unit is used only if it gives the service exactly what it had.
+  const isSame =
+    variablesFile !== undefined &&
+    values.every(([variable, value]) => variablesFile.values[variable] === value) &&
+    Object.entries(variablesFile.values).every(([variable, value]) => service.environment[variable] === value)
+  if (isSame) return { bundled, host: { file: variablesFile.path, names, text: null } }
+  const text = formatVariables(values)
   return { bundled, host: { file: `${DIRECTORY}/${fileNameOf(name)}.env`, names, text } }
 }

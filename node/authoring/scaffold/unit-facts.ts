@@ -1,18 +1,22 @@
 /** What systemd knows of a service (SPEC C31): the settings in force, or those in a file where systemd does not run. */
-import { existsSync, realpathSync } from 'node:fs'
+
+import { existsSync, globSync, realpathSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { hostname } from 'node:os'
 import { basename, isAbsolute, resolve } from 'node:path'
+import { hasCode } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { parseVariables } from '../../library/program/host-variables.ts'
 import { obstacle } from '../../os/system-errors.ts'
 import { commandWords, showUnit } from '../../os/systemd-unit.ts'
-import { type Command, commandOf, wordsOf } from './service-command.ts'
+import { wordsOf } from '../pack/started-program.ts'
+import { type Command, commandOf } from './service-command.ts'
 import { factsOfProcess, NO_FACTS, namesInCode, type ServiceFacts } from './service-facts.ts'
 
 const PROPERTIES = [
   ...(['Id', 'FragmentPath', 'WorkingDirectory', 'ExecStart', 'ExecStartPre', 'Environment'] as const),
   ...(['EnvironmentFiles', 'StateDirectory', 'User', 'MainPID', 'RootDirectory', 'RootImage'] as const),
+  ...(['UnsetEnvironment', 'PassEnvironment'] as const),
   ...(['KillSignal', 'TimeoutStopUSec', 'Type', 'ExecStop'] as const)
 ] as const
 type Shown = Partial<Record<(typeof PROPERTIES)[number], string>>
@@ -54,12 +58,14 @@ async function factsInForce(shown: Shown): Promise<ServiceFacts> {
   const facts = await factsOf({
     words,
     directory: shown.WorkingDirectory,
-    environment: wordsOf(Environment),
+    environment: wordsOf(decodeEscapes(Environment)),
     files,
+    unset: wordsOf(shown.UnsetEnvironment ?? ''),
     states: (shown.StateDirectory ?? '').split(' ')
   })
   const notes = [
     ...facts.notes,
+    ...(ExecStart.includes('\n') ? ['the unit has several ExecStart= lines, and only the first one is taken'] : []),
     ...(['ExecStartPre', 'RootDirectory', 'RootImage'] as const)
       .filter((name) => shown[name])
       .map((name) => `the unit has ${name}=, which a peer does not follow: do in the command what it does`)
@@ -67,9 +73,14 @@ async function factsInForce(shown: Shown): Promise<ServiceFacts> {
   // Its port, and what it writes.
   const running = Number(MainPID) > 0 ? await factsOfProcess(Number(MainPID), facts.directory) : NO_FACTS
   const { port, ports = [], runsIn } = running
+  // Only the process shows the values that systemd has passed on from its own environment.
+  const passed = Object.entries(running.environment).filter(([name]) =>
+    wordsOf(shown.PassEnvironment ?? '').includes(name)
+  )
   return {
     ...facts,
     unit: Id,
+    environment: { ...Object.fromEntries(passed), ...facts.environment },
     ...(port === undefined ? {} : { port, ports }),
     ...(runsIn === undefined ? {} : { runsIn }),
     stop: {
@@ -99,8 +110,9 @@ async function factsOfFile(unit: string, text: string): Promise<ServiceFacts> {
   const facts = await factsOf({
     words: start === undefined ? undefined : wordsOf(start),
     directory: all('WorkingDirectory').at(-1),
-    environment: all('Environment').flatMap(wordsOf),
+    environment: all('Environment').map(decodeEscapes).flatMap(wordsOf),
     files: all('EnvironmentFile').map((path) => path.replace(/^-/, '')),
+    unset: all('UnsetEnvironment').flatMap(wordsOf),
     states: all('StateDirectory').flatMap((names) => names.split(/\s+/))
   })
   return {
@@ -130,39 +142,84 @@ interface UnitSettings {
   directory: string | undefined
   /** `NAME=value`. */
   environment: string[]
-  /** Files with variables. */
+  /** Paths or patterns of files with variables. A later file overrides an earlier one, and all of them override `environment`. */
   files: string[]
+  /** `NAME` or `NAME=value` of the variables that are removed at the end. */
+  unset: string[]
   /** Names of directories in /var/lib. */
   states: string[]
 }
 
-async function factsOf({ words, directory = '', environment, files, states }: UnitSettings): Promise<ServiceFacts> {
+/** In settings systemd reads the escapes of C. Those of quotes and backslashes are left to `wordsOf`. */
+const decodeEscapes = (text: string): string =>
+  text.replace(/\\(x[\da-f]{2}|[\s\S])/gi, (whole, one: string) => {
+    const code = one.length === 3 ? Number.parseInt(one.slice(1), 16) : { n: 10, t: 9, r: 13, s: 32 }[one]
+    return code === undefined ? whole : String.fromCharCode(code)
+  })
+
+/** The variables that systemd gives the service. */
+async function readVariables({ environment, files: patterns, unset }: UnitSettings) {
   const notes: string[] = []
   const variables = Object.fromEntries(
-    environment.map((one) => [one.slice(0, one.indexOf('=')), one.slice(one.indexOf('=') + 1)])
+    environment
+      .filter((one) => one.includes('='))
+      .map((one) => [one.slice(0, one.indexOf('=')), one.slice(one.indexOf('=') + 1)])
   )
-  for (const file of files) {
-    const text = await readFile(file, 'utf8').catch((cause: NodeJS.ErrnoException) => {
+  const files: NonNullable<ServiceFacts['variablesFile']>[] = []
+  for (const path of patterns.flatMap((one) => (/[*?[]/.test(one) ? globSync(one).sort() : [one]))) {
+    const text = await readFile(path, 'utf8').catch((cause: unknown) => {
       // A leading "-" in the unit allows it to be missing.
-      if (cause.code !== 'ENOENT')
-        notes.push(`the variables in ${file} are not known: ${obstacle(cause)}; run the command as root`)
-      return ''
+      if (!hasCode(cause, 'ENOENT'))
+        notes.push(`the variables in ${path} are not known: ${obstacle(cause)}; run the command as root`)
+      return undefined
     })
-    Object.assign(variables, parseVariables(text))
+    if (text === undefined) continue
+    const [read, values] = [parseVariables(text, 'systemd'), parseVariables(text, 'peer')]
+    Object.assign(variables, read)
+    files.push({ path, values })
+    const ignored = Object.keys(values).filter((name) => values[name] !== read[name])
+    if (ignored.length > 0)
+      notes.push(
+        `systemd ignores the lines of ${path} that begin with "export", so they are left out: ${ignored.join(', ')}`
+      )
   }
+  for (const [name, value] of Object.entries(variables))
+    if (unset.includes(name) || unset.includes(`${name}=${value}`)) delete variables[name]
+  return { variables, files, notes }
+}
+
+/**
+ * systemd splits the value of a word `$NAME` at spaces and honours the quotes in it. A shell would keep the quotes and expand patterns, so each
+ * word of such a value gets a variable of its own.
+ */
+function splitQuotedValues(words: readonly string[], variables: Record<string, string>): string[] {
+  return words.flatMap((word) => {
+    const value = /^\$\w+$/.test(word) ? (variables[word.slice(1)] ?? '') : ''
+    if (!/['"\\*?[]/.test(value)) return [word]
+    return wordsOf(value).map((part, at) => {
+      const name = `${word.slice(1)}_${at + 1}`
+      variables[name] = part
+      return `\${${name}}`
+    })
+  })
+}
+
+async function factsOf(settings: UnitSettings): Promise<ServiceFacts> {
+  const { words, directory = '', states } = settings
+  const { variables, files, notes } = await readVariables(settings)
   const writes = states.filter((name) => name !== '').map((name) => resolve(STATES, name.replace(/:.*/, '')))
   const place = directory.replace(/^[-!]/, '')
   // Most services have the path of their data in a setting of their own.
   const state = new Set(['STATE_DIRECTORY'])
   if (writes.length > 0 && place.length > 1 && (await namesInCode(place, state)).size > 0)
     variables['STATE_DIRECTORY'] = writes.join(':')
-  const command: Command | undefined = words === undefined ? undefined : commandOf(words)
+  const command: Command | undefined = words === undefined ? undefined : commandOf(splitQuotedValues(words, variables))
   return {
     ...NO_FACTS,
     ...(isAbsolute(place) && place !== '/' ? { directory: place } : {}),
     ...(command === undefined ? {} : { command: command.text }),
     environment: { ...variables, ...command?.secrets },
-    ...(files.length === 1 && environment.length === 0 ? { variablesFile: files[0]! } : {}),
+    ...(files.length === 1 ? { variablesFile: files[0]! } : {}),
     writes,
     notes
   }

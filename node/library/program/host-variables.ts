@@ -7,21 +7,32 @@ import { readFileSync } from 'node:fs'
 import { hasCode } from '../../../src/error-codes.ts'
 import type { TransformProgram } from '../../../src/upgrade/program.ts'
 
-/** A name, values in quotes, which may have several lines, and the rest of the line, where a backslash escapes. */
-const ASSIGNMENT =
-  /^[ \t]*(?:export[ \t]+)?([A-Za-z_]\w*)[ \t]*=((?:[ \t]*(?:'[^']*'|"(?:\\[\s\S]|[^"\\])*"))*)[ \t]*((?:\\[\s\S]|[^\\\n])*)$/gm
-const QUOTED = /'([^']*)'|"((?:\\[\s\S]|[^"\\])*)"/g
+/** A comment, or a name with its value: parts in quotes, which may have several lines, and the rest of the line, where a backslash escapes. */
+const ENTRY =
+  /[#;][^\r\n]*|([^\s=][^=\r\n]*)(?:=((?:[ \t]*(?:'[^']*'?|"(?:\\[\s\S]|[^"\\])*"?))*)[ \t]*((?:\\[\s\S]|[^\\\r\n])*))?|=[^\r\n]*/g
+const QUOTED = /'([^']*)'?|"((?:\\[\s\S]|[^"\\])*)"?/g
+const NAME = /^[A-Za-z_]\w*$/
 
-export function parseVariables(text: string): Record<string, string> {
+/**
+ * @param reader systemd ignores a line that begins with `export`. Peers of all releases accept such lines, and the hosts of users may
+ *   depend on that
+ */
+export function parseVariables(text: string, reader: 'peer' | 'systemd' = 'peer'): Record<string, string> {
   const found: Record<string, string> = {}
-  for (const [, name, quoted = '', rest = ''] of text.matchAll(ASSIGNMENT)) {
+  for (const [, key = '', quoted, rest = ''] of text.matchAll(ENTRY)) {
+    const name = reader === 'peer' ? key.trim().replace(/^export[ \t]+/, '') : key.trim()
+    if (quoted === undefined || !NAME.test(name)) continue
     const parts = [...quoted.matchAll(QUOTED)].map(
       ([, plain, escaped = '']) => plain ?? escaped.replace(/\\([\\"$`])|\\\n/g, '$1')
     )
-    found[name!] = parts.join('') + rest.trimEnd().replace(/\\([\s\S])/g, (_, one) => (one === '\n' ? '' : one))
+    found[name] = parts.join('') + rest.replace(/\\[\r\n]|\\([\s\S])|[ \t]+$/g, '$1')
   }
   return found
 }
+
+/** The text of a file that systemd and peers read alike. */
+export const formatVariables = (variables: Iterable<readonly [name: string, value: string]>): string =>
+  [...variables].map(([name, value]) => `${name}="${value.replace(/[\\"$`]/g, String.raw`\$&`)}"\n`).join('')
 
 /** @throws Error that names the file and what is missing */
 export function hostVariables(environment: TransformProgram['environment']): Record<string, string> {

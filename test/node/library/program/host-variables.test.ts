@@ -40,6 +40,12 @@ describe('variables of hosts', function () {
     assert.deepEqual(parseVariables('A=1\r\nB="2"\r\n'), { A: '1', B: '2' })
   })
 
+  it('a line with "export" counts for peers, as in all releases, and not for systemd', () => {
+    const text = 'A=1\nexport A=2\nno assignment\nnot-a-name="x\nB=inside"\nC=space\\ \n'
+    assert.deepEqual(parseVariables(text, 'systemd'), { A: '1', C: 'space ' })
+    assert.deepEqual(parseVariables(text), { A: '2', C: 'space ' })
+  })
+
   it('a program gets them; without them it does not start, and says why', async () => {
     const place = new Place()
     const file = join(place.directory, 'till.env')

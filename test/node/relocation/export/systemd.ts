@@ -2,7 +2,7 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
-import { wordsOf } from '../../../../node/authoring/scaffold/service-command.ts'
+import { wordsOf } from '../../../../node/authoring/pack/started-program.ts'
 import { parseVariables } from '../../../../node/library/program/host-variables.ts'
 
 export function settingsOf(unit: string): Map<string, string[]> {
@@ -20,7 +20,7 @@ export async function startUnit(path: string): Promise<ChildProcess> {
     })
   )
   for (const file of unit.get('EnvironmentFile') ?? [])
-    Object.assign(environment, parseVariables(readFileSync(file, 'utf8')))
+    Object.assign(environment, parseVariables(readFileSync(file, 'utf8'), 'systemd'))
   const [program = '', ...args] = wordsOf(unit.get('ExecStart')![0]!).map((word) => word.replaceAll('$$', '$'))
   const child = spawn(program, args, { cwd: unit.get('WorkingDirectory')![0]!, env: environment, stdio: 'inherit' })
   await once(child, 'spawn')

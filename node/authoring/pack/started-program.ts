@@ -1,0 +1,72 @@
+/**
+ * Which program a command starts, and whether the bundle has it (SPEC Y1). A version whose command starts a program of the host changes
+ * nothing when it is installed. Only the shell knows for certain what a line runs, so the result is advice and never a refusal.
+ */
+import { basename, isAbsolute } from 'node:path'
+
+const WORDS = /(?:[^\s'"\\]|\\.|'[^']*'|"(?:\\.|[^"\\])*")+/g
+
+/** The words of a text as systemd and shells read them. */
+export const wordsOf = (text: string): string[] =>
+  (text.match(WORDS) ?? []).map((word) =>
+    word.replace(
+      /'([^']*)'|"((?:\\.|[^"\\])*)"|\\(.)/g,
+      (_, plain, escaped, one) => plain ?? one ?? escaped.replace(/\\([\\"$`])/g, '$1')
+    )
+  )
+
+const INTERPRETER = /^(node|nodejs|python|ruby|php|perl|java|deno|bun|sh|bash|dash)[\d.]*$/
+const SHELL = /^(sh|bash|dash)$/
+/** Programs that start the program that follows their options. */
+const WRAPPER = /^(exec|env|nice|nohup|ionice|stdbuf|systemd-socket-activate)$/
+const BEFORE_PROGRAM = /^([A-Za-z_]\w*=|-|\d+$|[\d.]+:)/
+
+export const isInterpreter = (word: string): boolean => INTERPRETER.test(basename(word))
+
+export interface Started {
+  /** The word that names the code: the program itself, or the script or module that an interpreter runs. */
+  code: string
+  kind: 'program' | 'script' | 'module'
+}
+
+/** @param command its words, or a line for the shell @returns undefined if the command names no code, or only by a variable */
+export function findStarted(command: string | readonly string[]): Started | undefined {
+  const all = typeof command === 'string' ? lastCommandOf(command) : command
+  const at = all.findIndex((word) => !WRAPPER.test(basename(word)) && !BEFORE_PROGRAM.test(word))
+  const [program, ...args] = at < 0 ? [] : all.slice(at)
+  if (program === undefined || program.includes('$')) return undefined
+  if (!isInterpreter(program)) return { code: program, kind: 'program' }
+  const first = args.findIndex((word) => !word.startsWith('-'))
+  const [option = '', code] = [args[first - 1], args[first]]
+  if (code === undefined) return undefined
+  if (SHELL.test(basename(program)) && /^-[a-z]*c$/.test(option)) return findStarted(code)
+  if (['-c', '-e', '-p'].includes(option) || code.includes('$')) return undefined
+  return { code, kind: option === '-m' ? 'module' : 'script' }
+}
+
+/** The last command of a line is the one that keeps running. */
+function lastCommandOf(line: string): string[] {
+  const words = wordsOf(line.trim().replaceAll(/(?<!\\)\n/g, ' ; '))
+  return words.slice(words.findLastIndex((word) => word === '&&' || word.endsWith(';')) + 1)
+}
+
+/**
+ * @param files the paths of the bundled files, relative to the directory in which the command runs
+ * @returns a note for the author if the command starts code of the host
+ */
+export function adviseOnHostCode(command: string | readonly string[], files: readonly string[]): string | undefined {
+  const { code, kind } = findStarted(command) ?? {}
+  if (code === undefined) return undefined
+  const names = kind === 'module' ? [code.split('.')[0], `${code}.py`] : []
+  const isBundled =
+    kind === 'module'
+      ? files.some((path) => path.split('/').some((name) => names.includes(name)))
+      : !isAbsolute(code) && (kind === 'script' || code.includes('/'))
+  if (isBundled) return undefined
+  const twin = files.find((path) => basename(path) === basename(code))
+  const fix =
+    twin === undefined
+      ? 'To upgrade it through the fleet, put it into the bundle and name it by a path that begins with "./"'
+      : `The bundle has a file of that name: write ./${twin} in "command" to run it`
+  return `the command starts ${code}, which is installed on each host and is not part of the bundle, so a new version does not change it. ${fix}`
+}

@@ -1,0 +1,74 @@
+/** Makes the command of a running service start the program of the bundle, and not the one that is installed on the host (SPEC C31). */
+import { closeSync, existsSync, openSync, readSync, realpathSync, statSync } from 'node:fs'
+import { basename, dirname, isAbsolute, join, relative } from 'node:path'
+import { isInside } from '../pack/file-trees.ts'
+import { adviseOnHostCode, findStarted } from '../pack/started-program.ts'
+import type { RunningService } from './running-service.ts'
+import { quoted } from './service-command.ts'
+
+/** Programs in other directories often find their files relative to their own path, so a copy of them would not work. */
+const SYSTEM_DIRECTORIES = ['/usr/local/sbin', '/usr/local/bin', '/usr/sbin', '/usr/bin', '/sbin', '/bin']
+
+const isFile = (path: string): boolean => existsSync(path) && statSync(path).isFile()
+
+/** The path of the program that a command starts, if it is one of the system's programs. */
+export function findSystemProgram(command: string): string | undefined {
+  const { code, kind } = findStarted(command) ?? {}
+  if (code === undefined || (kind !== 'program' && !isAbsolute(code))) return undefined
+  const path = code.includes('/') ? code : SYSTEM_DIRECTORIES.map((one) => join(one, code)).find(isFile)
+  if (path === undefined || !isAbsolute(path) || !isFile(path)) return undefined
+  return SYSTEM_DIRECTORIES.includes(dirname(realpathSync(path))) ? path : undefined
+}
+
+function isScript(path: string): boolean {
+  const [descriptor, start] = [openSync(path, 'r'), Buffer.alloc(2)]
+  try {
+    readSync(descriptor, start)
+  } finally {
+    closeSync(descriptor)
+  }
+  return start.toString('latin1') === '#!'
+}
+
+/** Where an operator would put a copy of a program. A symlink to the program of the host is not a copy. */
+function findCopy(directory: string, code: string): string | undefined {
+  const name = basename(code)
+  return [name, `bin/${name}`, code.replace(/^\//, ''), `usr/bin/${name}`, `usr/sbin/${name}`].find((path) => {
+    const file = join(directory, path)
+    return isFile(file) && isInside(realpathSync(directory), realpathSync(file))
+  })
+}
+
+export interface Bundled {
+  service: RunningService
+  notes: string[]
+}
+
+/** @param isRunning the service runs on this host, so the program that is installed here is the right one for its first version */
+export function bundleProgram(service: RunningService, isRunning: boolean): Bundled {
+  const { command, directory, hasFiles } = service
+  const { code, kind } = findStarted(command) ?? {}
+  const isRelative = code === undefined || (!isAbsolute(code) && (kind !== 'program' || code.includes('/')))
+  if (isRelative) return { service, notes: [] }
+  const spellings = [quoted(code), code].map((text) => text.replace(/[^\w/]/g, String.raw`\$&`))
+  const word = new RegExp(`(?<=^|[\\s'"])(${spellings.join('|')})(?=[\\s'"]|$)`)
+  const naming = (path: string): RunningService => ({
+    ...service,
+    command: command.replace(word, () => quoted(`./${path}`))
+  })
+  if (isAbsolute(code) && isInside(directory, code)) {
+    // A name without a slash would be looked up in the PATH of the host.
+    const path = relative(directory, code)
+    return { service: kind === 'program' && !path.includes('/') ? naming(path) : service, notes: [] }
+  }
+  const copy = hasFiles ? findCopy(directory, code) : undefined
+  if (copy !== undefined) return { service: naming(copy), notes: [`the command starts ./${copy} instead of ${code}`] }
+  const from = isRunning ? findSystemProgram(command) : undefined
+  // Next to code of the service, a script of the host is a launcher such as gunicorn, whose copy would be of no use.
+  if (from === undefined || (hasFiles && isScript(from)))
+    return { service, notes: [adviseOnHostCode(command, [])].filter((note) => note !== undefined) }
+  const to = `bin/${basename(from)}`
+  const rest = isScript(from) ? 'its interpreter and the modules that it imports' : 'its shared libraries'
+  const note = `${from} is copied into the bundle as ./${to}, and later versions replace that file. The host still provides ${rest}, and any files in /usr that it reads`
+  return { service: { ...naming(to), program: { from, to } }, notes: [note] }
+}

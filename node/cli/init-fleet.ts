@@ -1,0 +1,91 @@
+/** The fleet that `upstart init` adds a running service to (SPEC C31): its versions so far, and the peer that is installed on this host. */
+import { existsSync } from 'node:fs'
+import { dirname, resolve } from 'node:path'
+import { attempt, Refusal } from '../../src/errors.ts'
+import type { HostSetup } from '../authoring/scaffold/running-service.ts'
+import { quoted } from '../authoring/scaffold/service-command.ts'
+import { readFile } from '../config/configuration-file.ts'
+import type { Terminal } from './command-output.ts'
+import { type Connect, connected } from './connection.ts'
+import { type History, historyOfFiles, historyOfFleet } from './init-history.ts'
+import { readRoot } from './options.ts'
+
+const INSTALLED = '/etc/upstart-peer/peer.yaml'
+
+export interface InstalledPeer {
+  /** The path of its configuration file. */
+  file: string
+  root: string
+  data: string
+  values: Readonly<Record<string, unknown>>
+}
+
+/** The peer that `scripts/deploy/install` has set up on this host, if it belongs to a fleet. */
+export function findInstalledPeer(): InstalledPeer | undefined {
+  const file = resolve(process.env['UPSTART_PEER_CONFIG'] ?? INSTALLED)
+  const read = existsSync(file) ? attempt(() => readFile(file)) : undefined
+  if (read === undefined || read instanceof Refusal) return undefined
+  const { values } = read
+  const [root, data] = ['root', 'data'].map((name) => resolve(dirname(file), String(values[name] ?? name)))
+  return existsSync(root!) ? { file, root: root!, data: data!, values } : undefined
+}
+
+interface FleetOptions {
+  root?: string
+  peer?: string[]
+  parent?: string[]
+  running?: boolean
+}
+
+/** @returns no history if the service is version 1 of its fleet */
+export async function findHistory(
+  connect: Connect,
+  upgrades: string,
+  options: FleetOptions,
+  terminal: Terminal
+): Promise<{ history?: History; notes: string[] }> {
+  const { root, peer = [], parent, running } = options
+  if (running === true) return { history: await historyOfFleet(connect, upgrades, options, terminal), notes: [] }
+  if (parent !== undefined) return { history: await historyOfFiles(connect, parent, options), notes: [] }
+  const unknown = (why: string) => ({
+    notes: [
+      `${why}. If the fleet has a version already, delete what was written and repeat this command with --running or --parent`
+    ]
+  })
+  if (root === undefined || peer.every((address) => address === ''))
+    return root === undefined && findInstalledPeer() === undefined ? { notes: [] } : unknown('no peer was asked')
+  try {
+    const { log } = await connected(connect, await readRoot(root), peer, (connection) => connection.status())
+    if (log.length === 0) return { notes: [] }
+  } catch (error) {
+    if (!(error instanceof Refusal)) throw error
+    return unknown(`the fleet could not be asked (${error.problem})`)
+  }
+  return { history: await historyOfFleet(connect, upgrades, options, terminal), notes: [] }
+}
+
+/** The commands that prepare the peer of this host before the version is injected, and the ones that hand over the data afterwards. */
+export function listHostCommands(setup: HostSetup, installed: InstalledPeer | undefined) {
+  const flagsOf = (settings: Record<string, readonly string[]>): string[] =>
+    Object.entries(settings).flatMap(([flag, values]) => values.map((value) => `--${flag} ${quoted(value)}`))
+  const { label, allow, adopt, proxy } = setup.settings
+  const adoptAt = (data: string): string[] =>
+    setup.adopt === undefined ? [] : [`upstart adopt ${setup.name} --data ${data} ${setup.adopt}`]
+  if (installed === undefined) {
+    const flags = [...(setup.isServer ? ['--group GROUP'] : []), ...flagsOf({ label, allow, adopt, proxy })]
+    return { peer: [`upstart-peer --data PEER --root root.json ${flags.join(' ')}`], adopt: adoptAt('PEER') }
+  }
+  const { file, values, data } = installed
+  const labels = Object.entries(values['labels'] ?? {}).map((pair) => pair.join('='))
+  // A flag replaces the whole list in the file.
+  const merged = (before: unknown, added: readonly string[]): string[] =>
+    added.length === 0 ? [] : [...new Set([...(Array.isArray(before) ? before.map(String) : []), ...added])]
+  const flags = flagsOf({
+    label: merged(labels, label),
+    allow: merged(values['allow'], allow),
+    adopt: merged(values['adopt'], adopt),
+    proxy: merged(values['proxy'], proxy)
+  })
+  const configure = ['upstart-peer --config', quoted(file), ...flags, '--write-config', quoted(file)].join(' ')
+  return { peer: [configure, 'systemctl restart upstart-peer'], adopt: adoptAt(quoted(data)) }
+}
