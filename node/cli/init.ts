@@ -186,7 +186,6 @@ async function writeNext(service: string, history: History, options: InitOptions
   }
   const directory = join(service, `v${version}`)
   const since = (name: string): number => classes.get(name)!.version
-  const isWhole = files[0]!.envelope.content.version === 1
   const hasForms = programs.length === 0 && canHaveForms(running)
   const next = { version, running, programs, replaces }
   const sources = await sourcesOf(next, options.repack === true ? 'repacked' : hasForms ? 'formed' : 'simulated')
@@ -203,10 +202,6 @@ async function writeNext(service: string, history: History, options: InitOptions
     ...history.notes,
     ...replaced.slice(0, 1).map(() => replacementNote(version, replaces, history.replacement))
   ]
-  if (replaced.length === 0 && !isWhole)
-    notes.push(
-      `without the upgrade files of all versions there is no rollback for "upstart undo": give them to "upstart pack" as --parent, from version 1, or use --running`
-    )
   const unlinked = running.find(({ form }) => form?.acceptsRequests === false)?.name
   if (hasForms && options.repack !== true && unlinked !== undefined)
     notes.push(
