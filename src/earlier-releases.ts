@@ -20,7 +20,8 @@ export const PHRASES = {
   crashed: "the object's process ended during the call",
   outOfMemory: (usedMib: number | string): string => `it used ${usedMib} MiB of memory`,
   noSuchVersion: 'has no version',
-  adoptionFailed: 'the last try failed'
+  adoptionFailed: 'the last try failed',
+  notAllowed: ', which this peer does not allow'
 } as const
 
 const PATTERNS = {
@@ -30,6 +31,7 @@ const PATTERNS = {
   outOfMemory: new RegExp(`${PHRASES.crashed}: ${PHRASES.outOfMemory('\\d+')}`),
   noSuchVersion: new RegExp(PHRASES.noSuchVersion),
   adoptionFailed: new RegExp(PHRASES.adoptionFailed),
+  notAllowed: new RegExp(PHRASES.notAllowed),
   // A bundle that 779d497 packed writes this as its last line when its program is killed, and exits with code 1.
   programKiller: /(?<=^the program of the object ended: .*? was killed by )(?:SIGKILL|SIGTERM)\b/
 }

@@ -45,7 +45,15 @@ async function ask(connect: Connect, root: Uint8Array, peer: readonly string[], 
   return { own, neighbours, found, release }
 }
 
-async function findingsOfPeer(connect: Connect, { root, peer }: DoctorOptions, release: string): Promise<Finding[]> {
+const findingsOfHost = async (data: string, asked: string | undefined): Promise<Finding[]> =>
+  (await import('../operator/doctor/host-checks.ts')).hostFindings(data, asked)
+
+/** @returns the findings, and the id of the peer if it answered */
+async function findingsOfPeer(
+  connect: Connect,
+  { root, peer }: DoctorOptions,
+  release: string
+): Promise<{ findings: Finding[]; peer?: string }> {
   if (root === undefined)
     throw new Refusal('Usage', '--peer needs the root.json of the fleet: give --root FILE (or set UPSTART_ROOT)')
   const { peerFindings } = await import('../operator/doctor/peer-checks.ts')
@@ -58,10 +66,10 @@ async function findingsOfPeer(connect: Connect, { root, peer }: DoctorOptions, r
     // A mistake in this command says nothing of the peer.
     if (name === 'Usage') throw error
     if (error instanceof Refusal && name !== 'Unreachable' && error.fix !== undefined)
-      return [{ about: 'answer', grade: 'bad', text: `${name}: ${error.problem}`, mend: error.fix }]
-    return [{ about: 'answer', grade: 'bad', text: `${name}: ${message}`, mend: SILENT }]
+      return { findings: [{ about: 'answer', grade: 'bad', text: `${name}: ${error.problem}`, mend: error.fix }] }
+    return { findings: [{ about: 'answer', grade: 'bad', text: `${name}: ${message}`, mend: SILENT }] }
   }
-  return await peerFindings(asked)
+  return { findings: await peerFindings(asked), peer: asked.own.status.peer }
 }
 
 function textOf(findings: readonly Finding[], columns: number): string {
@@ -72,8 +80,12 @@ function textOf(findings: readonly Finding[], columns: number): string {
     const line = `${MARKS[grade]} ${about.padEnd(width)}  ${inColumn(text)}`
     return mend === null ? [line] : [line, `${' '.repeat(indent)}${inColumn(`fix: ${mend}`)}`]
   })
-  const count = findings.filter(({ grade }) => grade === 'bad').length
-  return [...lines, count === 0 ? 'nothing to fix' : `${count} to fix`].join('\n')
+  const count = (wanted: Finding['grade']): number => findings.filter(({ grade }) => grade === wanted).length
+  const counts = [
+    ...(count('bad') > 0 ? [`${count('bad')} to fix`] : []),
+    ...(count('poor') > 0 ? [`${count('poor')} to look at`] : [])
+  ]
+  return [...lines, counts.join(', ') || 'nothing to fix'].join('\n')
 }
 
 export function doctorCommands(program: Command, terminal: Terminal, connect: Connect, release: string): void {
@@ -92,10 +104,9 @@ export function doctorCommands(program: Command, terminal: Terminal, connect: Co
           'Usage',
           'no peer to examine: give --data DIR of a peer on this host, --peer ADDRESS, or both'
         )
-      const found: Finding[] = []
-      if (data !== undefined)
-        found.push(...(await (await import('../operator/doctor/host-checks.ts')).hostFindings(data)))
-      if (peer !== undefined) found.push(...(await findingsOfPeer(connect, options, release)))
+      const ofPeer = peer === undefined ? undefined : await findingsOfPeer(connect, options, release)
+      const ofHost = data === undefined ? [] : await findingsOfHost(data, ofPeer?.peer)
+      const found = [...ofHost, ...(ofPeer?.findings ?? [])]
       // The peer and its directory report the same settings.
       const findings = [...new Map(found.map((one) => [`${one.about} ${one.text}`, one])).values()]
       const columns = terminal.columns?.() ?? Number.POSITIVE_INFINITY

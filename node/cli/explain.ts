@@ -87,6 +87,11 @@ function explainObjects(status: Status, peer: PeerStatus, unreachable: readonly 
     const { version, target, phase, serving, reason, why, since } = record
     const failed = record.failed.filter((one) => one.version > version)
     const statement = status.pauses.find((one) => one.hash === why?.statement) ?? null
+    const unwell = caseOf(peer, object, record)?.reason ?? null
+    const concern = status.concerns?.find(
+      (one) => one.affectsClients === true && (one.object ?? object) === object && one.peers.includes(peer.peer)
+    )
+    const faultFix = unwell === null || peer.missed ? undefined : concern?.fix
     return {
       object,
       version,
@@ -99,10 +104,10 @@ function explainObjects(status: Status, peer: PeerStatus, unreachable: readonly 
       waitsFor: (why?.peers ?? []).map((one) => ({ peer: one, doing: activityOf(status, one, object) })),
       statement,
       failed,
-      unwell: caseOf(peer, object, record)?.reason ?? null,
+      unwell,
       mends: remediesOf(
         peer,
-        { ...record, failed, statement, faulty: faultyNext(status, object, record) },
+        { ...record, failed, statement, faulty: faultyNext(status, object, record), faultFix },
         unreachable
       ).map(namer(status.peers))
     }

@@ -1,58 +1,132 @@
-/** Who still needs a past version (SPEC R6, R7): a reason not to retire it. */
+/** Who still needs a past version (SPEC R6 to R8). A retirement is final, so `status` recommends it only when nothing speaks against it. */
+import type { ReportedListener } from '../../src/overlay/protocol/annex.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
-import { nameOf } from '../operator/peer-status.ts'
+import { isGone, namesIn } from '../operator/peer-status.ts'
 import type { LoggedUpgrade, Status } from '../operator/status.ts'
+import { unobservedIn } from '../operator/unobserved.ts'
 
 /** A version that had a call within this time is not recommended for retirement. */
 const UNUSED_MS = 24 * 3_600_000
 
-/** The first known class or peer that a retirement of `target` would cut off, and what to do; undefined without one. */
-export function neededBy(target: string, { log }: Status): string | undefined {
-  const entry = log.find((one) => one.hash === target)
+interface Need {
+  text: string
+  fix: string
+}
+
+/** The known classes, peers and listeners that a retirement of `target` would cut off, and what to do; undefined if there are none. */
+export function neededBy(target: string, status: Status): string | undefined {
+  const entry = status.log.find((one) => one.hash === target)
   if (entry === undefined) return undefined
   if (entry.evidence === null)
     return `version ${entry.version} is the newest, so the next version would refuse its callers from the start; retire an older one`
-  const [need] = needsOf(entry, (peer) => peer)
-  return need && `${need.text}; ${need.fix}`
+  const needs = [...new Set(needsOf(entry, status).map(({ text, fix }) => `${text}; ${fix}`))]
+  return needs.length === 0 ? undefined : needs.join('. Also, ')
 }
 
-function needsOf(
-  { version, evidence }: LoggedUpgrade,
-  nameOf: (peer: string) => string
-): { text: string; fix: string }[] {
-  const { callers, behind } = evidence ?? { callers: [], behind: [] }
-  const found = callers.map((one) => {
-    const where = one.peer === null ? 'which is in force' : `which runs at ${nameOf(one.peer)}`
-    const text = `class ${one.class} of version ${one.version}, ${where}, calls ${one.calls} at version ${one.at}`
-    return { text, fix: 'upgrade that class first' }
-  })
-  const [last] = behind
-  if (last === undefined) return found
-  const who =
-    behind.length === 1
-      ? `${nameOf(last.peer)} still runs`
-      : `${nameOf(last.peer)} and ${behind.length - 1} more still run`
-  const older = behind.some((one) => one.version !== last.version) ? `versions up to ${version}` : last.version
-  return [...found, { text: `${who} ${last.object} ${older}`, fix: 'wait until it has upgraded' }]
+/** What an operator should know about a retirement that is not refused: what it ends, and who may still depend on that. */
+export function retirementNotes(target: string, status: Status): string[] {
+  const entry = status.log.find((one) => one.hash === target)
+  if (entry === undefined) return []
+  const called = recentCall(entry, status)
+  return [
+    `it ends ${endedVersions(entry, status).join(', ')}`,
+    ...needsOf(entry, status).map(({ text }) => `it cuts off a known caller: ${text}`),
+    ...(called === undefined ? [] : [`one of these versions was called ${called}; such calls will fail with Retired`]),
+    ...doubtsOf(entry, status)
+  ]
 }
 
 /** Whether the newest past version may be retired, in one line with the reason; undefined if there is no past version. */
-export function retirementText({ log, peers, at, upMs, concerns = [] }: Status): string | undefined {
-  // Nothing of the past is given up while the present is in question.
-  if (concerns.some(({ kind }) => kind === 'version' || kind === 'failed')) return undefined
+export function retirementText(status: Status): string | undefined {
+  const { log, at, upMs, concerns = [] } = status
+  // An old version is not given up while the current one is in question.
+  if (concerns.some(({ kind }) => kind === 'version' || kind === 'failed' || kind === 'halt')) return undefined
   const candidate = log.findLast((one) => one.evidence !== null && !one.aborted)
   if (candidate === undefined || candidate.retired) return undefined
   const { version } = candidate
-  const needs = needsOf(candidate, (id) => nameOf(peers.find(({ peer }) => peer === id) ?? { peer: id })).map(
-    ({ text }) => text
-  )
+  const needs = needsOf(candidate, status).map(({ text }) => text)
   if (needs.length > 0) return `version ${version} is still needed: ${[...new Set(needs)].join('; ')}`
   const unused = 'no class in force calls it, and no known peer runs it'
-  const called = candidate.evidence?.lastCall ?? null
-  if (called === null)
-    return `version ${version} may be retired: ${unused}; no call at it in the last ${formatDuration(upMs)}`
-  const agoMs = Date.parse(at) - Date.parse(called)
-  if (agoMs >= UNUSED_MS) return `version ${version} may be retired: ${unused}; last call ${formatDuration(agoMs)} ago`
-  const hour = `${called.slice(0, 16).replace('T', ' ')}Z`
-  return `version ${version} is still called by programs outside of the fleet, last in the hour from ${hour}; ${unused}`
+  const called = recentCall(candidate, status)
+  if (called !== undefined)
+    return `version ${version} is still called by programs outside of the fleet, last ${called}; ${unused}`
+  const doubts = doubtsOf(candidate, status)
+  if (doubts.length > 0) return `version ${version} may still be needed: ${doubts.join('; ')}`
+  const lastCall = candidate.evidence?.lastCall ?? null
+  const idle =
+    lastCall === null
+      ? `no call at it in the last ${formatDuration(upMs)}`
+      : `last call ${formatDuration(Date.parse(at) - Date.parse(lastCall))} ago`
+  return `version ${version} may be retired: ${unused}; ${idle}`
+}
+
+/** A retirement ends every class of its upgrade at that version and at all older ones, whatever the class was called then. */
+function endedVersions({ version, classes }: LoggedUpgrade, { log }: Status): string[] {
+  return classes.flatMap(({ object }) => {
+    const ofObject = log.flatMap((entry) =>
+      entry.classes.filter((one) => one.object === object).map(({ name }) => ({ ...entry, name }))
+    )
+    const retiredUpTo = ofObject.findLast((one) => one.retired && one.version < version)?.version ?? 0
+    const ended = ofObject.filter((one) => one.version > retiredUpTo && one.version <= version)
+    return ended.map((one) => `${one.name}@${one.version}`)
+  })
+}
+
+function needsOf(entry: LoggedUpgrade, status: Status): Need[] {
+  const { callers = [] } = entry.evidence ?? {}
+  const classes = callers.map((one) => {
+    const where = one.peer === null ? 'which is in force' : `which runs at ${namesIn(status, [one.peer])}`
+    const text = `class ${one.class} of version ${one.version}, ${where}, calls ${one.calls} at version ${one.at}`
+    return { text, fix: 'upgrade that class first' }
+  })
+  const listeners = listenersOf(entry, status, true).map((listener) => ({
+    text: `${listener} had clients within the last day`,
+    fix: 'move these clients to a newer version and remove the listener first'
+  }))
+  return [...classes, ...peersBehind(entry, status), ...listeners]
+}
+
+function peersBehind({ version, evidence }: LoggedUpgrade, status: Status): Need[] {
+  const { behind = [] } = evidence ?? {}
+  const [last] = behind
+  if (last === undefined) return []
+  const name = namesIn(status, [last.peer])
+  const who = behind.length === 1 ? `${name} still runs` : `${name} and ${behind.length - 1} more still run`
+  const older = behind.some((one) => one.version !== last.version) ? `versions up to ${version}` : last.version
+  return [{ text: `${who} ${last.object} ${older}`, fix: 'wait until it has upgraded' }]
+}
+
+/** The listeners of known peers that name a version which the retirement ends, such as "--proxy Cart@1 of web-1 …rQQozyQt". */
+function listenersOf(entry: LoggedUpgrade, status: Status, inUse: boolean): string[] {
+  const ended = new Set(endedVersions(entry, status))
+  const isEnded = (one: ReportedListener): boolean => ended.has(`${one.class}@${one.version}`)
+  const found = status.peers
+    .filter((one) => !isGone(one))
+    .flatMap(({ peer, listeners = [] }) =>
+      listeners.filter((one) => isEnded(one) && one.inUse === inUse).map((listener) => ({ peer, ...listener }))
+    )
+  return [...Map.groupBy(found, (one) => `--${one.flag} ${one.class}@${one.version}`)].map(
+    ([listener, some]) => `${listener} of ${namesIn(status, [...new Set(some.map(({ peer }) => peer))])}`
+  )
+}
+
+/** When a version that the retirement ends was last called, as a phrase; undefined unless that was within a day. */
+function recentCall({ evidence }: LoggedUpgrade, { at }: Status): string | undefined {
+  const called = evidence?.lastCall ?? null
+  if (called === null || Date.parse(at) - Date.parse(called) >= UNUSED_MS) return undefined
+  return `in the hour from ${called.slice(0, 16).replace('T', ' ')}Z`
+}
+
+/** Reasons why the version may have clients although none is known. */
+function doubtsOf(entry: LoggedUpgrade, status: Status): string[] {
+  const missed = status.peers.filter((one) => one.missed).map(({ peer }) => peer)
+  return [
+    ...listenersOf(entry, status, false).map(
+      (listener) => `${listener} names it, although no client was seen there in the last day`
+    ),
+    ...(missed.length === 0
+      ? []
+      : [`${namesIn(status, missed)} cannot be reached, so recent clients there are unknown`]),
+    ...unobservedIn(status).map(({ text }) => text)
+  ]
 }

@@ -9,6 +9,7 @@ import { type KeyNames, NO_NAMES, signersText } from '../keys/key-names.ts'
 import { isGone, nameOf } from '../operator/peer-status.ts'
 import type { ObjectTally, Tally } from '../operator/rollout-timeline.ts'
 import type { LoggedUpgrade, PauseStatus, PeerStatus, Status } from '../operator/status.ts'
+import { unobservedIn } from '../operator/unobserved.ts'
 import { bar, cut, inOneLine, table, wrapped } from '../os/text-layout.ts'
 import { retirementText } from './retirement-warnings.ts'
 
@@ -106,18 +107,21 @@ function rootLines({ root, at }: Status): string[] {
 const MARKS = { bad: 'BAD ', poor: 'look', asks: 'asks' } as const
 
 /** What needs an operator, the worst first, or that nothing does. Earlier releases do not tell it. */
-function concernLines({ headline, concerns = [] }: Status): string[] {
+function concernLines(status: Status): string[] {
+  const { headline, concerns = [] } = status
   if (headline === undefined) return []
   const { text, cause, leftMs } = headline
   const because = cause === null ? '' : `: ${cause}`
   const left = leftMs === null ? '' : `; about ${formatDuration(leftMs)} left at this rate`
-  if (concerns.length === 0) return [`nothing needs you: ${text}${because}${left}`]
+  const gaps = unobservedIn(status).flatMap((one) => [`?    ${one.text}`, `     to find out: ${one.fix}`])
+  const verdict = gaps.length === 0 ? 'nothing needs you' : 'no problem is known'
+  if (concerns.length === 0) return [`${verdict}: ${text}${because}${left}`, ...gaps]
   const lines = concerns.slice(0, MAX_CONCERNS).flatMap((one) => {
     const why = one.cause === null ? '' : `: ${one.cause}`
     return [`${MARKS[one.grade]} ${one.text}${why}`, `     fix: ${one.fix}`]
   })
   const more = concerns.length - MAX_CONCERNS
-  return more > 0 ? [...lines, `… and ${more} more; --json lists them`] : lines
+  return [...lines, ...(more > 0 ? [`… and ${more} more; --json lists them`] : []), ...gaps]
 }
 
 function headLines(status: Status, names: KeyNames): string[] {
@@ -223,9 +227,10 @@ const mebibytes = (bytes: number): string => `${Math.ceil(bytes / 1024 / 1024)} 
 
 function tallyText({ tally }: Status): string {
   const rows = tally.objects.flatMap(({ object, versions }) =>
-    versions.map(({ version, run, simulate, failed, phases }) => {
+    versions.map(({ version, run, unreachable, simulate, failed, phases }) => {
       const upgrading = Object.entries(phases).map(([phase, count]) => `${count} ${phase}`)
-      return [object, `${version}`, `${run}`, `${simulate || '-'}`, `${failed || '-'}`, upgrading.join(', ')]
+      const running = unreachable === undefined ? `${run}` : `${run} (${unreachable} more unreachable)`
+      return [object, `${version}`, running, `${simulate || '-'}`, `${failed || '-'}`, upgrading.join(', ')]
     })
   )
   if (rows.length === 0) return ''

@@ -4,7 +4,7 @@ import { Refusal } from '../../src/errors.ts'
 import { isGone } from '../operator/peer-status.ts'
 import type { Terminal } from './command-output.ts'
 import type { Connect } from './connection.ts'
-import { neededBy } from './retirement-warnings.ts'
+import { neededBy, retirementNotes } from './retirement-warnings.ts'
 import {
   type AskStatus,
   type Content,
@@ -26,10 +26,18 @@ interface RetireOptions extends StatementOptions {
 }
 
 /** Refuses to cut off known callers (SPEC R6). Peers obey every valid statement, so the check is here. */
-async function retirementOf(upgrade: string, { callers, force }: RetireOptions, status: AskStatus): Promise<Content> {
+async function retirementOf(
+  upgrade: string,
+  options: RetireOptions,
+  status: AskStatus,
+  making: Making
+): Promise<Content> {
+  const { callers, force, peer } = options
   const target = await findUpgrade(upgrade, status)
   const need = force === true ? undefined : neededBy(target, await status())
   if (need !== undefined) throw new Refusal('StillNeeded', `${need}, or retire it with --force`)
+  // With --force and a full hash the statement can be written to a file without asking a peer.
+  if (peer !== undefined) for (const note of retirementNotes(target, await status())) making.note(note)
   return { what: 'retire', target, callers: callers ?? false }
 }
 
@@ -175,11 +183,14 @@ export function statementCommands(program: Command, terminal: Terminal, connect:
   statement<RetireOptions>(
     'retire',
     'stop serving this version and older ones: their past simulation objects end, and calls at them fail',
-    (options, [upgrade], status) => retirementOf(upgrade!, options, status)
+    (options, [upgrade], status, making) => retirementOf(upgrade!, options, status, making)
   )
     .argument('<upgrade>', 'version or entry hash')
     .option('--callers', 'let peers keep them for their own calls')
-    .option('--force', 'retire it even if a known class calls it or a known peer runs it')
+    .option(
+      '--force',
+      'retire it even if a known class calls it, a known peer runs it, or a listener for it has clients'
+    )
   statement<StatementOptions & { force?: boolean }>(
     'forget',
     'delete the bundle of an upgrade on all peers that do not need it themselves',

@@ -8,8 +8,9 @@ import { Refusal } from '../../src/errors.ts'
 import { shortPeer } from '../../src/format.ts'
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
-import { isCatchingUp, isDown, isGone, namer } from '../operator/peer-status.ts'
-import type { LoggedUpgrade, PeerStatus, Status } from '../operator/status.ts'
+import { isCatchingUp, isDown, isGone, namer, waitKindOf } from '../operator/peer-status.ts'
+import type { Concern, LoggedUpgrade, PeerStatus, Status } from '../operator/status.ts'
+import { unobservedIn } from '../operator/unobserved.ts'
 import { endOf } from '../operator/upgrade-end.ts'
 import type { Answer, Terminal } from './command-output.ts'
 import { type Connect, type ConnectionOptions, connected } from './connection.ts'
@@ -45,7 +46,7 @@ const SETTLED_MS = 15_000
 
 /** What an object waits for that only a person ends. */
 const FOR_A_PERSON = new Set([
-  ...['manual', 'pause', 'adoption', 'guard', 'never', 'where', 'unknown', 'label'],
+  ...['manual', 'pause', 'adoption', 'guard', 'never', 'where', 'unknown', 'label', 'allow'],
   ...['hook', 'unfinished', 'downgrade']
 ])
 
@@ -104,7 +105,9 @@ function progressOf(status: Status, { version, classes }: LoggedUpgrade): Omit<R
     .filter(({ object, record }) => objects.has(object) && !isElsewhere(record))
   const behind = hosting.filter(({ record }) => !isThrough(record, version))
   const of = new Set(hosting.map((one) => one.peer)).size + unaware.length
-  const done = of - new Set(behind.map((one) => one.peer)).size - unaware.length
+  // The last record of a dead host still says that it serves.
+  const notRunning = [...behind, ...hosting.filter(({ peer }) => peer.missed)]
+  const done = of - new Set(notRunning.map((one) => one.peer)).size - unaware.length
   const share = `version ${version} runs on ${done} of ${of} peer${of === 1 ? '' : 's'}`
   const answer = (outcome: Outcome | undefined, text: string) => ({ outcome, text, done, of })
   if (of === 0) return answer(undefined, `no known peer hosts ${classes.map(({ name }) => name).join(' or ')}`)
@@ -115,7 +118,10 @@ function progressOf(status: Status, { version, classes }: LoggedUpgrade): Omit<R
       return answer(undefined, `${share}; ${shortPeer(last.peer)} ${state}`)
     }
     const others = countedBehind(status, objects, version)
-    return others === undefined ? answer('done', share) : answer(undefined, `${share} that are known here; ${others}`)
+    if (others !== undefined) return answer(undefined, `${share} that are known here; ${others}`)
+    const harm = harmToClients(status, hosting)
+    if (harm !== undefined) return answer('waits for you', `${share}, but ${concernText(harm)}`)
+    return answer('done', [share, ...unobservedIn(status).map(({ text }) => text)].join('; '))
   }
   for (const one of behind) {
     const failure = failureOf(status, one, version)
@@ -132,6 +138,18 @@ function progressOf(status: Status, { version, classes }: LoggedUpgrade): Omit<R
   const fix = isStuck ? `; see "upstart explain ${waiting.peer.peer.slice(-8)}"` : ''
   return answer(isStuck ? 'waits for you' : undefined, `${share}; ${nameOf(waiting)} ${stateOf(waiting)}${fix}`)
 }
+
+/** The worst problem from which clients of these objects suffer. An upgrade is not done while there is one. */
+function harmToClients({ concerns = [] }: Status, hosting: readonly Hosted[]): Concern | undefined {
+  const isAbout = ({ object, peers }: Concern): boolean =>
+    hosting.some((one) => (object === null ? peers.includes(one.peer.peer) : one.object === object))
+  // Earlier releases do not say which concerns affect clients.
+  const isHarm = ({ kind, affectsClients }: Concern): boolean =>
+    affectsClients ?? (kind === 'version' || kind === 'peer')
+  return concerns.find((one) => isHarm(one) && isAbout(one))
+}
+
+const concernText = ({ text, cause, fix }: Concern): string => `${text}${cause === null ? '' : `: ${cause}`}; ${fix}`
 
 const unreachedText = ({ peer }: PeerStatus): string => `cannot be reached; see "upstart explain ${peer.slice(-8)}"`
 
@@ -172,7 +190,7 @@ function failureOf({ log }: Status, { record }: Hosted, wanted: number): ObjectR
 function isForPerson({ record, wanted }: Hosted): boolean {
   const { version, why, crashes, reason } = record
   if (version >= wanted && (crashes !== undefined || (isDown(record) && reason !== ''))) return true
-  return FOR_A_PERSON.has(why?.kind ?? '') || (why?.kind === 'permit' && why.peers.length === 0)
+  return FOR_A_PERSON.has(waitKindOf(record) ?? '') || (why?.kind === 'permit' && why.peers.length === 0)
 }
 
 /** Whether it waits for a person, or only for peers that do. */

@@ -9,6 +9,7 @@ import { join } from 'node:path'
 import type { Logger } from 'pino'
 import { unlessMissing } from '../../src/error-codes.ts'
 import type { Refusal } from '../../src/errors.ts'
+import type { Fault } from '../../src/overlay/protocol/annex.ts'
 import { obstacle } from '../os/system-errors.ts'
 
 export interface SettingProblem {
@@ -19,6 +20,8 @@ export interface SettingProblem {
   grade: 'poor' | 'bad'
   cause: string
   fix: string
+  /** How the peer reports the problem to other peers (SPEC C50). @default the kind `setting`, without fields */
+  fault?: Pick<Fault, 'kind' | 'fields'>
   /** ISO 8601. */
   since: string
 }

@@ -30,6 +30,7 @@ import { LocalListeners } from './local-listeners.ts'
 import { createMonitors, type Monitors } from './monitors.ts'
 import { createObjectsAndCalls, type ObjectsAndCalls, STOP_MS } from './objects-and-calls.ts'
 import { OperatorEndpoints } from './operator-endpoints.ts'
+import { connectReports } from './own-reports.ts'
 import { CloseStack, openResources, type PeerOptions, type Resources } from './resources.ts'
 import type { ReturningService } from './returning-service.ts'
 import { createRunningCore, networkHandlers, type RunningCore } from './running-core.ts'
@@ -104,7 +105,8 @@ function compose(resources: Resources): Parts {
   settings.add(() => adoptions.problems())
   settings.watchPorts(() => listeners.waiting())
 
-  const endpoints = new OperatorEndpoints({ ...serving, listeners })
+  const lostPeers = connectReports({ ...serving, listeners })
+  const endpoints = new OperatorEndpoints({ ...serving, listeners, lostPeers })
   return { ...serving, listeners, adoptions, endpoints }
 }
 
@@ -185,6 +187,7 @@ class Daemon implements StartedPeer {
     joining.start(options.joinTimeoutMs)
     adoptions.start()
     annex.start()
+    this.#parts.endpoints.keepConcernsFile()
   }
 
   /** A peer that has left exchanges nothing with its fleet until its operator returns it. */

@@ -114,6 +114,11 @@ export class LocalListeners {
     return this.#gateway?.closed() ?? []
   }
 
+  /** Listeners that have a client now, or had one since the last call of this method. */
+  visited(): ReturnType<Gateway['visited']> {
+    return this.#gateway?.visited() ?? []
+  }
+
   /** The `--proxy` listeners of a class. */
   proxiesOf(className: string): ProxyState[] {
     const waiting = new Map(this.waiting().map(({ text, refusal }) => [text, refusal.message]))

@@ -11,9 +11,12 @@ import { PendingSubmissions } from '../operator/pending-submissions.ts'
 import { RolloutProgress } from '../operator/rollout-progress.ts'
 import type { Status } from '../operator/status.ts'
 import { statusOf } from '../operator/status-report.ts'
+import { repeat } from '../os/repeating.ts'
 import { RELEASE } from '../startup/package.ts'
+import { ConcernsFile } from './concerns-file.ts'
 import { DashboardPort } from './dashboard-port.ts'
 import type { LocalListeners } from './local-listeners.ts'
+import type { LostPeers } from './lost-peers.ts'
 import type { Monitors } from './monitors.ts'
 import type { ObjectsAndCalls } from './objects-and-calls.ts'
 import type { Resources } from './resources.ts'
@@ -21,14 +24,20 @@ import type { RunningCore } from './running-core.ts'
 import { heldEntry } from './service-directory.ts'
 import { sourceOf } from './settings-monitor.ts'
 
-type Below = Resources & RunningCore & Monitors & ObjectsAndCalls & { listeners: Pick<LocalListeners, 'configured'> }
+type Below = Resources &
+  RunningCore &
+  Monitors &
+  ObjectsAndCalls & { listeners: Pick<LocalListeners, 'configured'>; lostPeers: Pick<LostPeers, 'isUnreachable'> }
+
+const CONCERNS_FILE_MS = 10_000
 
 export class OperatorEndpoints {
   readonly submissions: PendingSubmissions
   readonly #below: Below
-  readonly #rollout = new RolloutProgress()
+  readonly #rollout = new RolloutProgress((peer) => this.#below.lostPeers.isUnreachable(peer))
   readonly #startedAt = performance.now()
   #page: DashboardPort | undefined
+  #stopConcernsFile: (() => void) | undefined
 
   constructor(below: Below) {
     const { bundles, core, loop, upcalls } = below
@@ -58,8 +67,21 @@ export class OperatorEndpoints {
     await page.open(options.awaitsPorts === true)
   }
 
+  /** Keeps the file current by which `upstart doctor --data` judges the objects and the fleet. */
+  keepConcernsFile(): void {
+    const file = new ConcernsFile(this.#below.options.data, this.#below.options.log)
+    const update = (): void => void file.update(this.status())
+    const stop = repeat(CONCERNS_FILE_MS, update)
+    this.#stopConcernsFile = () => {
+      stop()
+      file.close()
+    }
+    update()
+  }
+
   /** Closes the page. The control protocol ends with the network. */
   async close(): Promise<void> {
+    this.#stopConcernsFile?.()
     await this.#page?.close()
   }
 
@@ -73,6 +95,8 @@ export class OperatorEndpoints {
       release: RELEASE,
       http: this.pageUrl,
       proxies: listeners.configured.proxy,
+      gateways: listeners.configured.gateway,
+      isUnreachable: (peer) => this.#below.lostPeers.isUnreachable(peer),
       sandbox,
       problems: settings.problems(),
       joined: joining.isIn,

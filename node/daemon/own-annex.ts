@@ -13,6 +13,7 @@ import {
   type Fault,
   MAX_FAULT_TEXT,
   MAX_FAULTS,
+  MAX_LISTENERS,
   type ObjectHealth
 } from '../../src/overlay/protocol/annex.ts'
 import type { Event } from '../../src/overlay/protocol/events.ts'
@@ -38,8 +39,11 @@ const FEW_FREE_BYTES = 2048 * MIB
 const FEW_FREE_SHARE = 0.1
 /** A fault of the disk ends only when there is so much more room, so that it does not come and go. */
 const MARGIN = 1.25
-/** Settings that fail for a shorter time are not published: peers restart, and addresses fail meanwhile. */
+/** A bootstrap address that fails for a shorter time is not published, because addresses fail while their peers restart. */
 const LASTING_MS = 60_000
+/** An object has recovered from its restarts when it has run this many times longer than it did between any two of them. */
+const RECOVERY_FACTOR = 3
+const LEAST_RECOVERY_MS = 60_000
 
 type Names = Pick<AnnexFields, 'name' | 'formerName'>
 
@@ -86,6 +90,9 @@ interface Restarts {
   /** Hour since 1970 → number. */
   hours: Record<number, number>
   reason: string
+  /** When the last restart was, Unix ms, and the longest time between two restarts. Earlier releases did not store them. */
+  lastAt?: number
+  longestGapMs?: number
 }
 
 /** 1, 2, 3, 5, 10, 20, 30, 50, 100 …: the largest that is not above the count. */
@@ -115,7 +122,12 @@ export class OwnAnnex {
   readonly #restarts: Map<string, Restarts>
   /** Object → percent of its calls that fail, and the attempt that they are of. */
   readonly #failing = new Map<string, { attempt: number; percent: number }>()
+  readonly #sources: (() => readonly Fault[])[] = []
+  readonly #fieldSources: (() => AnnexFields)[] = []
+  /** Key of the store → its value as JSON. */
+  readonly #remembered = new Map<string, string>()
   #published: AnnexFields
+  #posted = ''
   #endPolls: (() => void) | undefined
   /** Peer → the name that it had at the last poll. */
   readonly #names = new Map<string, string | undefined>()
@@ -130,6 +142,29 @@ export class OwnAnnex {
   get record(): [key: string, value: Names] {
     const { name, formerName } = this.#published
     return [NAME, { ...(name === undefined ? {} : { name }), ...(formerName === undefined ? {} : { formerName }) }]
+  }
+
+  /** Adds a source of faults, which is polled every 10 s. Each kind of fault has a row in `operator/fault-kinds.ts`. */
+  addSource(source: () => readonly Fault[]): void {
+    this.#sources.push(source)
+  }
+
+  /** Adds a source of further fields, which is polled at the same times. */
+  addFields(source: () => AnnexFields): void {
+    this.#fieldSources.push(source)
+  }
+
+  /**
+   * Stores a value that reports need after a restart, if it has changed. The peer can do without it, so a full disk is only logged.
+   * @param initial the value that an absent key stands for
+   */
+  remember(key: string, value: unknown, initial: unknown): void {
+    const { store, snapshot, log } = this.#init
+    const text = JSON.stringify(value)
+    if (text === (this.#remembered.get(key) ?? JSON.stringify(snapshot.get(key) ?? initial))) return
+    this.#remembered.set(key, text)
+    const kept = attempted(() => store.commit({ put: [[key, value]], delete: [] }))
+    if (kept instanceof Refusal) log.warn({ key, reason: kept.message }, 'a value for the reports is not stored')
   }
 
   /** Notes what an event for the core says of an object's health. */
@@ -152,11 +187,12 @@ export class OwnAnnex {
     const recent = Object.entries(hours).filter(([at]) => Number(at) > hour - DAY_HOURS)
     const counts: Record<number, number> = Object.fromEntries(recent)
     counts[hour] = (counts[hour] ?? 0) + 1
-    this.#restarts.set(object, { version: current.version, hours: counts, reason: cutText(reason) })
-    const { store, log } = this.#init
-    const kept = attempted(() => store.commit({ put: [[RESTARTS, Object.fromEntries(this.#restarts)]], delete: [] }))
-    // Only the count over a restart of the daemon depends on it.
-    if (kept instanceof Refusal) log.warn({ reason: kept.message }, 'the number of restarts is not stored')
+    const lastAt = this.#init.now()
+    const gapMs = lastAt - (known?.lastAt ?? lastAt)
+    const longestGapMs = recent.length === 0 ? 0 : Math.max(known?.longestGapMs ?? 0, gapMs)
+    const { version } = current
+    this.#restarts.set(object, { version, hours: counts, reason: cutText(reason), lastAt, longestGapMs })
+    this.remember(RESTARTS, Object.fromEntries(this.#restarts), {})
     this.publishChanges()
   }
 
@@ -175,11 +211,19 @@ export class OwnAnnex {
 
   /** Posts the fields of the annex if they have changed. */
   publishChanges(): void {
-    const [health, faults] = [this.#health(), this.#faults()]
+    const further: AnnexFields = Object.assign({}, ...this.#fieldSources.map((source) => source()))
+    const faults = this.#faults()
+    const fields: AnnexFields = {
+      ...further,
+      health: this.#health(),
+      faults: faults.length === 0 ? undefined : faults.slice(0, MAX_FAULTS),
+      listeners: further.listeners?.slice(0, MAX_LISTENERS),
+      reportsAll: faults.length <= MAX_FAULTS && (further.listeners?.length ?? 0) <= MAX_LISTENERS
+    }
     this.#noteNames()
-    const fields = { health, faults }
-    if (JSON.stringify(fields) === JSON.stringify({ health: this.#published.health, faults: this.#published.faults }))
-      return
+    const text = JSON.stringify(fields)
+    if (text === this.#posted) return
+    this.#posted = text
     this.#published = { ...this.#published, ...fields }
     this.#init.post({ type: 'annex', fields })
   }
@@ -205,7 +249,7 @@ export class OwnAnnex {
     object: string,
     version: number,
     published: ObjectHealth | undefined
-  ): Pick<ObjectHealth, 'restarts' | 'reason'> {
+  ): Pick<ObjectHealth, 'restarts' | 'reason' | 'recovered'> {
     const known = this.#restarts.get(object)
     if (known?.version !== version) return {}
     const first = this.#hour() - DAY_HOURS
@@ -213,32 +257,36 @@ export class OwnAnnex {
     if (count === 0) return {}
     const { restarts: last = 0, reason } = published ?? {}
     const isStill = stepOf(count) <= last && 2 * count > last
-    if (isStill) return { restarts: last, ...(reason === undefined ? {} : { reason }) }
-    return { restarts: stepOf(count), ...(known.reason === '' ? {} : { reason: known.reason }) }
+    const { lastAt = Number.POSITIVE_INFINITY, longestGapMs = 0 } = known
+    const hasRecovered = this.#init.now() - lastAt >= Math.max(LEAST_RECOVERY_MS, RECOVERY_FACTOR * longestGapMs)
+    const recovery = hasRecovered ? { recovered: true as const } : {}
+    if (isStill) return { restarts: last, ...(reason === undefined ? {} : { reason }), ...recovery }
+    return { restarts: stepOf(count), ...(known.reason === '' ? {} : { reason: known.reason }), ...recovery }
   }
 
-  #faults(): AnnexFields['faults'] {
+  /** The worst first, because the annex may not have room for all of them. */
+  #faults(): Fault[] {
     const { core, problems, now } = this.#init
-    const lasting = problems().filter(({ grade, since }) => grade === 'bad' && now() - Date.parse(since) >= LASTING_MS)
     const clock = core.clockProblem
-    const found: Fault[] = [
+    const measured: Fault[] = [
       ...this.#diskFaults(),
-      ...(clock === undefined ? [] : [{ kind: 'clock', grade: 'bad' as const, text: clock }]),
-      ...problems()
-        .filter(({ source }) => source === KEPT_STATE)
-        .map(({ value }) => ({
-          kind: 'kept',
-          grade: 'poor' as const,
-          text: `it has kept the state ${value} from a failed version, which may hold acknowledged writes`
-        })),
-      ...lasting.map((one) => ({ kind: 'setting', grade: one.grade, text: causeOf(one) }))
-    ].map((one) => ({ ...one, text: cutText(one.text) }))
-    return found.length === 0 ? undefined : found.slice(0, MAX_FAULTS).map((one) => this.#keepUnchanged(one))
+      ...(clock === undefined ? [] : [{ kind: 'clock', grade: 'bad' as const, text: clock }])
+    ]
+    const isNews = ({ fault, since }: SettingProblem): boolean =>
+      fault?.kind === 'bootstrap'
+        ? now() - Date.parse(since) >= LASTING_MS
+        : !measured.some(({ kind }) => kind === fault?.kind)
+    return [
+      ...measured.map((one) => this.#keepUnchanged({ ...one, text: cutText(one.text) })),
+      ...problems().filter(isNews).map(faultOf),
+      ...this.#sources.flatMap((source) => source())
+    ]
+      .map((one) => ({ ...one, text: cutText(one.text) }))
+      .sort((a, b) => Number(b.grade === 'bad') - Number(a.grade === 'bad'))
   }
 
-  /** Figures in the words of a fault, such as how far a clock is off, move all the time. Those of settings are addresses and ports. */
+  /** Figures in the text of a fault, such as how far a clock is off, change all the time. */
   #keepUnchanged(fault: Fault): Fault {
-    if (fault.kind === 'setting') return fault
     const plain = ({ text }: Fault): string => text.replaceAll(/\d+/g, '#')
     const published = this.#published.faults?.find(({ kind, grade }) => kind === fault.kind && grade === fault.grade)
     return published !== undefined && plain(published) === plain(fault) ? published : fault
@@ -259,7 +307,7 @@ export class OwnAnnex {
       freeBytes < FULL_BYTES
         ? `the disk of ${directory} is full`
         : `little space is left on the disk of ${directory}: ${Math.round(freeBytes / MIB)} MiB`
-    return [{ kind: 'disk', grade, text }]
+    return [{ kind: 'disk', grade, text, ...(freeBytes < FULL_BYTES ? { fields: { full: true } } : {}) }]
   }
 
   /** Operators who look for a peer under its old name find the new one in the log. */
@@ -276,6 +324,13 @@ export class OwnAnnex {
     }
     for (const peer of this.#names.keys()) if (core.view.get(peer) === undefined) this.#names.delete(peer)
   }
+}
+
+function faultOf(problem: SettingProblem): Fault {
+  const { source, value, grade, fault = { kind: 'setting' } } = problem
+  if (source !== KEPT_STATE) return { ...fault, grade, text: causeOf(problem) }
+  const text = `it has kept the state ${value} from a failed version, which may hold acknowledged writes`
+  return { kind: 'kept', grade, text }
 }
 
 const cutText = (text: string): string => {

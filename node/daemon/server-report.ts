@@ -13,7 +13,8 @@ import { startTimeOf } from '../os/processes.ts'
 const FILE = 'servers.json'
 
 /** When a process started, without the boot id. In a system container the peer's unit sees another boot id than a shell does. */
-const startOf = async (pid: number): Promise<string | null> => (await startTimeOf(pid))?.split('/').at(-1) ?? null
+export const startOf = async (pid: number): Promise<string | null> =>
+  (await startTimeOf(pid))?.split('/').at(-1) ?? null
 
 export interface ReportedServer
   extends Pick<ObjectRecord, 'version' | 'target' | 'phase' | 'serving' | 'reason' | 'why'> {

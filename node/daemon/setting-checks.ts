@@ -4,10 +4,11 @@ import { nearest } from '../../src/did-you-mean.ts'
 import { attempt, Refusal } from '../../src/errors.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
 import { checkTicket } from '../../src/trust/ticket.ts'
-import { NETWORK, OUTSIDE_NETWORK } from '../../src/upgrade/permissions.ts'
+import { missingPermissions, NETWORK, OUTSIDE_NETWORK } from '../../src/upgrade/permissions.ts'
 import { pinnedOf } from '../config/http-address.ts'
 import type { Problem } from '../config/setting-problems.ts'
 import { findProgram, type Sandbox } from '../host/sandbox.ts'
+import { addressOf } from './listener-use.ts'
 
 /** Names of all classes of this fleet, former names included. */
 const classesOf = ({ log }: Peer): string[] => [
@@ -50,7 +51,11 @@ export function listenerProblems(core: Peer, source: string, listeners: readonly
   })
 }
 
-function listenerProblem(core: Peer, name: string, version: number): Pick<Problem, 'cause' | 'fix'> | undefined {
+function listenerProblem(
+  core: Peer,
+  name: string,
+  version: number
+): Pick<Problem, 'cause' | 'fix' | 'fault'> | undefined {
   const found = core.resolve(name, version)
   if (found !== undefined) {
     const { object } = found
@@ -61,7 +66,14 @@ function listenerProblem(core: Peer, name: string, version: number): Pick<Proble
     if (!isRetired) return undefined
     const newest = versions.at(-1)!
     const fix = `change its clients to version ${newest.version} of ${newest.className}, and write ${newest.className}@${newest.version}`
-    return { cause: `version ${version} of ${name} is retired: peers that run a newer one refuse its calls`, fix }
+    const { listeners = [] } = core.annexOf(core.id)
+    const inUse = listeners.some((one) => one.class === name && one.version === version && one.inUse)
+    const fault = { kind: 'retired', fields: { object, class: newest.className, newest: newest.version, inUse } }
+    return {
+      cause: `version ${version} of ${name} is retired: peers that run a newer one refuse its calls`,
+      fix,
+      fault
+    }
   }
   const lineage = core.log.schema.lineageOf(name)
   if (lineage === undefined) return unknownClass(core, name)
@@ -94,6 +106,60 @@ export function groupProblems(core: Peer, source: string, group: string | null):
 export function portProblem(source: string, value: string, { problem, fix }: Refusal): Problem {
   const cause = problem.slice(problem.indexOf(': ') + 2)
   return { source, value, grade: 'bad', cause, fix: fix ?? 'give another port' }
+}
+
+/** The same for a `--gateway` or `--proxy` listener, whose clients cannot connect. */
+export function closedListenerProblem(core: Peer, source: string, value: string, refusal: Refusal): Problem {
+  const { class: name } = pinnedOf(value)!
+  const object = core.log.schema.lineageOf(name) ?? name
+  const fault = {
+    kind: 'port',
+    fields: { object, address: addressOf(value), isTaken: refusal.code === 'AddressInUse' }
+  }
+  return { ...portProblem(source, value, refusal), fault }
+}
+
+/**
+ * What the running versions need and do not get on this host (SPEC H11), and the same for versions from which the peer rolled back.
+ * A peer checks permissions before it upgrades, but it may be restarted with fewer of them, and files may disappear.
+ *
+ * @param isConfined whether the peer withholds what `allowed` lacks
+ */
+export function needProblems(core: Peer, source: string, allowed: readonly string[], isConfined: boolean): Problem[] {
+  return [...core.objects].flatMap(([object, { state }]) => {
+    const current = state.current?.version ?? 0
+    const failed = state.failures.filter(
+      ({ version, entry }) => version > current && core.statements.abort(entry) === undefined
+    )
+    return [...failed.map(({ version }) => version), current].flatMap((version): Problem[] => {
+      const { className, upgrade: { needs = {} } = {} } = core.log.schema.at(object, version) ?? {}
+      const refused = isConfined ? missingPermissions(needs, allowed) : []
+      const absent = (needs.files ?? []).filter((path) => !refused.includes(path) && pathObstacle(path) !== undefined)
+      return [
+        ...refused.map(
+          (need): Problem => ({
+            source,
+            value: need,
+            grade: 'bad',
+            cause: `${className} ${version} needs it, but this peer does not allow it`,
+            fix: `restart the peer with --allow ${need}, or with that value under "allow" in its configuration file`,
+            fault: { kind: 'permission', fields: { object, need } }
+          })
+        ),
+        ...absent.map(
+          (path): Problem => ({
+            source,
+            value: path,
+            // A class may be written to work without the file. If it fails here, the status raises the grade.
+            grade: allowed.includes(path) ? 'bad' : 'poor',
+            cause: `${className} ${version} needs it, but ${pathObstacle(path)?.cause ?? 'it was missing'}`,
+            fix: `create ${path} so that the user of the peer can read it, and restart the peer`,
+            fault: { kind: 'file', fields: { object, path } }
+          })
+        )
+      ]
+    })
+  })
 }
 
 /** @param allowed as `--allow` is written */

@@ -15,10 +15,11 @@ import type { Bootstrap, Joining } from './joining.ts'
 import type { TicketFile } from './own-ticket.ts'
 import {
   classProblems,
+  closedListenerProblem,
   groupProblems,
   listenerProblems,
+  needProblems,
   pathProblems,
-  portProblem,
   sandboxProblems,
   ticketProblem
 } from './setting-checks.ts'
@@ -83,7 +84,9 @@ export class SettingsMonitor {
   /** Reports listeners for local programs whose port another program has. */
   watchPorts(waiting: Gateway['closed']): void {
     this.#problems.add(() =>
-      waiting().map(({ flag, text, refusal }) => portProblem(this.#sourceOf(flag), text, refusal))
+      waiting().map(({ flag, text, refusal }) =>
+        closedListenerProblem(this.#init.core, this.#sourceOf(flag), text, refusal)
+      )
     )
   }
 
@@ -125,9 +128,11 @@ export class SettingsMonitor {
 
   #addChecks(): void {
     const { core, options, bootstrap, listening, sandbox } = this.#init
-    this.#problems.add(() => bootstrap.problems())
+    this.#problems.add(() => bootstrap.problems().map((one) => ({ ...one, fault: { kind: 'bootstrap' } })))
     this.#problems.add(() => this.#ticketProblems())
     this.#problems.add(() => pathProblems(this.#sourceOf('allow'), this.#followed.allow))
+    // A later problem of the same path replaces the earlier one, and this check knows which class needs the path.
+    this.#problems.add(() => needProblems(core, this.#sourceOf('allow'), this.#followed.allow, sandbox.bwrap !== null))
     this.#problems.add(() => classProblems(core, this.#sourceOf('classes'), options.classes ?? []))
     this.#problems.add(() => groupProblems(core, this.#sourceOf('group'), options.group))
     this.#problems.add(() => listenerProblems(core, this.#sourceOf('gateway'), this.#followed.gateway))

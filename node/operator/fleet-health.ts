@@ -1,9 +1,10 @@
 /** How each version of each object does on all known peers, after its commit too (SPEC C41): from their records and annexes. */
 import type { ObjectHealth } from '../../src/overlay/protocol/annex.ts'
 import { gotWorse } from '../../src/overlay/protocol/version-status.ts'
+import { explains, type HostProblem } from './host-problems.ts'
 import { isDown, isGone } from './peer-status.ts'
 import type { ObjectTally } from './rollout-timeline.ts'
-import type { Case, LineageHealth, PeerStatus, Symptom, VersionHealth } from './status.ts'
+import type { Case, LineageHealth, Origin, PeerStatus, Symptom, VersionHealth } from './status.ts'
 
 /** What is wrong with an object on one peer, the worst first. */
 export const SYMPTOMS: readonly Symptom[] = ['down', 'crashing', 'worse', 'restarting', 'failing']
@@ -33,8 +34,8 @@ export function caseOf(
     const [now, before] = [shareOf(calls.now), shareOf(calls.before)]
     return { peer, symptom: 'worse', reason: `${now} of its calls fail, before the upgrade ${before} did${failures}` }
   }
-  const { restarts = 0, reason: last = '', failing = 0 } = known ?? {}
-  if (restarts >= MANY_RESTARTS) {
+  const { restarts = 0, reason: last = '', failing = 0, recovered = false } = known ?? {}
+  if (restarts >= MANY_RESTARTS && !recovered) {
     const why = last === '' ? '' : `, last: ${last}`
     return { peer, symptom: 'restarting', reason: `its process ended ${restarts} times within a day${why}` }
   }
@@ -42,10 +43,15 @@ export function caseOf(
   return undefined
 }
 
+export const healthOfVersion = (
+  health: readonly LineageHealth[],
+  object: string,
+  version: number
+): VersionHealth | undefined =>
+  health.find((one) => one.object === object)?.versions.find((one) => one.version === version)
+
 /** What is known against a version on any peer, as a clause; undefined: nothing that must keep others from it. */
-export function faultOf(health: readonly LineageHealth[], object: string, version: number): string | undefined {
-  const known = health.find((one) => one.object === object)?.versions.find((one) => one.version === version)
-  if (known === undefined) return undefined
+export function faultOf(known: VersionHealth): string | undefined {
   const { failed, run, well, cases } = known
   if (failed > 0) return `${failed} peer${failed === 1 ? '' : 's'} rolled back from it`
   const isSick = cases.some(({ symptom }) => symptom !== 'failing')
@@ -59,28 +65,51 @@ const healthAt = (known: ObjectHealth | undefined, version: number): ObjectHealt
 const shareOf = ({ calls, failed }: { calls: number; failed: number }): string =>
   `${Math.round((1000 * failed) / calls) / 10} %`
 
-/** @param objects of the tally, which has the versions that anybody runs, simulates or failed */
-export function healthOf(peers: readonly PeerStatus[], objects: readonly ObjectTally[]): LineageHealth[] {
+/**
+ * @param objects of the tally, which has the versions that anybody runs, simulates or failed
+ * @param problems of the peers' hosts, which may explain why an object fails there
+ */
+export function healthOf(
+  peers: readonly PeerStatus[],
+  objects: readonly ObjectTally[],
+  problems: readonly HostProblem[] = []
+): LineageHealth[] {
   const known = peers.filter((peer) => !isGone(peer))
   return objects.map(({ object, className, versions }) => ({
     object,
     className,
-    versions: versions.map(({ version }) => versionHealth(known, object, version))
+    versions: versions.map(({ version }) => versionHealth(known, object, version, problems))
   }))
 }
 
-function versionHealth(peers: readonly PeerStatus[], object: string, version: number): VersionHealth {
+function versionHealth(
+  peers: readonly PeerStatus[],
+  object: string,
+  version: number,
+  problems: readonly HostProblem[]
+): VersionHealth {
   const hosting = peers.filter(({ objects }) => objects[object] !== undefined)
-  const running = hosting.filter(({ objects }) => objects[object]!.version === version)
-  const cases = running.flatMap((peer) => caseOf(peer, object, peer.objects[object]!) ?? [])
+  const installed = hosting.filter(({ objects }) => objects[object]!.version === version)
+  // The last record of a dead host still says that it serves.
+  const running = installed.filter(({ missed }) => !missed)
+  const isExplained = (peer: string): boolean => problems.some((one) => explains(one, peer, object))
+  const cases = running
+    .flatMap((peer) => caseOf(peer, object, peer.objects[object]!) ?? [])
+    .map((one) => (isExplained(one.peer) ? { ...one, isExplained: true } : one))
   const failed = hosting.filter(
     ({ objects }) =>
       objects[object]!.version < version && objects[object]!.failed.some((one) => one.version === version)
   )
   const counted = running.flatMap(({ objects }) => objects[object]!.calls ?? [])
+  const healthy = running.filter(({ peer }) => !cases.some((one) => one.peer === peer))
+  const unexplained = [...cases, ...failed.map(({ peer }) => ({ peer, symptom: 'down' as const }))].filter(
+    ({ peer }) => !isExplained(peer)
+  )
   return {
     version,
     run: running.length,
+    unreachable: installed.length - running.length,
+    ...(cases.length + failed.length === 0 ? {} : { origin: originOf(unexplained, healthy, object) }),
     well: running.length - cases.length,
     failed: failed.length,
     restarts: running.reduce((sum, { health }) => sum + (healthAt(health?.[object], version)?.restarts ?? 0), 0),
@@ -90,9 +119,31 @@ function versionHealth(peers: readonly PeerStatus[], object: string, version: nu
     ),
     calls: totalOf(counted.map(({ now }) => now)),
     before: totalOf(counted.map(({ before }) => before)),
-    cases: cases.sort((a, b) => SYMPTOMS.indexOf(a.symptom) - SYMPTOMS.indexOf(b.symptom)).slice(0, MAX_CASES)
+    cases: cases.sort((a, b) => rankOf(a) - rankOf(b)).slice(0, MAX_CASES)
   }
 }
+
+/** Cases that a problem of the host explains come last, so that they never hide another case. */
+const rankOf = ({ symptom, isExplained }: Case): number =>
+  SYMPTOMS.indexOf(symptom) + (isExplained === true ? SYMPTOMS.length : 0)
+
+/**
+ * Where the fault most likely lies (SPEC C53). A healthy peer speaks for the version only if it did what the unhealthy peer fails at:
+ * every healthy peer has started the version, but an idle peer says nothing about how the version handles calls.
+ */
+function originOf(
+  unexplained: readonly Pick<Case, 'symptom'>[],
+  healthy: readonly PeerStatus[],
+  object: string
+): Origin {
+  const [only, another] = unexplained
+  if (only === undefined) return 'host'
+  if (another !== undefined || healthy.length === 0) return 'version'
+  const witnesses = only.symptom === 'down' ? healthy : healthy.filter((peer) => hasServedCalls(peer, object))
+  return witnesses.length > 0 ? 'host' : 'unclear'
+}
+
+const hasServedCalls = ({ objects }: PeerStatus, object: string): boolean => objects[object]!.calls !== undefined
 
 const meanOf = (shares: readonly number[]): number =>
   shares.length === 0 ? 0 : shares.reduce((sum, one) => sum + one, 0) / shares.length

@@ -1,4 +1,5 @@
 /** What follows from the status of one peer: how texts name it (SPEC C40), and whether it is gone or down. */
+import { findPhrase } from '../../src/earlier-releases.ts'
 import { shortPeer } from '../../src/format.ts'
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
@@ -35,15 +36,10 @@ export function exclusionOf(peer: string, rosters: Status['rosters']): string {
 
 export const ROOM_FIX = 'free some: an upgrade needs space for a second copy of the state and for its bundle'
 export const CLOCK_FIX = 'synchronize the clock of its host (chrony, systemd-timesyncd)'
-const FAULT_FIXES: ReadonlyMap<string, string> = new Map([
-  ['disk', ROOM_FIX],
-  ['clock', CLOCK_FIX],
-  ['kept', 'see on its host where the state is, and how to delete it: upstart doctor --data DIR']
-])
 
-/** What to do about a fault that a peer tells of its host. */
-export const faultFixOf = (kind: string): string =>
-  FAULT_FIXES.get(kind) ?? 'see on its host what to do: upstart doctor --data DIR'
+/** What an object waits for. Earlier releases give no kind for a missing `--allow`, so only their sentence shows it (SPEC H11). */
+export const waitKindOf = ({ why, reason }: Pick<ObjectRecord, 'why' | 'reason'>): string | undefined =>
+  why?.kind ?? (findPhrase(reason, 'notAllowed') === undefined ? undefined : 'allow')
 
 /**
  * Earlier releases say what time was left when a reason arose, which is not repeated while that passes. And a failed canary stops the others
@@ -87,6 +83,15 @@ type Named = Pick<PeerStatus, 'peer' | 'name'>
 
 /** 'web-1 …rQQozyQt', or the end of the id alone: several peers may have one name. */
 export const nameOf = ({ peer, name }: Named): string => `${name == null ? '' : `${name} `}${shortPeer(peer)}`
+
+const MAX_NAMED = 3
+
+/** The names of the first few of these peers, and the number of the others. */
+export function namesIn({ peers }: Pick<Status, 'peers'>, ids: readonly string[]): string {
+  const names = ids.slice(0, MAX_NAMED).map((id) => nameOf(peers.find(({ peer }) => peer === id) ?? { peer: id }))
+  const more = ids.length - names.length
+  return more > 0 ? `${names.join(', ')} and ${more} more` : names.join(', ')
+}
 
 /** The ends of ids that texts of the core have. */
 const SHORT = /…([1-9A-HJ-NP-Za-km-z]{6,8})(?![1-9A-HJ-NP-Za-km-z])/g

@@ -51,6 +51,11 @@ export class RolloutProgress {
   readonly timeline = new RolloutTimeline()
   readonly #paces = new Map<string, Pace>()
   #polledAt = Number.NEGATIVE_INFINITY
+  readonly #isUnreachable: (peer: string) => boolean
+
+  constructor(isUnreachable: (peer: string) => boolean = () => false) {
+    this.#isUnreachable = isUnreachable
+  }
 
   /** Called after each batch of events, so that the rate is known when a status is requested. */
   poll(peer: Peer): void {
@@ -75,15 +80,15 @@ export class RolloutProgress {
   #object(peer: Peer, object: string, records: readonly PeerRecord[]): ObjectTally {
     const { log, now } = peer
     const hosting = records.filter((record) => record.objects[object] !== undefined)
-    const versions = tallied(peer, object, hosting)
+    const versions = tallied(peer, object, hosting, this.#isUnreachable)
     const newest = log.schema.versions(object).at(-1)
-    const { run = 0, failed = 0 } = versions.find((one) => one.version === newest?.version) ?? {}
+    const { run = 0, failed = 0, unreachable = 0 } = versions.find((one) => one.version === newest?.version) ?? {}
     const pace = this.#paces.get(object) ?? new Pace()
     this.#paces.set(object, pace)
     pace.note(newest?.version ?? 0, run, now)
     const peers = peer.view.isFull ? Math.max(hosting.length, peer.census.countHosts(object)) : hosting.length
     const isAborted = newest !== undefined && abortOf(peer, newest.entry) !== undefined
-    const left = isAborted ? 0 : Math.max(0, peers - run - failed)
+    const left = isAborted ? 0 : Math.max(0, peers - run - failed - unreachable)
     const perMinute = left === 0 ? null : pace.perMinute(now)
     const phases = versions.find((one) => one.version === newest?.version)?.phases ?? {}
     // A pace of the past says nothing of an upgrade that failed, or that waits for canaries, a time or an operator.
@@ -109,7 +114,12 @@ function readingOf(peer: Peer, object: string, version: number): CensusReading |
   return found === undefined ? undefined : peer.census.read(found.entry, object, peer.now)
 }
 
-function tallied(peer: Peer, object: string, records: readonly PeerRecord[]): VersionTally[] {
+function tallied(
+  peer: Peer,
+  object: string,
+  records: readonly PeerRecord[],
+  isUnreachable: (peer: string) => boolean
+): VersionTally[] {
   const { log } = peer
   const versions = new Map<number, VersionTally>()
   const at = (version: number): VersionTally => {
@@ -124,7 +134,13 @@ function tallied(peer: Peer, object: string, records: readonly PeerRecord[]): Ve
     if (reading !== undefined && reading.run + reading.simulate + reading.failed > 0) counted.set(one.version, reading)
   }
   for (const record of records) {
-    for (const one of countsOf(record, log)) if (one.object === object) at(one.version)[one.what] += 1
+    // The last record of a dead host still says that it serves.
+    const isDead = isUnreachable(record.peer)
+    for (const { version, what } of countsOf(record, log).filter((one) => one.object === object)) {
+      const tally = at(version)
+      if (isDead && what === 'run') tally.unreachable = (tally.unreachable ?? 0) + 1
+      else if (!isDead || what === 'failed') tally[what] += 1
+    }
     const { phase, target, version, serving, reason } = record.objects[object]!
     if (phase === 'idle' && version > 0 && !serving && reason !== '') {
       const { phases } = at(version)

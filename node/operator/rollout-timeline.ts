@@ -3,6 +3,8 @@
 export interface VersionTally {
   version: number
   run: number
+  /** Known peers that ran it when they were last heard from, and are unreachable now. Missing if there are none. */
+  unreachable?: number
   simulate: number
   failed: number
   /** Phase → known peers that are in it during their upgrade to this version. */

@@ -14,10 +14,14 @@ import type { SettingProblem } from '../config/setting-problems.ts'
 import type { Sandbox } from '../host/sandbox.ts'
 import { type FailedAddress, mostTelling } from '../network/dial-failure.ts'
 import type { RelaysReport } from '../network/relays.ts'
-import { concernsOf, headlineOf } from './concerns.ts'
+import { concernsOf } from './concerns.ts'
+import { entranceOf } from './entrances.ts'
+import { adviseOn } from './fault-kinds.ts'
 import { healthOf } from './fleet-health.ts'
+import { headlineOf } from './headline.ts'
 import { signedIn } from './history.ts'
-import { faultFixOf, namer, readableObjects } from './peer-status.ts'
+import { hostProblemsOf } from './host-problems.ts'
+import { namer, readableObjects } from './peer-status.ts'
 import { forbidRollback } from './server-rollback.ts'
 import type {
   Alarm,
@@ -29,6 +33,7 @@ import type {
   Status,
   VersionUsage
 } from './status.ts'
+import { findUnobserved } from './unobserved.ts'
 
 export interface StatusInit
   extends Pick<
@@ -41,6 +46,10 @@ export interface StatusInit
   sandbox: Sandbox
   problems: SettingProblem[]
   joined: boolean
+  /** The values of its `--gateway`. */
+  gateways?: readonly string[]
+  /** @default only the dials of this peer decide */
+  isUnreachable?(peer: string): boolean
   /** Why the last dial of a peer failed. */
   failure(peer: string): FailedAddress | undefined
   alarms: readonly Alarm[]
@@ -54,9 +63,9 @@ export interface StatusInit
 
 export function statusOf(init: StatusInit): Status {
   const status = withNames(applyUndoRules(plainStatus(init)))
-  const health = healthOf(status.peers, status.tally.objects)
+  const health = healthOf(status.peers, status.tally.objects, hostProblemsOf(status))
   const concerns = concernsOf({ ...status, health })
-  return { headline: headlineOf(status, concerns), concerns, health, ...status }
+  return { headline: headlineOf(status, concerns), concerns, unobserved: findUnobserved(status), health, ...status }
 }
 
 /** A rollback that was packed is of no use once the members of a cluster would refuse it. */
@@ -91,6 +100,7 @@ function plainStatus(init: StatusInit): Status {
     objects[name] = {
       ...record,
       className,
+      entrance: entranceOf(peer, name, record.version, [...(init.proxies ?? []), ...(init.gateways ?? [])]),
       futures,
       futureReason: object.futureReason,
       progress,
@@ -243,14 +253,14 @@ function pausesOf(peer: Peer): PauseStatus[] {
 
 /** @param own present records of this peer's own objects */
 function peerStatus(
-  { peer, failure, relaying }: StatusInit,
+  { peer, failure, relaying, isUnreachable }: StatusInit,
   record: PeerRecord,
   own: Readonly<Record<string, ObjectRecord>>
 ): PeerStatus {
   const { group, labels, addresses, head, objects } = record
   const self = record.peer === peer.id
   const isConnected = self || peer.neighbours.isConnected(record.peer)
-  const { duplicates, name, formerName, health, faults, finish } = peer.annexOf(record.peer)
+  const { duplicates, name, formerName, health, faults, finish, listeners = [], reportsAll } = peer.annexOf(record.peer)
   const failed = isConnected ? undefined : failureOf(record, failure(record.peer))
   return {
     peer: record.peer,
@@ -263,7 +273,8 @@ function peerStatus(
     connected: isConnected,
     via: relaying?.via[record.peer] ?? null,
     gone: peer.isGone(record),
-    missed: !self && !peer.isGone(record) && peer.neighbours.isUnreachable(record.peer),
+    missed:
+      !self && !peer.isGone(record) && (isUnreachable?.(record.peer) ?? peer.neighbours.isUnreachable(record.peer)),
     group,
     ticket: ticketNumberOf(peer, record),
     labels,
@@ -274,7 +285,8 @@ function peerStatus(
     objects: self ? { ...own } : readableObjects(objects),
     health: { ...health },
     finish: { ...finish },
-    faults: (faults ?? []).map((fault) => ({ ...fault, fix: faultFixOf(fault.kind) }))
+    faults: (faults ?? []).map((fault) => ({ ...fault, fix: adviseOn(fault, record.peer).fix })),
+    ...(reportsAll === undefined ? {} : { listeners: [...listeners], reportsAll })
   }
 }
 

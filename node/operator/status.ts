@@ -1,5 +1,5 @@
 /** What a peer tells operators: of itself, and of every peer that it knows. Plain JSON. */
-import type { Fault, FinishStep, ObjectHealth } from '../../src/overlay/protocol/annex.ts'
+import type { Fault, FinishStep, ObjectHealth, ReportedListener } from '../../src/overlay/protocol/annex.ts'
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import type { StatementBody } from '../../src/statements/statement.ts'
 import type { Manifest } from '../../src/upgrade/manifest.ts'
@@ -35,8 +35,16 @@ export interface Alarm {
   text: string
 }
 
+/**
+ * How clients reach an object. `listener`: through a `--proxy` or `--gateway` of its peer. `server`: directly. `calls`: only through
+ * other peers or a client library. `none`: it is an HTTP service, and nothing passes requests to it.
+ */
+export type Entrance = 'listener' | 'server' | 'calls' | 'none'
+
 export interface ObjectStatus extends ObjectRecord {
   className: string
+  /** Missing in earlier releases. */
+  entrance?: Entrance
   futures: number[]
   /** Why the next scheduled future SO has not started yet; empty if none is scheduled. */
   futureReason: string
@@ -58,7 +66,7 @@ export interface PeerStatus {
   formerName?: string | null
   self: boolean
   connected: boolean
-  /** The reporting peer tries to connect to it without success. */
+  /** It is unreachable: the reporting peer tries to connect to it without success, or its neighbours have lost it. */
   missed: boolean
   /** The relay through which it is connected; null: it is connected directly, or not at all. */
   via?: string | null
@@ -85,6 +93,10 @@ export interface PeerStatus {
   health?: Record<string, ObjectHealth>
   /** Faults that the peer reports of its host: disk, clock, settings; with the fix that the reporting peer knows. Missing in earlier releases. */
   faults?: (Fault & { fix: string })[]
+  /** Its `--proxy` and `--gateway` listeners. Missing if it, or the reporting peer, runs an earlier release. */
+  listeners?: ReportedListener[]
+  /** Whether `faults` and `listeners` are complete. Missing if it, or the reporting peer, runs an earlier release. */
+  reportsAll?: boolean
   /** Server → how far it is with `upstart finish`: `agreed` (it has given up the rollback) or `done`. Missing in earlier releases. */
   finish?: Record<string, FinishStep>
 }
@@ -194,7 +206,15 @@ export interface Case {
   symptom: Symptom
   /** In one clause, such as "crashed 3 times in a row: out of memory". */
   reason: string
+  /** A problem that the peer reports of its host is the likely cause, such as a missing `--allow`. */
+  isExplained?: boolean
 }
+
+/**
+ * Where the fault of a version most likely lies. `host`: the hosts report the cause, or only one peer has the fault while others do the
+ * same work. `unclear`: only one peer has the fault, but the others are idle. `version`: all other cases.
+ */
+export type Origin = 'host' | 'unclear' | 'version'
 
 /** How one version does, after its commit too. */
 export interface VersionHealth {
@@ -202,6 +222,10 @@ export interface VersionHealth {
   /** Known peers that run it, and those of them that nothing is known against. */
   run: number
   well: number
+  /** Peers that ran it when they were last heard from, and are unreachable now. `run` does not count them. Missing in earlier releases. */
+  unreachable?: number
+  /** Missing if no peer has a fault or rolled back, and in earlier releases. */
+  origin?: Origin
   /** Known peers that rolled back from it, and have not upgraded past it since. */
   failed: number
   /** Ends of its processes within a day, on all known peers together, at least so many. */
@@ -239,6 +263,7 @@ export type ConcernKind =
   | 'isolated'
   | 'peer'
   | 'failed'
+  | 'halt'
   | 'root'
   | 'ticket'
   | 'disk'
@@ -271,6 +296,23 @@ export interface Concern {
   peers: string[]
   object: string | null
   version: number | null
+  /** Whether requests of clients fail or are slow because of it. Missing in earlier releases. */
+  affectsClients?: boolean
+}
+
+/** A part of the fleet whose problems the peer that was asked cannot know. */
+export interface Unobserved {
+  /**
+   * `release`: peers of earlier releases. `overflow`: peers that have more to report than their annex holds. `view`: the fleet is larger
+   * than the view of one peer. `unseen`: peers of which no record has arrived.
+   */
+  kind: 'release' | 'overflow' | 'view' | 'unseen'
+  /** What is not known and why, as a sentence without its full stop. */
+  text: string
+  /** How to find out. */
+  fix: string
+  /** Ids of the peers concerned, if they are known. */
+  peers: string[]
 }
 
 /** The state of the fleet in one sentence. */
@@ -294,6 +336,8 @@ export interface Status {
   headline?: Headline
   /** All that needs an operator, the worst first. Missing in earlier releases. */
   concerns?: Concern[]
+  /** What `concerns` may lack. The fleet is known to be healthy only if both lists are empty. Missing in earlier releases. */
+  unobserved?: Unobserved[]
   /** Object by object, how each version does on all known peers. Missing in earlier releases. */
   health?: LineageHealth[]
   fleet: string

@@ -10,8 +10,8 @@ import type { Condition, Constraint } from './schedule.ts'
  */
 export type Progress = Readonly<Record<string, number>>
 
-/** `label`: a label that a schedule names, and that no peer has. */
-type PeerWait = 'clock' | 'pause' | 'permit' | 'bundle' | 'turn' | 'adoption' | 'label'
+/** `label`: a label that a schedule names, and that no peer has. `allow`: a need of the version that the peer does not allow. */
+type PeerWait = 'clock' | 'pause' | 'permit' | 'bundle' | 'turn' | 'adoption' | 'label' | 'allow'
 
 /**
  * What a member of a cluster waits for (SPEC X). `check`: it prepares the version. `beforeStop` and `finish`: that hook has answered "not yet", or is about to run.

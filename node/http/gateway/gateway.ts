@@ -24,6 +24,8 @@ export type Addresses = Readonly<Record<Flag, readonly string[]>>
 export interface Gateway {
   /** Listeners that wait for their port, with the reason. */
   closed(): { flag: Flag; text: string; refusal: Refusal }[]
+  /** Listeners that have a client now, or had one since the last call of this method. */
+  visited(): Listed[]
   /** Opens and closes listeners until they are the given ones. */
   update(addresses: Addresses): Promise<void>
   /** Accepts no more requests, and waits at most `timeoutMs` for the running ones. */
@@ -99,6 +101,7 @@ export async function openGateway(
   const gateway: Gateway = {
     closed: () =>
       [...listeners].flatMap(({ flag, text, refusal }) => (refusal === null ? [] : [{ flag, text, refusal }])),
+    visited: () => [...listeners].filter((one) => one.takeVisit()),
     update(addresses) {
       const before = updating
       const updated = before.then(() => update(addresses, always))
@@ -138,7 +141,7 @@ type IsAwaited = (refusal: Refusal) => boolean
 const always: IsAwaited = () => true
 
 /** A listener as it is written in the configuration. */
-interface Listed {
+export interface Listed {
   readonly flag: Flag
   readonly text: string
 }
@@ -155,6 +158,8 @@ class PinnedListener implements Listed {
   /** Listen for the same endpoint. */
   #others: Server[] = []
   #isClosed = false
+  #clients = 0
+  #hadClient = false
 
   constructor({ flag, text }: Listed, pinned: Pinned, endpoint: Endpoint, log: Logger) {
     this.flag = flag
@@ -162,6 +167,20 @@ class PinnedListener implements Listed {
     this.#pinned = pinned
     this.#endpoint = endpoint
     this.#log = log
+    endpoint.server.on('connection', (client) => {
+      this.#clients += 1
+      this.#hadClient = true
+      client.once('close', () => {
+        this.#clients -= 1
+      })
+    })
+  }
+
+  /** Whether a client is connected, or has connected since the last call. */
+  takeVisit(): boolean {
+    const hadClient = this.#hadClient || this.#clients > 0
+    this.#hadClient = false
+    return hadClient
   }
 
   async open(isAwaited: IsAwaited): Promise<void> {

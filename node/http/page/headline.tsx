@@ -12,17 +12,17 @@ const DECISION = 'asks'
 
 /** The worst thing known, or how far the newest upgrade is: as the status says it first (SPEC C42). */
 export function Headline({ status }: { status: Status }) {
-  const { tally, log, concerns = [] } = status
+  const { tally, log, concerns = [], unobserved = [] } = status
   const { text, cause, leftMs } = headlineOf(status)
   const newest = log.at(-1)
   const left = leftMs === null ? [] : [`about ${formatDuration(leftMs)} left at this pace`]
-  const details = [...(cause === null ? [] : [cause]), ...left]
+  const details = [...(cause === null ? [] : [cause]), ...left, ...unobserved.map((one) => one.text)]
   return (
     <section class="headline" aria-labelledby="verdict">
       <div aria-live="polite">
         <h1 id="verdict">{sentence(text)}</h1>
         <p class="detail">
-          <span class={concerns.length === 0 ? 'calm' : 'wrong'}>{needOf(concerns)}</span>
+          <span class={concerns.length === 0 ? 'calm' : 'wrong'}>{needOf(concerns, unobserved.length === 0)}</span>
           {details.length > 0 && ` · ${details.join(' · ')}`}
         </p>
       </div>
@@ -43,9 +43,9 @@ export function Headline({ status }: { status: Status }) {
 /** The page comes with its peer, whose status has a headline. */
 export const headlineOf = ({ headline }: Status): NonNullable<Status['headline']> => headline!
 
-function needOf(concerns: readonly Concern[]): string {
+function needOf(concerns: readonly Concern[], seesAll: boolean): string {
   const count = concerns.length
-  if (count === 0) return 'Nothing needs you'
+  if (count === 0) return seesAll ? 'Nothing needs you' : 'No problem is known'
   return count === 1 ? '1 thing needs you' : `${count} things need you`
 }
 
@@ -53,7 +53,8 @@ function needOf(concerns: readonly Concern[]): string {
 function Bar({ object: { object, peers: all, versions } }: { object: ObjectTally }) {
   const running = versions.filter(({ run }) => run > 0).sort((a, b) => a.version - b.version)
   const counted = running.reduce((sum, { run }) => sum + run, 0)
-  const empty = Math.max(0, all - counted)
+  const unreachable = versions.reduce((sum, one) => sum + (one.unreachable ?? 0), 0)
+  const empty = Math.max(0, all - counted - unreachable)
   return (
     <div class="census">
       <div class="bar" aria-hidden="true">
@@ -70,6 +71,11 @@ function Bar({ object: { object, peers: all, versions } }: { object: ObjectTally
             version {version}: <b>{run.toLocaleString('en')}</b>
           </li>
         ))}
+        {unreachable > 0 && (
+          <li>
+            unreachable: <b>{unreachable.toLocaleString('en')}</b>
+          </li>
+        )}
         {empty > 0 && (
           <li>
             <i style={{ background: colourOf(0) }} />

@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import { Refusal } from '../../../src/errors.ts'
 import { readProblems } from '../../config/setting-problems.ts'
+import { readConcerns } from '../../daemon/concerns-file.ts'
 import { KEPT_STATE } from '../../daemon/kept-states.ts'
 import { roomIn } from '../../daemon/own-annex.ts'
 import { fileCalls, MISSING_LIBRARY } from '../../files/file-calls.ts'
@@ -11,7 +12,9 @@ import { trySandbox } from '../../host/sandbox.ts'
 import { obstacle } from '../../os/system-errors.ts'
 import { ownDirectory, ownerOf, storeFile } from '../../store/data-directory.ts'
 import { ROOM_FIX } from '../peer-status.ts'
+import type { Concern } from '../status.ts'
 import { bad, type Finding, good, poor, settingFindings } from './finding.ts'
+import { fleetFindings, objectFindings } from './object-checks.ts'
 import { serverFindings } from './server-checks.ts'
 
 const GIB = 2 ** 30
@@ -21,7 +24,8 @@ const SLOW_SYNC_MS = 50
 /** Code of SQLite: another process holds the lock. */
 const BUSY = 5
 
-export async function hostFindings(data: string): Promise<Finding[]> {
+/** @param asked a peer whose status the caller has. If it is the peer of this directory, its older report there is left out. */
+export async function hostFindings(data: string, asked?: string): Promise<Finding[]> {
   // By this path a file is not there.
   if (!existsSync(`${data}/.`))
     return [bad('data', `there is no directory ${data}`, 'name the --data directory of the peer')]
@@ -33,6 +37,7 @@ export async function hostFindings(data: string): Promise<Finding[]> {
     daemon,
     ...settings,
     ...(await serverFindings(data)),
+    ...(daemon.grade === 'good' ? await reportedBy(data, asked) : []),
     roomOf(data),
     syncOf(data),
     ...copiesOf(),
@@ -97,6 +102,19 @@ function settingsOf(data: string, isRunning: boolean): Finding[] {
   const refused = problems.find(({ source }) => source === 'start')
   if (refused !== undefined) return [bad('start', `the last start was refused: ${refused.cause}`, refused.fix)]
   return settingFindings(problems).map((one) => ({ ...one, text: `when it last ran: ${one.text}` }))
+}
+
+/** What the running peer has written about its objects and its fleet. */
+async function reportedBy(data: string, asked: string | undefined): Promise<Finding[]> {
+  const report = await readConcerns(data)
+  if (report === undefined) {
+    const text =
+      'the peer has written no report on its objects and its fleet: it is starting, cannot write, or runs an earlier release'
+    return [poor('not known', text, 'ask the peer itself: upstart doctor --peer ADDRESS')]
+  }
+  if (report.peer === asked) return []
+  const isOwnDisk = ({ kind, peers }: Concern): boolean => kind === 'disk' && peers.join() === report.peer
+  return [...objectFindings(report), ...fleetFindings(report, isOwnDisk)]
 }
 
 function roomOf(data: string): Finding {

@@ -6,10 +6,12 @@ import { shortPeer } from '../../../src/format.ts'
 import { isBeyondLoopback } from '../../config/settings.ts'
 import { ONLY_INWARD } from '../../daemon/default-listen-address.ts'
 import { obstacle } from '../../os/system-errors.ts'
-import { isGone, namer } from '../peer-status.ts'
-import type { Status } from '../status.ts'
+import { isGone, namer, namesIn } from '../peer-status.ts'
+import { fixForServer } from '../remedies.ts'
+import type { Concern, Status } from '../status.ts'
 import { type Clock, clockFindings } from './clocks.ts'
 import { bad, type Finding, good, poor, settingFindings } from './finding.ts'
+import { concernFinding, fleetFindings, objectFindings } from './object-checks.ts'
 import { type UnreachedMember, unreachedMembers } from './reachability.ts'
 import { waitFindings } from './server-checks.ts'
 
@@ -31,11 +33,12 @@ export interface Asked {
 
 export async function peerFindings({ own, neighbours, found = [], release }: Asked): Promise<Finding[]> {
   const { status } = own
+  const members = unreachedMembers([status, ...neighbours.map((one) => one.status), ...found])
   const findings = [
     ...settingFindings(status.problems ?? []),
     ...clockFindings(own, neighbours),
     neighboursOf(status),
-    ...membersOf([status, ...neighbours.map((one) => one.status), ...found]),
+    ...membersOf(members),
     ...groupsOf(status),
     ...(await Promise.all(status.addresses.map(portOf))),
     reachOf(status),
@@ -45,7 +48,8 @@ export async function peerFindings({ own, neighbours, found = [], release }: Ask
     confinementOf(status),
     bundlesOf(status),
     ...waitFindings(status),
-    ...fleetOf(status),
+    ...objectFindings(status),
+    ...fleetOf(status, members, found),
     ...alarmsOf(status)
   ].filter((finding) => finding !== null)
   const named = namer(status.peers)
@@ -118,10 +122,8 @@ function reachOf({ addresses, peers, problems }: Status): Finding | null {
 }
 
 /** Members that run but cannot be reached by others, which make their group wait (SPEC J12). */
-function membersOf(statuses: readonly Status[]): Finding[] {
-  const alike = Map.groupBy(unreachedMembers(statuses), ({ peer, cause, text }) =>
-    ANNOUNCING.has(cause) ? text : peer
-  )
+function membersOf(unreached: readonly UnreachedMember[]): Finding[] {
+  const alike = Map.groupBy(unreached, ({ peer, cause, text }) => (ANNOUNCING.has(cause) ? text : peer))
   return [...alike.values()].slice(0, MAX_FINDINGS).map((members) => {
     const names = members.map(({ peer }) => shortPeer(peer)).join(', ')
     const [{ text, fix }] = members as [UnreachedMember]
@@ -172,15 +174,20 @@ function bundlesOf({ bundles: { usedBytes, quotaBytes } }: Status): Finding {
     : poor('bundles', text, 'raise it (--bundle-quota), or remove old bundles: upstart forget')
 }
 
-/** What only the fleet as a whole shows. The rest of its concerns has findings of its own here. */
-const OF_FLEET: ReadonlySet<string> = new Set(['version', 'failed', 'fork', 'disk', 'host'])
-
-const fleetOf = ({ concerns = [] }: Status): Finding[] =>
-  concerns
-    .filter(({ kind }) => OF_FLEET.has(kind))
-    .map(({ grade, text, cause, fix }) =>
-      (grade === 'bad' ? bad : poor)('fleet', cause === null ? text : `${text}: ${cause}`, fix)
-    )
+/** The concerns that have no finding of their own here, and those that unreachable members report to this program directly. */
+function fleetOf(status: Status, members: readonly UnreachedMember[], found: readonly Status[]): Finding[] {
+  const isCovered = ({ kind, peers, object }: Concern): boolean => {
+    if (kind === 'peer' || kind === 'isolated') return peers.every((id) => members.some(({ peer }) => peer === id))
+    const own = status.objects[object ?? '']
+    return kind === 'root' || (kind === 'held' && own !== undefined && fixForServer(own) !== undefined)
+  }
+  const direct = found.flatMap(({ peer, peers, concerns = [] }) =>
+    concerns
+      .filter((one) => one.grade === 'bad' && one.peers.join() === peer)
+      .map((one) => concernFinding({ ...one, text: `${namesIn({ peers }, [peer])} itself reports: ${one.text}` }))
+  )
+  return [...fleetFindings(status, isCovered), ...direct]
+}
 
 /** The newest alarm of each name. */
 function alarmsOf({ alarms }: Status): Finding[] {

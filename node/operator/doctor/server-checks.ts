@@ -49,7 +49,7 @@ function obstacleOf(name: string, member: Member): Finding[] {
   const [ofServer] = fixForServer(member) ?? []
   if (ofServer !== undefined) return [poor(name, reason, ofServer)]
   const { problem, fix } = splitReason(reason)
-  const isOfHost = why === undefined || why.kind === 'turn'
+  const isOfHost = why === undefined || why.kind === 'turn' || why.kind === 'allow'
   if (!isOfHost || fix === undefined || isDown(member) || (phase !== 'waiting' && phase !== 'fetching')) return []
   return [bad(name, `version ${target} waits: ${problem}`, fix)]
 }

@@ -43,6 +43,7 @@ export class FakeFleet {
         classes: [{ name: 'IntSet', object: 'IntSet', calls: {} }]
       }
     ],
+    unobserved: [],
     fork: [],
     locks: [],
     pauses: [

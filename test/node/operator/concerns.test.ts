@@ -1,7 +1,8 @@
 /** What the status says first (SPEC C41, C42), derived from the status of one peer that knows its fleet. */
 import assert from 'node:assert/strict'
-import { concernsOf, headlineOf } from '../../../node/operator/concerns.ts'
+import { concernsOf } from '../../../node/operator/concerns.ts'
 import { healthOf } from '../../../node/operator/fleet-health.ts'
+import { headlineOf } from '../../../node/operator/headline.ts'
 import type { Concern, PeerStatus, Status } from '../../../node/operator/status.ts'
 import { FakeFleet } from '../cli/fake-fleet.ts'
 
@@ -176,6 +177,7 @@ describe('what needs an operator', () => {
     assert.doesNotMatch(headline().fix!, /abort 1/, 'a command that another peer wrote')
     wait('permit', 'group g has no roster; sign one')
     assert.match(headline().fix!, /upstart roster --group/)
+    status.rosters[0]!.members = status.peers.map(({ peer }) => peer)
     wait('permit', 'asks group g for a permit')
     assert.deepEqual(concerns(), [])
     wait('permit', 'roster 3 of group typo is not known')

@@ -1,0 +1,148 @@
+/** Concerns about upgrades that continue only when an operator acts (SPEC C42): approvals, holds, pauses, aborts and hooks. */
+import { splitReason } from '../../src/errors.ts'
+import { formatCount } from '../../src/format.ts'
+import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
+import { endOfPause } from '../../src/statements/describe.ts'
+import type { Found, Known } from './found-concern.ts'
+import { isGone, namesIn, waitKindOf } from './peer-status.ts'
+import { fixForServer, REPLACE_IT } from './remedies.ts'
+import { endOf } from './upgrade-end.ts'
+
+/** An object of a known peer, with what it waits for. */
+interface Wait extends ObjectRecord {
+  peer: string
+  group: string | null
+  object: string
+  kind: string | undefined
+}
+
+/** A request for a permit names the members that it waits for within this time, if any member can help. */
+const ASKING_MS = 60_000
+
+export const findDecisions = (status: Known): Found[] => [...decisionsOf(status), ...findServerWaits(status)]
+
+const waitsIn = ({ peers }: Known): Wait[] =>
+  peers
+    .filter((peer) => !isGone(peer))
+    .flatMap(({ peer, group, objects }) =>
+      Object.entries(objects).map(([object, record]) => ({ ...record, peer, group, object, kind: waitKindOf(record) }))
+    )
+
+const countPeers = (waits: readonly Wait[]): string => formatCount(new Set(waits.map(({ peer }) => peer)).size, 'peer')
+
+/** Whether an object waits for something that neither another peer nor time will bring. */
+function isHeld({ peer, group, kind, why, since }: Wait, { rosters, at }: Known): boolean {
+  if (kind === 'label' || kind === 'unknown' || kind === 'allow') return true
+  if (kind !== 'permit' || why!.peers.length > 0) return false
+  const roster = rosters.find((one) => one.group === group)
+  if (roster === undefined || roster.disputed === true) return true
+  if (!roster.members.includes(peer) || roster.excluded?.includes(peer) === true) return true
+  // For example, so many members are excluded that the rest cannot grant a permit.
+  return since !== undefined && Date.parse(at) - since * 1000 >= ASKING_MS
+}
+
+/** This release words the fix, because operators run what they read, and the reason comes from another peer. */
+function endOfHold({ kind, group }: Wait, { rosters }: Known): string {
+  if (kind === 'label') return 'give it to the peers that upgrade first (upstart-peer --label)'
+  if (kind === 'unknown') return 'install a newer release of upstart-peer there'
+  if (kind === 'allow')
+    return 'to allow it there, add it to "allow" in its configuration file, which the peer reads again, or restart it with --allow'
+  if (group === null) return 'start it with --group'
+  const roster = rosters.find((one) => one.group === group)
+  if (roster?.disputed === true)
+    return `sign the next roster, which ends the dispute once all members have it: upstart roster --group ${group}`
+  const sign = `sign a roster that names its members: upstart roster --group ${group}`
+  return roster === undefined ? `if its --group is wrong, start it with the right one; else ${sign}` : sign
+}
+
+/** What goes on only when an operator says so. */
+function decisionsOf(status: Known): Found[] {
+  const { log, pauses } = status
+  const found: Found[] = []
+  const newest = log.at(-1)
+  const end = newest === undefined ? undefined : endOf(status, newest)
+  if (end?.by === 'abort') {
+    const { version } = end
+    const also = version === newest?.version ? '' : ', and with it every later one that does not replace it'
+    const text = `version ${version} is aborted${also}`
+    const back = version === newest?.version && newest.rollback === true ? 'roll back: upstart undo; or ' : ''
+    found.push({ kind: 'aborted', grade: 'asks', text, cause: null, fix: `to continue, ${back}${REPLACE_IT}`, version })
+  }
+  const waits = waitsIn(status)
+  for (const [version, some] of Map.groupBy(
+    waits.filter(({ kind }) => kind === 'manual'),
+    ({ target }) => target
+  )) {
+    const text = `version ${version} waits for approval at ${countPeers(some)}`
+    found.push({
+      kind: 'approval',
+      grade: 'asks',
+      text,
+      cause: null,
+      fix: `upstart approve ${version}`,
+      peers: some.map(({ peer }) => peer),
+      version
+    })
+  }
+  for (const [reason, some] of Map.groupBy(
+    waits.filter((one) => isHeld(one, status)),
+    (one) => one.reason
+  )) {
+    const { target: version, kind } = some[0]!
+    const ids = [...new Set(some.map(({ peer }) => peer))]
+    // The schedule is not in question where a host withholds a permission.
+    const isOfHosts = kind === 'allow'
+    const otherwise = isOfHosts ? [] : [`if its schedule is wrong: upstart abort ${version}`, REPLACE_IT]
+    found.push({
+      kind: 'held',
+      grade: 'asks',
+      text: `version ${version} is held at ${isOfHosts ? namesIn(status, ids) : countPeers(some)}`,
+      cause: splitReason(reason).problem,
+      fix: [endOfHold(some[0]!, status), ...otherwise].join('; '),
+      peers: ids,
+      version
+    })
+  }
+  for (const { peer, object, reason } of waits.filter(({ kind }) => kind === 'adoption'))
+    found.push({
+      kind: 'adoption',
+      grade: 'asks',
+      text: `${namesIn(status, [peer])}: ${reason}`,
+      cause: null,
+      fix: `on its host: upstart adopt ${object}`,
+      peers: [peer],
+      object
+    })
+  for (const pause of pauses.filter((one) => one.holds > 0)) {
+    const { note, holds } = pause
+    const text = `a pause holds ${formatCount(holds, 'peer')}`
+    found.push({
+      kind: 'pause',
+      grade: 'asks',
+      text,
+      cause: note === '' ? null : note,
+      fix: endOfPause(pause)
+    })
+  }
+  return found
+}
+
+/** Members of clusters that wait for an operator: a hook fails, a rollback is refused, or an upgrade is not finished. */
+function findServerWaits(status: Known): Found[] {
+  const waits = waitsIn(status).filter((one) => fixForServer(one) !== undefined)
+  return [...Map.groupBy(waits, ({ object, kind }) => `${object} ${kind}`).values()].map((some) => {
+    const [record] = some as [Wait]
+    const { object } = record
+    const peers = some.map(({ peer }) => peer)
+    return {
+      kind: 'held',
+      grade: record.why?.kind === 'unfinished' ? 'asks' : 'poor',
+      text: `the upgrade of ${object} does not go on at ${namesIn(status, peers)}`,
+      cause: record.reason,
+      fix: fixForServer(record)![0],
+      peers,
+      object,
+      version: record.target || record.version
+    }
+  })
+}

@@ -1,0 +1,56 @@
+/** Checks of the objects of a peer and of its fleet (SPEC J15). They work on the status, and on the part of it that the data directory has. */
+import type { ConcernsReport, ExaminedObject } from '../../daemon/concerns-file.ts'
+import { isDown } from '../peer-status.ts'
+import type { Concern } from '../status.ts'
+import { unobservedIn } from '../unobserved.ts'
+import { bad, type Finding, good, poor } from './finding.ts'
+
+export function objectFindings(report: ConcernsReport): Finding[] {
+  const { peer, objects, concerns = [] } = report
+  return Object.entries(objects).flatMap(([name, object]) => {
+    // Servers have checks of their own.
+    if (object.entrance === 'server') return []
+    const isReported = concerns.some((one) => one.affectsClients && one.object === name && one.peers.includes(peer))
+    return [...(isReported ? [] : serviceOf(name, object)), ...listenerOf(name, object)]
+  })
+}
+
+function serviceOf(name: string, object: ExaminedObject): Finding[] {
+  const { version, phase, serving, reason, why, entrance } = object
+  const because = reason === '' ? '' : `: ${reason}`
+  const explain = 'see why, and what to do: upstart explain'
+  if (serving) {
+    const only = entrance === 'calls' ? '; it has no listener here, so only peers and client libraries can call it' : ''
+    return entrance === 'none' ? [] : [good(name, `it serves version ${version}${only}`)]
+  }
+  if (version === 0) {
+    const isElsewhere = why?.kind === 'where' || why?.kind === 'never'
+    return isElsewhere ? [] : [poor(name, `it does not serve, because no version is installed yet${because}`, explain)]
+  }
+  if (phase !== 'idle' && phase !== 'waiting' && phase !== 'fetching')
+    return [poor(name, `it does not serve while it is upgraded (${phase})`, `if that lasts, ${explain}`)]
+  if (isDown(object) && reason === '') return [poor(name, 'it does not serve yet', `if that lasts, ${explain}`)]
+  return [bad(name, `it does not serve${because}`, `see its output: upstart logs ${name} --data DIR`)]
+}
+
+function listenerOf(name: string, { className, version, entrance }: ExaminedObject): Finding[] {
+  if (entrance !== 'none' || version === 0) return []
+  const fix = `add ${className}@${version}=HOST:PORT to "proxy" in the configuration file, or restart the peer with that --proxy`
+  return [bad(name, 'it is an HTTP service without a listener, so no client can reach it on this host', fix)]
+}
+
+/** Kinds of concerns that doctor checks by itself for the peer that it examines. */
+const CHECKED_LOCALLY: ReadonlySet<string> = new Set(['setting', 'ticket', 'alarm'])
+
+/** @param isCovered whether another finding says the same */
+export function fleetFindings(report: ConcernsReport, isCovered: (concern: Concern) => boolean): Finding[] {
+  const { peer, concerns = [] } = report
+  const isLocal = ({ kind, peers }: Concern): boolean => CHECKED_LOCALLY.has(kind) && peers.join() === peer
+  return [
+    ...concerns.filter((one) => !isLocal(one) && !isCovered(one)).map(concernFinding),
+    ...unobservedIn(report).map(({ text, fix }) => poor('not known', text, fix))
+  ]
+}
+
+export const concernFinding = ({ grade, affectsClients, text, cause, fix }: Concern): Finding =>
+  (grade === 'bad' || affectsClients === true ? bad : poor)('fleet', cause === null ? text : `${text}: ${cause}`, fix)

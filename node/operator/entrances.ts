@@ -1,0 +1,25 @@
+/** How clients reach each object of a peer (SPEC J15), so that `upstart doctor` can report a service that no client can reach. */
+import { HTTP_METHOD } from '../../src/http-method.ts'
+import type { Peer } from '../../src/overlay/peer.ts'
+import { findServer } from '../../src/upgrade/server.ts'
+import { pinnedOf } from '../config/http-address.ts'
+import type { Entrance } from './status.ts'
+
+/** @param listeners the values of this peer's `--proxy` and `--gateway` */
+export function entranceOf(peer: Peer, object: string, version: number, listeners: readonly string[]): Entrance {
+  const { schema } = peer.log
+  const isOfObject = (className: string): boolean => schema.lineageOf(className) === object
+  const upgrade = schema.at(object, version)?.upgrade
+  if (findServer(upgrade) !== undefined) return 'server'
+  if (listeners.some((text) => isOfObject(pinnedOf(text)!.class))) return 'listener'
+  if (upgrade?.interface.methods[HTTP_METHOD] === undefined) return 'calls'
+  const isCalledByClass = [...schema.lineages].some(
+    ([other, versions]) => other !== object && Object.keys(versions.at(-1)!.upgrade.interface.calls).some(isOfObject)
+  )
+  // A peer that hosts the object itself passes the requests of its listeners to its own object only.
+  const isForwardedTo = peer.view
+    .all()
+    .filter(({ record }) => (record.objects[object]?.version ?? 0) === 0 && !peer.isGone(record))
+    .some(({ record }) => peer.annexOf(record.peer).listeners?.some((one) => isOfObject(one.class)) === true)
+  return isCalledByClass || isForwardedTo ? 'calls' : 'none'
+}

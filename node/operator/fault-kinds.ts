@@ -1,0 +1,120 @@
+/**
+ * The kinds of problems that a peer reports about itself in its annex (SPEC O31, C50), and the fix for each kind. The reader makes the
+ * fix, because operators run the commands that they read. Only fields that pass the schema of their kind become part of a fix.
+ */
+import { z } from 'zod'
+import { nameSchema, versionSchema } from '../../src/names.ts'
+import { meaningOf } from '../../src/overlay/protocol/alarms.ts'
+import type { Fault } from '../../src/overlay/protocol/annex.ts'
+import { CLOCK_FIX, ROOM_FIX } from './peer-status.ts'
+import type { ConcernKind } from './status.ts'
+
+/** What a fault means for an operator. */
+export interface FaultAdvice {
+  concern: ConcernKind
+  fix: string
+  /** The object that the fault concerns; null if it concerns the whole peer. */
+  object: string | null
+  /** Whether requests of clients fail because of the fault. */
+  affectsClients: boolean
+  /** Whether the fault is a likely cause when that object fails on this host. The version is then not blamed. */
+  explainsFailures: boolean
+  /** Whether the status of the peer itself lists the problem in full, among its settings or its alarms. */
+  isListedLocally: boolean
+}
+
+interface FaultKind<Fields> {
+  concern: ConcernKind
+  /** A field `object` names the object that the fault concerns. */
+  fields: z.ZodType<Fields>
+  fix(fields: Fields, peer: string): string
+  /** @default never */
+  affectsClients?(fields: Fields): boolean
+  /** @default never */
+  explainsFailures?(fields: Fields): boolean
+  /** @default false */
+  isListedLocally?: boolean
+}
+
+/** Infers the type of the fields from their schema. */
+const kind = <Fields>(definition: FaultKind<Fields>): FaultKind<unknown> => definition
+
+const ASK_DOCTOR = 'see on its host what to do: upstart doctor --data DIR'
+const NO_FIELDS = z.object({})
+/** A path or an address without characters that a shell would interpret. */
+const word = z.string().regex(/^[\w.:/@+[\]-]+$/)
+const always = (): boolean => true
+
+const FAULT_KINDS: Readonly<Record<string, FaultKind<unknown>>> = {
+  disk: kind({
+    concern: 'disk',
+    fields: z.object({ full: z.boolean().default(false) }),
+    fix: () => ROOM_FIX,
+    affectsClients: ({ full }) => full,
+    explainsFailures: ({ full }) => full
+  }),
+  clock: kind({ concern: 'clock', fields: NO_FIELDS, fix: () => CLOCK_FIX }),
+  alarm: kind({
+    concern: 'alarm',
+    fields: z.object({ name: z.string().regex(/^[A-Z]\w*$/) }),
+    fix: ({ name }) => meaningOf(name)?.fix.replaceAll('`', '"') ?? ASK_DOCTOR,
+    isListedLocally: true
+  }),
+  kept: kind({
+    concern: 'host',
+    fields: NO_FIELDS,
+    fix: () => 'see on its host where the state is, and how to delete it: upstart doctor --data DIR',
+    isListedLocally: true
+  }),
+  setting: kind({ concern: 'setting', fields: NO_FIELDS, fix: () => ASK_DOCTOR, isListedLocally: true }),
+  bootstrap: kind({ concern: 'setting', fields: NO_FIELDS, fix: () => ASK_DOCTOR, isListedLocally: true }),
+  port: kind({
+    concern: 'setting',
+    fields: z.object({ object: nameSchema, address: word, isTaken: z.boolean() }),
+    fix: ({ address, isTaken }) =>
+      isTaken
+        ? `on its host, stop the program that listens on ${address}; the peer then opens the port within seconds`
+        : `on its host, correct the address ${address} in the configuration of the peer`,
+    affectsClients: always,
+    isListedLocally: true
+  }),
+  retired: kind({
+    concern: 'setting',
+    fields: z.object({ object: nameSchema, class: nameSchema, newest: versionSchema, inUse: z.boolean() }),
+    fix: (one) =>
+      `change the clients of that listener to version ${one.newest}, and write ${one.class}@${one.newest} in the configuration of the peer; if it has no clients, remove the listener`,
+    affectsClients: ({ inUse }) => inUse,
+    isListedLocally: true
+  }),
+  permission: kind({
+    concern: 'setting',
+    fields: z.object({ object: nameSchema, need: word }),
+    fix: ({ need }) =>
+      `on its host, restart the peer with --allow ${need}, or with that value under "allow" in its configuration file`,
+    explainsFailures: always,
+    isListedLocally: true
+  }),
+  file: kind({
+    concern: 'setting',
+    fields: z.object({ object: nameSchema, path: word }),
+    fix: ({ path }) => `on its host, create ${path} so that the user of the peer can read it, and restart the peer`,
+    explainsFailures: always,
+    isListedLocally: true
+  })
+}
+
+/** A fault of an unknown kind, or with fields that do not fit its kind, gets a fix that is right for every fault. */
+export function adviseOn({ kind: name, fields = {} }: Pick<Fault, 'kind' | 'fields'>, peer: string): FaultAdvice {
+  const known = Object.hasOwn(FAULT_KINDS, name) ? FAULT_KINDS[name] : undefined
+  const parsed = known?.fields.safeParse(fields)
+  const { concern = 'host', isListedLocally = false } = known ?? {}
+  const general = { concern, isListedLocally, object: null, affectsClients: false, explainsFailures: false }
+  if (known === undefined || parsed?.success !== true) return { ...general, fix: ASK_DOCTOR }
+  return {
+    ...general,
+    fix: known.fix(parsed.data, peer),
+    object: nameSchema.safeParse(fields['object']).data ?? null,
+    affectsClients: known.affectsClients?.(parsed.data) ?? false,
+    explainsFailures: known.explainsFailures?.(parsed.data) ?? false
+  }
+}

@@ -1,0 +1,52 @@
+/** The state of the fleet in one sentence (SPEC C42): the worst concern, or the progress of the newest upgrade. */
+import { formatCount } from '../../src/format.ts'
+import { isCatchingUp, isGone, namesIn } from './peer-status.ts'
+import type { ObjectTally } from './rollout-timeline.ts'
+import type { Concern, Headline, Status } from './status.ts'
+
+/** Phases in which an object is on its way, rather than waits. */
+const MOVING = new Set(['fetching', 'warming', 'draining', 'transforming', 'proving', 'activating', 'returning'])
+
+export function headlineOf(status: Omit<Status, 'concerns' | 'headline'>, [worst]: readonly Concern[]): Headline {
+  if (worst !== undefined) {
+    const { grade: state, text, cause, fix } = worst
+    return { state, text, cause, fix, leftMs: null }
+  }
+  const calm = { cause: null, fix: null, leftMs: null }
+  const { tally, peers } = status
+  // A class may have no object yet, and a peer may name a version that was never signed.
+  const signed = new Set(status.log.map(({ version }) => version))
+  const hosted = tally.objects
+    .filter((one) => one.peers > 0)
+    .map((one) => ({ ...one, versions: one.versions.filter(({ version }) => signed.has(version)) }))
+  const [behind] = hosted.sort((a, b) => shareOf(a) - shareOf(b))
+  const newest = behind?.versions[0]
+  if (behind === undefined || newest === undefined) {
+    const text = status.log.length === 0 ? 'no upgrade yet' : 'no known peer hosts a class of the upgrades'
+    return { ...calm, state: 'done', text }
+  }
+  const name = tally.objects.length > 1 ? `${behind.className} ${newest.version}` : `version ${newest.version}`
+  const unready = peers.filter((peer) => !isGone(peer) && Object.values(peer.objects).some(isCatchingUp))
+  if (newest.run >= behind.peers && unready.length > 0) {
+    const cause = Object.values(unready[0]!.objects).find(isCatchingUp)!.reason
+    const names = namesIn(
+      status,
+      unready.map(({ peer }) => peer)
+    )
+    return { ...calm, state: 'moving', text: `${name} is installed everywhere, but not ready yet at ${names}`, cause }
+  }
+  if (newest.run >= behind.peers)
+    return {
+      ...calm,
+      state: 'done',
+      text: behind.peers === 1 ? `the one peer runs ${name}` : `all ${formatCount(behind.peers, 'peer')} run ${name}`
+    }
+  const text = `${newest.run.toLocaleString('en')} of ${formatCount(behind.peers, 'peer')} run ${name}`
+  const records = peers.filter((peer) => !isGone(peer)).flatMap(({ objects }) => objects[behind.object] ?? [])
+  if (records.some((record) => MOVING.has(record.phase) || isCatchingUp(record)))
+    return { ...calm, state: 'moving', text, leftMs: behind.leftMs }
+  const waiting = records.find(({ phase, reason }) => phase === 'waiting' && reason !== '')
+  return { ...calm, state: 'waiting', text, cause: waiting?.reason ?? null }
+}
+
+const shareOf = ({ versions, peers }: ObjectTally): number => (versions[0]?.run ?? 0) / Math.max(1, peers)

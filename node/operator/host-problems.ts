@@ -1,0 +1,75 @@
+/** The problems that known peers have with their own hosts and settings (SPEC C50), in one form for the asked peer and for all others. */
+import { splitReason } from '../../src/errors.ts'
+import type { Fault } from '../../src/overlay/protocol/annex.ts'
+import { adviseOn, type FaultAdvice } from './fault-kinds.ts'
+import { isGone } from './peer-status.ts'
+import type { Alarm, Status } from './status.ts'
+
+export interface HostProblem extends Omit<FaultAdvice, 'isListedLocally'> {
+  peer: string
+  grade: Fault['grade']
+  text: string
+  cause: string | null
+  /** Whether the problem comes from the settings or alarms of the asked peer, and not from an annex. */
+  isLocal: boolean
+}
+
+/** Alarms that no other concern shows, and that an operator can do something about. */
+const REPORTED_ALARMS = new Set([
+  'Equivocation',
+  'SimulationFailed',
+  'SimulationWithheld',
+  'SimulationQuarantined',
+  'StoreFailed',
+  'NoSpace',
+  'DiskFailure'
+])
+/** An alarm counts as a problem for this long. */
+const ALARM_MS = 3_600_000
+
+/** The newest alarm of each name that counts as a problem now. */
+export function recentAlarms(alarms: readonly Alarm[], now: number): Alarm[] {
+  const recent = alarms.filter(({ name, at }) => REPORTED_ALARMS.has(name) && now - Date.parse(at) < ALARM_MS)
+  return [...new Map(recent.map((one) => [one.name, one])).values()]
+}
+
+type Known = Pick<Status, 'peer' | 'peers' | 'problems' | 'alarms' | 'at'>
+
+export const hostProblemsOf = (status: Known): HostProblem[] => [
+  ...ownSettings(status),
+  ...reportedFaults(status),
+  ...ownAlarms(status)
+]
+
+function ownSettings({ problems = [], peer }: Known): HostProblem[] {
+  return problems.map(({ source, value, cause, fix, grade, fault = { kind: 'setting' } }) => {
+    const advice = adviseOn(fault, peer)
+    const concern = source === '--ticket' ? 'ticket' : advice.concern === 'host' ? 'setting' : advice.concern
+    return { ...advice, concern, peer, grade, text: `${source} ${value}`.trim(), cause, fix, isLocal: true }
+  })
+}
+
+function reportedFaults({ peers, problems = [] }: Known): HostProblem[] {
+  const ownKinds = new Set(problems.map(({ fault }) => fault?.kind))
+  return peers
+    .filter((one) => !isGone(one))
+    .flatMap(({ peer, self, faults = [] }) =>
+      faults.flatMap((fault) => {
+        const advice = adviseOn(fault, peer)
+        if (self && (advice.isListedLocally || ownKinds.has(fault.kind))) return []
+        return [{ ...advice, peer, grade: fault.grade, text: fault.text, cause: null, fix: fault.fix, isLocal: false }]
+      })
+    )
+}
+
+function ownAlarms({ alarms, at, peer }: Known): HostProblem[] {
+  return recentAlarms(alarms, Date.parse(at)).map(({ name, text }) => {
+    const advice = adviseOn({ kind: 'alarm', fields: { name } }, peer)
+    const { problem: cause, fix = advice.fix } = splitReason(text)
+    return { ...advice, peer, grade: 'poor', text: `alarm ${name}`, cause, fix, isLocal: true }
+  })
+}
+
+/** Whether a problem is a likely cause when this object fails on this peer. */
+export const explains = (problem: HostProblem, peer: string, object: string): boolean =>
+  problem.explainsFailures && problem.peer === peer && (problem.object ?? object) === object

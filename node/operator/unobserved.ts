@@ -1,0 +1,70 @@
+/** What the asked peer cannot know about its fleet (SPEC C51). A verdict that finds no problem has to name these gaps. */
+import { formatCount } from '../../src/format.ts'
+import { isGone, namesIn } from './peer-status.ts'
+import type { Status, Unobserved } from './status.ts'
+
+const INSTALL = 'install the newest release of upstart-peer there'
+
+/** For commands, which may have asked a peer of an earlier release. */
+export const unobservedIn = ({ unobserved, peer }: Pick<Status, 'unobserved' | 'peer'>): Unobserved[] =>
+  unobserved ?? [
+    {
+      kind: 'release',
+      text: 'the peer that was asked runs an earlier release, which does not know all problems and listeners of other peers',
+      fix: `ask another peer, or ${INSTALL}`,
+      peers: [peer]
+    }
+  ]
+
+export const findUnobserved = (status: Status): Unobserved[] => [
+  ...incompleteReports(status),
+  ...beyondView(status),
+  ...unseenPeers(status)
+]
+
+function incompleteReports(status: Status): Unobserved[] {
+  const others = status.peers.filter((one) => !one.self && !isGone(one))
+  const earlier = others.filter(({ reportsAll }) => reportsAll === undefined).map(({ peer }) => peer)
+  const overflowing = others.filter(({ reportsAll }) => reportsAll === false).map(({ peer }) => peer)
+  const ask = 'ask there with "upstart status --peer ADDRESS"'
+  const gaps: Unobserved[] = [
+    {
+      kind: 'release',
+      text: `problems and listeners of ${namesIn(status, earlier)} may be missing, because an earlier release runs there`,
+      fix: `${ask}, or ${INSTALL}`,
+      peers: earlier
+    },
+    {
+      kind: 'overflow',
+      text: `problems and listeners of ${namesIn(status, overflowing)} are missing, because there are too many to send`,
+      fix: ask,
+      peers: overflowing
+    }
+  ]
+  return gaps.filter(({ peers }) => peers.length > 0)
+}
+
+function beyondView({ tally }: Status): Unobserved[] {
+  if (tally.by === 'records') return []
+  const all = Math.max(tally.known, ...tally.objects.map(({ peers }) => peers))
+  const known = all > tally.known ? `${tally.known} of about ${formatCount(all, 'peer')}` : `${tally.known} peers`
+  const text = `the peer that was asked knows only ${known}, so it does not see the problems and listeners of the others`
+  return [{ kind: 'view', text, fix: 'scrape the metrics of every peer, and use the alert rules', peers: [] }]
+}
+
+/** In a fleet larger than the view most members of rosters are unknown, which `beyondView` says. */
+function unseenPeers(status: Status): Unobserved[] {
+  const { joined, tally, rosters, peers } = status
+  if (joined === false) {
+    const text = 'the peer that was asked has not joined its fleet yet, so it knows nothing about other peers'
+    return [{ kind: 'unseen', text, fix: 'ask another peer', peers: [] }]
+  }
+  const known = new Set(peers.map(({ peer }) => peer))
+  const unseen = rosters.flatMap(({ members, excluded = [] }) =>
+    members.filter((member) => !known.has(member) && !excluded.includes(member))
+  )
+  if (tally.by !== 'records' || unseen.length === 0) return []
+  const text = `a roster names ${namesIn(status, unseen)}, of which the peer that was asked has no record`
+  const fix = 'start the missing peers, or sign a roster without them: upstart roster --group GROUP'
+  return [{ kind: 'unseen', text, fix, peers: unseen }]
+}
