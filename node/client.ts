@@ -126,11 +126,15 @@ export async function createClient(init: ClientInit): Promise<Client> {
   }
   if (seeds.size === 0) throw new Refusal('Usage', 'no peer to connect to: give the address of at least one')
   const credentials = await readCredentials(init.credentials)
-  const node = await createNode({ key: await createPeerKey(credentials?.seed), listen: [] }, () => false)
-  const transport = new Libp2pTransport(node)
-  const wires = wiresOf(fleet, transport)
+  const { wires, close } = await openWires(fleet, credentials?.seed)
   const ticket = () => credentials?.ticket
-  return new LightClient(wires, createCalls({ wires, ticket }), seeds, trust, ticket, () => transport.close())
+  return new LightClient(wires, createCalls({ wires, ticket }), seeds, trust, ticket, close)
+}
+
+/** The connections of a program that opens no port. @param seed its private key. @default a temporary key */
+export async function openWires(fleet: string, seed?: Uint8Array): Promise<{ wires: Wires; close(): Promise<void> }> {
+  const transport = new Libp2pTransport(await createNode({ key: await createPeerKey(seed), listen: [] }, () => false))
+  return { wires: wiresOf(fleet, transport), close: () => transport.close() }
 }
 
 async function readCredentials(

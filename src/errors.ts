@@ -194,6 +194,7 @@ export type RefusalName =
   | 'Quarantined'
   | 'CheckFailed'
   | 'StillNeeded'
+  | 'HostFailed'
   | 'Unreachable'
   | 'Usage'
 
@@ -254,6 +255,12 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
     meaning: 'The peer did not join its fleet within `--join-timeout`.',
     retry: 'yes, when one of its `--bootstrap` addresses answers',
     fix: 'Fix the cause that the message gives for each address; `upstart doctor --data DIR` repeats it.'
+  },
+  HostFailed: {
+    meaning:
+      'A step that sets up or changes a host failed. The message quotes the output of that step.',
+    retry: 'yes, after the cause is corrected',
+    fix: 'Correct the cause and run the same command again. It skips the steps that are complete.'
   },
   NotAdmitted: {
     meaning: 'The ticket does not admit the peer or client to the private fleet in this role.',
@@ -379,6 +386,12 @@ export class Refusal extends Error {
 export function receivedRefusal(name: string, message: string): Refusal {
   const { problem, fix } = splitReason(message)
   return new Refusal(name as RefusalName, problem, { fix })
+}
+
+/** For the `catch` of a promise: returns a refusal as a value, and throws every other error again. */
+export function toRefusal(error: unknown): Refusal {
+  if (error instanceof Refusal) return error
+  throw error
 }
 
 /** Returns a refusal as a value. Other exceptions are defects, and stay exceptions. */

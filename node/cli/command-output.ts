@@ -42,6 +42,8 @@ export interface Terminal {
   colours?(): boolean
   /** Aborts when the reader of the output has gone. Commands that repeat their output without end then do. */
   closed?: AbortSignal
+  /** Receives the result of a command that runs as a step of another command. */
+  onAnswer?(answer: Answer): void
 }
 
 /** The two outputs of the running process. */
@@ -106,6 +108,7 @@ export function withAction<Options extends object>(
   return command.action(async () => {
     const options = command.optsWithGlobals<Options & { json?: boolean }>()
     const { json, text, content, failed, code = failed === true ? 1 : 0 } = await run(options, command.args)
+    terminal.onAnswer?.({ json, text, code })
     terminal.progress?.('')
     if (options.json) terminal.out(jsonLine(json))
     else if (content === undefined || terminal.columns?.() !== undefined) terminal.out(printable(terminal, `${text}\n`))

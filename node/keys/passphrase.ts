@@ -12,6 +12,8 @@ const MIN_LENGTH = 8
 const MAX_LENGTH = 1024
 
 let fromEnvironment: string | undefined
+/** What was typed for each key file, because a command with several steps reads a key several times. */
+const typed = new Map<string, string>()
 
 /** Removes the passphrase from the environment, so that programs started by this one do not inherit it. */
 export function takePassphrase(environment: NodeJS.ProcessEnv = process.env): void {
@@ -34,7 +36,8 @@ export async function readPassphrase(what: string, isNew = false): Promise<strin
       fix: 'set UPSTART_PASSPHRASE_FILE (or UPSTART_PASSPHRASE), or run this in a terminal'
     })
   }
-  const passphrase = checked(await ask(`passphrase of ${what}: `), isNew, 'the passphrase')
+  const passphrase = typed.get(what) ?? checked(await ask(`passphrase of ${what}: `), isNew, 'the passphrase')
+  typed.set(what, passphrase)
   if (isNew && (await ask('once more: ')) !== passphrase)
     throw new Refusal('Usage', 'the two passphrases differ, and nothing was written', { fix: 'try again' })
   return passphrase

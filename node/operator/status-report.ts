@@ -38,7 +38,17 @@ import { findUnobserved } from './unobserved.ts'
 export interface StatusInit
   extends Pick<
     Status,
-    'tally' | 'release' | 'http' | 'proxies' | 'bundles' | 'upMs' | 'calls' | 'answered' | 'guests' | 'operators'
+    | 'tally'
+    | 'release'
+    | 'http'
+    | 'proxies'
+    | 'bundles'
+    | 'upMs'
+    | 'calls'
+    | 'answered'
+    | 'guests'
+    | 'operators'
+    | 'expiring'
   > {
   peer: Peer
   /** The time of day by which the peer acts, Unix ms. */
@@ -131,6 +141,7 @@ function plainStatus(init: StatusInit): Status {
     objects,
     ticket: ticketOf(peer),
     operators: init.operators ?? [],
+    ...(init.expiring === undefined ? {} : { expiring: init.expiring }),
     leaving: peer.leaving ?? null,
     neighbours: [...peer.neighbours.all()],
     joined: init.joined,

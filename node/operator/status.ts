@@ -331,6 +331,14 @@ export interface Headline {
   leftMs: number | null
 }
 
+/** A ticket that is still valid and expires within a week. */
+export interface ExpiringTicket {
+  /** The id of its holder. */
+  peer: string
+  as: 'member' | 'operator'
+  expires: string
+}
+
 export interface Status {
   /** The worst thing known of the fleet, or how far its newest upgrade is. Missing in earlier releases. */
   headline?: Headline
@@ -371,6 +379,8 @@ export interface Status {
   ticket: { number: number; expires: string; isGood: boolean } | null
   /** Operators whose tickets it has accepted since its start; none in an open fleet. Missing in earlier releases. */
   operators?: { peer: string; ticket: number }[]
+  /** The tickets of known members and operators that expire soon, the earliest first. Missing in earlier releases. */
+  expiring?: ExpiringTicket[]
   /** Why this peer has not left yet despite a statement to leave; null without such a statement. */
   leaving: string | null
   peers: PeerStatus[]

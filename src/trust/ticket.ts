@@ -7,6 +7,8 @@ import { Refusal } from '../errors.ts'
 import { hashSchema, nameSchema, peerIdSchema } from '../names.ts'
 
 export const MAX_TICKET_BYTES = 4 * 1024
+/** Peers warn about a ticket for this long before it expires. */
+export const TICKET_WARNING_MS = 7 * 24 * 3_600_000
 const MAX_TICKET_CLASSES = 32
 const MAX_TICKET_LABELS = 16
 
@@ -42,6 +44,12 @@ export interface Ticket extends TicketBody {
   /** The signed document, in canonical JSON. */
   readonly text: string
 }
+
+type Dated = Pick<Ticket, 'number' | 'expires'>
+
+/** Orders the tickets of one holder. Two operators who renew at the same time give the same number, and then the expiry decides. */
+export const isLater = (ticket: Dated, other: Dated): boolean =>
+  ticket.number === other.number ? ticket.expires > other.expires : ticket.number > other.number
 
 /** What a peer says of itself, and its ticket must allow. */
 export interface PeerClaims {
