@@ -2,7 +2,7 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import { CallError, Refusal } from '../../src/errors.ts'
 import type { CallRequest, CallTarget, Value } from '../../src/versions/author-api.ts'
-import { fromJson, withAllDigits } from '../library/program/json-values.ts'
+import { fromJson, readableJson, withAllDigits } from '../library/program/json-values.ts'
 import { type Answer, type Terminal, withAction } from './command-output.ts'
 import { type Connect, type ConnectionOptions, connected } from './connection.ts'
 import { milliseconds, readRoot, wholeNumber, withFleet } from './options.ts'
@@ -51,25 +51,14 @@ export function argumentOf(text: string): Value {
 /** The value as JSON: bytes as `{ base64 }`, bigints as text. */
 function jsonOf(value: Value): unknown {
   if (value === undefined) return null
-  return JSON.parse(stringified(value, String))
+  return JSON.parse(readableJson(value, String))
 }
-
-const stringified = (value: Value, numeral: (integer: bigint) => unknown, space?: number): string =>
-  JSON.stringify(
-    value,
-    (_key, one) => {
-      if (typeof one === 'bigint') return numeral(one)
-      if (typeof one === 'number' && numeral === withAllDigits) return withAllDigits(one)
-      return one instanceof Uint8Array ? { base64: Buffer.from(one).toString('base64') } : one
-    },
-    space
-  )
 
 /** What was answered, for files and other programs: text and bytes as they are, everything else as JSON. */
 function contentOf(value: Value): string | Uint8Array {
   if (value === undefined) return ''
   if (typeof value === 'string' || value instanceof Uint8Array) return value
-  return `${stringified(value, withAllDigits, 2)}\n`
+  return `${readableJson(value, withAllDigits, 2)}\n`
 }
 
 function targetOf({ to, group, key, roster }: CallOptions): CallTarget['to'] {

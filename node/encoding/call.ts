@@ -6,6 +6,7 @@ import { CallError } from '../../src/errors.ts'
 import { MAX_VERSION, nameSchema } from '../../src/names.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
 import type { CallTarget, Value } from '../../src/versions/author-api.ts'
+import { findInexact, HALF_SURROGATE, InexactValue } from '../../src/versions/exact-values.ts'
 import { Encoded } from './encoded-value.ts'
 
 /** Which peers may serve a call. */
@@ -81,6 +82,13 @@ export function encodeArguments(
         `arguments of ${nameOf(call)}: ${size} bytes; at most ${MAX_PAYLOAD_BYTES} can be sent in one call`
       )
   }
+  // Programs of earlier releases pass instances of classes, whose fields are sent. A string would be damaged.
+  const found = findInexact(call.args)
+  if (found?.what === HALF_SURROGATE)
+    throw new CallError(
+      'ApplicationError',
+      new InexactValue('Malformed', `arguments of ${nameOf(call)}`, found).message
+    )
   try {
     return Encoded.of(call.args)
   } catch (error) {

@@ -2,15 +2,18 @@
  * CBOR of plain values, safe to decode from any sender (SPEC N3). cbor-x decodes, after `check` has walked the bytes: cbor-x has
  * extensions (records, shared structures, cycles, classes) that a sender must not be able to use.
  */
+import { isUtf8 } from 'node:buffer'
 import { Encoder } from 'cbor-x'
 import { Refusal } from '../../src/errors.ts'
+import { MAX_DEPTH } from '../../src/versions/exact-values.ts'
+import { MAX_OBJECTS } from '../../src/versions/state-store.ts'
 import { decodeFields } from './call-fields.ts'
 
-/** Nesting of a value. Deeper input could overflow the stack of a recursive function. */
-export const MAX_DEPTH = 64
+export { MAX_DEPTH, MAX_OBJECTS }
+
 const MAX_BIGINT_BYTES = 1024
-/** Arrays, maps, dates and bigints of a value. Each takes one or two bytes encoded, and up to a hundred decoded. */
-export const MAX_OBJECTS = 500_000
+/** Without its native addon, as in the process of an object, cbor-x drops the byte order mark from the start of longer strings. */
+const MAX_SHORT_STRING_BYTES = 64
 const TAG_DATE = 1
 const TAG_BIGINT = 2
 const TAG_NEGATIVE_BIGINT = 3
@@ -52,24 +55,55 @@ export function encodeToScratch(value: unknown): Uint8Array {
 /** Decodes what `check` accepts. Byte strings are views of `bytes`. Throws Refusal `Malformed`. */
 export function decode(bytes: Uint8Array): unknown {
   check(bytes)
-  return decodeChecked(bytes)
+  return decodeChecked(bytes, walk.hasByteOrderMark)
 }
 
-/** The same for bytes that `check` has accepted, up to `end`. */
-export function decodeChecked(bytes: Uint8Array, end = bytes.byteLength): unknown {
+/** The same for CBOR that another program has encoded. It also refuses strings that are not UTF-8, which decoding would change. */
+export function decodeForeign(bytes: Uint8Array): unknown {
+  check(bytes, true)
+  return decodeChecked(bytes, walk.hasByteOrderMark)
+}
+
+/** Whether the value that was last checked or encoded has a string whose byte order mark cbor-x may drop. */
+export const foundByteOrderMark = (): boolean => walk.hasByteOrderMark
+
+/** Decodes bytes that `check` has accepted, up to `end`. @param keepsMarks true selects a slower decoder that keeps byte order marks */
+export function decodeChecked(bytes: Uint8Array, keepsMarks: boolean, end = bytes.byteLength): unknown {
   try {
-    return reusing.decode(bytes, end)
+    return keepsMarks ? decodeWithMarks(bytes) : reusing.decode(bytes, end)
   } catch (error) {
     throw new Refusal('Malformed', `not CBOR: ${(error as Error).message}`, { cause: error })
   }
+}
+
+/** Reads strings and the containers around them, and leaves all other items to cbor-x. */
+function decodeWithMarks(bytes: Uint8Array): unknown {
+  const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)
+  let at = 0
+  const item = (): unknown => {
+    const start = at
+    const [major, short] = [bytes[at]! >> 5, bytes[at]! & 31]
+    if (major < 3 || major > 5) {
+      at += walk.run(bytes.subarray(start))
+      return codec.decode(bytes.subarray(start, at))
+    }
+    at += short < 24 ? 1 : 1 + (1 << (short - 24))
+    const length = short < 24 ? short : bytes.subarray(start + 1, at).reduce((sum, byte) => sum * 256 + byte, 0)
+    if (major === 4) return Array.from({ length }, item)
+    if (major === 5) return Object.fromEntries(Array.from({ length }, () => [item(), item()]))
+    at += length
+    return buffer.toString('utf8', at - length, at)
+  }
+  return item()
 }
 
 /**
  * Walks one CBOR item without recursion and without allocation per item. Accepted: integers, floats, strings, arrays,
  * maps with string keys other than `__proto__`, dates, bigints, null, undefined, booleans; definite lengths; depth bounded.
  */
-export function check(bytes: Uint8Array): void {
-  if (walk.run(bytes) !== bytes.byteLength) throw new Refusal('Malformed', 'not a plain value: bytes after its end')
+export function check(bytes: Uint8Array, checksUtf8 = false): void {
+  if (walk.run(bytes, checksUtf8) !== bytes.byteLength)
+    throw new Refusal('Malformed', 'not a plain value: bytes after its end')
 }
 
 /** Decodes the first of several values, and returns it with the position of its end. Throws Refusal `Malformed`. */
@@ -77,7 +111,7 @@ export function decodeFirst(bytes: Uint8Array): { value: unknown; end: number } 
   const fields = decodeFields(bytes)
   if (fields !== undefined) return fields
   const end = walk.run(bytes)
-  return { value: decodeChecked(bytes, end), end }
+  return { value: decodeChecked(bytes, walk.hasByteOrderMark, end), end }
 }
 
 const NOTHING = new Uint8Array()
@@ -92,9 +126,14 @@ class Walk {
   readonly #left = new Float64Array(MAX_DEPTH + 1)
   readonly #isMap = new Uint8Array(MAX_DEPTH + 1)
   #objects = 0
+  #checksUtf8 = false
+  /** Whether the last walk has passed a long string that begins with a byte order mark. */
+  hasByteOrderMark = false
 
   /** Returns the position of the value's end. */
-  run(bytes: Uint8Array): number {
+  run(bytes: Uint8Array, checksUtf8 = false): number {
+    this.#checksUtf8 = checksUtf8
+    this.hasByteOrderMark = false
     this.#bytes = bytes
     this.#position = 0
     this.#objects = 0
@@ -134,7 +173,7 @@ class Walk {
       case 3: {
         const length = this.#length(short)
         if (isKey && length === 9 && this.#isProto()) this.#refuse('the key __proto__')
-        this.#skip(length)
+        this.#text(length)
         return
       }
       case 4:
@@ -149,6 +188,20 @@ class Walk {
       default:
         this.#simple(short)
     }
+  }
+
+  #text(length: number): void {
+    const bytes = this.#bytes
+    const start = this.#position
+    this.#skip(length)
+    if (
+      length > MAX_SHORT_STRING_BYTES &&
+      bytes[start] === 0xef &&
+      bytes[start + 1] === 0xbb &&
+      bytes[start + 2] === 0xbf
+    )
+      this.hasByteOrderMark = true
+    if (this.#checksUtf8 && !isUtf8(bytes.subarray(start, this.#position))) this.#refuse('a string that is not UTF-8')
   }
 
   #enter(items: number, isMap: 0 | 1): void {

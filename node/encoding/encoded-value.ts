@@ -3,21 +3,25 @@
  * the process of the object decode them.
  */
 import type { Value } from '../../src/versions/author-api.ts'
-import { check, decodeChecked, encodeToScratch } from './cbor.ts'
+import { check, decodeChecked, foundByteOrderMark } from './cbor.ts'
+import { encodeValueToScratch } from './value-codec.ts'
 
 const ARRAY = 4
 
 export class Encoded {
   readonly bytes: Uint8Array
+  readonly #hasByteOrderMark: boolean
 
+  /** The bytes must be the last ones that were checked or encoded. */
   private constructor(bytes: Uint8Array) {
     this.bytes = bytes
+    this.#hasByteOrderMark = foundByteOrderMark()
   }
 
   /** Throws Refusal `Malformed` if it is no plain value. */
   static of(value: unknown): Encoded {
     // In memory that small values share: a buffer for each costs more than to encode it.
-    return new Encoded(Buffer.from(encodeToScratch(value)))
+    return new Encoded(Buffer.from(encodeValueToScratch(value)))
   }
 
   /** Checks received bytes, without decoding or copying them. Throws Refusal `Malformed`. */
@@ -28,7 +32,7 @@ export class Encoded {
 
   /** Decoded at each access. Byte strings are views of the bytes. */
   get value(): Value {
-    return decodeChecked(this.bytes) as Value
+    return decodeChecked(this.bytes, this.#hasByteOrderMark) as Value
   }
 
   /** The length of an array; undefined for other values. */

@@ -8,8 +8,9 @@ import { dirname, join } from 'node:path'
 import type { DatabaseSync, StatementSync } from 'node:sqlite'
 import { CallError, Refusal } from '../../src/errors.ts'
 import type { KeyValueStore, Value } from '../../src/versions/author-api.ts'
+import { compareKeys, startOfListing } from '../../src/versions/key-order.ts'
 import { type ChainStore, checkedKey, MAX_VALUE_BYTES } from '../../src/versions/state-store.ts'
-import { decode, encodeToScratch } from '../encoding/cbor.ts'
+import { decodeStored, encodeStored } from '../encoding/value-codec.ts'
 import { makeDirectories } from '../files/directories.ts'
 import type { ChangedKeys } from './changed-keys.ts'
 import { foundNoRoom, openDatabase } from './sqlite.ts'
@@ -54,6 +55,9 @@ export interface StateChanges {
 export function filesOf(directory: string, space: string): string {
   return join(directory, 'files', space)
 }
+
+/** No entry has such a key. SQLite would look for another key, with U+FFFD in place of the half of a surrogate pair. */
+const isIllFormed = (key: string): boolean => typeof key === 'string' && !key.isWellFormed()
 
 type Row = { key: string; value: Uint8Array }
 /** `whole`: the bytes of a key with a NUL, since some releases of node truncate texts there. */
@@ -125,8 +129,8 @@ export class ObjectState implements ChainStore {
   space(name: string): KeyValueStore {
     return {
       get: (key) => {
-        const row = this.#get.get(name, key) as Row | undefined
-        return row === undefined ? undefined : (decode(row.value) as Value)
+        const row = isIllFormed(key) ? undefined : (this.#get.get(name, key) as Row | undefined)
+        return row === undefined ? undefined : decodeStored(row.value)
       },
       put: (key, value) => {
         this.#checkOpen()
@@ -136,6 +140,7 @@ export class ObjectState implements ChainStore {
       },
       delete: (key) => {
         this.#checkOpen()
+        if (isIllFormed(key)) return
         this.#write(this.#delete, name, key)
         this.#changed?.note(name, key)
         this.#wrote()
@@ -332,25 +337,28 @@ export class ObjectState implements ChainStore {
 
   *#entries(space: string, options: { prefix?: string; after?: string; limit?: number }): Iterable<[string, Value]> {
     let left = options.limit ?? Number.POSITIVE_INFINITY
-    for (const { key, value } of this.#rows(space, options.prefix ?? '', options.after ?? '')) {
+    for (const { key, value } of this.#rows(space, options.prefix ?? '', startOfListing(options.after))) {
       if (left <= 0) return
       left -= 1
-      yield [key, decode(value) as Value]
+      yield [key, decodeStored(value)]
     }
   }
 
   /** Reads page by page, so that the caller may write during the iteration. */
   *#rows(space: string, prefix: string, after: string): Iterable<Row> {
+    // A prefix may end between the halves of a surrogate pair.
+    const first = isIllFormed(prefix) ? `${prefix}\udc00` : prefix
+    if (isIllFormed(first)) return
+    const includesFirst = compareKeys(after, String(first)) < 0
     // The empty key is refused by `put`, so that every key comes after the empty string.
-    if (prefix !== '' && this.#get.get(space, prefix) !== undefined && after < prefix) {
-      yield { key: prefix, value: (this.#get.get(space, prefix) as Row).value }
-    }
-    let last = after > prefix ? after : prefix
+    const row = includesFirst ? (this.#get.get(space, first) as Row | undefined) : undefined
+    if (row !== undefined) yield { key: first, value: row.value }
+    let last = includesFirst ? first : after
     const most = this.#bulk ? BULK_PAGE_ROWS : PAGE_ROWS
     for (;;) {
       const rows = this.#page.all(space, last, most) as PageRow[]
       for (const { key: cut, value, whole } of rows) {
-        const key = whole === null ? cut : new TextDecoder().decode(whole)
+        const key = whole === null ? cut : Buffer.from(whole).toString()
         if (!key.startsWith(prefix)) return
         yield { key, value }
         last = key
@@ -431,7 +439,7 @@ const noSpace = (text: string, bulk: boolean, cause: unknown): Error =>
 
 function checkedValue(key: string, value: Value): Uint8Array {
   // SQLite copies the bytes before the next value is encoded.
-  const bytes = encodeToScratch(value)
+  const bytes = encodeStored(key, value)
   if (bytes.length <= MAX_VALUE_BYTES) return bytes
   throw new CallError(
     'PayloadTooLarge',

@@ -8,11 +8,15 @@ import type {
   GroupMember,
   ObjectStatics,
   SimulationStatics,
+  TransformContext,
   TransformFunction,
   Value
 } from '../../src/versions/author-api.ts'
 import { calledObject } from '../../src/versions/called-object.ts'
 import type { ChainCall, OutwardCall } from '../../src/versions/chain-interface.ts'
+import { withContext } from '../../src/versions/completed-context.ts'
+import { exact, exactTransformContext } from '../../src/versions/exact-context.ts'
+import { checkStorable } from '../../src/versions/exact-values.ts'
 import { simulationSpace } from '../../src/versions/state-store.ts'
 import { readStatics } from '../authoring/pack/interfaces.ts'
 import { staticsOf } from '../authoring/pack/module-exports.ts'
@@ -109,12 +113,13 @@ function withForm(given: TestUpgrade, before: ObjectClass): TestUpgrade {
 }
 
 function lineageOf(name: string, { object, version = 1, state = {}, upgrades = [] }: TestClass): Lineage {
+  for (const [key, value] of Object.entries(state)) checkStorable(key, value)
   const names = [name]
   const codeOf = (className: string, Class: ObjectClass | SimulationClass) => {
     const { interface: declared, ...others } = readStatics(Class.name || className, staticsOf(Class))
     return { ...others, className, interface: declared, construct: (context: unknown) => new Class(context) }
   }
-  let old = codeOf(name, linkedClass(object) as ObjectClass)
+  let old = codeOf(name, linkedClass(exact(object)) as ObjectClass)
   const codes: CheckedCode[] = upgrades.map((given, at) => {
     const one = withForm(given, upgrades[at - 1]?.object ?? object)
     const className = one.becomes ?? names.at(-1)!
@@ -124,10 +129,10 @@ function lineageOf(name: string, { object, version = 1, state = {}, upgrades = [
       from: version + at,
       to: version + at + 1,
       old,
-      new: codeOf(className, linkedClass(one.object) as ObjectClass),
-      future: future === undefined ? null : codeOf(className, future),
-      past: past === null || past === 'subtype' ? past : codeOf(old.className, past),
-      transform
+      new: codeOf(className, linkedClass(exact(one.object)) as ObjectClass),
+      future: future === undefined ? null : codeOf(className, withContext(exact(future))),
+      past: past === null || past === 'subtype' ? past : codeOf(old.className, withContext(exact(past))),
+      transform: transform && ((context: TransformContext) => transform(exactTransformContext(context)))
     }
     old = code.new
     return code

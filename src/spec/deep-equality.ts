@@ -1,6 +1,6 @@
 /**
  * Texts of plain values, equal for equal values, whatever the order of keys and of members of sets and maps. They also stand in
- * reports. What the wire tells apart has different texts (SPEC Q28): undefined, null, NaN, the infinities, 0 and '0'; -0 is 0 there.
+ * reports. Undefined, null, NaN, the infinities, 0 and '0' have different texts (SPEC Q28). -0 equals 0, as it does for `===`.
  */
 
 /** The text of a state of a model. A field that is undefined is as good as none, which authors do not tell apart there. */

@@ -1,8 +1,9 @@
 /** A store for chains in memory. Like the real one it has nested savepoints, and a crash loses what was not committed. */
 
 import type { KeyValueStore, Value } from '../versions/author-api.ts'
+import { compareKeys, startOfListing } from '../versions/key-order.ts'
 import type { ChainStore } from '../versions/state-store.ts'
-import { passed, storable } from './plain-values.ts'
+import { readBack, storable } from './plain-values.ts'
 
 interface Change {
   space: Space
@@ -28,7 +29,7 @@ class Space {
     if (this.values.delete(key)) this.#sorted = undefined
   }
   get keys(): readonly string[] {
-    this.#sorted ??= [...this.values.keys()].sort()
+    this.#sorted ??= [...this.values.keys()].sort(compareKeys)
     return this.#sorted
   }
 }
@@ -45,7 +46,7 @@ export class MemoryStore implements ChainStore {
   space(name: string): KeyValueStore {
     const space = this.#space(name)
     return {
-      get: (key) => passed(space.values.get(key)),
+      get: (key) => readBack(space.values.get(key)),
       put: (key, value) => {
         const stored = storable(key, value)
         this.#note(space, key)
@@ -55,12 +56,12 @@ export class MemoryStore implements ChainStore {
         this.#note(space, key)
         space.delete(key)
       },
-      entries: ({ prefix = '', after, limit = Number.POSITIVE_INFINITY } = {}) => {
+      entries: ({ prefix = '', after = '', limit = Number.POSITIVE_INFINITY } = {}) => {
         const found: [string, Value][] = []
+        const start = startOfListing(after)
         for (const key of space.keys) {
           if (found.length >= limit) break
-          if (key.startsWith(prefix) && (after === undefined || key > after))
-            found.push([key, passed(space.values.get(key))])
+          if (key.startsWith(prefix) && compareKeys(key, start) > 0) found.push([key, readBack(space.values.get(key))])
         }
         return found
       }

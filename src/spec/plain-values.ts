@@ -1,31 +1,47 @@
 /**
- * Copies of plain values, as they come out of the way between two processes (SPEC N3, Q28): what has no such way is refused, halves of
- * surrogate pairs are replaced, and -0 is 0. Much faster than encoding them, since a check copies every argument and answer.
+ * Copies values exactly as the codec of the peer would encode and decode them (SPEC N3, Q28). A check copies every argument and response,
+ * and this is much faster than the codec. Values that only code of earlier releases may pass are changed as the codec changes them.
  */
 import { CallError, Refusal } from '../errors.ts'
 import type { Value } from '../versions/author-api.ts'
-import { checkedKey, MAX_VALUE_BYTES } from '../versions/state-store.ts'
+import { MAX_DEPTH } from '../versions/exact-values.ts'
+import { checkedKey, MAX_OBJECTS, MAX_VALUE_BYTES } from '../versions/state-store.ts'
 
-/** Nesting of a value that is sent. */
-const MAX_DEPTH = 64
 const MAX_BIGINT_BITS = 8192n
+const TWO_TO_64 = 1n << 64n
+/** The codec encodes shorter strings itself, and writes three invalid bytes for half of a surrogate pair. */
+const SHORT_STRING = 64
+
+/** The arrays, objects, dates and long bigints of the value that is being copied. */
+let objects = 0
+/** Whether the value has been through the encoding already. A date that the encoding changes would otherwise change again. */
+let isEncoded = false
 
 /** @throws Refusal Malformed if it is no plain value */
 export function passed<Kind>(value: Kind): Kind {
+  objects = 0
+  isEncoded = false
   return copyOf(value, 0) as Kind
+}
+
+/** Copies a value that `storable` has returned. */
+export function readBack(value: Value): Value {
+  objects = 0
+  isEncoded = true
+  return copyOf(value, 0) as Value
 }
 
 function copyOf(value: unknown, depth: number): unknown {
   switch (typeof value) {
-    case 'number':
-      return value === 0 ? 0 : value
     case 'string':
-      return value.isWellFormed() ? value : value.toWellFormed()
+      return wellFormed(value)
+    case 'number':
     case 'boolean':
     case 'undefined':
       return value
     case 'bigint':
-      if ((value < 0n ? -value : value) >> MAX_BIGINT_BITS !== 0n) refuse('a bigint that is too long')
+      if ((value < 0n ? -1n - value : value) >> MAX_BIGINT_BITS !== 0n) refuse('a bigint that is too long')
+      if (isLong(value)) countObject()
       return value
     case 'object':
       return value === null ? null : objectOf(value, depth)
@@ -34,11 +50,25 @@ function copyOf(value: unknown, depth: number): unknown {
   }
 }
 
+function wellFormed(text: string): string {
+  if (text.isWellFormed()) return text
+  return text.length < SHORT_STRING ? text.replaceAll(/\p{Surrogate}/gu, '\ufffd'.repeat(3)) : text.toWellFormed()
+}
+
+const isLong = (value: bigint): boolean => value >= TWO_TO_64 || value <= -TWO_TO_64
+
+function countObject(): void {
+  if (++objects > MAX_OBJECTS) refuse(`more than ${MAX_OBJECTS} objects`)
+}
+
 function objectOf(value: object, depth: number): unknown {
-  if (value instanceof Date) return new Date(value.getTime())
-  if (value instanceof Uint8Array && !(value instanceof Uint8ClampedArray)) return Buffer.from(value)
+  if (value instanceof Uint8Array) return Buffer.from(value)
+  if (value instanceof ArrayBuffer) return Buffer.from(new Uint8Array(value))
+  if (value instanceof DataView) return Buffer.from(new Uint8Array(value.buffer, value.byteOffset, value.byteLength))
+  countObject()
+  if (value instanceof Date) return new Date(isEncoded ? value.getTime() : Math.round((value.getTime() / 1000) * 1000))
   if (depth === MAX_DEPTH) refuse(`nested deeper than ${MAX_DEPTH}`)
-  if (Array.isArray(value)) {
+  if (Array.isArray(value) && value.constructor.name === 'Array') {
     // Not by `map`, which leaves holes.
     const list: unknown[] = []
     for (const one of value) list.push(copyOf(one, depth + 1))
@@ -48,14 +78,14 @@ function objectOf(value: object, depth: number): unknown {
   const copy: Record<string, unknown> = {}
   for (const key of Object.keys(value)) {
     if (key === '__proto__') refuse('the key __proto__')
-    copy[key] = copyOf((value as Record<string, unknown>)[key], depth + 1)
+    copy[wellFormed(key)] = copyOf((value as Record<string, unknown>)[key], depth + 1)
   }
   return copy
 }
 
 /** Objects that hold more than their fields. */
 const isOfClass = (value: object): boolean =>
-  ArrayBuffer.isView(value) || value instanceof Error || value instanceof RegExp || Symbol.iterator in value
+  value instanceof Error || value instanceof RegExp || Symbol.iterator in value || Symbol.asyncIterator in value
 
 function refuse(what: string): never {
   throw new Refusal('Malformed', `not a plain value: ${what}`)
@@ -65,7 +95,7 @@ function refuse(what: string): never {
 export function storable(key: string, value: Value): Value {
   checkedKey(key)
   const copy = passed(value)
-  const bytes = leastBytes(copy)
+  const bytes = encodedBytes(copy)
   if (bytes <= MAX_VALUE_BYTES) return copy
   throw new CallError(
     'PayloadTooLarge',
@@ -73,12 +103,27 @@ export function storable(key: string, value: Value): Value {
   )
 }
 
-/** Never more than its encoding has, so that nothing is refused that fits. */
-function leastBytes(value: Value): number {
-  if (typeof value === 'string' || value instanceof Uint8Array) return value.length + 1
-  if (typeof value !== 'object' || value === null || value instanceof Date) return 1
-  let bytes = 1
-  for (const key in value)
-    bytes += leastBytes((value as Record<string, Value>)[key]) + (Array.isArray(value) ? 0 : key.length + 1)
-  return bytes
+/** The size of a CBOR head with this length or integer. */
+const headBytes = (count: number): number => (count < 24 ? 1 : count < 0x100 ? 2 : count < 0x10000 ? 3 : 5)
+const withHead = (length: number): number => headBytes(length) + length
+const DOUBLE_BYTES = 9
+
+/** The size of a value in the store. */
+export function encodedBytes(value: Value): number {
+  if (typeof value === 'string') return withHead(Buffer.byteLength(value))
+  if (typeof value === 'number') {
+    const isShort = Number.isInteger(value) && value >= -(2 ** 32) && value < 2 ** 32 && !Object.is(value, -0)
+    return isShort ? headBytes(value < 0 ? -1 - value : value) : DOUBLE_BYTES
+  }
+  if (typeof value === 'bigint')
+    return isLong(value) ? 1 + withHead(Math.ceil((value < 0n ? -1n - value : value).toString(16).length / 2)) : 9
+  if (typeof value !== 'object' || value === null) return 1
+  if (value instanceof Uint8Array) return withHead(value.length)
+  if (value instanceof Date) {
+    const seconds = value.getTime() / 1000
+    return 1 + (seconds >>> 0 === seconds ? 5 : DOUBLE_BYTES)
+  }
+  if (Array.isArray(value)) return value.reduce<number>((sum, one) => sum + encodedBytes(one), headBytes(value.length))
+  const keys = Object.keys(value)
+  return keys.reduce((sum, key) => sum + encodedBytes(key) + encodedBytes(value[key]), headBytes(keys.length))
 }

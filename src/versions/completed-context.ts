@@ -1,6 +1,7 @@
 /** What bundles bring for peers of earlier releases (SPEC V21), whose contexts lack `object` and `metrics`: such peers count nothing. */
 import type { CallTarget, ObjectContext } from './author-api.ts'
 import { calledObject } from './called-object.ts'
+import { exactContext } from './exact-context.ts'
 
 export function completed<Context extends ObjectContext>(context: Context): Context {
   const added = {
@@ -19,7 +20,7 @@ export function withContext<Class extends new (...args: any[]) => object>(given:
   if (typeof given !== 'function') return given
   const Whole = class extends given {
     constructor(...[context, ...others]: any[]) {
-      super(completed(context), ...others)
+      super(exactContext(given, completed(context)), ...others)
     }
   }
   // Private statics are those of the class alone, and its methods may reach them by `this.constructor`.

@@ -5,6 +5,8 @@
 import { errorMessage } from '../error-codes.ts'
 import { CallError, type CallErrorName } from '../errors.ts'
 import type { Effect, StateWrite, Value } from './author-api.ts'
+import { isExact } from './exact-context.ts'
+import { checkStorable } from './exact-values.ts'
 import type { Link } from './link.ts'
 import { CallContext, type Operation, runInContext } from './nested-calls.ts'
 import type { ChainStore } from './state-store.ts'
@@ -147,6 +149,7 @@ export class Execution {
   #apply(interceptor: Link, writes: StateWrite[]): void {
     try {
       for (const write of writes) {
+        if ('put' in write && isExact(interceptor.instance?.constructor)) checkStorable(...write.put)
         if ('put' in write) interceptor.space.put(...write.put)
         else interceptor.space.delete(write.delete)
       }

@@ -20,6 +20,8 @@ export interface ChainStore {
 
 export const MAX_KEY_LENGTH = 1024
 export const MAX_VALUE_BYTES = 8 * 1024 * 1024
+/** Arrays, maps, dates and bigints of a value. Each takes one or two bytes encoded, and up to a hundred decoded. */
+export const MAX_OBJECTS = 500_000
 
 /** @throws TypeError if no store keeps anything under it */
 export function checkedKey(key: string): string {

@@ -9,7 +9,7 @@ import type { LinkPlan } from '../../host-protocol/host.ts'
 import { findUpgrade, modulesOf, PACKAGE, readDeclarations, readDefinition } from '../pack/author-modules.ts'
 import { buildFiles, bundledPath } from '../pack/build.ts'
 import { type BuiltUpgrade, buildUpgrade } from '../pack/built-upgrade.ts'
-import { linkedObjectText } from '../pack/derived.ts'
+import { linkedObjectText, withExactValues } from '../pack/derived.ts'
 import { type ClassInForce, classesInForce } from '../pack/former-code.ts'
 import { refuseServersInDev } from '../pack/server-checks.ts'
 import { olderLinks, readParents, sourcePastText } from './past-links.ts'
@@ -47,7 +47,7 @@ async function buildAlone({ classes: defined, programs }: UpgradeDefinition, dir
   const classes = defined.map((one) => {
     const { from, to, object, past } = one
     if (programs[object] !== undefined) return one
-    texts[object] = linkedObjectText(object)
+    texts[object] = withExactValues(object, linkedObjectText(object))
     if (from === null || (past !== null && past !== 'form')) return one
     const derived = `./${to}.past.js`
     texts[derived] = sourcePastText(object)

@@ -11,7 +11,8 @@ import {
   hasNewForm,
   linkedObjectText,
   linkedSimulationText,
-  linkedTransformText
+  linkedTransformText,
+  withExactValues
 } from './derived.ts'
 import { checkOlderVersions, editionsOf, lineageOf, staticsIn } from './earlier-versions.ts'
 import { type BundledFiles, type ClassInForce, formerCode } from './former-code.ts'
@@ -195,6 +196,9 @@ function linkedTexts(
     for (const module of [transform, ...ways.map((way) => way.transform)])
       if (module !== null && programs[module] === undefined) texts[module] = linkedTransformText(module)
   }
+  for (const module of new Set(classes.flatMap(({ object, future, past }) => [object, future, past])))
+    if (module !== null && texts[module] !== undefined && programs[module] === undefined)
+      texts[module] = withExactValues(module, texts[module])
   return texts
 }
 

@@ -187,6 +187,10 @@ function untriedNotes({ definition: { to }, object }: Succession): string[] {
 
 // The author's module may lack its default export, which is reported like that of other modules.
 
+/** Adds to the module of a class the mark that it was built from sources, so that its values are checked (SPEC H16). */
+export const withExactValues = (module: string, text: string): string =>
+  `import * as own from '${module}'\nimport { exact } from 'upstart-peer/forms/linked'\nexact(own.default)\n${text}`
+
 /** For a class without a new form, whose state may have side rows all the same. */
 export const linkedTransformText = (transform: string): string =>
   `import * as module from '${transform}'\nimport { linkedTransform } from 'upstart-peer/forms/linked'\nexport default linkedTransform(module.default)\n`

@@ -7,8 +7,9 @@
 import { channel } from 'node:diagnostics_channel'
 import { errorMessage } from '../../../src/error-codes.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
+import { describeInexact, findInexact, fixForInexact } from '../../../src/versions/exact-values.ts'
 import { type Circumstances, watched } from './chance.ts'
-import { copied, copiedExactly, isAbandonedPromise, NotPlain } from './plain-value.ts'
+import { copied, isAbandonedPromise } from './plain-value.ts'
 import { isSame } from './same-value.ts'
 
 /** A conversion that cannot work, whatever value it is given. */
@@ -54,7 +55,7 @@ export function checkedConversion(convert: Convert, which: string): Convert {
     const run = (circumstances?: Circumstances) => {
       const [own, ownLast] = [copied(value), copied(last)]
       const [result, source] = watched(() => convert(own, ownLast, name), circumstances)
-      return { result: checkedResult(result, which), source }
+      return { result: checkedResult(result, which, [value, last]), source }
     }
     const { result, source } = run()
     const differs = (circumstances?: Circumstances): boolean => !isSame(run(circumstances).result, result)
@@ -76,17 +77,15 @@ export function checkedConversion(convert: Convert, which: string): Convert {
   return guarded
 }
 
-function checkedResult(result: unknown, which: string): Value {
+/** @param given the arguments of the conversion */
+function checkedResult(result: unknown, which: string, given: readonly Value[]): Value {
   if (isAbandonedPromise(result)) throw new BadConversion(asynchronous(which))
-  try {
-    return copiedExactly(result)
-  } catch (error) {
-    if (!(error instanceof NotPlain)) throw error
-    const place = error.path.length === 0 ? '' : ` in the field ${error.path.slice(0, 8).join('.')}`
-    throw new BadConversion(
-      `"${which}" returns ${error.message}${place}, which the store cannot keep; return plain objects, arrays, strings, numbers, dates and bytes`
-    )
-  }
+  const found = findInexact(result)
+  // Code of earlier releases may write values that the store changes. A conversion that passes such a value on is not at fault.
+  if (found === undefined || given.some((one) => findInexact(one)?.what === found.what)) return copied(result)
+  throw new BadConversion(
+    `"${which}" returns ${describeInexact(found)}, which the store cannot keep; ${fixForInexact(found)}`
+  )
 }
 
 export const ASYNCHRONOUS_VALID =

@@ -4,6 +4,7 @@
  */
 import type { MethodDeclarationInput, ObjectContext, Value } from '../../../src/versions/author-api.ts'
 import { completed, withContext } from '../../../src/versions/completed-context.ts'
+import { exactContext } from '../../../src/versions/exact-context.ts'
 import { FORM_METHODS, SAME_AS, versionsLike } from '../../../src/versions/form-methods.ts'
 import { refusalBy } from '../conversions/author-functions.ts'
 import { isStateForm, type StateForm } from './form.ts'
@@ -52,7 +53,8 @@ export function contextWith(
 ): ObjectContext {
   const { get, put, delete: remove, entries } = state
   const own = { state: { get, put, delete: remove, entries } }
-  for (const name of NAMES) Object.defineProperty(own, name, { enumerable: true, get: () => context[name] })
+  for (const name of NAMES)
+    Object.defineProperty(own, name, { enumerable: true, configurable: true, get: () => context[name] })
   // One that throws is not enumerable, so that a context can be spread.
   const directoryOf = directory ?? (() => context.directory)
   Object.defineProperty(own, 'directory', { enumerable: directory === undefined, get: directoryOf })
@@ -96,7 +98,7 @@ export function linkedClass(Class: AnyClass, ...sameAs: number[]): AnyClass {
       const state = new StoredState(context.state, context.version, like)
       // The same module can be that of a simulation object written by hand.
       const isObject = !('delegate' in context)
-      super(isObject ? contextWith(context, state) : context)
+      super(exactContext(own, isObject ? contextWith(context, state) : context))
       this.#state = state
       state.validate = validatorOf(own, this)
       if (isObject && carriers !== undefined) acceptRequests(this, carriers, state)

@@ -4,6 +4,7 @@
  */
 import { Refusal } from '../../../src/errors.ts'
 import type { SimulationContext } from '../../../src/versions/author-api.ts'
+import { exact } from '../../../src/versions/exact-context.ts'
 import { FORM_METHODS } from '../../../src/versions/form-methods.ts'
 import { DERIVED } from './form.ts'
 import { type AnyClass, checkedFunction } from './linked-class.ts'
@@ -36,7 +37,7 @@ export function withOlderAdapters<Class extends AnyClass>(Past: Class, adapters:
     throw new Refusal('Malformed', 'withOlderAdapters: a class that extends pastOf(…) already serves older versions', {
       fix: 'export the class itself'
     })
-  for (const [version, Adapter] of Object.entries(adapters)) checkAdapter(version, Adapter)
+  for (const [version, Adapter] of Object.entries(adapters)) checkAdapter(version, exact(Adapter))
   const given = {
     [ADAPTERS]: adapters,
     // The first thing that an SO of an earlier release asks of a state.

@@ -6,6 +6,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { CallError, Refusal } from '../../../src/errors.ts'
 import type { MethodDeclarationInput, SimulationContext, Value } from '../../../src/versions/author-api.ts'
 import { completed } from '../../../src/versions/completed-context.ts'
+import { exact, exactContext } from '../../../src/versions/exact-context.ts'
 import { FORM_METHODS, SAME_AS } from '../../../src/versions/form-methods.ts'
 import { MARK } from './adapter-state.ts'
 import { Conversion, DERIVED, type StateForm } from './form.ts'
@@ -98,7 +99,8 @@ class Simulation {
     shared?.hold()
     if (isNewForm) this.#restoreConversion = shared?.correct?.(conversion, below)
     this.#state = shared ?? this.#viewOf(below, versions)
-    this.#instance = new Class(contextWith(this.context, this.#state, noDirectory)) as unknown as Methods
+    const context = exactContext(Class, contextWith(this.context, this.#state, noDirectory))
+    this.#instance = new Class(context) as unknown as Methods
     if (this.#view !== undefined) this.#view.validate = validatorOf(Class, this.#instance)
   }
 
@@ -107,7 +109,7 @@ class Simulation {
     const Adapter = this.#plan.role === 'past' ? adaptersOf(below)![version] : undefined
     if (Adapter === undefined) throw this.#stranded()
     this.#isAdapted = true
-    this.#instance = new Adapter(this.context) as unknown as Methods
+    this.#instance = new Adapter(exactContext(Adapter, this.context)) as unknown as Methods
     await this.#instance['start']?.()
   }
 
@@ -303,4 +305,4 @@ export const pastOf = (Newer: AnyClass, Former: AnyClass = formOf(Newer).former)
 
 /** The future SO that follows from the form of a class: it serves that class on peers that run the version before. */
 export const futureOf = (Newer: AnyClass): DerivedSimulation =>
-  simulationOf({ Class: Newer, form: formOf(Newer), as: 'newer', role: 'future' }) as DerivedSimulation
+  simulationOf({ Class: exact(Newer), form: formOf(Newer), as: 'newer', role: 'future' }) as DerivedSimulation

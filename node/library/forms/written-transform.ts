@@ -4,7 +4,7 @@
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { KeyValueStore, LinkState, TransformContext, TransformFunction } from '../../../src/versions/author-api.ts'
-import { isAbandonedPromise } from '../conversions/plain-value.ts'
+import { exactTransformContext } from '../../../src/versions/exact-context.ts'
 import { isSame } from '../conversions/same-value.ts'
 import { Conversion, isStateForm } from './form.ts'
 import { StateView, StoredState } from './link-state.ts'
@@ -24,7 +24,6 @@ function withoutRows(link: LinkState, derived?: () => void): LinkState {
     get: (key) => (String(key).startsWith(RESERVED) ? undefined : state.get(key)),
     put: (key, value) => {
       checkUnreserved(key)
-      if (isAbandonedPromise(value)) throw new TypeError(`the value for ${key} is a promise; await it`)
       state.put(key, value)
     },
     delete: (key) => {
@@ -56,7 +55,7 @@ export function linkedTransform(
     const old = withoutRows(context.old, () => {
       isDerived = true
     })
-    await transform({ ...context, old, new: withoutRows(context.new) })
+    await transform(exactTransformContext({ ...context, old, new: withoutRows(context.new) }))
     const hasForm = Newer !== undefined && isStateForm(authored(Newer).form)
     const conversion = hasForm ? new Conversion(formOf(Newer), to) : undefined
     if (!isDerived) carryRows(context, conversion)

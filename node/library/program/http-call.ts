@@ -2,7 +2,7 @@
 import type { IncomingHttpHeaders, IncomingMessage, ServerResponse } from 'node:http'
 import { Refusal } from '../../../src/errors.ts'
 import type { CallRequest, CallTarget, Value } from '../../../src/versions/author-api.ts'
-import { fromJson, textOf, toJson } from './json-values.ts'
+import { fromJson, resultToJson, textOf } from './json-values.ts'
 
 export const MAX_BODY_BYTES = 8 * 1024 * 1024
 const CBOR = 'application/cbor'
@@ -16,6 +16,8 @@ interface Codec {
 export const CALL_HEADERS = {
   'upstart-group': 'Group whose member answers. Default: any peer that hosts the class.',
   'upstart-key': 'Key that chooses a member of the group. Another member answers while that one is away.',
+  'upstart-encoded-key':
+    "The same key as UTF-8''TEXT, percent-encoded (RFC 8187), for keys that a header cannot carry.",
   'upstart-roster': 'Number of a roster of the group: only the member that the key chooses in it answers.',
   'upstart-peer': 'Id of the peer that answers.',
   'upstart-deadline': 'Time limit of the call with all its retries, in milliseconds. Default: 10000.',
@@ -39,7 +41,7 @@ export async function performCall(
 ): Promise<{ type: string; body: string | Uint8Array }> {
   const value = await call({ ...called, args: argumentsOf(headers, body, cbor), signal, ...targetOf(headers) })
   if (cbor !== undefined && prefersCbor(headers.accept)) return { type: CBOR, body: cbor.encode(value) }
-  return { type: 'application/json', body: toJson(value, 'the result') }
+  return { type: 'application/json', body: resultToJson(value) }
 }
 
 /** Whether a client names CBOR and does not like JSON better (RFC 9110, "Quality Values"). */
@@ -62,15 +64,33 @@ export function disconnectSignal(response: ServerResponse): AbortSignal {
   return disconnected.signal
 }
 
+/**
+ * Earlier releases ignore headers that they do not know, but they refuse a deadline with this suffix. A client adds the suffix to a call
+ * that such a peer would misroute or change.
+ */
+const NEEDS_THIS_RELEASE = /;\s*needs=2$/
+
+function decodedKey(header: string | undefined): string | undefined {
+  if (header === undefined) return undefined
+  const [, encoded] = /^UTF-8''([!-~]*)$/i.exec(header) ?? []
+  const problem = "upstart-encoded-key: write UTF-8'' and then the key in percent-encoding"
+  if (encoded === undefined) throw new Refusal('Malformed', problem)
+  try {
+    return decodeURIComponent(encoded)
+  } catch (cause) {
+    throw new Refusal('Malformed', problem, { cause })
+  }
+}
+
 function targetOf(headers: IncomingHttpHeaders): CallTarget {
   const of = (name: keyof typeof CALL_HEADERS): string | undefined => headers[name] as string | undefined
   const [group, key, roster, peer, id, deadline] = [
     of('upstart-group'),
-    of('upstart-key'),
+    decodedKey(of('upstart-encoded-key')) ?? of('upstart-key'),
     of('upstart-roster'),
     of('upstart-peer'),
     of('upstart-call-id'),
-    of('upstart-deadline')
+    of('upstart-deadline')?.replace(NEEDS_THIS_RELEASE, '')
   ]
   if (deadline !== undefined && !/^[1-9]\d{0,7}$/.test(deadline))
     throw new Refusal('Malformed', 'upstart-deadline: write a number of milliseconds from 1 to 99999999')

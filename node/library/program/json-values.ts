@@ -18,14 +18,39 @@ const UNUSUAL = /\d{16}|\d[eE]|\\u[dD][89a-fA-F]/
 
 /** @throws TypeError that names the value without a JSON form */
 export function toJson(value: Value, what: string): string {
-  return JSON.stringify(plain(value, what)) ?? 'null'
+  return JSON.stringify(plain(value, what, false)) ?? 'null'
 }
 
-function plain(value: Value, what: string): unknown {
+/** The result of a call that has been executed. It is too late to refuse it, so values without a JSON form get their stand-ins. */
+export const resultToJson = (value: Value): string => JSON.stringify(plain(value, 'the result', true)) ?? 'null'
+
+/** Bytes are `{ base64 }`, dates are ISO strings, and NaN and the infinities are their names. Other values stay as they are. */
+function standIn(value: unknown): unknown {
+  if (value instanceof Uint8Array) return { base64: Buffer.from(value).toString('base64') }
+  if (value instanceof Date) return value.toJSON() ?? String(value)
+  return typeof value === 'number' && !Number.isFinite(value) ? String(value) : value
+}
+
+/** JSON for people and for files, with stand-ins and with the sign of zero. @param numeral writes a bigint */
+export const readableJson = (value: unknown, numeral: (integer: bigint) => unknown, space?: number): string =>
+  JSON.stringify(
+    value,
+    function (this: Record<string, unknown>, name) {
+      // The second argument is of no use: a Buffer or a Date has already replaced itself by its toJSON.
+      const one = standIn(this[name])
+      if (typeof one === 'bigint') return numeral(one)
+      if (typeof one !== 'number') return one
+      return Object.is(one, -0) ? rawJSON('-0.0') : withAllDigits(one)
+    },
+    space
+  )
+
+function plain(given: Value, what: string, hasStandIns: boolean): unknown {
+  const value = hasStandIns ? (standIn(given) as Value) : given
   if (value === null || typeof value === 'string' || typeof value === 'boolean') return value
   if (value === undefined) return null
   if (typeof value === 'bigint' || (typeof value === 'number' && Number.isFinite(value))) return withAllDigits(value)
-  if (Array.isArray(value)) return value.map((one, at) => plain(one, `${what}[${at}]`))
+  if (Array.isArray(value)) return value.map((one, at) => plain(one, `${what}[${at}]`, hasStandIns))
   const isPlain = typeof value === 'object' && [Object.prototype, null].includes(Object.getPrototypeOf(value))
   if (!isPlain) {
     const kind = typeof value === 'object' ? value.constructor.name : typeof value
@@ -33,7 +58,9 @@ function plain(value: Value, what: string): unknown {
       `${what} is ${kind === 'number' ? value : `a ${kind}`}, which JSON cannot represent; send text or numbers`
     )
   }
-  return Object.fromEntries(Object.entries(value).map(([name, one]) => [name, plain(one, `${what}.${name}`)]))
+  return Object.fromEntries(
+    Object.entries(value).map(([name, one]) => [name, plain(one, `${what}.${name}`, hasStandIns)])
+  )
 }
 
 /** What `JSON.stringify` writes with all its digits: it refuses bigints, and rounds long integers. */

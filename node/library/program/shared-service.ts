@@ -4,6 +4,7 @@
  * what is lost on the way. So each link asks those toward the object for one that is of its release, and hands its requests to that.
  */
 import type { ObjectContext, SimulationContext, Value } from '../../../src/versions/author-api.ts'
+import { exactContext } from '../../../src/versions/exact-context.ts'
 import type { Step } from '../../http1/tunnel.ts'
 
 /** Asked by a link; earlier releases, and links that do not know, answer something else than true. */
@@ -33,7 +34,7 @@ export function sharedService(Class: ServiceClass, like: readonly number[]): Ser
     #isShared: boolean | undefined
 
     constructor(context: ObjectContext | SimulationContext) {
-      super(context)
+      super(exactContext(Class, context))
       this.#versions = [context.version, ...like]
       this.#delegate = 'delegate' in context ? context.delegate : undefined
     }

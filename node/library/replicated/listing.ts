@@ -1,7 +1,7 @@
 /** Pages of keys as the group has them (SPEC E8). */
 import { CallError } from '../../../src/errors.ts'
+import { compareKeys } from '../../../src/versions/key-order.ts'
 import type { Entry, Page, PageQuery, Row } from './acceptor.ts'
-import { compare } from './order.ts'
 import { majorityOf, poll } from './quorum.ts'
 
 const MAX_LISTED = 500
@@ -26,14 +26,14 @@ export async function collect<E extends Entry>(
       pages
         .map((page) => page.next)
         .filter((next) => next !== null)
-        .sort(compare)[0] ?? null
+        .sort(compareKeys)[0] ?? null
     const rows = new Map<string, Row<E>[]>()
     for (const page of pages) {
       for (const [cell, row] of page.rows) {
-        if (reach === null || compare(cell, reach) <= 0) rows.set(cell, [...(rows.get(cell) ?? []), row])
+        if (reach === null || compareKeys(cell, reach) <= 0) rows.set(cell, [...(rows.get(cell) ?? []), row])
       }
     }
-    for (const [cell, held] of [...rows].sort(([a], [b]) => compare(a, b))) {
+    for (const [cell, held] of [...rows].sort(([a], [b]) => compareKeys(a, b))) {
       if (found.length === limit) break
       const same = held.length === pages.length && held.every((row) => !row.heard && row.ballot === held[0]!.ballot)
       const entry = same && plain(held[0]!.entry) ? held[0]!.entry : await read(cell)

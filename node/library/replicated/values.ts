@@ -1,7 +1,8 @@
 /** The values of a group's keys, as one version reads and changes them (SPEC E7, E8, E10, E11). */
 import { isDeepStrictEqual } from 'node:util'
 import type { Value } from '../../../src/versions/author-api.ts'
-import { copied, isAbandonedPromise, NotPlain } from '../conversions/plain-value.ts'
+import { describeInexact, findInexact, fixForInexact } from '../../../src/versions/exact-values.ts'
+import { copied, isAbandonedPromise } from '../conversions/plain-value.ts'
 import type { Page, PageQuery } from './acceptor.ts'
 import { type Ballot, timeOf } from './ballot.ts'
 import { type ChangesPort, changedCells } from './changes.ts'
@@ -62,17 +63,13 @@ function checkedChange<Result>(changed: Changed<unknown, Result>): [next: Value,
   return [storable(changed[0], 'a new value'), changed[1]]
 }
 
-/** Without this check every member would refuse the entry, and the caller would be told to retry. */
+/** Without this check every member would refuse or change the entry, and the caller would be told to retry. */
 function storable(value: unknown, what: string): Value {
-  try {
-    return copied(value)
-  } catch (cause) {
-    if (!(cause instanceof NotPlain)) throw cause
-    throw new TypeError(
-      `the function of "change" returns ${what} with ${cause.message}, which the store cannot keep; return plain objects, arrays, strings, numbers, dates and bytes`,
-      { cause }
-    )
-  }
+  const found = findInexact(value)
+  if (found === undefined) return copied(value)
+  throw new TypeError(
+    `the function of "change" returns ${what} with ${describeInexact(found)}, which the store cannot keep; ${fixForInexact(found)}`
+  )
 }
 
 export class Values<State> {

@@ -2,6 +2,8 @@
  * What authors import from 'upstart-peer/voting': the parts of a replicated class, for one that stores its rows in a way of its own
  * (examples/kv). Others extend `Replicated`.
  */
+
+export { compareKeys as compare } from '../../../src/versions/key-order.ts'
 export {
   Acceptor,
   type Cells,
@@ -15,7 +17,6 @@ export { askAll, membersOf, PEER_TIMEOUT_MS } from './ask.ts'
 export { type Ballot, Clock, higher, NO_BALLOT } from './ballot.ts'
 export { CatchUp, type CatchUpPort, pagesOf } from './catch-up.ts'
 export { collect } from './listing.ts'
-export { compare } from './order.ts'
 export { type Change, type Electorate, type Outcome, Register } from './register.ts'
 export { RosterWatch } from './roster-watch.ts'
 export { Rounds } from './rounds.ts'

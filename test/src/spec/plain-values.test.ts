@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import fc from 'fast-check'
-import { decode, encode } from '../../../node/encoding/cbor.ts'
+import { Encoded } from '../../../node/encoding/encoded-value.ts'
 import { answerKeyOf, argumentText } from '../../../src/spec/deep-equality.ts'
 import { MemoryStore } from '../../../src/spec/memory-store.ts'
 import { passed } from '../../../src/spec/plain-values.ts'
@@ -34,7 +34,7 @@ describe('plain values (SPEC Q28)', () => {
   it('come out of a copy as they come out of the codec of the wire, or are refused by both', () => {
     fc.assert(
       fc.property(value, (one) => {
-        const [wired, copied] = [() => decode(encode(one)), () => passed(one)].map(outcomeOf)
+        const [wired, copied] = [() => Encoded.of(one).value, () => passed(one)].map(outcomeOf)
         assert.deepStrictEqual(copied, wired)
       }),
       { numRuns: 2_000, seed: 1 }

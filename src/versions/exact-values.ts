@@ -1,0 +1,115 @@
+/**
+ * Decides which values the store and calls keep exactly (SPEC N3, H16). Bundles contain this module, and the peer and the in-memory store
+ * use it too, so that all of them apply one rule.
+ */
+
+/** The deepest nesting of a value. The limit also ends the walk through a value that contains itself. */
+export const MAX_DEPTH = 64
+
+/** A part of a value that would not be read back as it was written. */
+export interface InexactPart {
+  /** Describes the part without its contents, such as "an instance of URL". */
+  readonly what: string
+  /** The fields that lead to the part, outermost first. */
+  readonly path: string[]
+}
+
+export const HALF_SURROGATE = 'a string with half of a surrogate pair'
+/** The peer logs this message of an object's process as a warning. */
+export const CHANGED_VALUE = 'a value was changed when it was stored or sent'
+
+const part = (what: string): InexactPart => ({ what, path: [] })
+
+/** @returns the first part that would be changed or refused, or undefined if the whole value is kept exactly */
+export const findInexact = (value: unknown): InexactPart | undefined => find(value, 0, false)
+
+/** The same search, which also reports -0. The encoder has to treat both specially, and walks each value only once. */
+export const findInexactOrNegativeZero = (value: unknown): InexactPart | undefined => find(value, 0, true)
+
+function find(value: unknown, depth: number, reportsZero: boolean): InexactPart | undefined {
+  if (typeof value === 'string') return value.isWellFormed() ? undefined : part(HALF_SURROGATE)
+  if (typeof value === 'number') return reportsZero && Object.is(value, -0) ? part('-0') : undefined
+  if (typeof value === 'function' || typeof value === 'symbol') return part(`a ${typeof value}`)
+  if (typeof value !== 'object' || value === null) return undefined
+  const prototype = Object.getPrototypeOf(value)
+  const kind = prototype === Object.prototype ? 'Object' : prototype === Array.prototype ? 'Array' : classOf(value)
+  if (kind === 'Uint8Array' || kind === 'Buffer') return undefined
+  if (kind === 'Date') return isExactTime((value as Date).getTime()) ? undefined : part('a date that is too far away')
+  if (kind !== 'Object' && kind !== 'Array') return part(`an instance of ${kind}`)
+  if (depth >= MAX_DEPTH) return part(`a value that contains itself or has more than ${MAX_DEPTH} levels`)
+  return Array.isArray(value) ? findInArray(value, depth, reportsZero) : findInObject(value, depth, reportsZero)
+}
+
+/** Dates are stored as seconds in a double, which loses a millisecond of some dates that are more than 130,000 years away. */
+const isExactTime = (ms: number): boolean => Object.is(Math.round((ms / 1000) * 1000), ms)
+
+/** Compares names, since test runners evaluate modules in a realm that has its own Object, Array and Date. */
+function classOf(value: object): string {
+  const prototype = Object.getPrototypeOf(value)
+  const tag = Object.prototype.toString.call(value).slice(8, -1)
+  if (prototype === null) return tag
+  const name: unknown = Object.hasOwn(prototype, 'constructor') ? prototype.constructor?.name : undefined
+  if (name === 'Buffer' && tag === 'Uint8Array') return name
+  const isBuiltIn = name === tag && (tag !== 'Object' || Object.getPrototypeOf(prototype) === null)
+  if (isBuiltIn) return tag
+  const isMistakable = ['Object', 'Array', 'Date', 'Uint8Array', 'Buffer', ''].includes(name as string)
+  return typeof name === 'string' && !isMistakable ? name : 'a class'
+}
+
+function findInArray(items: unknown[], depth: number, reportsZero: boolean): InexactPart | undefined {
+  for (let at = 0; at < items.length; at++) {
+    const item = items[at]
+    const found = item === undefined && !(at in items) ? part('a hole of an array') : find(item, depth + 1, reportsZero)
+    if (found !== undefined) return within(String(at), found)
+  }
+  // The result of String.prototype.match has such fields.
+  return Object.values(items).length === items.length ? undefined : part('an array with named fields')
+}
+
+function findInObject(fields: object, depth: number, reportsZero: boolean): InexactPart | undefined {
+  for (const name in fields) {
+    if (name === '__proto__') return part('a field named __proto__')
+    if (!name.isWellFormed()) return part(HALF_SURROGATE)
+    const found = find((fields as Record<string, unknown>)[name], depth + 1, reportsZero)
+    if (found !== undefined) return within(name, found)
+  }
+  for (const symbol of Object.getOwnPropertySymbols(fields))
+    if (Object.prototype.propertyIsEnumerable.call(fields, symbol)) return part('a field whose name is a symbol')
+  return undefined
+}
+
+function within(name: string, found: InexactPart): InexactPart {
+  found.path.unshift(name)
+  return found
+}
+
+/** The most fields of a path that a message shows. */
+const SHOWN_FIELDS = 8
+
+export const describeInexact = ({ what, path }: InexactPart): string =>
+  path.length === 0 ? what : `${what} in the field ${path.slice(0, SHOWN_FIELDS).join('.')}`
+
+const FIXES: ReadonlyMap<string, string> = new Map([
+  [HALF_SURROGATE, 'cut strings between characters, or call toWellFormed() on them'],
+  ['an instance of Promise', 'await it']
+])
+
+export const fixForInexact = ({ what }: InexactPart): string =>
+  FIXES.get(what) ?? 'use plain objects, arrays, strings, numbers, bigints, dates and bytes'
+
+/** A value that would be changed on its way. Its name is the one that the peer gives to other values that it refuses there. */
+export class InexactValue extends TypeError {
+  constructor(name: 'Malformed' | 'ApplicationError', subject: string, found: InexactPart) {
+    super(`${subject}: not a plain value: ${describeInexact(found)}; ${fixForInexact(found)}`)
+    this.name = name
+  }
+}
+
+/** @throws InexactValue if the store would not return the value as it is */
+export function checkStorable(key: string, value: unknown): void {
+  const found = findInexact(value)
+  if (found === undefined) return
+  // Nothing will await the promise now, and its rejection must not end the process as well.
+  if (value instanceof Promise) value.then(undefined, () => undefined)
+  throw new InexactValue('Malformed', `the value of ${String(key)}`, found)
+}
