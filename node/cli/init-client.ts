@@ -17,6 +17,7 @@ import {
   words
 } from '../authoring/types/client-plan.ts'
 import { pythonClient } from '../authoring/types/python-client.ts'
+import { pythonModuleName } from '../authoring/types/python-names.ts'
 import { typescriptClient } from '../authoring/types/typescript-client.ts'
 import { unpackBundle } from '../bundles/archive.ts'
 import { openUpgradeFile, type UpgradeFile } from '../bundles/upgrade-file.ts'
@@ -76,7 +77,7 @@ async function writeClients(files: readonly UpgradeFile[], options: ClientOption
     const { plan, lack } = await planOf(classes.get(name)!, files, work)
     plans.push(plan)
     if (plan.types === undefined) notes.push(`${name}: ${lack}`)
-    texts.set(`${words(name, '-')}.ts`, typescriptClient(plan)).set(`${words(name, '_')}.py`, pythonClient(plan))
+    notes.push(...addModules(plan, texts, directory))
   }
   const written = [...texts.keys()]
   for (const file of written) await checkReplaceable(join(directory, file))
@@ -93,6 +94,31 @@ async function writeClients(files: readonly UpgradeFile[], options: ClientOption
   ]
   const json = { directory, classes: plans.map(({ className }) => className), files: written, next, notes }
   return { json, text: lines.join('\n') }
+}
+
+/** Adds the two modules of a class. @param texts file → contents @returns notes for the user */
+function addModules(plan: ClientPlan, texts: Map<string, string>, directory: string): string[] {
+  const { className } = plan
+  const [typescript, python] = [typescriptClient(plan), pythonClient(plan)]
+  const [plain, module] = [words(className, '_'), pythonModuleName(className)]
+  const files = { [`${words(className, '-')}.ts`]: typescript, [`${module}.py`]: python }
+  for (const [file, { text }] of Object.entries(files)) {
+    if (texts.has(file))
+      throw new Refusal('Usage', `the modules of ${className} and of another class would both be named ${file}`, {
+        fix: 'write them to separate directories, each with --class'
+      })
+    texts.set(file, text)
+  }
+  const notes = python.leftOut.map(({ method, why }) => {
+    const where = typescript.leftOut.some((one) => one.method === method) ? 'both modules' : 'the Python module'
+    return `${className}.${method} is left out of ${where}, because ${why}`
+  })
+  if (module === plain) return notes
+  const stale = existsSync(join(directory, `${plain}.py`)) ? `; delete ${plain}.py if an earlier release wrote it` : ''
+  return [
+    ...notes,
+    `${className}: its Python module is named ${module}, because Python itself uses the name ${plain}${stale}`
+  ]
 }
 
 function chosen(wanted: readonly string[] | undefined, known: readonly string[]): readonly string[] {

@@ -1,8 +1,10 @@
 /** The layer of the daemon that runs the objects of a peer, and makes and answers calls. */
+
 import { join } from 'node:path'
 import type { Logger } from 'pino'
 import { HTTP_METHOD } from '../../src/http-method.ts'
 import type { Event } from '../../src/overlay/protocol/events.ts'
+import { CHANGED_VALUE } from '../../src/versions/exact-values.ts'
 import { type Calls, createCalls } from '../calls/connections.ts'
 import { Router } from '../calls/router.ts'
 import type { Serve } from '../calls/server.ts'
@@ -76,7 +78,7 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
       members: () => core.members(),
       watchMembers: (changed) => changes.watch(changed),
       // Nested, so that hosted code cannot imitate log lines of the daemon.
-      log: (message, fields) => logs.objects.info({ object, fields }, message),
+      log: (message, fields) => logs.objects[message === CHANGED_VALUE ? 'warn' : 'info']({ object, fields }, message),
       faulty: (version, reason) => post({ type: 'quarantined', object, version, reason }),
       counted: (...counted) => counters.add(object, ...counted)
     })

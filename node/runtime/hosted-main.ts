@@ -10,6 +10,7 @@ import type { GroupMember, Value } from '../../src/versions/author-api.ts'
 import type { CallerSideLinks } from '../../src/versions/caller-side-links.ts'
 import type { OutwardCall } from '../../src/versions/chain-interface.ts'
 import { Encoded } from '../encoding/encoded-value.ts'
+import { logChangedValues } from '../encoding/value-codec.ts'
 import { countdown } from '../host-protocol/deadlines.ts'
 import {
   type GuestPlan,
@@ -165,6 +166,8 @@ const outward: RuntimeOutward = {
     process.exitCode = 1
   }
 }
+
+logChangedValues(outward.log)
 
 /** Logs an error of hosted code with its stack. What does that is loaded with the first error. */
 async function threw(what: string, error: unknown, call?: FailedCall): Promise<void> {

@@ -33,14 +33,16 @@ export async function servePage(gateway: string, port: number) {
   app.get('/', (_, reply) => reply.type('text/html').send(DOCUMENT))
   app.get('/page.js', (_, reply) => reply.type('text/javascript').send(textOf('page.js')))
   app.get('/page.css', (_, reply) => reply.type('text/css').send(textOf('page.css')))
-  app.post('/call/*', async ({ url, headers, body }, reply) => {
-    const own = Object.entries(headers).filter(([name]) => name.startsWith('upstart-'))
-    const sent = { 'content-type': 'application/json', ...Object.fromEntries(own as [string, string][]) }
-    const answer = await fetch(gateway + url, { method: 'POST', headers: sent, body: JSON.stringify(body) })
+  // Bodies are passed on as bytes, since the client uses CBOR for values that JSON cannot represent.
+  app.removeAllContentTypeParsers()
+  app.addContentTypeParser('*', { parseAs: 'buffer' }, async (_: unknown, body: Buffer) => body)
+  app.post<{ Body: Buffer<ArrayBuffer> }>('/call/*', async ({ url, headers, body }, reply) => {
+    const passed = Object.entries(headers).filter(([name]) => /^(upstart-|content-type$|accept$)/.test(name))
+    const answer = await fetch(gateway + url, { method: 'POST', headers: passed as [string, string][], body })
     return reply
       .code(answer.status)
       .type(answer.headers.get('content-type') ?? 'application/json')
-      .send(await answer.text())
+      .send(Buffer.from(await answer.arrayBuffer()))
   })
   return { address: await app.listen({ port, host: '127.0.0.1' }), close: () => app.close() }
 }

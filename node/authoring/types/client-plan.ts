@@ -18,6 +18,12 @@ export interface ClientPlan {
   types: string | undefined
 }
 
+export interface GeneratedClient {
+  text: string
+  /** The methods that the module lacks, because their values could not make the round trip. */
+  leftOut: { method: string; why: string }[]
+}
+
 /** Methods of replicated classes for the members among themselves. */
 const AMONG_MEMBERS = /^replica(Vote|Look|Store|Round)$/
 
@@ -44,6 +50,14 @@ export const WRITTEN_BY = 'Written by "upstart init --client".'
 export const words = (name: string, between: string): string =>
   name.replaceAll(/(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])/g, between).toLowerCase()
 
+/** Appends underscores to a name until it is free, and takes it. */
+export function takeName(wanted: string, taken: Set<string>): string {
+  let name = wanted
+  while (taken.has(name)) name += '_'
+  taken.add(name)
+  return name
+}
+
 const FIRST_PORT = 7001
 
 /** Each class has a port of its own. */
@@ -52,4 +66,40 @@ export const gatewayCommand = (...plans: readonly Pick<ClientPlan, 'className' |
     (command, { className, version }, at) =>
       `${command} --gateway ${className}@${version}=127.0.0.1:${FIRST_PORT + at}`,
     'upstart-peer'
+  )
+
+/**
+ * The HTTP statuses of errors, by whether the peer has certainly not executed the call. Clients need them for the first two releases,
+ * whose problem details do not say that.
+ */
+const STATUSES = {
+  __NOT_EXECUTED__: {
+    Malformed: 400,
+    Forbidden: 403,
+    NoSuchMethod: 404,
+    Disallowed: 409,
+    Retired: 410,
+    Oversize: 413,
+    Unavailable: 503,
+    Misplaced: 503
+  },
+  __MAYBE_EXECUTED__: {
+    PayloadTooLarge: 413,
+    ApplicationError: 422,
+    Cancelled: 499,
+    Fault: 500,
+    WouldBlock: 500,
+    NotCommitted: 500,
+    NotStateless: 500,
+    OutcomeUnknown: 502,
+    DeadlineExceeded: 504
+  }
+}
+
+/** Fills these tables into the code of a client. Both languages read JSON as a literal. */
+export const withStatuses = (runtime: string): string =>
+  Object.entries(STATUSES).reduce(
+    (text, [placeholder, table]) =>
+      text.replace(placeholder, JSON.stringify(table, null, 1).replaceAll(/\s+/g, ' ').replaceAll('"', "'")),
+    runtime
   )

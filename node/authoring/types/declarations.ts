@@ -65,7 +65,8 @@ class Writer {
     const { typeParameters, returnType } = node
     const own = typeParameters == null ? '' : this.#text(module, typeParameters)
     const scope = new Set(parametersIn(typeParameters))
-    const params = node.params.map((one, at) => this.#parameter(module, one, at, scope)).join(', ')
+    const lastRequired = node.params.findLastIndex((one) => !isOmittable(one))
+    const params = node.params.map((one, at) => this.#parameter(module, one, at, scope, at < lastRequired)).join(', ')
     const result = returnType == null ? resultOf(node) : this.#type(module, returnType, scope)
     if (result === undefined) this.#lacks('its result has no type')
     return `${method}${own}(${params}): ${result ?? 'unknown'}`
@@ -95,14 +96,17 @@ class Writer {
       this.unknown.push({ method: this.#method, why })
   }
 
-  #parameter(module: SourceModule, given: Node, at: number, scope: ReadonlySet<string>): string {
+  /** @param isFollowed whether a required parameter follows, in which case TypeScript allows no question mark */
+  #parameter(module: SourceModule, given: Node, at: number, scope: ReadonlySet<string>, isFollowed: boolean): string {
     const isOptional = given.type === 'AssignmentPattern'
     const rest = given.type === 'RestElement'
     const node = (isOptional ? given.left : rest ? given.argument : given) as Node
     const name = node.type === 'Identifier' ? node.name : `argument${at + 1}`
     const typed = (rest ? given : node) as { typeAnnotation?: Node | null; optional?: boolean | null }
     const mark = isOptional || typed.optional === true ? '?' : ''
-    return `${rest ? '...' : ''}${name}${mark}: ${this.#parameterType(module, typed.typeAnnotation, given, scope)}`
+    const type = this.#parameterType(module, typed.typeAnnotation, given, scope)
+    if (mark !== '' && isFollowed) return `${name}: ${orUndefined(type)}`
+    return `${rest ? '...' : ''}${name}${mark}: ${type}`
   }
 
   #parameterType(module: SourceModule, type: Node | null | undefined, given: Node, scope: ReadonlySet<string>): string {
@@ -202,6 +206,13 @@ class Writer {
   }
 }
 
+const isOmittable = (parameter: Node): boolean =>
+  parameter.type === 'AssignmentPattern' ||
+  parameter.type === 'RestElement' ||
+  ('optional' in parameter && parameter.optional === true)
+
+export const orUndefined = (type: string): string => `${/^\w+$/.test(type) ? type : `(${type})`} | undefined`
+
 interface Edit {
   start: number
   end: number
@@ -227,6 +238,8 @@ const COMPARISONS: ReadonlySet<string> = new Set(['==', '!=', '===', '!==', '<',
 
 function kindOf(node: Node): string | undefined {
   if (node.type === 'BinaryExpression' && COMPARISONS.has(node.operator)) return 'boolean'
+  if (node.type === 'UnaryExpression' && node.operator === '-')
+    return KINDS[node.argument.type] === 'bigint' ? 'bigint' : undefined
   return node.type === 'UnaryExpression' && node.operator === '!' ? 'boolean' : KINDS[node.type]
 }
 
@@ -275,7 +288,7 @@ function findMethod(found: Found | Missing, method: string): { module: SourceMod
 type Name = Extract<Node, { type: 'Identifier' }>
 
 /** The name of a type that a node refers to, and whether it is the whole name: `Seats.Seat` is not. */
-function referenced(node: Node): [root: Name, isWhole: boolean] | undefined {
+export function referenced(node: Node): [root: Name, isWhole: boolean] | undefined {
   const name =
     node.type === 'TSTypeReference'
       ? node.typeName
@@ -295,7 +308,7 @@ function parametersIn(parameters: Node | null | undefined): string[] {
 
 const textOfName = (name: string | { name: string }): string => (typeof name === 'string' ? name : name.name)
 
-function childrenOf(node: Node): Node[] {
+export function childrenOf(node: Node): Node[] {
   return Object.entries(node).flatMap(([key, value]) => {
     if (/Comments$/.test(key) || typeof value !== 'object' || value === null) return []
     return (Array.isArray(value) ? value : [value]).filter((one): one is Node => typeof one?.type === 'string')

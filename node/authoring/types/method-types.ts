@@ -15,9 +15,21 @@ const PLAIN: Readonly<Record<string, ValueType>> = {
 }
 /** Deeper references are `unknown`, which also ends recursive types. */
 const MAX_DEPTH = 5
+/** With an extension, only a generic type whose arguments grow at each level gets this deep. */
+const MAX_EXTENDED_DEPTH = 32
+
+const DATA_MEMBERS: ReadonlySet<string> = new Set(['TSPropertySignature', 'TSIndexSignature'])
 
 /** Type parameter → its argument. */
-type Scope = ReadonlyMap<string, ValueType>
+export type Scope = ReadonlyMap<string, ValueType>
+
+/** Lets the generator of clients read the types that the check treats as `unknown`. */
+export interface Extension {
+  /** Reads a type that the reader cannot express. */
+  other(node: Node, reader: TypeReader, scope: Scope): ValueType
+  /** Reads a declared type by calling `read`, unless that would recurse. */
+  named(name: string, args: readonly ValueType[], read: () => ValueType): ValueType
+}
 
 /** @param text the declarations of a class, as `pack` wrote them @returns method → signature */
 export function signaturesIn(text: string, className: string): Record<string, Signature> {
@@ -35,12 +47,14 @@ export function signaturesIn(text: string, className: string): Record<string, Si
   )
 }
 
-class TypeReader {
+export class TypeReader {
   readonly #module: SourceModule
   readonly #scope: Scope
   readonly #depth: number
+  readonly #extension: Extension | undefined
 
-  constructor(module: SourceModule, scope: Scope, depth: number) {
+  constructor(module: SourceModule, scope: Scope, depth: number, extension?: Extension) {
+    this.#extension = extension
     this.#module = module
     this.#scope = scope
     this.#depth = depth
@@ -55,7 +69,22 @@ class TypeReader {
     return [1, 2].map((at) => ({ name: name + at, type: type.kind === 'list' ? type.of : UNKNOWN, isOptional: true }))
   }
 
+  /** A reader for the inside of a declaration. A type parameter without an argument stands for its default or its constraint. */
+  within(parameters: Node | null | undefined, args: readonly ValueType[] = []): TypeReader {
+    const scope = new Map<string, ValueType>()
+    const inner = new TypeReader(this.#module, scope, this.#depth + 1, this.#extension)
+    const declared = parameters?.type === 'TSTypeParameterDeclaration' ? parameters.params : []
+    for (const [at, { name, default: preset, constraint }] of declared.entries())
+      scope.set((name as { name?: string }).name ?? String(name), args[at] ?? inner.type(preset ?? constraint))
+    return inner
+  }
+
   type(node: Node | null | undefined): ValueType {
+    const type = this.#read(node)
+    return type === UNKNOWN && node != null ? (this.#extension?.other(node, this, this.#scope) ?? type) : type
+  }
+
+  #read(node: Node | null | undefined): ValueType {
     switch (node?.type) {
       case undefined:
         return UNKNOWN
@@ -84,7 +113,8 @@ class TypeReader {
   }
 
   #tuple(elements: readonly Node[]): ValueType {
-    if (elements.some(({ type }) => type === 'TSRestType')) return { kind: 'list', of: UNKNOWN }
+    if (elements.some(({ type }) => type === 'TSRestType'))
+      return this.#extension === undefined ? { kind: 'list', of: UNKNOWN } : UNKNOWN
     const items = elements.map((one): Field => {
       if (one.type === 'TSNamedTupleMember')
         return { name: one.label.name, type: this.type(one.elementType), isOptional: one.optional }
@@ -95,6 +125,7 @@ class TypeReader {
   }
 
   #object(members: readonly TSTypeElement[]): ValueType {
+    if (this.#extension !== undefined && members.some(({ type }) => !DATA_MEMBERS.has(type))) return UNKNOWN
     const fields = members.flatMap((one): Field[] => {
       if (one.type !== 'TSPropertySignature' || one.computed === true) return []
       const name = one.key.type === 'Identifier' ? one.key.name : String((one.key as { value?: unknown }).value)
@@ -105,27 +136,29 @@ class TypeReader {
   }
 
   #named(name: Node, given: Node | null | undefined): ValueType {
-    if (name.type !== 'Identifier' || this.#depth >= MAX_DEPTH) return UNKNOWN
+    const maxDepth = this.#extension === undefined ? MAX_DEPTH : MAX_EXTENDED_DEPTH
+    if (name.type !== 'Identifier' || this.#depth >= maxDepth) return UNKNOWN
     const args = ((given as { params?: Node[] } | null | undefined)?.params ?? []).map((one) => this.type(one))
     const found = this.#scope.has(name.name) ? 'unknown' : this.#module.find(name.name)
     if (found === 'unknown') return this.#scope.get(name.name) ?? builtIn(name.name, args)
     if ('package' in found) return UNKNOWN
     const { node } = found
     if (node.type !== 'TSTypeAliasDeclaration' && node.type !== 'TSInterfaceDeclaration') return UNKNOWN
-    const names = (node.typeParameters?.params ?? []).map(
-      ({ name }) => (name as { name?: string }).name ?? String(name)
-    )
-    const scope = new Map(names.map((one, at) => [one, args[at] ?? UNKNOWN]))
-    const inner = new TypeReader(this.#module, scope, this.#depth + 1)
-    if (node.type === 'TSTypeAliasDeclaration') return inner.type(node.typeAnnotation)
-    const bases = (node.extends ?? []).map((one) => inner.#named(one.expression, one.typeArguments))
-    return merged([...bases, inner.#object(node.body.body)])
+    const read = (): ValueType => {
+      const inner = this.within(node.typeParameters, args)
+      if (node.type === 'TSTypeAliasDeclaration') return inner.type(node.typeAnnotation)
+      const bases = (node.extends ?? []).map((one) => inner.#named(one.expression, one.typeArguments))
+      return merged([...bases, inner.#object(node.body.body)])
+    }
+    return this.#extension?.named(name.name, args, read) ?? read()
   }
 }
 
 function literalOf(literal: Node): ValueType {
   if (literal.type === 'StringLiteral' || literal.type === 'NumericLiteral' || literal.type === 'BooleanLiteral')
     return { kind: 'literal', value: literal.value }
+  const unsigned = literal.type === 'UnaryExpression' ? literal.argument : literal
+  if (unsigned.type === 'BigIntLiteral') return { kind: 'bigint' }
   if (literal.type === 'UnaryExpression' && literal.argument.type === 'NumericLiteral')
     return { kind: 'literal', value: -literal.argument.value }
   return literal.type === 'TemplateLiteral' ? { kind: 'string' } : UNKNOWN
@@ -133,7 +166,7 @@ function literalOf(literal: Node): ValueType {
 
 /** An intersection of objects has the fields of all. In `string & Brand` only the string exists at run time. */
 function merged(types: readonly ValueType[]): ValueType {
-  const primitive = types.find(({ kind }) => kind === 'string' || kind === 'number')
+  const primitive = types.find(({ kind }) => kind === 'string' || kind === 'number' || kind === 'bigint')
   if (primitive !== undefined) return primitive
   if (!types.every((one) => one.kind === 'object')) return UNKNOWN
   const fields = new Map(types.flatMap((one) => one.fields).map((field) => [field.name, field]))

@@ -1,160 +1,105 @@
-/** The module by which programs in Python call a class over a gateway, with the standard library alone (SPEC U21). */
-import type { Node } from '@babel/types'
-import { type ClientMethod, type ClientPlan, gatewayCommand, WRITTEN_BY } from './client-plan.ts'
-import { PythonTypes, pythonName } from './python-types.ts'
-import { SourceModule } from './source-module.ts'
+/** Generates the module by which programs in Python call a class over a gateway (SPEC U21). */
+import {
+  type ClientPlan,
+  type GeneratedClient,
+  gatewayCommand,
+  takeName,
+  WRITTEN_BY,
+  withStatuses
+} from './client-plan.ts'
+import { ClientTypes, type TypedMethod } from './client-types.ts'
+import { KEYWORDS, PythonNames } from './python-names.ts'
+import { PYTHON_IMPORTS, PYTHON_RUNTIME } from './python-runtime.ts'
+import { PythonShapes } from './python-shapes.ts'
+import { PythonTypes } from './python-types.ts'
 
-interface Method {
-  name: string
-  /** With their hints, as they stand in the definition. */
-  parameters: [name: string, hint: string][]
-  /** As they are sent. */
-  args: string
-  result: string
+/** A method hides the built-in type of the same name in the hints of its class. */
+const BUILT_IN = ['bool', 'bytes', 'dict', 'float', 'int', 'list', 'str']
+const HIDDEN_BIGINT = 'the type of a parameter is too complex to tell which of its integers are bigints'
+
+const capitalized = (name: string): string => name[0]!.toUpperCase() + name.slice(1)
+
+interface Writers {
+  hints: PythonTypes
+  shapes: PythonShapes
+  /** Rewrites a hint for use inside the class. */
+  inClass(hint: string): string
 }
 
-const UNKNOWN = (name: string): Method => ({ name, parameters: [['*args', 'Any']], args: 'list(args)', result: 'Any' })
-
-function methodOf(name: string, node: Node, types: PythonTypes): Method {
-  if (node.type !== 'TSMethodSignature') return UNKNOWN(name)
-  const place = name[0]!.toUpperCase() + name.slice(1)
-  const parameters: Method['parameters'] = []
-  const sent: string[] = []
-  let rest = ''
-  for (const one of node.params as Node[]) {
-    if (one.type === 'RestElement') {
-      const [, element = 'Any'] = /^list\[(.*)\]$/.exec(types.hint(one.typeAnnotation, place)) ?? []
-      parameters.push(['*args', element])
-      rest = ', *args'
-    } else if (one.type === 'Identifier') {
-      const type = types.hint(one.typeAnnotation, place + one.name[0]!.toUpperCase() + one.name.slice(1))
-      const own = pythonName(one.name)
-      parameters.push([own, one.optional === true ? `${type} = _OMITTED` : type])
-      sent.push(own)
-    } else return UNKNOWN(name)
+/** @returns the parameters as they are declared, and the arguments as they are sent */
+function parametersOf({ name, signature }: TypedMethod, { hints, shapes, inClass }: Writers): [string[], string[]] {
+  if (signature === undefined) return [['*args: Any'], ['*args']]
+  shapes.add(name, signature.parameters)
+  const names = PythonNames.local()
+  const [declared, sent]: [string[], string[]] = [[], []]
+  let hasDefaults = false
+  for (const one of signature.parameters) {
+    const own = names.take(one.name)
+    const hint = hints.hint(one.annotation, capitalized(name) + capitalized(one.name))
+    const isOmittable = shapes.isOmittable(one)
+    // Python allows no parameter without a default after one with a default.
+    const preset = isOmittable ? ' = _OMITTED' : hasDefaults ? ' = _REQUIRED' : ''
+    hasDefaults ||= isOmittable
+    const element = /^list\[([^|]*|[^[]*)\]$/.exec(hint)?.[1] ?? 'Any'
+    declared.push(one.isRest ? `*${own}: ${inClass(element)}` : `${own}: ${inClass(hint)}${preset}`)
+    sent.push(one.isRest ? `*${own}` : own)
   }
-  return {
-    name,
-    parameters,
-    args: `[${sent.join(', ')}${sent.length === 0 ? rest.slice(2) : rest}]`,
-    result: types.hint(node.returnType, `${place}Result`)
+  return [declared, sent]
+}
+
+function methodText(own: string, method: TypedMethod, writers: Writers): string {
+  const { name, signature, isRepeatable, needsCbor } = method
+  const [declared, sent] = parametersOf(method, writers)
+  const result = writers.inClass(writers.hints.hint(signature?.result, `${capitalized(name)}Result`))
+  const traits = `${isRepeatable ? ', repeatable=True' : ''}${needsCbor ? ', cbor=True' : ''}`
+  const call = `self._call('${name}', [${sent.join(', ')}]${traits})`
+  // The local variable tells type checkers what the call returns.
+  const local = takeName('result', new Set(sent.map((one) => one.replace('*', ''))))
+  return `
+    def ${own}(${['self', ...declared].join(', ')}) -> ${result}:
+        ${result === 'None' ? call : `${local}: ${result} = ${call}\n        return ${local}`}
+`
+}
+
+export function pythonClient(plan: ClientPlan): GeneratedClient {
+  const { className, version } = plan
+  const types = new ClientTypes(plan)
+  const whyNot = ({ obstacle, hidesBigint }: TypedMethod) => obstacle ?? (hidesBigint ? HIDDEN_BIGINT : undefined)
+  const methods = types.methods.filter((one) => whyNot(one) === undefined)
+  const leftOut = types.methods
+    .filter((one) => !methods.includes(one))
+    .map((one) => ({ method: one.name, why: whyNot(one)! }))
+  const [moduleNames, methodNames] = [PythonNames.ofModule(), PythonNames.local()]
+  const own = moduleNames.take(className)
+  // A method that is really called from_ keeps its name, and the method from gets another one.
+  const byPriority = methods.toSorted((a, b) => Number(KEYWORDS.includes(a.name)) - Number(KEYWORDS.includes(b.name)))
+  const named = new Map(byPriority.map(({ name }) => [name, methodNames.take(name)]))
+  const isHidden = methods.some(({ name }) => BUILT_IN.includes(name))
+  const qualified = (word: string) => (BUILT_IN.includes(word) ? `builtins.${word}` : word)
+  const writers: Writers = {
+    hints: new PythonTypes(types.module, moduleNames),
+    shapes: new PythonShapes(types),
+    inClass: (hint) => (isHidden ? hint.replaceAll(/'(?:\\.|[^'\\])*'|\w+/g, qualified) : hint)
   }
-}
-
-/** A method hides the type of its name in the hints of its class. */
-const BUILT_IN = /\b(bool|dict|float|int|list|str)\b(?!')/g
-
-function methodsOf({ className, methods, types: text }: ClientPlan): {
-  made: [Method, ClientMethod][]
-  declarations: readonly string[]
-} {
-  if (text === undefined) return { made: methods.map((one) => [UNKNOWN(one.name), one]), declarations: [] }
-  const module = SourceModule.open('types.d.ts', text)
-  const found = module.find(className)
-  const members =
-    typeof found === 'object' && 'node' in found && found.node.type === 'TSInterfaceDeclaration'
-      ? found.node.body.body
-      : []
-  const types = new PythonTypes(module)
-  const made = methods.map((one): [Method, ClientMethod] => {
-    const member = members.find((node) => 'key' in node && node.key.type === 'Identifier' && node.key.name === one.name)
-    return [member === undefined ? UNKNOWN(one.name) : methodOf(one.name, member, types), one]
-  })
-  return { made, declarations: types.declarations }
-}
-
-export function pythonClient(plan: ClientPlan): string {
-  const { className, version, types } = plan
-  const { made, declarations } = methodsOf(plan)
-  const isHidden = made.some(([{ name }]) => name.replace(BUILT_IN, '') === '')
-  const shown = (hint: string) => (isHidden ? hint.replaceAll(BUILT_IN, 'builtins.$1') : hint)
-  const texts = made.map(
-    ([{ name, parameters, args, result }, { isRepeatable }]) => `
-    def ${pythonName(name)}(${['self', ...parameters.map(([own, hint]) => `${own}: ${shown(hint)}`)].join(', ')}) -> ${shown(result)}:
-        ${result === 'None' ? '' : `answer: ${shown(result)} = `}self._call('${name}', ${isRepeatable ? 'True' : 'False'}, ${args})
-${result === 'None' ? '' : '        return answer\n'}`
-  )
-  return `"""Calls ${className} as callers of version ${version} do, whatever the fleet runs. ${WRITTEN_BY}
+  const texts = methods.map((one) => methodText(named.get(one.name)!, one, writers))
+  const text = `"""Calls ${className} as callers of version ${version} do, whatever the fleet runs. ${WRITTEN_BY}
 
 A peer serves it by HTTP: ${gatewayCommand(plan)}
 
-    client = ${className}('http://127.0.0.1:7001')
-${types === undefined ? '\nIts types are not known: an earlier release has packed it.\n' : ''}"""
+    client = ${own}('http://127.0.0.1:7001')
+${plan.types === undefined ? '\nIts types are not known: an earlier release has packed it.\n' : ''}
+The class and its types are at the end of this file.
+"""
 from __future__ import annotations
 
-${isHidden ? 'import builtins\n' : ''}import http.client
-import json
-import time
-import urllib.error
-import urllib.request
-import uuid
-from typing import TYPE_CHECKING, Any, Literal, TypedDict
+${PYTHON_IMPORTS}
+${withStatuses(PYTHON_RUNTIME)}
 
-if TYPE_CHECKING:
-    from typing import NotRequired, TypeAlias
-
-${declarations.map((text) => `\n${text}\n`).join('')}
-class CallError(Exception):
-    """A call that failed. \`name\` is one of those in docs/signals.md, "Errors of calls"."""
-
-    def __init__(self, name: str, message: str, executed: Literal['no', 'maybe'], retry_after: float | None = None) -> None:
-        super().__init__(f'{name}: {message}')
-        self.name = name
-        #: 'no': the call changed nothing.
-        self.executed = executed
-        self.retry_after = retry_after
-
-
-_OMITTED: Any = object()
-#: After these errors another attempt may succeed.
-_PASSING = {'Unavailable', 'OutcomeUnknown', 'DeadlineExceeded'}
-_PAUSE = 0.25
-
-
-class ${className}:
-    """\`timeout\`: seconds for each call, with its repetitions. \`headers\`: for each request, such as {'upstart-group': 'shop'}."""
-
-    def __init__(self, url: str, timeout: ${shown('float')} = 10, headers: ${shown('dict[str, str]')} | None = None) -> None:
-        self._url = url.rstrip('/')
-        self._timeout = timeout
-        self._headers = headers or {}
-${texts.join('')}
-    def _call(self, method: ${shown('str')}, repeatable: ${shown('bool')}, args: ${shown('list[Any]')}) -> Any:
-        end = time.monotonic() + self._timeout
-        call_id = str(uuid.uuid4())
-        # JSON has no omitted arguments, and null would replace the default of a parameter.
-        while args and args[-1] is _OMITTED:
-            args = args[:-1]
-        body = json.dumps([None if one is _OMITTED else one for one in args]).encode()
-        while True:
-            left = max(0.001, end - time.monotonic())
-            own = {'content-type': 'application/json', 'upstart-call-id': call_id, 'upstart-deadline': str(max(1, int(left * 1000)))}
-            request = urllib.request.Request(f'{self._url}/call/${className}/{method}', body, {**self._headers, **own})
-            try:
-                # The peer answers in time, unless it is gone.
-                with urllib.request.urlopen(request, timeout=left + 1) as response:
-                    return json.load(response)
-            except urllib.error.HTTPError as error:
-                failure = _failure(error)
-            except (OSError, http.client.HTTPException) as error:
-                refused = isinstance(getattr(error, 'reason', error), ConnectionRefusedError)
-                failure = CallError('OutcomeUnknown', f'{self._url} did not answer: {error}', 'no' if refused else 'maybe')
-            pause = _PAUSE if failure.retry_after is None else failure.retry_after
-            may_repeat = failure.name in _PASSING and (repeatable or failure.executed == 'no')
-            if not may_repeat or time.monotonic() + pause >= end:
-                raise failure
-            time.sleep(pause)
-
-
-def _failure(error: urllib.error.HTTPError) -> CallError:
-    text = error.read().decode(errors='replace')
-    try:
-        problem = json.loads(text)
-    except ValueError:
-        # Of a proxy between this program and the peer.
-        problem = {}
-    executed = problem.get('executed', 'no' if error.code == 503 else 'maybe')
-    pause = problem.get('retryAfterMs')
-    return CallError(problem.get('title', 'OutcomeUnknown'), problem.get('detail', text), executed, None if pause is None else pause / 1000)
-`
+#: The declared types of the parameters, by method, and the numbered types that they refer to.
+${writers.shapes.text}
+${writers.hints.declarations.map((one) => `\n${one}\n`).join('')}
+class ${own}(_Client):
+    _name = '${className}'
+${texts.join('')}`
+  return { text, leftOut }
 }

@@ -1,5 +1,6 @@
 /** The types of a class as type hints of Python (SPEC U21). What these cannot express is `Any`. */
 import type { Node, TSTypeElement } from '@babel/types'
+import { KEYWORDS, type PythonNames } from './python-names.ts'
 import type { SourceModule } from './source-module.ts'
 
 const PLAIN: Readonly<Record<string, string>> = {
@@ -11,15 +12,11 @@ const PLAIN: Readonly<Record<string, string>> = {
   TSUndefinedKeyword: 'None',
   TSVoidKeyword: 'None'
 }
-const KEYWORDS: ReadonlySet<string> = new Set(
-  'False None True and as assert async await break class continue def del elif else except finally for from global if import in is lambda nonlocal not or pass raise return self try while with yield'.split(
-    ' '
-  )
-)
+const CLASSES: Readonly<Record<string, string>> = { Date: 'datetime.datetime', Uint8Array: 'bytes', Buffer: 'bytes' }
 
-export const pythonName = (name: string): string => (KEYWORDS.has(name) ? `${name}_` : name.replaceAll('$', '_'))
-
-const isName = (text: string): boolean => /^[A-Za-z_]\w*$/.test(text) && !KEYWORDS.has(text)
+/** Python would mangle the name of a field that begins with two underscores. */
+const isName = (text: string): boolean =>
+  /^(?!__)[A-Za-z_]\w*$/.test(text) && (text === 'self' || !KEYWORDS.includes(text))
 
 interface Field {
   name: string
@@ -31,10 +28,15 @@ export class PythonTypes {
   readonly #module: SourceModule
   /** Declarations, in the order in which they need each other: types within types come first. */
   readonly #texts: string[] = []
-  readonly #done = new Map<string, boolean>()
+  /** The author's name of a type → its hint. */
+  readonly #done = new Map<string, string>()
+  /** The names of the TypedDict classes. */
+  readonly #records = new Set<string>()
+  readonly #names: PythonNames
 
-  constructor(module: SourceModule) {
+  constructor(module: SourceModule, names: PythonNames) {
     this.#module = module
+    this.#names = names
   }
 
   get declarations(): readonly string[] {
@@ -60,7 +62,7 @@ export class PythonTypes {
     }
     if (node.type === 'TSUnionType') return united(node.types.map((one) => this.hint(one, place)))
     if (node.type === 'TSLiteralType') return literalHint(node.literal)
-    if (node.type === 'TSTypeLiteral') return this.#record(place, this.#fieldsOf(node.members, place), [])
+    if (node.type === 'TSTypeLiteral') return this.#unnamed(place, this.#fieldsOf(node.members, place))
     if (node.type === 'TSTypeReference' && node.typeName.type === 'Identifier')
       return this.#named(node.typeName.name, (node.typeArguments as { params?: Node[] } | null)?.params ?? [], place)
     return 'Any'
@@ -70,16 +72,22 @@ export class PythonTypes {
     const found = this.#module.find(name)
     if (found === 'unknown') {
       const [first, second] = args
+      if (Object.hasOwn(CLASSES, name)) return CLASSES[name]!
       if (/^(Readonly)?Array$/.test(name)) return `list[${this.hint(first, place)}]`
       if (name === 'Record') return `dict[str, ${this.hint(second, place)}]`
       return /^(Promise|Readonly|NonNullable)$/.test(name) ? this.hint(first, place) : 'Any'
     }
     if ('package' in found) return 'Any'
     if (!this.#done.has(name)) {
-      this.#done.set(name, true)
-      this.#done.set(name, this.#declare(name, found.node))
+      const own = this.#names.take(name)
+      this.#done.set(name, own)
+      if (!this.#declare(own, found.node)) {
+        this.#done.set(name, 'Any')
+        // A type that was declared meanwhile may refer to this one.
+        if (this.#texts.some((text) => text.includes(own))) this.#texts.push(`${own}: TypeAlias = Any\n`)
+      }
     }
-    return this.#done.get(name) === true ? name : 'Any'
+    return this.#done.get(name)!
   }
 
   /** @returns whether Python can express it */
@@ -96,8 +104,8 @@ export class PythonTypes {
     const { typeAnnotation: type } = node
     if (type.type === 'TSTypeLiteral') return this.#record(name, this.#fieldsOf(type.members, name), []) === name
     if (type.type === 'TSIntersectionType') return this.#joined(name, type.types)
-    // A text, since types may name each other.
-    this.#texts.push(`${name}: TypeAlias = "${this.hint(type, name)}"\n`)
+    // The alias is a string, since types may name each other.
+    this.#texts.push(`${name}: TypeAlias = ${JSON.stringify(this.hint(type, name))}\n`)
     return true
   }
 
@@ -120,7 +128,7 @@ export class PythonTypes {
   /** The name of a type that is a class in Python, too. */
   #baseOf(name: string): string | undefined {
     const hint = this.#named(name, [], name)
-    return this.#texts.some((text) => text.startsWith(`class ${hint}(`)) ? hint : undefined
+    return this.#records.has(hint) ? hint : undefined
   }
 
   #fieldsOf(members: readonly TSTypeElement[], place: string): Field[] | undefined {
@@ -133,10 +141,16 @@ export class PythonTypes {
     return fields.includes(undefined) ? undefined : (fields as Field[])
   }
 
+  #unnamed(place: string, fields: readonly Field[] | undefined): string {
+    const isDeclared = typeof this.#module.find(place) === 'object'
+    return this.#record(fields === undefined ? place : this.#names.take(isDeclared ? `${place}_` : place), fields, [])
+  }
+
   #record(name: string, fields: readonly Field[] | undefined, bases: readonly string[]): string {
     if (fields === undefined) return 'dict[str, Any]'
     const lines = fields.map((one) => `    ${one.name}: ${one.isOptional ? `NotRequired[${one.type}]` : one.type}`)
-    const above = bases.length === 0 ? 'TypedDict' : bases.join(', ')
+    const above = bases.length === 0 ? 'TypedDict' : [...new Set(bases)].join(', ')
+    this.#records.add(name)
     this.#texts.push(`class ${name}(${above}):\n${lines.length === 0 ? '    pass' : lines.join('\n')}\n`)
     return name
   }
@@ -145,9 +159,14 @@ export class PythonTypes {
 const united = (types: readonly string[]): string =>
   types.includes('Any') ? 'Any' : [...new Set(types)].join(' | ') || 'Any'
 
+export const pythonString = (text: string): string => `'${JSON.stringify(text).slice(1, -1).replaceAll("'", "\\'")}'`
+
 function literalHint(literal: Node): string {
-  if (literal.type === 'StringLiteral')
-    return `Literal['${JSON.stringify(literal.value).slice(1, -1).replaceAll("'", "\\'")}']`
+  if (literal.type === 'StringLiteral') return `Literal[${pythonString(literal.value)}]`
+  if ((literal.type === 'UnaryExpression' ? literal.argument : literal).type === 'BigIntLiteral') return 'int'
+  if (literal.type === 'TemplateLiteral') return 'str'
   if (literal.type === 'BooleanLiteral') return `Literal[${literal.value ? 'True' : 'False'}]`
-  return literal.type === 'NumericLiteral' && Number.isInteger(literal.value) ? `Literal[${literal.value}]` : 'float'
+  return literal.type === 'NumericLiteral' && Number.isSafeInteger(literal.value)
+    ? `Literal[${literal.value}]`
+    : 'float'
 }

@@ -115,6 +115,10 @@ export class SourceModule {
     return [node.id.name]
   }
 
+  get declarations(): Node[] {
+    return [...this.#declared.values()]
+  }
+
   /** What a name in the text of this module stands for. */
   find(name: string): Found | Missing {
     const node = this.#declared.get(name)

@@ -1,38 +1,100 @@
-/** The module by which programs in TypeScript call a class over a gateway, without any package (SPEC U21). */
+/** Generates the module by which programs in TypeScript call a class over a gateway (SPEC U21). */
 import type { Node } from '@babel/types'
-import { type ClientPlan, gatewayCommand, WRITTEN_BY } from './client-plan.ts'
-import { SourceModule } from './source-module.ts'
+import {
+  type ClientPlan,
+  type GeneratedClient,
+  gatewayCommand,
+  takeName,
+  WRITTEN_BY,
+  withStatuses
+} from './client-plan.ts'
+import { ClientTypes, type Parameter, type TypedMethod } from './client-types.ts'
+import { childrenOf, orUndefined, referenced } from './declarations.ts'
+import { TYPESCRIPT_RUNTIME } from './typescript-runtime.ts'
 
-/** The types of the client: those of the class, with promises. */
-function typesOf({ className, methods, types }: ClientPlan): string {
-  const unknown = (name: string) => `  ${name}(...args: unknown[]): Promise<unknown>`
-  if (types === undefined)
-    return `/** Its types are not known: an earlier release has packed it. */\nexport interface ${className} {\n${methods.map(({ name }) => unknown(name)).join('\n')}\n}\n`
-  const module = SourceModule.open('types.d.ts', types)
-  const found = module.find(className)
-  if (typeof found === 'string' || 'package' in found || found.node.type !== 'TSInterfaceDeclaration') return types
-  const text = (node: Node) => types.slice(node.start!, node.end!)
-  const edits = found.node.body.body.flatMap((one) => {
-    if (one.type !== 'TSMethodSignature') return []
-    const { returnType } = one
-    const result = returnType?.type === 'TSTypeAnnotation' ? returnType.typeAnnotation : undefined
-    return result === undefined || text(result).startsWith('Promise<') ? [] : [result]
-  })
-  let [whole, at] = ['', 0]
-  for (const node of edits) {
-    whole += `${types.slice(at, node.start!)}Promise<${text(node)}>`
-    at = node.end!
+/** The types that the module itself declares or uses, and the words that cannot name an interface. */
+const RESERVED =
+  `CallError CallTarget ClientOptions MethodTraits PreparedCall CborEncoder Promise Awaited Record Readonly Error Date
+  Uint8Array Buffer ArrayBuffer ArrayLike any unknown never void null undefined string number bigint boolean symbol object break case
+  catch class const continue debugger default delete do else enum export extends false finally for function if import in instanceof
+  new return super switch this throw true try typeof var while with implements interface let package private protected public static
+  yield await as infer keyof readonly unique`.split(/\s+/)
+
+/** Copies the author's types, and renames those whose names are reserved. */
+class TypeWriter {
+  readonly interfaceName: string
+  readonly #text: string
+  readonly #renamed = new Map<string, string>()
+
+  constructor(className: string, { module, declarations }: ClientTypes) {
+    this.#text = module.text
+    const declared = declarations.flatMap((one) => ('id' in one && one.id?.type === 'Identifier' ? [one.id.name] : []))
+    const mentioned = declarations.length === module.declarations.length ? [] : module.declarations.flatMap(namesIn)
+    // A class that is called Map or Omit must not hide the type of the language that its own signatures use.
+    const taken = new Set([...RESERVED, ...declared, ...mentioned.map(({ name }) => name)])
+    this.interfaceName = takeName(className, taken)
+    for (const name of declared) if (RESERVED.includes(name)) this.#renamed.set(name, takeName(name, taken))
   }
-  // JSON has one kind of numbers.
-  return (whole + types.slice(at)).replace(/^\/\/.*\n/, '').replaceAll(/\bbigint\b/g, 'number')
+
+  textOf(node: Node): string {
+    let [text, at] = ['', node.start!]
+    for (const { name, start, end } of namesIn(node).sort((a, b) => a.start! - b.start!)) {
+      text += this.#text.slice(at, start!) + (this.#renamed.get(name) ?? name)
+      at = end!
+    }
+    return text + this.#text.slice(at, node.end!)
+  }
+
+  signatureOf({ name, signature }: TypedMethod): string {
+    const key = name === 'new' ? "'new'" : name
+    if (signature === undefined) return `${key}(...args: unknown[]): Promise<unknown>`
+    const { typeParameters, parameters, result } = signature
+    const lastRequired = parameters.findLastIndex(({ isOptional, isRest }) => !isOptional && !isRest)
+    const texts = parameters.map((one, at) => this.#parameter(one, at < lastRequired))
+    const generic = typeParameters === undefined ? '' : this.textOf(typeParameters)
+    return `${key}${generic}(${texts.join(', ')}): ${this.#promised(result)}`
+  }
+
+  /** @param isFollowed whether a required parameter follows. Earlier releases declared such a parameter as optional. */
+  #parameter({ name, isOptional, isRest, annotation }: Parameter, isFollowed: boolean): string {
+    const type = annotation === undefined ? 'unknown' : this.textOf(annotation)
+    if (isOptional && isFollowed) return `${name}: ${orUndefined(type)}`
+    return `${isRest ? '...' : ''}${name}${isOptional ? '?' : ''}: ${type}`
+  }
+
+  #promised(result: Node | undefined): string {
+    if (result === undefined || result.type === 'TSThisType') return 'Promise<unknown>'
+    if (result.type === 'TSTypePredicate') return result.asserts === true ? 'Promise<void>' : 'Promise<boolean>'
+    const text = this.textOf(result)
+    if (referenced(result)?.[0].name === 'Promise') return text
+    return namesIn(result).some(({ name }) => name === 'Promise') ? `Promise<Awaited<${text}>>` : `Promise<${text}>`
+  }
 }
 
-export function typescriptClient(plan: ClientPlan): string {
-  const { className, version, methods } = plan
-  const made = methods.map(
-    ({ name, isRepeatable }) => `    ${name}: (...args) => call('${name}', ${isRepeatable}, args)`
+/** The names of types that a node declares or refers to. */
+function namesIn(node: Node): Extract<Node, { type: 'Identifier' }>[] {
+  const isDeclaration = node.type === 'TSInterfaceDeclaration' || node.type === 'TSTypeAliasDeclaration'
+  const own = isDeclaration ? node.id : referenced(node)?.[0]
+  return [...(own === undefined ? [] : [own]), ...childrenOf(node).flatMap(namesIn)]
+}
+
+function callOf({ name, isRepeatable, needsCbor }: TypedMethod): string {
+  const traits = [...(isRepeatable ? ['repeatable: true'] : []), ...(needsCbor ? ['cbor: true'] : [])]
+  return `    ${name}: (...args) => call('${name}', args${traits.length === 0 ? '' : `, { ${traits.join(', ')} }`})`
+}
+
+export function typescriptClient(plan: ClientPlan): GeneratedClient {
+  const { className, version } = plan
+  const types = new ClientTypes(plan)
+  const writer = new TypeWriter(className, types)
+  const methods = types.methods.filter(({ obstacle }) => obstacle === undefined)
+  const leftOut = types.methods.flatMap(({ name, obstacle }) =>
+    obstacle === undefined ? [] : [{ method: name, why: obstacle }]
   )
-  return `/**
+  // A Buffer is also a Uint8Array, but only node has that class.
+  const usesBuffer = types.module.declarations.flatMap(namesIn).some(({ name }) => name === 'Buffer')
+  const bytes = usesBuffer && types.module.find('Buffer') === 'unknown' ? 'Buffer' : 'Uint8Array'
+  const text = `/**
  * Calls ${className} as callers of version ${version} do, whatever the fleet runs. ${WRITTEN_BY}
  *
  * A peer serves it by HTTP: ${gatewayCommand(plan)}
@@ -40,89 +102,17 @@ export function typescriptClient(plan: ClientPlan): string {
  *     const client = connect${className}('http://127.0.0.1:7001')
  */
 
-${typesOf(plan)}
-/** A call that failed. \`name\` is one of those in docs/signals.md, "Errors of calls". */
-export class CallError extends Error {
-  /** \`no\`: the call changed nothing. */
-  readonly executed: 'no' | 'maybe'
-  readonly retryAfterMs: number | undefined
-  constructor(name: string, message: string, executed: 'no' | 'maybe', retryAfterMs?: number) {
-    super(message)
-    this.name = name
-    this.executed = executed
-    this.retryAfterMs = retryAfterMs
-  }
-}
-
-export interface ClientOptions {
-  /** For each call, with its repetitions. @default 10000 */
-  timeoutMs?: number
-  /** For each request, such as the group whose members answer: { 'upstart-group': 'shop' }. */
-  headers?: Readonly<Record<string, string>>
-}
-
-interface Problem {
-  title?: string
-  detail?: string
-  executed?: 'no' | 'maybe'
-  retryAfterMs?: number
-}
-
-/** After these errors another attempt may succeed. */
-const PASSING: ReadonlySet<string> = new Set(['Unavailable', 'OutcomeUnknown', 'DeadlineExceeded'])
-const PAUSE_MS = 250
-
+${plan.types === undefined ? '/** Its types are not known: an earlier release has packed it. */\n' : ''}export interface ${writer.interfaceName} {
+${methods.map((one) => `  ${writer.signatureOf(one)}\n`).join('')}}
+${types.declarations.map((one) => `\nexport ${writer.textOf(one)}\n`).join('')}
 /** @param url of the gateway */
-export function connect${className}(url: string, { timeoutMs = 10_000, headers = {} }: ClientOptions = {}): ${className} {
-  const base = url.replace(/\\/+$/, '')
-  /** @param isRepeatable whether it does no harm if the call is executed twice */
-  async function call<Result>(method: string, isRepeatable: boolean, args: readonly unknown[]): Promise<Result> {
-    const end = Date.now() + timeoutMs
-    // Pages without HTTPS have no randomUUID.
-    const id = crypto.getRandomValues(new Uint32Array(4)).join('-')
-    for (;;) {
-      const leftMs = Math.max(1, end - Date.now())
-      const own = { 'content-type': 'application/json', 'upstart-call-id': id, 'upstart-deadline': String(leftMs) }
-      let failure: CallError
-      try {
-        const response = await fetch(\`\${base}/call/${className}/\${method}\`, {
-          method: 'POST',
-          headers: { ...headers, ...own },
-          // JSON has no undefined, and null would replace the default of a parameter.
-          body: JSON.stringify(args.slice(0, 1 + args.findLastIndex((one) => one !== undefined))),
-          // The peer answers in time, unless it is gone.
-          signal: AbortSignal.timeout(leftMs + 1_000)
-        })
-        const text = await response.text()
-        if (response.ok) return JSON.parse(text)
-        const { title = 'OutcomeUnknown', detail = text, executed, retryAfterMs } = problemIn(text)
-        failure = new CallError(title, detail, executed ?? (response.status === 503 ? 'no' : 'maybe'), retryAfterMs)
-      } catch (cause) {
-        const executed = wasRefused(cause) ? 'no' : 'maybe'
-        failure = new CallError('OutcomeUnknown', \`\${url} did not answer: \${String(cause)}\`, executed)
-      }
-      const pauseMs = failure.retryAfterMs ?? PAUSE_MS
-      const mayRepeat = PASSING.has(failure.name) && (isRepeatable || failure.executed === 'no')
-      if (!mayRepeat || Date.now() + pauseMs >= end) throw failure
-      await new Promise((resolve) => setTimeout(resolve, pauseMs))
-    }
-  }
+export function connect${className}(url: string, options: ClientOptions = {}): ${writer.interfaceName} {
+  const call = callerOf(url, '${className}', options)
   return {
-${made.join(',\n')}
+${methods.map(callOf).join(',\n')}
   }
 }
 
-function problemIn(text: string): Problem {
-  try {
-    return JSON.parse(text)
-  } catch {
-    // Of a proxy between this program and the peer.
-    return {}
-  }
-}
-
-/** Nothing listens there, so nothing was sent. */
-const wasRefused = (error: unknown): boolean =>
-  error instanceof Error && error.cause instanceof Error && 'code' in error.cause && error.cause.code === 'ECONNREFUSED'
-`
+${withStatuses(TYPESCRIPT_RUNTIME).replace('__BYTES__', bytes)}`
+  return { text, leftOut }
 }

@@ -4,7 +4,8 @@ import type { CallError } from '../../../src/errors.ts'
 import type { Interface } from '../../../src/upgrade/manifest.ts'
 import type { CallRequest, Value } from '../../../src/versions/author-api.ts'
 import type { Pinned } from '../../config/http-address.ts'
-import { decode, encode } from '../../encoding/cbor.ts'
+import { decodeForeign } from '../../encoding/cbor.ts'
+import { encodeValue } from '../../encoding/value-codec.ts'
 import { HttpError } from '../../http1/problem.ts'
 import {
   CALL_HEADERS,
@@ -60,7 +61,7 @@ export function addCalls(
   })
 }
 
-const CBOR = { decode, encode }
+const CBOR = { decode: decodeForeign, encode: encodeValue }
 
 /** Arguments and results have no types in an interface. */
 function openApi(className: string, version: number, { methods }: Interface): Record<string, unknown> {

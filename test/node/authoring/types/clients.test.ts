@@ -167,7 +167,7 @@ except CallError as error:
       calls.map(({ method }) => method),
       ['sell', 'sell', 'from', 'list', 'sell']
     )
-    assert.deepEqual(calls[1]!.args, ['A1', { price: 1, zone: 'box' }, null, 2])
+    assert.deepEqual(calls[1]!.args, ['A1', { price: 1, zone: 'box' }, undefined, 2])
     assert.deepEqual(calls[3]!.args, [{ limit: 1 }, 'a', 'b'])
   })
 

@@ -1,0 +1,212 @@
+/**
+ * Reads the signatures of a class for the generators of clients (SPEC U21). Unlike the check, a client must not take a type that it cannot
+ * read for `unknown`: the type may contain something that no call can carry, or a bigint that Python has to tell from a number.
+ */
+import type { Node } from '@babel/types'
+import { UNKNOWN, type ValueType } from '../../../src/spec/value-types.ts'
+import type { ClientMethod, ClientPlan } from './client-plan.ts'
+import { childrenOf, referenced } from './declarations.ts'
+import { type Extension, type Scope, TypeReader } from './method-types.ts'
+import { type Found, SourceModule } from './source-module.ts'
+
+/** An unknown type about which something is known. */
+interface Opaque {
+  readonly kind: 'unknown'
+  /** The key of the definition that this type stands for, where a type contains itself. */
+  readonly definition?: string
+  /** The parts that the text of the type mentions, as `partsOf` names them. */
+  readonly mentions?: readonly string[]
+}
+
+export interface Parameter {
+  name: string
+  isOptional: boolean
+  isRest: boolean
+  annotation: Node | undefined
+  type: ValueType
+}
+
+export interface TypedMethod extends ClientMethod {
+  /** Undefined if the bundle does not declare the method. */
+  signature: { typeParameters: Node | undefined; parameters: Parameter[]; result: Node | undefined } | undefined
+  /** Whether JSON cannot represent the declared result. */
+  needsCbor: boolean
+  /** Why no client can call the method. */
+  obstacle: string | undefined
+  /** Whether a parameter has a bigint in a place that cannot be determined. */
+  hidesBigint: boolean
+}
+
+/** The classes of the language whose instances no call can carry. */
+const UNSENDABLE: ReadonlySet<string> = new Set(
+  `Map ReadonlyMap WeakMap Set ReadonlySet WeakSet WeakRef RegExp Error TypeError RangeError URL URLSearchParams Function Symbol
+  ArrayBuffer SharedArrayBuffer DataView Uint8ClampedArray Int8Array Int16Array Uint16Array Int32Array Uint32Array Float16Array
+  Float32Array Float64Array BigInt64Array BigUint64Array Blob File FormData Headers Request Response ReadableStream WritableStream
+  AbortSignal Iterator IterableIterator Generator AsyncIterable AsyncIterator AsyncIterableIterator AsyncGenerator`.split(
+    /\s+/
+  )
+)
+const FUNCTION = 'a function'
+const HIDDEN_BIGINT = 'a hidden bigint'
+const PARTS_OF_NODES: Readonly<Record<string, string>> = {
+  TSFunctionType: FUNCTION,
+  TSConstructorType: FUNCTION,
+  TSMethodSignature: FUNCTION,
+  TSCallSignatureDeclaration: FUNCTION,
+  TSSymbolKeyword: 'Symbol',
+  TSBigIntKeyword: HIDDEN_BIGINT,
+  BigIntLiteral: HIDDEN_BIGINT
+}
+/** The interface of the class gets this name, since its own may be a keyword or hide a type of the language. */
+const METHODS = '$$Methods'
+
+/** Bounds the reading of a generic type whose arguments grow at each level. */
+const MAX_DEFINITIONS = 10_000
+
+export class ClientTypes implements Extension {
+  readonly module: SourceModule
+  readonly methods: readonly TypedMethod[]
+  /** The declarations of the types that the methods name. */
+  readonly declarations: readonly Node[]
+  /** The declared types that have been read, by name and arguments. A type that is being read is a reference to itself. */
+  readonly #definitions = new Map<string, ValueType>()
+  /** Numbers the arguments of generic types, for these keys. */
+  readonly #numbers = new Map<ValueType, number>()
+
+  constructor({ className, methods, types = '' }: ClientPlan) {
+    this.module = SourceModule.open(
+      'types.d.ts',
+      types.replace(`interface ${className} {`, () => `interface ${METHODS} {`)
+    )
+    const own = this.module.declarations.find((one) => one.type === 'TSInterfaceDeclaration' && one.id.name === METHODS)
+    this.declarations = this.module.declarations.filter((one) => one !== own)
+    const members = own?.type === 'TSInterfaceDeclaration' ? own.body.body : []
+    const names = members.map(nameOfMember)
+    // The manifest has sorted the methods, and the declarations have the author's order.
+    this.methods = methods
+      .toSorted((a, b) => names.indexOf(a.name) - names.indexOf(b.name))
+      .map((one) => this.#typed(one, members[names.indexOf(one.name)]))
+  }
+
+  /** The type that a recursive reference stands for. */
+  resolve(type: ValueType): ValueType {
+    const { definition } = type as Opaque
+    return definition === undefined ? type : this.#definitions.get(definition)!
+  }
+
+  #typed(method: ClientMethod, member: Node | undefined): TypedMethod {
+    if (member === undefined)
+      return { ...method, signature: undefined, needsCbor: false, obstacle: undefined, hidesBigint: false }
+    const { params, returnType, typeParameters } = member as unknown as {
+      params: Node[]
+      returnType?: Node | null
+      typeParameters?: Node | null
+    }
+    const reader = new TypeReader(this.module, new Map(), 0, this).within(typeParameters)
+    const parameters = params.map((one) => parameterOf(one, reader)).filter(({ name }) => name !== 'this')
+    const result = returnType?.type === 'TSTypeAnnotation' ? returnType.typeAnnotation : undefined
+    const [sent, returned] = [parameters.map(({ type }) => type), [reader.type(result)]].map((some) =>
+      this.#partsOf(some)
+    )
+    const unsendable = (parts: string[]) => parts.find((part) => part === FUNCTION || UNSENDABLE.has(part))
+    const [inArguments, inResult] = [unsendable(sent!), unsendable(returned!)]
+    const place = inArguments === undefined ? `its result contains ${inResult}` : `a parameter contains ${inArguments}`
+    return {
+      ...method,
+      signature: { typeParameters: typeParameters ?? undefined, parameters, result },
+      needsCbor: returned!.some((part) => ['bigint', 'date', 'bytes', HIDDEN_BIGINT].includes(part)),
+      obstacle: (inArguments ?? inResult) === undefined ? undefined : `${place}, which a call cannot carry`,
+      hidesBigint: sent!.includes(HIDDEN_BIGINT)
+    }
+  }
+
+  /** The kinds of all types within the given ones, and whatever their opaque parts mention. */
+  #partsOf(types: readonly ValueType[]): string[] {
+    const all = new Set(types)
+    for (const type of all) for (const inner of [this.resolve(type), ...typesWithin(type)]) all.add(inner)
+    return [...all].flatMap((type) => [type.kind, ...((type as Opaque).mentions ?? [])])
+  }
+
+  named(name: string, args: readonly ValueType[], read: () => ValueType): ValueType {
+    for (const one of args) if (!this.#numbers.has(one)) this.#numbers.set(one, this.#numbers.size)
+    const key = [name, ...args.map((one) => this.#numbers.get(one))].join()
+    const known = this.#definitions.get(key)
+    if (known !== undefined) return known
+    if (this.#definitions.size >= MAX_DEFINITIONS) return UNKNOWN
+    this.#definitions.set(key, { kind: 'unknown', definition: key } as Opaque)
+    const type = read()
+    const { node } = this.module.find(name) as Found
+    const mentions = () => [...this.#mentionedBy(node, new Map()), ...this.#hiddenPartsOf(args)]
+    this.#definitions.set(key, type === UNKNOWN ? ({ kind: 'unknown', mentions: mentions() } as Opaque) : type)
+    return this.#definitions.get(key)!
+  }
+
+  #hiddenPartsOf(types: readonly ValueType[]): string[] {
+    return this.#partsOf(types).map((part) => (part === 'bigint' ? HIDDEN_BIGINT : part))
+  }
+
+  other(node: Node, reader: TypeReader, scope: Scope): ValueType {
+    if (node.type === 'TSTypeOperator' && node.operator === 'keyof') return UNKNOWN_NAME
+    if (node.type === 'TSMappedType') return { kind: 'object', fields: [], others: reader.type(node.typeAnnotation) }
+    const selected =
+      node.type === 'TSIndexedAccessType'
+        ? select(reader.type(node.objectType), reader.type(node.indexType))
+        : undefined
+    return selected ?? ({ kind: 'unknown', mentions: this.#mentionedBy(node, scope) } as Opaque)
+  }
+
+  #mentionedBy(start: Node, scope: Scope): string[] {
+    const mentions: string[] = []
+    const nodes = new Set([start])
+    for (const node of nodes) {
+      const name = referenced(node)?.[0].name ?? ''
+      const [argument, found] = [scope.get(name), this.module.find(name)]
+      if (argument !== undefined) mentions.push(...this.#hiddenPartsOf([argument]))
+      else if (typeof found === 'object' && 'node' in found) nodes.add(found.node)
+      else mentions.push(PARTS_OF_NODES[node.type] ?? PARTS_OF_NAMES[name] ?? name)
+      // The argument of Uint8Array<ArrayBuffer> is not a part of the value.
+      if (PARTS_OF_NAMES[name] === undefined) for (const child of childrenOf(node)) nodes.add(child)
+    }
+    return mentions
+  }
+}
+
+const PARTS_OF_NAMES: Readonly<Record<string, string>> = { Date: 'date', Uint8Array: 'bytes', Buffer: 'bytes' }
+const UNKNOWN_NAME: ValueType = { kind: 'union', of: [{ kind: 'string' }, { kind: 'number' }] }
+
+/** In an interface, a method with the name "new" looks like a constructor. */
+function nameOfMember(member: Node): string | undefined {
+  if (member.type === 'TSConstructSignatureDeclaration') return 'new'
+  return member.type === 'TSMethodSignature' && member.key.type === 'Identifier' ? member.key.name : undefined
+}
+
+function parameterOf(node: Node, reader: TypeReader): Parameter {
+  const named = node.type === 'RestElement' ? node.argument : node
+  const { typeAnnotation, optional } = node as { typeAnnotation?: Node | null; optional?: boolean | null }
+  const annotation = typeAnnotation?.type === 'TSTypeAnnotation' ? typeAnnotation.typeAnnotation : undefined
+  return {
+    name: named.type === 'Identifier' ? named.name : 'argument',
+    isOptional: optional === true,
+    isRest: node.type === 'RestElement',
+    annotation,
+    type: reader.type(annotation)
+  }
+}
+
+function typesWithin(type: ValueType): readonly ValueType[] {
+  if (type.kind === 'list') return [type.of]
+  if (type.kind === 'union') return type.of
+  if (type.kind === 'tuple') return type.items.map((item) => item.type)
+  return type.kind === 'object' ? [...type.fields.map((field) => field.type), type.others ?? UNKNOWN] : []
+}
+
+/** Reads `Order['id']` and `Lines[number]`. */
+function select(whole: ValueType, index: ValueType): ValueType | undefined {
+  if (index.kind === 'number' && (whole.kind === 'list' || whole.kind === 'tuple'))
+    return { kind: 'union', of: typesWithin(whole) }
+  if (whole.kind !== 'object' || index.kind !== 'literal') return undefined
+  const field = whole.fields.find(({ name }) => name === String(index.value))
+  return field?.isOptional === true
+    ? { kind: 'union', of: [field.type, { kind: 'void' }] }
+    : (field?.type ?? whole.others)
+}
