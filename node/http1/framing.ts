@@ -3,7 +3,7 @@
  * one connection only. Requests are read strictly, since one that two readers understand differently can hide another. Answers are read
  * as nginx does, since clients that ask the service directly get them, too.
  */
-import type { Headers } from './message.ts'
+import { type Headers, tokensIn, trimSpace } from './message.ts'
 
 /** Longest head, and longest trailers of a body, bytes. */
 export const MAX_HEAD_BYTES = 64 * 1024
@@ -19,9 +19,24 @@ export class FramingError extends Error {
   }
 }
 
+export type ForeignProtocol = 'HTTP/2' | 'TLS'
+
+/** The client does not speak HTTP/1. */
+export class ProtocolError extends FramingError {
+  readonly protocol: ForeignProtocol
+  constructor(protocol: ForeignProtocol) {
+    super(`it uses ${protocol}, and this listener accepts only unencrypted HTTP/1`, protocol === 'TLS' ? 400 : 505)
+    this.protocol = protocol
+  }
+}
+
 const TOKEN = "[!#$%&'*+.^_`|~0-9A-Za-z-]+"
 const FIELDS = `((?:${TOKEN}:[\\t\\x20-\\x7e\\x80-\\xff]*\\r\\n)*)\\r\\n$`
-const REQUEST = new RegExp(`^(${TOKEN}) ([\\x21-\\x7e\\x80-\\xff]+) HTTP/1\\.([01])\\r\\n${FIELDS}`)
+const REQUEST = new RegExp(`^(${TOKEN}) ([\\x21-\\x7e\\x80-\\xff]+) HTTP/(\\d\\.\\d)\\r\\n${FIELDS}`)
+/** A host with an optional port (RFC 3986, 3.2.2). */
+const HOST = /^(?:\[[\w.:%~-]+\]|[\w.~!$&'()*+,;=%-]*)(?::\d*)?$/
+/** The type of the first record that a TLS client sends. */
+const TLS_HANDSHAKE = 0x16
 const RESPONSE = new RegExp(`^HTTP/1\\.([01]) ([1-9]\\d\\d)( [\\t\\x20-\\x7e\\x80-\\xff]*)?\\r\\n${FIELDS}`)
 /** The headers that decide about framing, or that are about one connection. */
 const NOTED: ReadonlySet<string> = new Set([
@@ -33,11 +48,11 @@ const NOTED_LENGTHS: boolean[] = Array.from({ length: 18 }, (_, length) =>
 )
 const HEAD_END = '\r\n\r\n'
 const TRAILER = new RegExp(`^${TOKEN}:[\\t\\x20-\\x7e\\x80-\\xff]*$`)
-const CHUNK_SIZE = /^([0-9a-f]{1,13})(?:[\t ]*;[\t\x20-\x7e\x80-\xff]*)?$/i
+const CHUNK_SIZE = /^0*([0-9a-f]{1,13})(?:[\t ]*;[\t\x20-\x7e\x80-\xff]*)?$/i
 /** The same in answers. No text that passes on may hold a NUL or a CR. */
 const LOOSE_END = /\n\r?\n/
 const LOOSE_FIELD = /^([^\0-\x20\x7f:]+)[\t ]*:([^\0\r]*)$/
-const LOOSE_SIZE = /^[\t ]*([0-9a-f]{1,13})[\t ]*(?:;[^\0\r]*)?$/i
+const LOOSE_SIZE = /^[\t ]*0*([0-9a-f]{1,13})[\t ]*(?:;[^\0\r]*)?$/i
 
 interface Fields {
   /** The headers to pass on, unchanged and in their order. */
@@ -47,7 +62,7 @@ interface Fields {
   /** The codings of `transfer-encoding`, in lower case; empty if there is none. */
   coding: string
   /** The names in `connection`, in lower case. */
-  connection: ReadonlySet<string>
+  connection: Set<string>
   upgrade: string | undefined
   /** The client accepts trailers. */
   hasTrailers: boolean
@@ -57,9 +72,8 @@ interface Fields {
   readonly isStrict: boolean
 }
 
-const NO_NAMES: ReadonlySet<string> = new Set()
-/** What most messages say of their connection. */
-const KEEP_ALIVE: ReadonlySet<string> = new Set(['keep-alive'])
+/** What most messages say of their connection. These two sets are shared, and never change. */
+const [NO_NAMES, KEEP_ALIVE] = [new Set<string>(), new Set(['keep-alive'])]
 
 function readFields(text: string, isStrict: boolean): Fields {
   const fields: Fields = {
@@ -81,7 +95,7 @@ function readFields(text: string, isStrict: boolean): Fields {
     // Most headers are told apart by the length of their names.
     if (NOTED_LENGTHS[colon - at] === true) {
       const name = text.slice(at, colon).toLowerCase()
-      if (NOTED.has(name) && !note(fields, name, text.slice(colon + 1, end - 2).trim())) {
+      if (NOTED.has(name) && !note(fields, name, trimSpace(text.slice(colon + 1, end - 2)))) {
         kept += text.slice(from, at)
         from = end
       }
@@ -89,7 +103,11 @@ function readFields(text: string, isStrict: boolean): Fields {
     at = end
   }
   if (from > 0) fields.text = kept + text.slice(from)
-  for (const name of fields.connection) fields.text = withoutNamed(fields.text, name)
+  if (fields.connection !== NO_NAMES && fields.connection !== KEEP_ALIVE) {
+    // A header that `connection` names is for the next host only.
+    const named = [...fields.connection].filter((name) => !NEVER_NAMED.has(name))
+    if (named.length > 0) fields.text = without(fields.text, named)
+  }
   return fields
 }
 
@@ -101,7 +119,7 @@ function note(fields: Fields, name: string, value: string): boolean {
       fields.host = value
       return true
     case 'content-length': {
-      if (!/^\d{1,15}$/.test(value)) throw new FramingError('its "Content-Length" is no number')
+      if (!/^0*\d{1,15}$/.test(value)) throw new FramingError('its "Content-Length" is no number')
       const isFirst = fields.length === undefined
       if (!isFirst && (fields.isStrict || fields.length !== Number(value)))
         throw new FramingError('it has two "Content-Length" headers')
@@ -113,16 +131,18 @@ function note(fields: Fields, name: string, value: string): boolean {
       if (fields.coding === '') throw new FramingError('its "Transfer-Encoding" is empty')
       return true
     case 'expect':
-      fields.expects = /^100-continue$/i.test(value)
+      fields.expects ||= tokensIn(value).includes('100-continue')
       return true
     case 'connection':
-      fields.connection =
-        value === 'keep-alive' && fields.connection === NO_NAMES
-          ? KEEP_ALIVE
-          : new Set([...fields.connection, ...value.toLowerCase().split(/[\t ]*,[\t ]*/)])
+      if (value === 'keep-alive' && fields.connection === NO_NAMES) fields.connection = KEEP_ALIVE
+      else {
+        if (fields.connection === NO_NAMES || fields.connection === KEEP_ALIVE)
+          fields.connection = new Set(fields.connection)
+        for (const token of tokensIn(value)) fields.connection.add(token)
+      }
       return false
     case 'te':
-      fields.hasTrailers = /\btrailers\b/i.test(value)
+      fields.hasTrailers ||= /\btrailers\b/i.test(value)
       return false
     case 'upgrade':
       fields.upgrade = value
@@ -135,14 +155,11 @@ function note(fields: Fields, name: string, value: string): boolean {
 /** Headers that frame the message, or that every request needs: `connection` cannot remove them. */
 const NEVER_NAMED = new Set(['', 'close', 'keep-alive', 'upgrade', 'te', 'host', 'content-length', 'transfer-encoding'])
 
-/** A header that `connection` names is for the next host only. */
-function withoutNamed(text: string, name: string): string {
-  return NEVER_NAMED.has(name) ? text : without(text, name)
-}
-
-function without(text: string, name: string): string {
+/** Removes headers from the text of a head, in one pass however many they are. @param names in lower case */
+export function without(text: string, names: readonly string[]): string {
+  const removed = new Set(names)
   const lines = text.split('\r\n')
-  return lines.filter((line) => !line.toLowerCase().startsWith(`${name}:`)).join('\r\n')
+  return lines.filter((line) => !removed.has(line.slice(0, Math.max(0, line.indexOf(':'))).toLowerCase())).join('\r\n')
 }
 
 /** The headers in the text of a head, as pairs. */
@@ -152,7 +169,7 @@ export function pairsIn(text: string): Headers {
     const colon = text.indexOf(':', at)
     const end = text.indexOf('\r\n', at)
     if (colon === -1 || end === at) break
-    pairs.push([text.slice(at, colon), text.slice(colon + 1, end).trim()])
+    pairs.push([text.slice(at, colon), trimSpace(text.slice(colon + 1, end))])
     at = end + 2
   }
   return pairs
@@ -164,6 +181,7 @@ export interface RequestHead {
   length: number | undefined
   /** As the client wrote it, without the origin that clients of a forward proxy send. */
   target: string
+  /** The header as the client sent it. */
   host: string | undefined
   /** The head for the service. */
   text: string
@@ -177,19 +195,50 @@ export interface RequestHead {
   expects: boolean
 }
 
+/** Skips the empty lines that a client may send before a request (RFC 9112, 2.2). */
+export function withoutEmptyLines(bytes: Buffer): Buffer {
+  let at = 0
+  while (bytes[at] === 13 && bytes[at + 1] === 10) at += 2
+  return at === 0 ? bytes : bytes.subarray(at)
+}
+
+/**
+ * @param bytes begin with a request of a client
+ * @returns the length of its head, with the empty line; undefined while a part of the head is missing
+ * @throws FramingError if the head will never be complete
+ */
+export function requestHeadLength(bytes: Buffer): number | undefined {
+  if (bytes[0] === TLS_HANDSHAKE) throw new ProtocolError('TLS')
+  const end = bytes.indexOf(HEAD_END)
+  if (end !== -1 && end <= MAX_HEAD_BYTES) return end + HEAD_END.length
+  if (bytes.length >= MAX_HEAD_BYTES + HEAD_END.length) {
+    if (bytes.subarray(0, MAX_HEAD_BYTES).includes(10)) throw new FramingError('its head is too long', 431)
+    throw new FramingError('its target is too long', 414)
+  }
+  for (let at = bytes.indexOf(10); at !== -1; at = bytes.indexOf(10, at + 1))
+    if (bytes[at - 1] !== 13) throw new FramingError('a line does not end in CR LF')
+  return undefined
+}
+
 /** @param text a whole head, with the empty line @throws FramingError */
 export function readRequestHead(text: string): RequestHead {
   const match = REQUEST.exec(text)
   if (match === null) throw new FramingError('its first line or a header is malformed')
-  const [, method, whole, minor, lines] = match as unknown as [string, string, string, string, string]
-  const isOld = minor === '0'
-  const { host, length, coding, connection, upgrade, hasTrailers, expects, text: passed } = readFields(lines, true)
+  const [, method, whole, version, lines] = match as unknown as [string, string, string, string, string]
+  if (version === '2.0') throw new ProtocolError('HTTP/2')
+  if (version[0] !== '1') throw new FramingError(`HTTP/${version} is not supported; use HTTP/1.1`, 505)
+  // A later minor version is read as the latest known one (RFC 9110, 2.5).
+  const isOld = version === '1.0'
+  const { host, length, coding, connection, upgrade, hasTrailers, expects, text: kept } = readFields(lines, true)
   if (host === undefined && !isOld) throw new FramingError('it has no "Host" header')
+  if (host !== undefined && !HOST.test(host)) throw new FramingError('its "Host" header is malformed')
   if (coding !== '' && length !== undefined)
     throw new FramingError('it has both a "Content-Length" and a "Transfer-Encoding"')
   if (coding !== '' && isOld) throw new FramingError('HTTP/1.0 has no "Transfer-Encoding"')
-  if (coding !== '' && coding !== 'chunked') throw new FramingError(`"Transfer-Encoding: ${coding}" is not known`, 501)
-  const target = originForm(whole)
+  if (coding !== '' && coding !== 'chunked') throw codingError(coding)
+  const { target, authority } = readTarget(method, whole)
+  // The host in the target overrides the header (RFC 9112, 3.2.2).
+  const passed = authority === undefined ? kept : `Host: ${authority}\r\n${without(kept, ['host'])}`
   // A connection that changed to HTTP/2 would carry requests that are not checked.
   const wanted = connection.has('upgrade') && !isOld && !/\bh2c?\b/i.test(upgrade ?? '') ? upgrade : undefined
   const keepsAlive = isOld ? connection.has('keep-alive') : !connection.has('close')
@@ -202,20 +251,32 @@ export function readRequestHead(text: string): RequestHead {
     length,
     target,
     host,
-    text: `${method} ${target} HTTP/1.${minor}\r\n${passed}${more}\r\n`,
+    text: `${method} ${target} HTTP/1.${isOld ? 0 : 1}\r\n${passed}${more}\r\n`,
     body: new BodyReader(coding === 'chunked' ? 'chunked' : (length ?? 0)),
     upgrade: wanted,
     keepsAlive,
     isOld,
-    expects
+    // HTTP/1.0 has no interim responses (RFC 9110, 10.1.1).
+    expects: expects && !isOld
   }
 }
 
-function originForm(target: string): string {
-  const [origin] = /^https?:\/\/[^/?#]*/i.exec(target) ?? []
-  if (origin === undefined) return target
-  const rest = target.slice(origin.length)
-  return rest.startsWith('/') ? rest : `/${rest}`
+/** Without a final `chunked` the body has no known end (RFC 9112, 6.3). Other codings are valid, but not supported (6.1). */
+function codingError(coding: string): FramingError {
+  const codings = tokensIn(coding)
+  if (codings.indexOf('chunked') === codings.length - 1 && !codings.includes(''))
+    return new FramingError(`"Transfer-Encoding: ${coding}" is not supported`, 501)
+  return new FramingError('its "Transfer-Encoding" does not end in a single "chunked"')
+}
+
+/** The four forms of a target (RFC 9112, 3.2). @returns `authority` if the target is a whole URL */
+function readTarget(method: string, whole: string): { target: string; authority?: string } {
+  if (whole[0] === '/' || method === 'CONNECT' || (method === 'OPTIONS' && whole === '*')) return { target: whole }
+  const [, authority, rest] = /^https?:\/\/([^/?#:][^/?#]*)(.*)$/is.exec(whole) ?? []
+  if (authority === undefined || rest === undefined || !HOST.test(authority))
+    throw new FramingError('its target is neither a path nor an HTTP URL')
+  if (method === 'OPTIONS' && rest === '') return { target: '*', authority }
+  return { target: rest[0] === '/' ? rest : `/${rest}`, authority }
 }
 
 export interface ResponseHead {
@@ -228,6 +289,8 @@ export interface ResponseHead {
   hasBody: boolean
   /** Of the body, if it was declared. */
   length: number | undefined
+  /** The codings of `transfer-encoding`, in lower case; empty if there is none. */
+  coding: string
   body: BodyReader
   /** The service keeps its connection open. */
   keepsAlive: boolean
@@ -303,12 +366,13 @@ function responseOf({ minor, code, reason = ' ', lines }: ResponseParts, method:
   const isChunked = /(?:^|[, \t])chunked$/.test(coding)
   const framing = isBodiless ? 0 : isChunked ? 'chunked' : coding === '' ? (length ?? 'until close') : 'until close'
   // The coding counts (RFC 9112, "Message Body Length"), and the next reader need not know that.
-  const passed = coding !== '' && length !== undefined ? without(text, 'content-length') : text
+  const passed = coding !== '' && length !== undefined ? without(text, ['content-length']) : text
   return {
     status,
     reason: reason.slice(1),
     text: `HTTP/1.1 ${code}${reason}\r\n${passed}`,
     hasBody: !isBodiless,
+    coding,
     length: typeof framing === 'number' ? framing : undefined,
     body: new BodyReader(framing, false),
     failure: connection.has(ERROR_HEADER) ? failureIn(lines) : undefined,
@@ -402,7 +466,7 @@ export class BodyReader {
       this.#trailerBytes += line.length + 2
       if (!(this.#isStrict ? TRAILER : LOOSE_FIELD).test(line)) throw new FramingError('a trailer is malformed')
       const colon = line.indexOf(':')
-      this.trailers.push([line.slice(0, colon).trim(), line.slice(colon + 1).trim()])
+      this.trailers.push([trimSpace(line.slice(0, colon)), trimSpace(line.slice(colon + 1))])
     }
   }
 }

@@ -2,6 +2,7 @@
 import { type ServerResponse, STATUS_CODES } from 'node:http'
 import type { FastifyError } from 'fastify'
 import { CallError, type CallErrorName, type Executed, encodeError } from '../../src/errors.ts'
+import { tokensIn } from './message.ts'
 
 export interface Problem {
   status: number
@@ -45,6 +46,17 @@ export function bodyText({ title, ...rest }: Problem): string {
       ? { type: 'about:blank', title: STATUS_CODES[rest.status] }
       : { type: `urn:upstart-peer:${title}`, title }
   return `${JSON.stringify({ ...kind, ...rest })}\n`
+}
+
+/** A whole response in HTTP/1.1. @param method of the request @param more further headers */
+export function problemResponse(problem: Problem, method: string, more: Record<string, string> = {}): Buffer {
+  const body = bodyText(problem)
+  const own = { date: new Date().toUTCString(), 'content-length': Buffer.byteLength(body) }
+  const lines = Object.entries({ ...headersOf(problem), ...more, ...own }).map(
+    ([name, value]) => `${name}: ${value}\r\n`
+  )
+  const first = `HTTP/1.1 ${problem.status} ${STATUS_CODES[problem.status] ?? ''}\r\n`
+  return Buffer.from(`${first}${lines.join('')}\r\n${method === 'HEAD' ? '' : body}`)
 }
 
 export function sendProblem(response: ServerResponse, problem: Problem, headers: Record<string, string> = {}): void {
@@ -99,14 +111,19 @@ export function serviceProblemOf(error: unknown): Problem {
   return problem.title === 'ApplicationError' ? { ...problem, status: 500 } : problem
 }
 
+/** Methods are case-sensitive, but the class `Request` turns these into upper case, or throws. */
+const NORMALIZED_METHOD = /^(?:connect|delete|get|head|options|post|put|trace|track)$/i
+
 /** Why no simulation object, and no other peer, can get a request. */
 export function untranslatable(method: string, hasBody: boolean, upgrade: string | undefined): Problem | undefined {
+  if (method !== method.toUpperCase() && NORMALIZED_METHOD.test(method))
+    return { status: 501, title: 'Usage', detail: `the method ${method} is not known; use ${method.toUpperCase()}` }
   if (hasBody && (method === 'GET' || method === 'HEAD')) {
     const detail = `${method} with a body cannot be translated between versions`
     return { status: 501, title: 'Usage', detail }
   }
   // Servers may ignore other upgrades of the protocol, but a WebSocket client cannot read a plain answer.
-  if (upgrade?.toLowerCase() !== 'websocket') return undefined
+  if (upgrade === undefined || !tokensIn(upgrade).includes('websocket')) return undefined
   const detail = 'WebSockets are passed on only while this peer runs the version of the listener; use its listener'
   return { status: 501, title: 'Usage', detail }
 }

@@ -6,6 +6,7 @@ import { isUtf8 } from 'node:buffer'
 import { z } from 'zod'
 import { explain } from '../../src/canonical-json.ts'
 import { Refusal } from '../../src/errors.ts'
+import { trimSpace } from './message.ts'
 
 /** Where an answer has a credential: in a cookie, or at a place in its JSON, such as ['user', 'token']. */
 const sourceSchema = z.strictObject({
@@ -91,8 +92,8 @@ export function valueIn(
 export function cookiesIn(headers: readonly string[]): Map<string, string> {
   return new Map(
     headers.flatMap((header) => {
-      const [, name, value] = /^\s*([^=;\s]+)=([^;]*)/.exec(header) ?? []
-      return name === undefined ? [] : [[name, value!.trim()] as const]
+      const [, name, value] = /^[\t ]*([^=;\t ]+)=([^;]*)/.exec(header) ?? []
+      return name === undefined ? [] : [[name, trimSpace(value!)] as const]
     })
   )
 }

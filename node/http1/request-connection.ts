@@ -1,9 +1,9 @@
 /**
  * Answers the requests of one connection, one after another (SPEC Y8). The other end has checked them: it is the listener of a peer, which
- * also bounds the time of its clients. It speaks HTTP/1.1.
+ * also bounds the time of its clients. Responses are in HTTP/1.1, and the listener adapts them for older clients.
  */
 import { STATUS_CODES } from 'node:http'
-import type { Socket } from 'node:net'
+import { type Connection, readFrom } from './connection.ts'
 import { type BodyReader, ERROR_HEADER, pairsIn, readRequestHead } from './framing.ts'
 import {
   type Body,
@@ -15,8 +15,8 @@ import {
   type HttpRequest,
   type HttpResponse
 } from './message.ts'
-import { bodyText, HttpError, headersOf, type Problem, serviceProblemOf, untranslatable } from './problem.ts'
-import { lasting, withReusedBuffer } from './reused-buffer.ts'
+import { HttpError, type Problem, problemResponse, serviceProblemOf, untranslatable } from './problem.ts'
+import { lasting } from './reused-buffer.ts'
 import { StreamedBody } from './streamed-body.ts'
 
 /** Sends an answer. Resolves when the client has taken it. */
@@ -28,6 +28,7 @@ export type Responder = (request: HttpRequest, respond: Respond) => Promise<unkn
 const PROBE_MS = 1_000
 const HEAD_END = '\r\n\r\n'
 const EMPTY = Buffer.alloc(0)
+const ANSWERED = new Error('the response was sent before the body of the request had been read')
 
 /** A client whose request is being answered. */
 class WaitingClient implements Client {
@@ -52,7 +53,7 @@ class WaitingClient implements Client {
 }
 
 export class RequestConnection {
-  readonly #socket: Socket
+  readonly #socket: Connection
   readonly #responder: Responder
   /** What has arrived and belongs to no body. */
   #unread: Buffer = EMPTY
@@ -68,8 +69,8 @@ export class RequestConnection {
   #probe: NodeJS.Timeout | undefined
 
   /** @param accepted nothing of it was read */
-  constructor(accepted: Socket, responder: Responder) {
-    const socket = withReusedBuffer(accepted, (_, bytes) => {
+  constructor(accepted: Connection, responder: Responder) {
+    const socket = readFrom(accepted, (_, bytes) => {
       this.#isBufferUsed = false
       try {
         this.#receive(bytes)
@@ -159,7 +160,7 @@ export class RequestConnection {
       if (rest.length > 0) this.#receive(rest)
     } else this.#unread = rest
     const headers = endToEndHeaders(pairsIn(text))
-    void this.#answer({ method, target, headers, body, client }, problem)
+    this.#answer({ method, target, headers, body, client }, problem).catch(() => this.#socket.destroy())
   }
 
   async #answer(request: HttpRequest, problem: Problem | undefined): Promise<void> {
@@ -176,7 +177,8 @@ export class RequestConnection {
       this.#refuse(request.method, error)
     }
     clearInterval(this.#probe)
-    request.body?.cancel(new Error('the request is answered'))
+    if (this.#body === null) request.body?.cancel(ANSWERED)
+    else this.#body.discard(ANSWERED)
     this.#client = null
     if (this.#socket.readableEnded) this.#socket.destroySoon()
     else if (this.#reader!.isOver) this.#next()
@@ -186,11 +188,7 @@ export class RequestConnection {
     const problem = serviceProblemOf(error)
     const { title = 'Fault' } = problem
     // For the listener, which counts the failures of objects.
-    const headers = { ...headersOf(problem), connection: ERROR_HEADER, [ERROR_HEADER]: title }
-    const body = Buffer.from(bodyText(problem))
-    const lines = Object.entries(headers).map(([name, value]) => `${name}: ${value}\r\n`)
-    const first = `HTTP/1.1 ${problem.status} ${STATUS_CODES[problem.status] ?? ''}\r\n`
-    this.#write(`${first}${lines.join('')}Content-Length: ${body.length}\r\n\r\n`, method === 'HEAD' ? EMPTY : body)
+    this.#socket.write(problemResponse(problem, method, { connection: ERROR_HEADER, [ERROR_HEADER]: title }))
   }
 
   #send(method: string, { status, reason, headers, body }: HttpResponse): Promise<void> | undefined {
@@ -199,7 +197,7 @@ export class RequestConnection {
     const length = whole?.length ?? (body?.trailers === undefined ? body?.length : undefined)
     let text = `HTTP/1.1 ${status} ${reason || (STATUS_CODES[status] ?? '')}\r\n`
     for (const [name, value] of endToEndHeaders(headers, method))
-      if (length === undefined || !/^trailer$/i.test(name)) text += `${name}: ${value}\r\n`
+      if (length === undefined || !/^trailer$/i.test(name) || !hasBody) text += `${name}: ${value}\r\n`
     if (!hasBody) text += '\r\n'
     else text += length === undefined ? 'Transfer-Encoding: chunked\r\n\r\n' : `Content-Length: ${length}\r\n\r\n`
     if (whole === undefined) return this.#sendBody(text, body!, length === undefined)

@@ -1,12 +1,12 @@
 /** A body that arrives on a connection after its head, in bounded memory (SPEC Y9). */
-import type { Socket } from 'node:net'
+import type { Readable } from 'node:stream'
 import { allowedBytes, WaitingBytes } from './body-memory.ts'
 import type { Body, Headers } from './message.ts'
 
 export class StreamedBody implements Body {
   readonly length: number | undefined
   trailers: Headers | undefined
-  readonly #socket: Socket
+  readonly #socket: Readable
   readonly #onCancel: () => void
   readonly #pieces: Uint8Array[] = []
   readonly #waiting = new WaitingBytes()
@@ -15,7 +15,7 @@ export class StreamedBody implements Body {
   #reader: (() => void) | null = null
 
   /** @param onCancel the reader needs no more, and the body is not over */
-  constructor(socket: Socket, length: number | undefined, onCancel: () => void) {
+  constructor(socket: Readable, length: number | undefined, onCancel: () => void) {
     this.#socket = socket
     this.length = length
     this.#onCancel = onCancel
@@ -55,15 +55,22 @@ export class StreamedBody implements Body {
       this.#waiting.count -= piece.length
       return piece
     }
-    if (this.#isOver) return null
     if (this.#failure !== null) throw this.#failure
+    if (this.#isOver) return null
     this.#socket.resume()
     return new Promise<void>((resolve) => {
       this.#reader = resolve
     }).then(() => this.read())
   }
 
+  /** Discards the rest. A reader that is still there gets the error, so that it cannot take a part for the whole body. */
+  discard(error: Error): void {
+    this.cancel()
+    this.#failure = error
+  }
+
   cancel(): void {
+    this.#failure = null
     const wasOver = this.#isOver
     this.#isOver = true
     this.#pieces.length = 0

@@ -114,7 +114,7 @@ export async function forward(request: HttpRequest, call: Caller, origin: Origin
 function answeredBody(opened: Opened, method: string, id: string, call: Caller): Body | null {
   const { status, body, more, trailers, length, peer } = opened
   if (isBodiless(method, status)) return null
-  if (!more) return body.length === 0 ? null : new BytesBody(body, trailers)
+  if (!more) return body.length === 0 && trailers === undefined ? null : new BytesBody(body, trailers)
   let [first, isOver]: [Uint8Array | null, boolean] = [body.length === 0 ? null : body, false]
   const rest: Body & { trailers?: Headers | undefined } = {
     length,
@@ -253,7 +253,8 @@ export class HttpTunnels {
       void write(exchange, opening)
     }
     // A body may be empty, too, which its length shows.
-    const whole = body.length === 0 && length === undefined ? null : new BytesBody(body, trailers)
+    const whole =
+      body.length === 0 && length === undefined && trailers === undefined ? null : new BytesBody(body, trailers)
     const disconnected = new AbortController()
     const { signal } = disconnected
     this.#unanswered.set(id, { disconnected, isInner })

@@ -1,29 +1,34 @@
 /**
- * One connection of a client of `--proxy` (SPEC Y8). While the process of this peer runs the version of the listener, the bytes of
- * requests and answers pass between the client and the service, and only their framing is followed. Each request is routed by itself.
+ * One connection of a client of `--proxy` (SPEC Y8). This is the only code that reads what a client sends, whichever path a request takes
+ * afterwards. The bytes of requests and responses pass between the client and a service, and only their framing is followed. Each request
+ * is routed by itself.
  */
 
-import { STATUS_CODES } from 'node:http'
-import type { Socket } from 'node:net'
+import { Socket } from 'node:net'
 import { CALL_ERROR_NAMES, CallError, type CallErrorName } from '../../../src/errors.ts'
 import type { RequestWatch } from '../../calls/request-watch.ts'
 import { ClientPauses } from '../../http1/client-pauses.ts'
+import { type Connection, readFrom } from '../../http1/connection.ts'
 import {
+  type ForeignProtocol,
   FramingError,
   isEventStream,
   MAX_HEAD_BYTES,
+  ProtocolError,
   type RequestHead,
   type ResponseHead,
   readRequestHead,
-  readResponseHead
+  readResponseHead,
+  requestHeadLength,
+  without,
+  withoutEmptyLines
 } from '../../http1/framing.ts'
-import { bodyText, headersOf, type Problem, problemOf } from '../../http1/problem.ts'
-import { withReusedBuffer } from '../../http1/reused-buffer.ts'
+import { type Problem, problemOf, problemResponse } from '../../http1/problem.ts'
 import { ignoreFailedWrites } from '../../http1/service-address.ts'
 
-/** A process of this peer whose program accepts connections. */
+/** What responds to requests on a connection: a program, the adapters in the process of an object, or calls to another peer. */
 export interface Service {
-  connect(): Promise<Socket>
+  connect(): Promise<Connection>
   /** It closes no connection that waits for a next request. */
   readonly leavesOpen?: boolean
   /**
@@ -73,8 +78,11 @@ export interface ProxyListener {
   settled(signal: AbortSignal): Promise<SettledRoute>
   /** Counts a request that reached no object. */
   countRefusal(refusal: CallError): void
-  /** Answers the requests of a connection by calls. What was read of it is unread again. */
-  serveByCalls(client: Socket): void
+  /** The service for a route by calls. */
+  calledService(peer: string | null): Service
+  onForeignProtocol(protocol: ForeignProtocol, client: Socket): void
+  /** An internal error has closed a connection. */
+  onFault(error: unknown): void
   /** The listener closes, and each connection after its running request. */
   readonly isClosing: boolean
 }
@@ -94,11 +102,13 @@ interface Exchange {
   readonly tap: Tap | undefined
   readonly watch: RequestWatch | undefined
   /** Null while connecting. */
-  socket: Socket | null
+  socket: Connection | null
   /** Part of the head of the answer. */
   partial: Buffer
   /** Null until the answer begins. */
   response: ResponseHead | null
+  /** The response is in chunks, which its client does not know. The client gets the data, and then the end of the connection. */
+  isUnchunked: boolean
   /** The client connection ends with the answer. */
   closes: boolean
   /** The request can be sent again if a reused connection turns out to be closed. */
@@ -117,7 +127,6 @@ const READING: State = { is: 'reading' }
 const REFUSED: State = { is: 'refused' }
 const CLIENT_LEFT = new CallError('Cancelled', 'the client has disconnected')
 const EMPTY = Buffer.alloc(0)
-const HEAD_END = '\r\n\r\n'
 /** Bytes of later requests that are read before the running one is answered. */
 const MAX_UNREAD_BYTES = MAX_HEAD_BYTES
 const SAFE_METHODS = new Set(['GET', 'HEAD', 'OPTIONS'])
@@ -135,7 +144,7 @@ export class ProxyConnection implements PassedRequest {
   /** Bytes of the client that belong to a head, or that the service cannot take yet. */
   #unread: Buffer = EMPTY
   /** The connection to the service, which the next request may reuse. */
-  #kept: { service: Service; socket: Socket; usedAt: number } | null = null
+  #kept: { service: Service; socket: Connection; usedAt: number } | null = null
   /** The client has sent its last byte. */
   #hasEnded = false
   #isServiceFull = false
@@ -205,7 +214,7 @@ export class ProxyConnection implements PassedRequest {
     if (phase === 'tunnel' || isAnswered || (phase === 'answering' && isEventStream(response!))) {
       const ending = phase === 'tunnel' || isAnswered ? '' : response!.body.ending
       // Between two chunks a stream can end as if the service had ended it.
-      if (ending !== undefined) this.#endEarly(exchange, ending)
+      if (ending !== undefined) this.#endEarly(exchange, exchange.isUnchunked ? '' : ending)
       return false
     }
     const isSlow = this.#pauses.lastsMs(performance.now()) < this.#pauses.patienceMs()
@@ -235,6 +244,20 @@ export class ProxyConnection implements PassedRequest {
   // ---- from the client
 
   readonly #onData = (bytes: Buffer): void => {
+    try {
+      this.#receive(bytes)
+    } catch (error) {
+      this.#onFault(error)
+    }
+  }
+
+  /** An exception that left an event handler would end the peer, with all its clients. */
+  readonly #onFault = (error: unknown): void => {
+    this.#listener.onFault(error)
+    this.#reset()
+  }
+
+  #receive(bytes: Buffer): void {
     this.#move()
     const state = this.#state
     if (state.is === 'refused') return
@@ -294,25 +317,21 @@ export class ProxyConnection implements PassedRequest {
 
   /** Routes the next request, if its head is there. */
   #next(): void {
-    // Some clients send an empty line after a body.
-    while (this.#unread[0] === 13 && this.#unread[1] === 10) this.#unread = this.#unread.subarray(2)
-    const end = this.#unread.indexOf(HEAD_END)
+    this.#unread = withoutEmptyLines(this.#unread)
     try {
-      if (end === -1 || end > MAX_HEAD_BYTES) {
-        if (this.#unread.length > MAX_HEAD_BYTES) throw new FramingError(`its head is too long`, 431)
-        if (/(?:^|[^\r])\n/.test(this.#unread.toString('latin1')))
-          throw new FramingError('a line does not end in CR LF')
+      const length = requestHeadLength(this.#unread)
+      if (length === undefined) {
         if (this.#hasEnded) this.#client.end()
         return
       }
-      const length = end + HEAD_END.length
       const head = readRequestHead(this.#unread.toString('latin1', 0, length))
       const problem = this.#listener.problemOf(head)
       if (problem === undefined) this.#follow(this.#listener.route(), head, length)
       else this.#refuse(problem, head.method)
     } catch (error) {
       if (!(error instanceof FramingError)) throw error
-      this.#refuse({ status: error.status, title: 'Malformed', detail: `the request is refused: ${error.message}` })
+      if (error instanceof ProtocolError) this.#listener.onForeignProtocol(error.protocol, this.#client)
+      this.#refuse(malformed(error), this.#unread.toString('latin1', 0, 5) === 'HEAD ' ? 'HEAD' : '')
     }
   }
 
@@ -320,14 +339,13 @@ export class ProxyConnection implements PassedRequest {
   #follow(route: Route, head: RequestHead, length: number): void {
     switch (route.by) {
       case 'connection':
-        // A simulation object answers in chunks, which HTTP/1.0 does not know.
-        if (head.isOld && route.service.leavesOpen === true) return this.#serveByCalls()
         this.#unread = this.#unread.subarray(length)
-        return this.#begin(route.service, head)
+        return this.#begin(route.service, head, this.#listener.tap?.(head))
       case 'calls':
-        return this.#serveByCalls()
+        this.#unread = this.#unread.subarray(length)
+        return this.#begin(this.#listener.calledService(route.peer), head)
       case 'waiting':
-        return void this.#wait(head, length)
+        return void this.#wait(head, length).catch(this.#onFault)
       case 'refusal':
         this.#listener.countRefusal(route.refusal)
         return this.#refuse(problemOf(route.refusal), head.method)
@@ -344,25 +362,9 @@ export class ProxyConnection implements PassedRequest {
     this.#regulate()
   }
 
-  #serveByCalls(): void {
-    const client = this.#client
-    this.#dropService()
-    client.off('data', this.#onData).off('end', this.#onEnd).off('drain', this.#onDrain)
-    client.off('error', ignore).off('close', this.#onClose)
-    client.pause()
-    client.unshift(this.#unread)
-    this.#unread = EMPTY
-    this.#listener.serveByCalls(client)
-    client.resume()
-  }
-
   /** Answers with a problem, and discards what the client still sends: many read the answer only after they have sent everything. */
   #refuse(problem: Problem, method = ''): void {
-    const body = bodyText(problem)
-    const headers = { ...headersOf(problem), 'content-length': String(Buffer.byteLength(body)) }
-    const lines = Object.entries(headers).map(([name, value]) => `${name}: ${value}\r\n`)
-    const first = `HTTP/1.1 ${problem.status} ${STATUS_CODES[problem.status] ?? ''}\r\n`
-    this.#client.end(`${first}${lines.join('')}\r\n${method === 'HEAD' ? '' : body}`)
+    this.#client.end(problemResponse(problem, method))
     this.#discardRest()
   }
 
@@ -376,18 +378,19 @@ export class ProxyConnection implements PassedRequest {
 
   // ---- one request and its answer
 
-  #begin(service: Service, head: RequestHead): void {
+  #begin(service: Service, head: RequestHead, tap?: Tap): void {
     const now = performance.now()
     const exchange: Exchange = {
       is: 'passing',
       phase: 'connecting',
       service,
       head,
-      tap: this.#listener.tap?.(head),
+      tap,
       watch: service.begin(this, now),
       socket: null,
       partial: EMPTY,
       response: null,
+      isUnchunked: false,
       closes: false,
       isRepeatable: false
     }
@@ -411,7 +414,7 @@ export class ProxyConnection implements PassedRequest {
     try {
       const received = await service.connect()
       if (this.#state !== exchange) return void received.destroy()
-      const socket = withReusedBuffer(received, this.#onServiceData)
+      const socket = readFrom(received, this.#onServiceData)
       this.#attach(service, socket)
       this.#send(exchange, socket)
     } catch (error) {
@@ -421,9 +424,8 @@ export class ProxyConnection implements PassedRequest {
     }
   }
 
-  #attach(service: Service, socket: Socket): void {
+  #attach(service: Service, socket: Connection): void {
     this.#kept = { service, socket, usedAt: 0 }
-    socket.setNoDelay(true)
     socket.on('end', () => this.#onServiceEnd(socket, true))
     socket.on('close', () => this.#onServiceEnd(socket, false))
     socket.on('error', ignore)
@@ -436,10 +438,10 @@ export class ProxyConnection implements PassedRequest {
     socket.resume()
   }
 
-  #send(exchange: Exchange, socket: Socket): void {
+  #send(exchange: Exchange, socket: Connection): void {
     exchange.socket = socket
     exchange.phase = 'asked'
-    if (!exchange.head.body.isOver) ignoreFailedWrites(socket)
+    if (!exchange.head.body.isOver && socket instanceof Socket) ignoreFailedWrites(socket)
     socket.write(exchange.head.text, 'latin1')
     if (this.#unread.length > 0 && takesMore(exchange)) this.#passRequest(exchange, this.#unread)
     if (this.#hasEnded) this.#passEnd(exchange)
@@ -468,12 +470,16 @@ export class ProxyConnection implements PassedRequest {
   }
 
   /** @returns whether the client has yet to take some of `bytes` */
-  readonly #onServiceData = (socket: Socket, bytes: Buffer): boolean => {
-    this.#onAnswer(socket, bytes)
+  readonly #onServiceData = (socket: Connection, bytes: Buffer): boolean => {
+    try {
+      this.#onAnswer(socket, bytes)
+    } catch (error) {
+      this.#onFault(error)
+    }
     return this.#client.writableLength > 0
   }
 
-  #onAnswer(socket: Socket, bytes: Buffer): void {
+  #onAnswer(socket: Connection, bytes: Buffer): void {
     const exchange = this.#exchange
     // A service has nothing to say without a request.
     if (exchange === null || exchange.socket !== socket) return void socket.destroy()
@@ -516,13 +522,26 @@ export class ProxyConnection implements PassedRequest {
     watchResponse(exchange, response)
     // A client that was not told to continue does not send its body.
     const isUnsent = head.expects && !head.body.isOver
-    exchange.closes = !head.keepsAlive || response.body.endsWithConnection || isUnsent || this.#listener.isClosing
+    // HTTP/1.0 has no transfer codings (RFC 9112, 6.1).
+    const hidesChunks = head.isOld && response.coding === 'chunked'
+    exchange.isUnchunked = hidesChunks && response.hasBody
+    exchange.closes =
+      !head.keepsAlive ||
+      response.body.endsWithConnection ||
+      exchange.isUnchunked ||
+      isUnsent ||
+      this.#listener.isClosing
     const upgrade = response.status === 426 ? response.upgrade : undefined
     const names = upgrade === undefined ? [] : ['Upgrade']
     if (exchange.closes) names.push('close')
     else if (head.isOld) names.push('keep-alive')
     const own = names.length === 0 ? '' : `Connection: ${names.join(', ')}\r\n`
-    const text = `${response.text}${upgrade === undefined ? '' : `Upgrade: ${upgrade}\r\n`}${own}\r\n`
+    const passed = hidesChunks ? without(response.text, ['transfer-encoding', 'trailer']) : response.text
+    const text = `${passed}${upgrade === undefined ? '' : `Upgrade: ${upgrade}\r\n`}${own}\r\n`
+    if (exchange.isUnchunked) {
+      this.#client.write(text, 'latin1')
+      return this.#passAnswer(exchange, response, rest)
+    }
     const end = response.body.read(rest, 0, exchange.tap?.received)
     if (end <= MAX_COPIED_BYTES) this.#write(socket!, joined(text, rest.subarray(0, end)))
     else {
@@ -534,8 +553,13 @@ export class ProxyConnection implements PassedRequest {
 
   #passAnswer(exchange: Exchange, response: ResponseHead, bytes: Buffer): void {
     exchange.watch?.onProgress(performance.now())
-    const end = response.body.read(bytes, 0, exchange.tap?.received)
-    this.#write(exchange.socket!, end === bytes.length ? bytes : bytes.subarray(0, end))
+    const { socket, tap, isUnchunked } = exchange
+    const passData = (data: Buffer): void => {
+      tap?.received(data)
+      this.#write(socket!, data)
+    }
+    const end = response.body.read(bytes, 0, isUnchunked ? passData : tap?.received)
+    if (!isUnchunked) this.#write(socket!, end === bytes.length ? bytes : bytes.subarray(0, end))
     this.#onAnswered(exchange, response, end < bytes.length)
   }
 
@@ -550,7 +574,7 @@ export class ProxyConnection implements PassedRequest {
   }
 
   /** Passes bytes to the client. The service waits while the client does not take them. */
-  #write(socket: Socket, bytes: Buffer): void {
+  #write(socket: Connection, bytes: Buffer): void {
     if (this.#client.write(bytes) || this.#client.writableLength === 0) return
     socket.pause()
     this.#pauses.restart(performance.now())
@@ -567,7 +591,7 @@ export class ProxyConnection implements PassedRequest {
   }
 
   /** @param isClean the service ended its data, and did not reset the connection */
-  #onServiceEnd(socket: Socket, isClean: boolean): void {
+  #onServiceEnd(socket: Connection, isClean: boolean): void {
     if (this.#kept?.socket === socket) this.#kept = null
     const exchange = this.#exchange
     if (exchange === null || exchange.socket !== socket) return void socket.destroy()
@@ -577,7 +601,9 @@ export class ProxyConnection implements PassedRequest {
     if (phase === 'tunnel') {
       this.#client.end()
       if (!isClean) this.#end(exchange, undefined)
-    } else if (response === null) {
+    } else if (response === null && this.#hasEnded && !exchange.head.body.isOver)
+      this.#fail(exchange, new FramingError('its body is incomplete'))
+    else if (response === null) {
       exchange.phase = 'connecting'
       exchange.socket = null
       exchange.isRepeatable = false
@@ -619,7 +645,7 @@ export class ProxyConnection implements PassedRequest {
     this.#end(exchange, counted ?? (isCall ? error : CLIENT_LEFT))
     this.#dropService()
     if (exchange.response === null) {
-      const problem = isCall ? problemOf(error) : { status: 400, title: 'Malformed', detail: error.message }
+      const problem = isCall ? problemOf(error) : malformed(error)
       return this.#refuse(problem, exchange.head.method)
     }
     this.#reset()
@@ -664,6 +690,12 @@ function watchResponse({ watch }: Exchange, response: ResponseHead): void {
     : undefined
   watch?.onResponse({ status, hasLength, isEndless, error }, performance.now())
 }
+
+const malformed = ({ status, message }: FramingError): Problem => ({
+  status,
+  title: 'Malformed',
+  detail: `the request is refused: ${message}`
+})
 
 const unknownOutcome = (text: string): CallError => new CallError('OutcomeUnknown', text)
 

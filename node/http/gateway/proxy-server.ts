@@ -1,23 +1,14 @@
-/**
- * The server behind a `--proxy` listener (SPEC Y8). Each connection begins as a `ProxyConnection`. One whose request has to be answered by
- * calls is given to a server of node, until the version of the listener is served directly again.
- */
-import {
-  createServer as createHttpServer,
-  type Server as HttpServer,
-  type IncomingMessage,
-  type ServerResponse
-} from 'node:http'
+/** The server behind a `--proxy` listener (SPEC Y8). It accepts and limits connections, each of which is a `ProxyConnection`. */
 import { createServer, type Server, type Socket } from 'node:net'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { CallError } from '../../../src/errors.ts'
 import { isOwnHost } from '../../config/http-address.ts'
-import { MAX_HEAD_BYTES, type RequestHead } from '../../http1/framing.ts'
-import { INTERNAL_ERROR, type Problem, sendProblem, serviceProblemOf } from '../../http1/problem.ts'
+import type { ForeignProtocol, RequestHead } from '../../http1/framing.ts'
+import type { Problem } from '../../http1/problem.ts'
 import { type SlotHolder, SlotPool } from '../../network/slot-pool.ts'
 import { originProblem } from '../request-origin.ts'
-import { ProxyConnection, type ProxyListener, type Route, type SettledRoute } from './passthrough.ts'
-import { answerByCalls, type ProxyServerInit } from './proxy.ts'
+import { ProxyConnection, type ProxyListener, type Route, type Service, type SettledRoute } from './passthrough.ts'
+import { CalledService, type ProxyServerInit } from './proxy.ts'
 
 /** Connections at once. When all are in use, an idle one is closed for a new one. */
 const MAX_CONNECTIONS = 8192
@@ -27,15 +18,8 @@ const REFUSED_METHODS = new Set(['CONNECT', 'TRACE', 'TRACK'])
 /** Bytes that node queues for one client before the service has to wait. */
 const CLIENT_BUFFER_BYTES = 16 * 1024
 const KEEP_ALIVE_MS = 60_000
-/** Pause between two interim answers to a client that has ended its request. */
-const PROBE_MS = 1_000
-
-/** A connection, whichever of the two servers has it. */
-interface Held extends SlotHolder {
-  connection: ProxyConnection | null
-  /** Requests that are being answered by calls. */
-  calls: number
-}
+/** Clients retry, so the same cause is logged at most once in this time, ms. */
+const LOG_AGAIN_MS = 60_000
 
 export class ProxyServer implements ProxyListener {
   readonly server: Server
@@ -43,9 +27,12 @@ export class ProxyServer implements ProxyListener {
   isClosing = false
   readonly #init: ProxyServerInit
   readonly #slots = new SlotPool(MAX_CONNECTIONS)
-  readonly #held = new Map<Socket, Held>()
+  readonly #connections = new Set<ProxyConnection>()
   readonly #timer: NodeJS.Timeout
-  #byCalls: HttpServer | undefined
+  /** By the only peer that may respond. */
+  readonly #called = new Map<string | null, Service>()
+  /** When each cause was last logged. */
+  readonly #loggedAt = new Map<string, number>()
   /** The last accepted `host`, since most clients always send the same. */
   #knownHost: string | undefined
 
@@ -63,7 +50,7 @@ export class ProxyServer implements ProxyListener {
     this.server.on('connection', (client) => this.#accept(client))
     this.#timer = setInterval(() => {
       const now = performance.now()
-      for (const { connection } of this.#held.values()) connection?.tick(now)
+      for (const connection of this.#connections) connection.tick(now)
     }, TICK_MS).unref()
   }
 
@@ -71,14 +58,10 @@ export class ProxyServer implements ProxyListener {
   async close(timeoutMs: number): Promise<void> {
     this.isClosing = true
     const closed = new Promise((resolve) => this.server.close(resolve))
-    for (const [client, { connection, calls }] of this.#held) {
-      connection?.close()
-      if (connection === null && calls === 0) client.destroy()
-    }
+    for (const connection of this.#connections) connection.close()
     await Promise.race([closed, delay(timeoutMs, undefined, { ref: false })])
     clearInterval(this.#timer)
-    for (const client of this.#held.keys()) client.destroy()
-    this.#byCalls?.close()
+    for (const connection of this.#connections) connection.destroy()
     await closed
   }
 
@@ -108,76 +91,45 @@ export class ProxyServer implements ProxyListener {
     peer.countRefusal(pinned.class, pinned.version, refusal)
   }
 
-  serveByCalls(client: Socket): void {
-    this.#byCalls ??= this.#createByCalls()
-    const held = this.#held.get(client)
-    if (held !== undefined) held.connection = null
-    this.#byCalls.emit('connection', client)
+  calledService(peer: string | null): Service {
+    if (!this.#called.has(peer)) this.#called.set(peer, new CalledService(this.#init, peer))
+    return this.#called.get(peer)!
+  }
+
+  onForeignProtocol(protocol: ForeignProtocol, client: Socket): void {
+    if (!this.#mayLog(protocol)) return
+    const { pinned, log } = this.#init
+    const listener = `${pinned.class}@${pinned.version}`
+    const cause = `a client speaks ${protocol} to the --proxy listener of ${listener}, which accepts only unencrypted HTTP/1`
+    const fix =
+      'have the client use HTTP/1.1 without TLS, or run the service as a server, whose "ports" pass any protocol (docs/clusters.md)'
+    log.warn({ listener, protocol, client: client.remoteAddress }, `${cause}; ${fix}`)
+  }
+
+  onFault(error: unknown): void {
+    if (this.#mayLog('fault')) this.#init.log.error({ error }, 'a connection was closed because of an internal error')
+  }
+
+  #mayLog(cause: string): boolean {
+    const now = performance.now()
+    if (now - (this.#loggedAt.get(cause) ?? Number.NEGATIVE_INFINITY) < LOG_AGAIN_MS) return false
+    this.#loggedAt.set(cause, now)
+    return true
   }
 
   #accept(client: Socket): void {
     const acceptedAt = performance.now()
     const connection = new ProxyConnection(client, this)
-    const held: Held = {
-      connection,
-      calls: 0,
+    const slot: SlotHolder = {
       holder: client.remoteAddress ?? '',
-      value: () => (held.calls > 0 || held.connection?.isBusy === true ? Number.POSITIVE_INFINITY : acceptedAt),
+      value: () => (connection.isBusy ? Number.POSITIVE_INFINITY : acceptedAt),
       evict: () => client.destroy()
     }
-    this.#held.set(client, held)
+    this.#connections.add(connection)
     client.once('close', () => {
-      this.#held.delete(client)
-      this.#slots.release(held)
+      this.#connections.delete(connection)
+      this.#slots.release(slot)
     })
-    if (!this.#slots.acquire(held)) client.destroy()
+    if (!this.#slots.acquire(slot)) client.destroy()
   }
-
-  #createByCalls(): HttpServer {
-    const { log } = this.#init
-    const server = createHttpServer({ headersTimeout: 10_000, requestTimeout: 0, maxHeaderSize: MAX_HEAD_BYTES })
-    // A client that has sent its last byte still reads its answer. Node's types do not have this property.
-    Object.assign(server, { httpAllowHalfOpen: true })
-    // Node starts to enforce the time limits of requests at this event.
-    server.emit('listening')
-    const answer = (request: IncomingMessage, response: ServerResponse): void => {
-      const held = this.#held.get(request.socket)
-      if (held !== undefined) held.calls += 1
-      response.once('close', () => {
-        if (held !== undefined) held.calls -= 1
-      })
-      noticeDisconnect(request, response)
-      const { method = '', headers } = request
-      const problem = this.problemOf({ method, host: headers.host })
-      if (problem !== undefined) return sendProblem(response, problem)
-      answerByCalls(this.#init, this, request, response).catch((error: unknown) => {
-        if (response.destroyed) return
-        const found = serviceProblemOf(error)
-        if (found === INTERNAL_ERROR)
-          log.error({ error, url: request.url }, 'a request of a local program could not be answered')
-        sendProblem(response, found)
-      })
-    }
-    server.on('request', answer)
-    return server
-  }
-}
-
-/**
- * A client that has sent its last byte may wait for its answer, or be gone. An interim answer is ignored by the one and resets the
- * connection of the other, which the next write shows.
- */
-function noticeDisconnect({ socket, httpVersionMinor }: IncomingMessage, response: ServerResponse): void {
-  if (httpVersionMinor === 0) return
-  let timer: NodeJS.Timeout | undefined
-  const probe = (): void => {
-    if (response.headersSent) return
-    response.writeProcessing()
-    timer = setTimeout(probe, PROBE_MS).unref()
-  }
-  socket.once('end', probe)
-  response.once('close', () => {
-    clearTimeout(timer)
-    socket.off('end', probe)
-  })
 }

@@ -1,19 +1,19 @@
 /**
- * Passes HTTP requests to an object by calls (SPEC Y8), where no connection leads to the version of the `--proxy` listener: a simulation
- * object translates it, or another peer has the object.
+ * Passes HTTP requests to an object by calls of its method `http` (SPEC Y8, Y9), usually because another peer hosts the object. For the
+ * listener this is a service like any other, so requests are parsed and checked by the same code on every path.
  */
-import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Logger } from 'pino'
 import type { Value } from '../../../src/versions/author-api.ts'
 import type { Pinned } from '../../config/http-address.ts'
 import { MIN_PIECE_BYTES } from '../../http1/body-memory.ts'
-import { receivedRequest, sendResponse } from '../../http1/message.ts'
-import { HttpError, untranslatable } from '../../http1/problem.ts'
+import { type Connection, connectionPair } from '../../http1/connection.ts'
+import { type Body, bytesOf, type HttpRequest } from '../../http1/message.ts'
+import { INTERNAL_ERROR, problemOf } from '../../http1/problem.ts'
+import { RequestConnection, type Respond } from '../../http1/request-connection.ts'
 import { forward, type Step } from '../../http1/tunnel.ts'
-import { disconnectSignal } from '../../library/program/http-call.ts'
 import type { CallingPeer } from './calls.ts'
 import type { MemoryBudget } from './memory-budget.ts'
-import type { ProxyListener, SettledRoute } from './passthrough.ts'
+import type { Service } from './passthrough.ts'
 import type { RequestRecorder } from './request-recorder.ts'
 
 export interface ProxyServerInit {
@@ -32,49 +32,81 @@ export interface ProxyServerInit {
 /** Time in which the service must begin its answer, at least. */
 const MIN_CALL_MS = 300_000
 
-export async function answerByCalls(
-  { pinned, peer: { call, id }, waitMs, budget }: ProxyServerInit,
-  listener: Pick<ProxyListener, 'route' | 'settled' | 'countRefusal' | 'isClosing'>,
-  request: IncomingMessage,
-  response: ServerResponse
-): Promise<void> {
-  const { method = 'GET', headers } = request
-  const hasBody = headers['transfer-encoding'] !== undefined || Number(headers['content-length'] ?? 0) > 0
-  const problem = untranslatable(method, hasBody, headers.upgrade)
-  if (problem !== undefined) throw new HttpError(problem)
-  // More of a body is read only where there is room for it.
-  const refusal = budget.reserve(response, hasBody ? MIN_PIECE_BYTES : 0)
-  if (refusal !== undefined) {
-    // Many clients read the answer only after they have sent everything.
-    for await (const _ of request);
-    throw refusal
+export class CalledService implements Service {
+  readonly leavesOpen = true
+  readonly #init: ProxyServerInit
+  readonly #home: string | null
+
+  /** @param home the only peer that may respond; null if any peer may */
+  constructor(init: ProxyServerInit, home: string | null) {
+    this.#init = init
+    this.#home = home
   }
-  const signal = disconnectSignal(response)
-  const now = listener.route()
-  const route: SettledRoute = now.by === 'waiting' ? await listener.settled(signal) : now
-  if (route.by === 'refusal') {
-    listener.countRefusal(route.refusal)
-    throw route.refusal
+
+  async connect(): Promise<Connection> {
+    const [near, far] = connectionPair()
+    new RequestConnection(far, (request, respond) => this.#answer(request, respond))
+    return near
   }
-  // A service may have a different state on each peer, so its clients stay with the local one.
-  const home = route.by === 'connection' ? id : route.peer
-  const step = (args: Step, peer: string | null): Promise<Value> => {
-    const at = peer ?? home
-    return call({
+
+  /** The peer that hosts the object counts the request, and waits for it before the object stops. */
+  begin(): undefined {}
+  end(): void {}
+
+  async #answer(request: HttpRequest, respond: Respond): Promise<void> {
+    const { budget, log } = this.#init
+    // More of a body is read only where there is room for it.
+    const reservedBytes = request.body === null || request.body.length === 0 ? 0 : MIN_PIECE_BYTES
+    const refusal = budget.refusalOf(reservedBytes)
+    if (refusal !== undefined) throw refusal
+    const setBytes = budget.openAccount()
+    setBytes(reservedBytes)
+    const { disconnected } = request.client!
+    try {
+      const response = await forward(request, (step, peer) => this.#call(step, peer ?? this.#home, disconnected))
+      const body = response.body && withTracking(response.body, (bytes) => setBytes(reservedBytes + bytes))
+      await respond({ ...response, body })
+    } catch (error) {
+      if (!disconnected.aborted && problemOf(error) === INTERNAL_ERROR)
+        log.error({ error, url: request.target }, 'a request of a local program could not be answered')
+      throw error
+    } finally {
+      setBytes(0)
+    }
+  }
+
+  #call(step: Step, peer: string | null, signal: AbortSignal): Promise<Value> {
+    const { pinned, waitMs } = this.#init
+    return this.#init.peer.call({
       class: pinned.class,
       version: pinned.version,
       method: 'http',
-      args: [args as unknown as Value],
-      to: at === null ? 'any' : { peer: at },
+      args: [step as unknown as Value],
+      to: peer === null ? 'any' : { peer },
       timeoutMs: Math.max(waitMs, MIN_CALL_MS),
       // The cancellation must reach the object after the client has disconnected.
-      ...(args.step === 'cancel' ? {} : { signal })
+      ...(step.step === 'cancel' ? {} : { signal })
     })
   }
-  // Clients that use the listener as their proxy send the whole URL.
-  const target = request.url!.replace(/^https?:\/\/[^/?#]*/i, '')
-  const answer = await forward(receivedRequest(request, target, signal), step)
-  // The next connection of the client leads directly to the service.
-  if (listener.isClosing || listener.route().by === 'connection') response.shouldKeepAlive = false
-  await sendResponse(response, answer, budget.track(response))
+}
+
+/** @param track receives the length of the piece that is in memory now */
+function withTracking(body: Body, track: (bytes: number) => void): Body {
+  const whole = bytesOf(body)
+  if (whole !== undefined) {
+    track(whole.length)
+    return body
+  }
+  return {
+    length: body.length,
+    get trailers() {
+      return body.trailers
+    },
+    async read() {
+      const bytes = await body.read()
+      track(bytes?.length ?? 0)
+      return bytes
+    },
+    cancel: (reason) => body.cancel(reason)
+  }
 }

@@ -31,7 +31,7 @@ const [LEAST_TOKEN, LONGEST_TOKEN] = [8, 8 * 1024]
 /** Fields within fields of an answer in which tokens are looked for. A service may answer what any client has sent. */
 const MAX_DEPTH = 16
 const CREDENTIAL = /auth|token|secret|session|credential|passw|jwt|signature|csrf|xsrf|(?<!idempotency-)key\b/i
-const SCHEME = /^(Basic|Bearer|Digest|Negotiate|Token)\s+/i
+const SCHEME = /^(Basic|Bearer|Digest|Negotiate|Token) +/i
 
 export class RequestRecorder {
   readonly #path: string
@@ -122,7 +122,7 @@ export class RequestRecorder {
         return [
           name,
           value.replaceAll(
-            /([^=;\s]+=)?([^;\s][^;]*)/g,
+            /([^=;\t ]+=)?([^;\t ][^;]*)/g,
             (_, cookie = '', one) => cookie + hidden(cookie || 'cookie', one)
           )
         ]

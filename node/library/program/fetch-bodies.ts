@@ -39,17 +39,21 @@ export function bodyOf({ body }: Pick<Response, 'body'>): Body | null {
 export async function wholeIfOneChunk(body: Body, isAwaited: boolean): Promise<Body> {
   const reading = Promise.resolve(body.read())
   const first = isAwaited ? await reading : await inThisTurn(reading)
-  if (first === null) return new BytesBody(new Uint8Array())
+  if (first === null) return new BytesBody(new Uint8Array(), body.trailers)
   const begin: (Uint8Array | null | Promise<Uint8Array | null>)[] = [first ?? reading]
   if (first !== undefined) {
     const next = Promise.resolve(body.read())
     // A failure is reported by the next read.
     const ended = await inThisTurn(next).catch(() => undefined)
-    if (ended === null) return new BytesBody(first)
+    // Only a body in chunks can have trailers.
+    if (ended === null && body.trailers === undefined) return new BytesBody(first)
     begin.push(next)
   }
   return {
     length: undefined,
+    get trailers() {
+      return body.trailers
+    },
     read: () => (begin.length > 0 ? begin.shift()! : body.read()),
     cancel: (reason) => body.cancel(reason)
   }

@@ -29,34 +29,6 @@ describe('framing of HTTP/1', () => {
     assert.match(request(`${HOST}TE: trailers\r\nConnection: TE\r\n`).text, /TE: trailers\r\nConnection: TE\r\n/)
   })
 
-  it('Y8 the origin in the target of a forward proxy is left out', () => {
-    assert.equal(request(HOST, 'GET http://a.example:80/b?c HTTP/1.1').target, '/b?c')
-    assert.equal(request(HOST, 'GET http://a.example?c HTTP/1.1').target, '/?c')
-  })
-
-  const ambiguous: [what: string, lines: string, first?: string][] = [
-    ['two lengths', `${HOST}Content-Length: 1\r\nContent-Length: 2\r\n`],
-    ['a list of lengths', `${HOST}Content-Length: 1, 1\r\n`],
-    ['a signed length', `${HOST}Content-Length: +1\r\n`],
-    ['a length and a coding', `${HOST}Content-Length: 1\r\nTransfer-Encoding: chunked\r\n`],
-    ['an unknown coding', `${HOST}Transfer-Encoding: xchunked\r\n`],
-    ['two codings', `${HOST}Transfer-Encoding: chunked\r\nTransfer-Encoding: chunked\r\n`],
-    ['a coding in HTTP/1.0', `${HOST}Transfer-Encoding: chunked\r\n`, 'POST / HTTP/1.0'],
-    ['a space before the colon', `${HOST}Content-Length : 1\r\n`],
-    ['a folded header', `${HOST}X-A: 1\r\n Content-Length: 5\r\n`],
-    ['a bare LF', `${HOST}X-A: 1\nContent-Length: 5\r\n`],
-    ['a bare CR', `${HOST}X-A: 1\rContent-Length: 5\r\n`],
-    ['a NUL', `${HOST}X-A: \0\r\n`],
-    ['no host', ''],
-    ['two hosts', `${HOST}${HOST}`],
-    ['a space in the target', HOST, 'GET /a b HTTP/1.1'],
-    ['another version', HOST, 'GET / HTTP/2.0']
-  ]
-  for (const [what, lines, first] of ambiguous)
-    it(`Y8 a request with ${what} is refused`, () => {
-      assert.throws(() => request(lines, first), { name: 'Error', message: /./ })
-    })
-
   /** Reads `text` in pieces of each length. @returns the bytes that belong to the body */
   function bodies(framing: ConstructorParameters<typeof BodyReader>[0], text: string): Set<number> {
     const found = new Set<number>()

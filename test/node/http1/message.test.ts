@@ -9,18 +9,24 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { setTimeout as delay } from 'node:timers/promises'
-import { BytesBody, type HttpRequest, receivedRequest, sendResponse } from '../../../node/http1/message.ts'
+import { pino } from 'pino'
+import { type Gateway, openGateway } from '../../../node/http/gateway/gateway.ts'
+import { BytesBody, type HttpRequest } from '../../../node/http1/message.ts'
 import { forward, HttpTunnels, type Step } from '../../../node/http1/tunnel.ts'
 import { HttpSimulation } from '../../../node/library/program/http.ts'
 import { passRequest, reusedConnections } from '../../../node/library/program/http-request.ts'
 import type { SimulationContext, Value } from '../../../src/index.ts'
+import { freePort } from '../../harness/daemons.ts'
 import { removeDirectory } from '../../harness/removal.ts'
+import { callingPeer } from '../http/gateway/calling-peer.ts'
 
 type Receive = (step: Step) => Promise<Value>
 
 describe('raw requests and answers', () => {
   const servers: Server[] = []
-  afterEach(() => {
+  const gateways: Gateway[] = []
+  afterEach(async () => {
+    for (const gateway of gateways.splice(0)) await gateway.close(0)
     for (const server of servers.splice(0)) server.close()
   })
   const portOf = async (server: Server): Promise<number> => {
@@ -49,13 +55,10 @@ describe('raw requests and answers', () => {
   }
   /** A listener whose requests go by these calls. */
   async function listener(receive: Receive): Promise<number> {
-    const server = createServer((request, response) => {
-      const asked = receivedRequest(request, request.url!, new AbortController().signal)
-      forward(asked, receive)
-        .then((answer) => sendResponse(response, answer, () => undefined))
-        .catch((error: Error) => response.destroy(error))
-    })
-    return portOf(server)
+    const port = await freePort()
+    const peer = callingPeer(({ args }) => receive(args[0] as unknown as Step))
+    gateways.push(await openGateway({ gateway: [], proxy: [`A@1=127.0.0.1:${port}`] }, peer, pino({ level: 'silent' })))
+    return port
   }
   /** What a client gets for these parts, which it sends one after another. */
   async function ask(receive: Receive, ...parts: string[]): Promise<string> {
@@ -86,62 +89,12 @@ describe('raw requests and answers', () => {
     }
   }
 
-  it('Y8 the target and repeated headers arrive as they were written; those of the connection do not', async () => {
-    const { requests, receive } = await service(EMPTY)
-    const line = "GET /a%2eb/../'c'//? HTTP/1.1\r\n"
-    await ask(
-      receive,
-      `${line}X-One: 1\r\nx-one:  2\r\nX-Private: 3\r\nhost: a\r\nConnection: close, x-private\r\n\r\n`
-    )
-    const [head] = requests
-    assert.ok(head!.startsWith(`${line}X-One: 1\r\nx-one: 2\r\nhost: a\r\n`), String(head))
-    assert.doesNotMatch(head!, /private/i)
-  })
-
-  it('Y8 a body keeps its length, however it arrives', async () => {
-    const { requests, receive } = await service(EMPTY, '0123456789')
-    await ask(receive, `POST / HTTP/1.1\r\n${HEAD}content-length: 10\r\n\r\n01234`, '56789')
-    const long = `${'x'.repeat(3_000_000)}0123456789`
-    await ask(receive, `POST / HTTP/1.1\r\n${HEAD}content-length: ${long.length}\r\n\r\n${long}`)
-    for (const [index, length] of [10, long.length].entries()) {
-      assert.match(requests[index]!, new RegExp(`\r\ncontent-length: ${length}\r\n`, 'i'))
-      assert.doesNotMatch(requests[index]!, /transfer-encoding/i)
-    }
-  })
-
-  it('Y8 so does an empty one; a request without a body gets no length', async () => {
+  it('Y8 an empty body keeps its length; a request without a body gets no length', async () => {
     const { requests, receive } = await service(EMPTY)
     await ask(receive, `POST / HTTP/1.1\r\n${HEAD}content-length: 0\r\n\r\n`)
     await ask(receive, `GET / HTTP/1.1\r\n${HEAD}\r\n`)
     assert.match(requests[0]!, /\r\ncontent-length: 0\r\n/i)
     assert.doesNotMatch(requests[1]!, /content-length|transfer-encoding/i)
-  })
-
-  it('Y8 a long body in chunks stays so, and brings its trailers', async () => {
-    const { requests, receive } = await service(EMPTY, 'X-Sum: 7\r\n\r\n')
-    const chunk = `200000\r\n${'x'.repeat(0x20_0000)}\r\n`
-    const trailers = '0\r\nX-Sum: 7\r\n\r\n'
-    await ask(
-      receive,
-      `POST / HTTP/1.1\r\n${HEAD}transfer-encoding: chunked\r\ntrailer: x-sum\r\n\r\n${chunk}${trailers}`
-    )
-    assert.match(requests[0]!, /\r\ntransfer-encoding: chunked\r\n/i)
-  })
-
-  it('Y8 so does an answer; its reason and repeated headers arrive as they were written', async () => {
-    const head = 'HTTP/1.1 299 Quite Fine\r\nSet-Cookie: a=1\r\nSet-Cookie: b=2\r\nX-One: 1\r\nX-One: 2\r\n'
-    const request = `GET / HTTP/1.1\r\n${HEAD}te: trailers\r\n\r\n`
-    const { receive } = await service(
-      `${head}Trailer: X-Sum\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\nX-Sum: 7\r\n\r\n`
-    )
-    const answer = await ask(receive, request)
-    assert.ok(answer.startsWith(head), answer)
-    assert.match(answer, /\r\n3\r\nabc\r\n0\r\nX-Sum: 7\r\n\r\n$/)
-    const long = 'x'.repeat(3_000_000)
-    const { receive: much } = await service(`HTTP/1.1 200 OK\r\nContent-Length: ${long.length}\r\n\r\n${long}`)
-    const download = await ask(much, request)
-    assert.match(download.slice(0, 200), /\r\ncontent-length: 3000000\r\n/i)
-    assert.ok(download.endsWith(`\r\n\r\n${long}`))
   })
 
   it('Y9 the head of an answer does not wait for its body', async () => {

@@ -109,31 +109,6 @@ describe('requests that pass through', () => {
     client.destroy()
   })
 
-  it('Y8 a client that waits for "100 Continue" gets it from the service', async () => {
-    const port = await serve((socket) =>
-      socket.on('data', (bytes) => socket.write(bytes.includes('Expect') ? 'HTTP/1.1 100 Continue\r\n\r\n' : OK))
-    )
-    const client = send(port, `POST / HTTP/1.1\r\n${HOST}Content-Length: 4\r\nExpect: 100-continue\r\n\r\n`)
-    assert.equal(await received(client, '\r\n\r\n'), 'HTTP/1.1 100 Continue\r\n\r\n')
-    client.write('body')
-    assert.equal(await received(client, 'ok'), OK)
-    client.destroy()
-  })
-
-  it('Y8 pipelined requests are answered in their order, each once', async () => {
-    const seen: string[] = []
-    const answers = Array.from(
-      { length: 50 },
-      (_, index) => `HTTP/1.1 200 OK\r\nContent-Length: 3\r\n\r\n${100 + index}`
-    )
-    const port = await serve(answering(answers, undefined, seen))
-    const requests = answers.map((_, index) => `GET /${index} HTTP/1.1\r\n${HOST}\r\n`)
-    const client = send(port, requests.join(''))
-    assert.equal(await received(client, '149'), answers.join(''))
-    assert.deepEqual(seen, requests)
-    client.destroy()
-  })
-
   it('Y8 a client that has sent its last byte gets its answer, also with HTTP/1.0 and without a host', async () => {
     const port = await serve((socket) => {
       socket.resume().once('end', () => socket.end('HTTP/1.0 200 OK\r\n\r\nuntil the end'))
@@ -236,23 +211,6 @@ describe('requests that pass through', () => {
       assert.equal(await received(client, expected.slice(-7)), expected)
       client.destroy()
     }
-  })
-
-  it('Y9 an answer that breaks off does not look whole', async () => {
-    const port = await serve((socket) => {
-      socket.once('data', () => socket.end('HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\nhalf'))
-    })
-    await assert.rejects(text(send(port, `GET / HTTP/1.1\r\n${HOST}\r\n`)), { code: 'ECONNRESET' })
-  })
-
-  it('Y8 a request that could be read in two ways reaches no service', async () => {
-    let connections = 0
-    const port = await serve(() => void connections++)
-    const twofold = `POST / HTTP/1.1\r\n${HOST}Content-Length: 4\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\nGET /x HTTP/1.1\r\n\r\n`
-    assert.match(await text(send(port, twofold)), /^HTTP\/1\.1 400 Bad Request/)
-    assert.match(await text(send(port, `GET / HTTP/1.1\nHost: x\n\n`)), /^HTTP\/1\.1 400 Bad Request/)
-    assert.match(await text(send(port, `GET / HTTP/1.1\r\nX: ${'a'.repeat(70_000)}`)), /^HTTP\/1\.1 431 /)
-    assert.equal(connections, 0)
   })
 
   it('Y8 foreign names are refused, but for those of --proxy-name', async () => {

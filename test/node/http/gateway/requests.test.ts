@@ -1,8 +1,7 @@
 /** SPEC Y7 to Y9: how clients behave that nobody has told of the gateway, without a peer behind it. */
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
-import { createServer } from 'node:http'
-import { type AddressInfo, connect, type Socket } from 'node:net'
+import { connect, type Socket } from 'node:net'
 import { text } from 'node:stream/consumers'
 import { pino } from 'pino'
 import type { CallingPeer } from '../../../../node/http/gateway/calls.ts'
@@ -10,7 +9,6 @@ import { type Gateway, openGateway } from '../../../../node/http/gateway/gateway
 import { MemoryBudget } from '../../../../node/http/gateway/memory-budget.ts'
 import { type Answer, HttpTunnels, type Step } from '../../../../node/http1/tunnel.ts'
 import { answerOf } from '../../../../node/library/program/http.ts'
-import { passRequest } from '../../../../node/library/program/http-request.ts'
 import type { CallRequest, Value } from '../../../../src/index.ts'
 import { until } from '../../../harness/fleet.ts'
 import { callingPeer } from './calling-peer.ts'
@@ -128,32 +126,5 @@ describe('requests of local programs', () => {
     client.write('GET /long HTTP/1.0\r\nhost: localhost\r\n\r\n')
     client.once('data', () => hear())
     await assert.rejects(text(client), { code: 'ECONNRESET' })
-  })
-
-  it('Y8 a client that takes the listener for its proxy asks for the same', async () => {
-    const client = await open(async ({ url }) => new Response(url))
-    client.write(head('GET http://service.example/notes?page=2', 0))
-    assert.match(await text(client), /http:\/\/object\/notes\?page=2$/)
-  })
-
-  it('Y8 an answer to HEAD says how long that to GET would be', async () => {
-    const service = createServer((_, response) => response.setHeader('content-length', 12).end())
-    await once(service.listen(0, '127.0.0.1'), 'listening')
-    try {
-      const { port } = service.address() as AddressInfo
-      const client = await openTo((asked) => passRequest({ port }, asked))
-      client.write(head('HEAD /', 0))
-      assert.match(await text(client), /^HTTP\/1\.1 200 .*content-length: 12\r\n/is)
-    } finally {
-      service.close()
-    }
-  })
-
-  it('Y8 a WebSocket is refused, and why', async () => {
-    const client = await open(async () => new Response())
-    client.write(head('GET /chat', 0).replace('connection: close', 'connection: upgrade\r\nupgrade: websocket'))
-    const [answer] = (await once(client, 'data')) as [Buffer]
-    assert.match(String(answer), /^HTTP\/1\.1 501 .*WebSockets are passed on only while/s)
-    client.destroy()
   })
 })
