@@ -56,6 +56,8 @@ function listenerProblem(
   name: string,
   version: number
 ): Pick<Problem, 'cause' | 'fix' | 'fault'> | undefined {
+  const { listeners = [] } = core.annexOf(core.id)
+  const inUse = listeners.some((one) => one.class === name && one.version === version && one.inUse)
   const found = core.resolve(name, version)
   if (found !== undefined) {
     const { object } = found
@@ -66,8 +68,6 @@ function listenerProblem(
     if (!isRetired) return undefined
     const newest = versions.at(-1)!
     const fix = `change its clients to version ${newest.version} of ${newest.className}, and write ${newest.className}@${newest.version}`
-    const { listeners = [] } = core.annexOf(core.id)
-    const inUse = listeners.some((one) => one.class === name && one.version === version && one.inUse)
     const fault = { kind: 'retired', fields: { object, class: newest.className, newest: newest.version, inUse } }
     return {
       cause: `version ${version} of ${name} is retired: peers that run a newer one refuse its calls`,
@@ -76,11 +76,12 @@ function listenerProblem(
     }
   }
   const lineage = core.log.schema.lineageOf(name)
-  if (lineage === undefined) return unknownClass(core, name)
+  if (lineage === undefined) return { ...unknownClass(core, name), fault: { kind: 'listener', fields: { inUse } } }
   const known = core.log.schema.versions(lineage).map((one) => `${one.className}@${one.version}`)
   return {
     cause: `${name} has no version ${version} in this fleet`,
-    fix: `write one of ${known.slice(-8).join(', ')}, or inject the upgrade that has it`
+    fix: `write one of ${known.slice(-8).join(', ')}, or inject the upgrade that has it`,
+    fault: { kind: 'listener', fields: { object: lineage, newest: known.at(-1)!, inUse } }
   }
 }
 

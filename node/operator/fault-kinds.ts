@@ -86,6 +86,14 @@ const FAULT_KINDS: Readonly<Record<string, FaultKind<unknown>>> = {
     affectsClients: ({ inUse }) => inUse,
     isListedLocally: true
   }),
+  listener: kind({
+    concern: 'setting',
+    fields: z.object({ newest: word.optional(), inUse: z.boolean() }),
+    fix: ({ newest = 'CLASS@VERSION' }) =>
+      `if that listener is wrong, write ${newest} in the configuration of the peer, or whichever version its clients need; otherwise inject the upgrade that it names`,
+    affectsClients: ({ inUse }) => inUse,
+    isListedLocally: true
+  }),
   permission: kind({
     concern: 'setting',
     fields: z.object({ object: nameSchema, need: word }),

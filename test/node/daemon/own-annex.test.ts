@@ -97,6 +97,43 @@ describe('what a peer says of itself beside its record (SPEC O31)', () => {
     assert.equal(last(), undefined)
   })
 
+  it('an object has recovered when it has run three times as long as between any two of its restarts', () => {
+    for (let time = 0; time < 3; time++) {
+      now += HOUR_MS
+      die(1)
+    }
+    const hasRecoveredAfter = (ms: number) => {
+      now += ms
+      annex.publishChanges()
+      return last()?.['Cart']?.recovered === true
+    }
+    assert.deepEqual([hasRecoveredAfter(2 * HOUR_MS), hasRecoveredAfter(HOUR_MS)], [false, true])
+    die(1)
+    assert.equal(hasRecoveredAfter(3 * HOUR_MS), false)
+  })
+
+  it('C50: a problem is published at once with its fields, but a failing bootstrap address only after a minute', () => {
+    const common = { value: 'x', grade: 'bad', cause: 'no', fix: 'yes', since: new Date(now).toISOString() } as const
+    problems = [
+      { ...common, source: '--proxy', fault: { kind: 'port', fields: { object: 'Cart' } } },
+      { ...common, source: '--bootstrap', fault: { kind: 'bootstrap' } }
+    ]
+    annex.publishChanges()
+    assert.deepEqual(faults(), [{ kind: 'port', fields: { object: 'Cart' }, grade: 'bad', text: '--proxy x: no' }])
+    now += 60_000
+    annex.publishChanges()
+    assert.equal(faults().length, 2)
+  })
+
+  it('C51: a peer with more faults than its annex holds sends the worst, and says that some are missing', () => {
+    annex.publishChanges()
+    assert.equal(told.at(-1)!.reportsAll, true)
+    annex.addSource(() => Array.from({ length: 9 }, (_, at) => ({ kind: 'x', grade: 'poor', text: `${at}` })))
+    annex.addSource(() => [{ kind: 'y', grade: 'bad', text: 'worst' }])
+    annex.publishChanges()
+    assert.deepEqual([faults()[0]!.text, told.at(-1)!.faults!.length, told.at(-1)!.reportsAll], ['worst', 8, false])
+  })
+
   it('a death for want of space, or of another attempt, is no restart of the version', () => {
     die(5, { again: true })
     die(5, { attempt: 6 })

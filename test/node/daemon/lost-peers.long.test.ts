@@ -1,0 +1,29 @@
+import assert from 'node:assert/strict'
+import { setTimeout as delay } from 'node:timers/promises'
+import { LiveFleet, until } from '../../harness/fleet.ts'
+
+/** More than a peer takes as neighbours, so some peers have no connection to the one that stops. */
+const PEERS = 20
+
+describe('a host that is down in a fleet without groups', () => {
+  const fleet = LiveFleet.ofSuite()
+
+  it('C52: every peer reports it, also those that were never connected to it', async () => {
+    for (let at = 0; at < PEERS; at++) await fleet.embed(`p${at}`, null)
+    const everyPeer = (holds: (peer: (typeof fleet.peers)[number]) => boolean) => async () =>
+      fleet.peers.every(holds) || (await delay(1_000, false))
+    const knowsAll = everyPeer((one) => one.status().peers.filter(({ reportsAll }) => reportsAll).length === PEERS)
+    await until('all peers know each other', knowsAll, 120_000)
+    const victim = fleet.peers.pop()!
+    const strangers = fleet.peers.filter((one) => !one.status().peers.find(({ peer }) => peer === victim.id)!.connected)
+    assert.ok(strangers.length > 0)
+    await victim.close()
+    const missedBy = (one: (typeof fleet.peers)[number]) =>
+      one.status().concerns!.flatMap(({ kind, peers }) => (kind === 'peer' ? peers : []))
+    await until(
+      'all miss it, and no other peer',
+      everyPeer((one) => missedBy(one).join() === victim.id),
+      180_000
+    )
+  }).timeout(400_000)
+})
