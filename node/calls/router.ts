@@ -2,10 +2,12 @@
  * Routes a call to a peer that can serve it (SPEC N12 to N14, N27): this one, one that hosts the class, or a member of a group. A
  * call that was certainly not executed is retried elsewhere, with the same id, until its deadline.
  */
+
 import { createHash, randomUUID } from 'node:crypto'
 import { setTimeout as delay } from 'node:timers/promises'
 import { didYouMean } from '../../src/did-you-mean.ts'
-import { CallError } from '../../src/errors.ts'
+import { PHRASES } from '../../src/earlier-releases.ts'
+import { CallError, notExecuted } from '../../src/errors.ts'
 import { hash53 } from '../../src/overlay/protocol/record-signing.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
 import type { Roster } from '../../src/statements/statement-set.ts'
@@ -74,12 +76,8 @@ const MIN_ATTEMPT_MS = 50
 /** Callers choose the names: beyond this many combinations calls are counted together. */
 const MAX_COUNTED = 1_000
 
-/** Why the outcome of a call is unknown, in the words of all releases; also within the error of an object that made the call. */
-const ENDED = "the object's process ended during the call"
-/** The call would do the same again, and end the calls of others with the process. */
-const OUT_OF_MEMORY = new RegExp(`${ENDED}: it used \\d+ MiB of memory`)
-/** The first end may be the fault of another call. After a second one the call is not repeated. */
-const MAX_ENDS = 2
+/** The first crash may be the fault of another call. After a second crash, the call is not retried. */
+const MAX_CRASHES = 2
 
 /** The state that all attempts of one call share. */
 interface Attempts {
@@ -88,8 +86,8 @@ interface Attempts {
   readonly deadline: number
   /** The call may be repeated after an unknown outcome. */
   readonly isRepeatable: boolean
-  /** How often the process of the object ended during the call. */
-  ends: number
+  /** How often the object's process crashed during the call. */
+  crashes: number
   /** The running attempt repeats the one before, at the same peer. */
   isRepetition: boolean
   /** From the last attempt that may have been executed: no later failure can make the outcome known. */
@@ -197,7 +195,7 @@ export class Router {
       to,
       deadline,
       isRepeatable,
-      ends: 0,
+      crashes: 0,
       isRepetition: false,
       unknown: undefined,
       refusal: undefined,
@@ -220,8 +218,9 @@ export class Router {
     }
     if (error.name !== 'OutcomeUnknown') throw finalError(attempts, error)
     attempts.unknown = error
-    if (error.message.includes(ENDED)) attempts.ends += 1
-    if (!attempts.isRepeatable || attempts.ends >= MAX_ENDS || OUT_OF_MEMORY.test(error.message)) throw error
+    if (error.crash !== undefined) attempts.crashes += 1
+    // A call that exhausted the memory would do so again, and other calls would fail with it.
+    if (!attempts.isRepeatable || attempts.crashes >= MAX_CRASHES || error.crash === 'out-of-memory') throw error
     // The same peer is tried once more: only it can recognise the id.
     attempts.isRepetition = !attempts.isRepetition
     return attempts.isRepetition ? 'same candidate' : 'next candidate'
@@ -340,7 +339,7 @@ async function pause(attempts: Attempts, backoffMs: number): Promise<void> {
   try {
     await delay(pauseMs, undefined, { signal: call.signal })
   } catch {
-    throw unknown ?? new CallError('Cancelled', `${nameOf(call)}: cancelled by its caller; not executed`)
+    throw unknown ?? notExecuted('Cancelled', `${nameOf(call)}: cancelled by its caller; not executed`)
   }
   // On a busy machine the pause takes longer than it was to.
   if (deadline - performance.now() < MIN_ATTEMPT_MS) throw expired(attempts)
@@ -355,7 +354,7 @@ function expired({ call, to, unknown, refusal, hasMember }: Attempts): CallError
   if (unknown !== undefined) return unknown
   const { timeoutMs } = call
   if (refusal === undefined)
-    return new CallError('DeadlineExceeded', `${nameOf(call)}: ${exactDuration(timeoutMs)} were over; not executed`)
+    return notExecuted('DeadlineExceeded', `${nameOf(call)}: ${exactDuration(timeoutMs)} were over; not executed`)
   const { message, retryAfterMs } = refusal
   const options = { cause: refusal, ...(retryAfterMs === undefined ? {} : { retryAfterMs }) }
   const pinned =
@@ -372,15 +371,13 @@ function expired({ call, to, unknown, refusal, hasMember }: Attempts): CallError
 function finalError({ unknown, refusal }: Attempts, error: CallError): CallError {
   if (unknown !== undefined) {
     const later = `a later attempt: ${error.name}: ${reasonOf(error)}`
-    return new CallError('OutcomeUnknown', `${unknown.message}; ${later}; ${MAYBE}`, { cause: error })
+    return new CallError('OutcomeUnknown', `${unknown.message}; ${later}; ${PHRASES.maybeExecuted}`, { cause: error })
   }
   if (error.name !== 'DeadlineExceeded' || refusal === undefined) return error
-  const outcome = error.executed === 'no' ? 'not executed' : MAYBE
+  const outcome = error.executed === 'no' ? PHRASES.notExecuted : PHRASES.maybeExecuted
   const text = `${reasonOf(error)}; an earlier attempt: ${reasonOf(refusal)}; ${outcome}`
-  return new CallError('DeadlineExceeded', text, { cause: error })
+  return new CallError('DeadlineExceeded', text, { executed: error.executed, cause: error })
 }
-
-const MAYBE = 'it may have been executed'
 
 /** The message of an attempt, without its outcome. */
 const reasonOf = ({ message }: CallError): string =>
@@ -407,7 +404,7 @@ async function callLocally(local: NonNullable<RouterInit['local']>, self: string
   const timer = setTimeout(expire, timeoutMs)
   signal?.addEventListener('abort', cancel, { once: true })
   try {
-    if (signal?.aborted) throw new CallError('Cancelled', `${what}: cancelled by its caller; not executed`)
+    if (signal?.aborted) throw notExecuted('Cancelled', `${what}: cancelled by its caller; not executed`)
     return await Promise.race([local({ ...call, from: self, signal: controller.signal }), ended])
   } catch (error) {
     if (error instanceof CallError) throw error
@@ -436,7 +433,7 @@ export function unknownClass(className: string, version: number, known: readonly
   }
   const versions = known.filter(({ object }) => named.some((one) => one.object === object))
   const listed = versions.map((one) => `${one.name} ${one.version}`).join(', ')
-  return `class ${className} has no version ${version}; known here: ${listed}`
+  return `class ${className} ${PHRASES.noSuchVersion} ${version}; known here: ${listed}`
 }
 
 /** The same if no upgrade can bring it any more: a later one may have this class, at a version of its own number. */

@@ -1,6 +1,6 @@
 /** The calls of one object (SPEC D23): they go to the process that serves it, and wait in a queue while it is upgraded or restarted. */
 
-import { CallError } from '../../src/errors.ts'
+import { CallError, notExecuted } from '../../src/errors.ts'
 import { HTTP_METHOD } from '../../src/http-method.ts'
 import type { Value } from '../../src/versions/author-api.ts'
 import { ABANDONED_MS, hangError, isCancellation } from '../calls/call-counter.ts'
@@ -64,7 +64,7 @@ export class CallQueue {
   wait(timeoutMs: number, signal?: CallSignal, from = '', boundMs = MAX_WAIT_MS): Promise<number> {
     if (this.#shut !== undefined) return Promise.reject(this.#shut)
     if (signal?.aborted === true)
-      return Promise.reject(new CallError('Cancelled', 'cancelled by its caller; not executed'))
+      return Promise.reject(notExecuted('Cancelled', 'cancelled by its caller; not executed'))
     const begun = performance.now()
     return new Promise((resolve, reject) => {
       const end = () => {
@@ -88,7 +88,7 @@ export class CallQueue {
         value: () => 0,
         evict: () => waiter.refuse(this.#unavailable('too many calls wait for it'))
       }
-      const cancel = () => waiter.refuse(new CallError('Cancelled', 'cancelled by its caller; not executed'))
+      const cancel = () => waiter.refuse(notExecuted('Cancelled', 'cancelled by its caller; not executed'))
       const late = () => waiter.refuse(this.#unavailable('it is being upgraded or restarted'))
       const timer = setTimeout(late, Math.min(boundMs, maxWaitMs(timeoutMs)))
       signal?.addEventListener('abort', cancel, { once: true })
