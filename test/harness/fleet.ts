@@ -1,4 +1,7 @@
-/** A fleet of real peers on loopback, with keys of its own: in this process, as `upstart-peer` processes, or several peers a process. */
+/**
+ * The driver of real peers in tests and benchmarks. It runs a fleet on loopback: in this process, as `upstart-peer` processes
+ * (`daemons.ts`), or with several peers in each process (`crowd.ts`).
+ */
 import assert from 'node:assert/strict'
 import { hash } from 'node:crypto'
 import { existsSync } from 'node:fs'
@@ -85,7 +88,7 @@ const PACKED = process.env['UPSTART_TEST_PACKED']
 export const NO_SANDBOX = ['--sandbox', 'none']
 
 export class LiveFleet {
-  readonly keys: TestFleet
+  readonly #keys: TestFleet | undefined
   readonly peers: RunningPeer[] = []
   readonly clients: Client[] = []
   readonly entries: Envelope<Manifest>[] = []
@@ -96,8 +99,19 @@ export class LiveFleet {
   #directory = ''
   #processes!: Daemons
 
-  private constructor(keys: TestFleet) {
-    this.keys = keys
+  private constructor(keys: TestFleet | undefined) {
+    this.#keys = keys
+  }
+
+  /** A fleet whose `root.json`, keys and tickets the command line makes in this directory. `close` keeps the directory. */
+  static in(directory: string): LiveFleet {
+    const fleet = new LiveFleet(undefined)
+    fleet.#use(directory)
+    return fleet
+  }
+
+  get keys(): TestFleet {
+    return this.#keys ?? assert.fail('the keys of this fleet are files in its directory')
   }
 
   /** @param offset of its keys: another one is another fleet */
@@ -124,9 +138,13 @@ export class LiveFleet {
   }
 
   async #open(within = tmpdir()): Promise<void> {
-    this.#directory = await mkdtemp(join(within, 'upstart-fleet-'))
-    this.#processes = new Daemons(this.#directory, join(this.#directory, 'root.json'))
+    this.#use(await mkdtemp(join(within, 'upstart-fleet-')))
     await writeFile(join(this.#directory, 'root.json'), this.keys.rootBytes)
+  }
+
+  #use(directory: string): void {
+    this.#directory = directory
+    this.#processes = new Daemons(directory, join(directory, 'root.json'))
   }
 
   get directory(): string {
@@ -219,7 +237,8 @@ export class LiveFleet {
   }
 
   async client(addresses = this.bootstrap, credentials?: Credentials): Promise<Client> {
-    const client = await createClient({ root: this.keys.rootBytes, peers: addresses, credentials })
+    const root = this.#keys?.rootBytes ?? join(this.directory, 'root.json')
+    const client = await createClient({ root, peers: addresses, credentials })
     this.clients.push(client)
     return client
   }
@@ -322,7 +341,7 @@ export class LiveFleet {
     this.entries.length = 0
     this.#paths.length = 0
     this.#sequence = 0
-    removeDirectory(this.directory)
+    if (this.#keys !== undefined) removeDirectory(this.directory)
   }
 }
 

@@ -9,7 +9,7 @@ import { median } from '../demo/report.ts'
 import { spreadOf } from './calls/alternating.ts'
 import { atMost, printed, type Row } from './calls/table.ts'
 import { TOPICS } from './calls/topics.ts'
-import { type Measured, Stage, type State, type Step } from './pause/stage.ts'
+import { type Measured, PauseRuns, type State, type Step } from './pause/runs.ts'
 
 const { values } = parseArgs({
   options: {
@@ -71,7 +71,7 @@ if (!isValid || (chosen.includes('undo') && !chosen.includes('form'))) {
 
 const found = new Map<string, Measured[]>()
 
-async function measureAll(stage: Stage): Promise<void> {
+async function measureAll(bench: PauseRuns): Promise<void> {
   const cases = Object.entries<Case>(CASES).filter(([name]) => chosen.includes(name))
   const runs = Array.from({ length: rounds }, (_, round) =>
     cases.filter(([, { times = rounds }]) => round < times).map(([name, one]) => ({ ...one, name, round }))
@@ -79,7 +79,7 @@ async function measureAll(stage: Stage): Promise<void> {
   for (const [at, { name, round, state, step, changedFiles = 0 }] of runs.entries()) {
     const isUndone = name === 'form' && round < UNDONE && chosen.includes('undo')
     const isLast = runs.slice(at + 1).every((later) => later.state !== state)
-    const measured = await stage.run(state, isUndone ? [step, 'undo'] : [step], { writes, changedFiles, isLast })
+    const measured = await bench.run(state, isUndone ? [step, 'undo'] : [step], { writes, changedFiles, isLast })
     for (const [index, one] of measured.entries()) {
       const of = index === 0 ? name : 'undo'
       found.set(of, [...(found.get(of) ?? []), one])
@@ -128,8 +128,8 @@ function figuresOf([name, runs]: [string, Measured[]]): string[] {
   ]
 }
 
-const stage = await Stage.in(values.within)
-await measureAll(stage).finally(() => stage.close())
+const bench = await PauseRuns.in(values.within)
+await measureAll(bench).finally(() => bench.close())
 const trivial = chosen.includes('trivial')
   ? await TOPICS['upgrade']!({ rounds, endsAt: Number.POSITIVE_INFINITY })
   : undefined

@@ -3,7 +3,7 @@
 import type { Plot } from '../../../sim/report/svg-plot.ts'
 import { aligned } from '../../../sim/runs/statistics.ts'
 import { STEPS, type Step } from '../../../test/harness/observer.ts'
-import type { Run } from './fleet.ts'
+import type { Run } from './timed-rollouts.ts'
 
 /** How far a simulated percentile may be from the real one, as a share of it. */
 export const BOUNDS = { p50: 0.15, p95: 0.3 } as const

@@ -12,8 +12,8 @@ import { immediateSchedule } from '../../../sim/scenario.ts'
 import type { Schedule } from '../../../src/schedule/schedule.ts'
 import { compare, median, plotOf, tableOf } from './comparison.ts'
 import { type Costs, measureCosts } from './costs.ts'
-import { type Fleet, RealFleet, type Timed } from './fleet.ts'
 import { scenarioOf, simulate, type Work } from './simulated.ts'
+import { type Fleet, type Timed, TimedRollouts } from './timed-rollouts.ts'
 
 const REST_MS = 3_000
 /** Upgrades before those that are compared: code is compiled, and single steps are measured while the fleet is calm. */
@@ -56,7 +56,7 @@ process.execArgv.push('--external-memory-accounted-in-global-limit', '--external
 if (existsSync('/dev/shm')) process.env.TMPDIR = '/dev/shm'
 
 async function play(): Promise<{ work: Work; degree: number; real: Record<string, Timed[]> }> {
-  const fleet = await RealFleet.start(fleetOf)
+  const fleet = await TimedRollouts.start(fleetOf)
   try {
     say(`${fleetOf.peers} peers know each other`)
     await fleet.upgrade(immediateSchedule)

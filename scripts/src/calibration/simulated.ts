@@ -7,7 +7,7 @@ import type { HostCommandName } from '../../../src/overlay/protocol/events.ts'
 import type { Schedule } from '../../../src/schedule/schedule.ts'
 import type { Observed } from '../../../test/harness/observer.ts'
 import type { Costs } from './costs.ts'
-import type { Fleet, Timed } from './fleet.ts'
+import type { Fleet, Timed } from './timed-rollouts.ts'
 
 /** What steps and the host's work take in a calm fleet. */
 export interface Work extends Pick<Observed, 'steps' | 'commits' | 'answers'> {

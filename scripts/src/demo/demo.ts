@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import type { AnsweredCount } from '../../../node/operator/status.ts'
 import { Generator } from '../../../src/prng.ts'
-import { Audit, runs, type Seen } from '../../../test/harness/audit.ts'
+import { Audit, runs } from '../../../test/harness/audit.ts'
 import { type DaemonInit, Daemons } from '../../../test/harness/daemons.ts'
 import { Faults, KILLS } from '../../../test/harness/faults.ts'
 import { Worker } from '../../../test/harness/worker.ts'
@@ -14,6 +14,7 @@ import { fsyncMs, nodeStartMs } from './measure.ts'
 import { Operator } from './operator.ts'
 import type { ChaosOptions } from './options.ts'
 import { type Findings, since } from './report.ts'
+import { sentence } from './sentence.ts'
 import { count, createScreen, type Scene, type Screen } from './view.ts'
 
 export interface DemonstrationInit {
@@ -214,13 +215,3 @@ export class Demonstration {
 }
 
 const upgraded = ({ seen }: Audit, version: number): string => `${seen.filter(runs(version)).length} of ${seen.length}`
-
-export function sentence({ member, object }: Pick<Seen, 'member' | 'object'>): string {
-  if (object === undefined || object.version === 0) return `${member.name}  has no object yet`
-  const { version, highest, lowest, serving, target, phase, reason } = object
-  const simulated =
-    highest > version ? ` and simulates v${highest}` : lowest < version ? ` and simulates v${lowest}` : ''
-  const state = serving ? `serves v${version}${simulated}` : `v${version}, not serving`
-  const moving = phase === 'idle' ? '' : `, on its way to v${target}: ${phase}`
-  return `${member.name}  ${state}${moving}${reason === '' ? '' : `, ${reason}`}`
-}

@@ -1,9 +1,10 @@
 /** The programs of a release, run as an operator runs them: from its package, or from a checkout. */
+
 import { execFile } from 'node:child_process'
 import { join } from 'node:path'
-import { setTimeout as delay } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import type { Daemon, Daemons } from '../../../test/harness/daemons.ts'
+import { until as poll } from '../../../test/harness/fleet.ts'
 
 /** What each command needs beside its own options. */
 export interface Place {
@@ -18,10 +19,7 @@ export interface Place {
 export const FAR = ['--expires', '2090-01-01T00:00:00Z']
 const BOUND_MS = 120_000
 
-export async function until(what: string, condition: () => Promise<boolean>): Promise<void> {
-  for (const end = Date.now() + BOUND_MS; !(await condition()); await delay(50))
-    if (Date.now() > end) throw new Error(`${what}: not within ${BOUND_MS} ms`)
-}
+export const until = (what: string, condition: () => Promise<boolean>): Promise<void> => poll(what, condition, BOUND_MS)
 
 const environmentOf = ({ environment }: Place) => ({
   ...process.env,

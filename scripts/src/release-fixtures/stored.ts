@@ -7,9 +7,9 @@
 import { execFileSync } from 'node:child_process'
 import { appendFileSync, cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { type Client, createClient } from '../../../node/client.ts'
+import type { Client } from '../../../node/client.ts'
 import { hasCode } from '../../../src/error-codes.ts'
-import { type Daemon, Daemons } from '../../../test/harness/daemons.ts'
+import { LiveFleet } from '../../../test/harness/fleet.ts'
 import { ROLLBACK } from '../../../test/node/cli/sets-rollback.ts'
 import { FAR, type Place, peerId, startPeer, until, upstart } from './programs.ts'
 import { storeShop } from './shop.ts'
@@ -19,18 +19,19 @@ const OPERATOR = ['--sign', 'operator', ...FAR]
 /** Each command with its answer, in their order. */
 type Answers = [args: string[], answer: unknown][]
 
-class Fleet {
+/** Runs the commands of a release against its fleet, and keeps their responses. */
+class Recording {
   readonly place: Place
-  readonly daemons: Daemons
+  readonly live: LiveFleet
   readonly answers: Answers = []
 
   constructor(place: Place) {
     this.place = place
-    this.daemons = new Daemons(place.directory, 'root.json')
+    this.live = LiveFleet.in(place.directory)
   }
 
   get peers(): readonly Daemon[] {
-    return this.daemons.all
+    return this.live.daemons
   }
 
   async run(...args: string[]): Promise<any> {
@@ -42,14 +43,14 @@ class Fleet {
   async connect({ addresses }: Daemon): Promise<Client> {
     const file = (name: string): string => join(this.place.directory, name)
     const credentials = { ticket: file('me.ticket'), key: file('me') }
-    return await createClient({ root: file('root.json'), peers: addresses, credentials })
+    return await this.live.client(addresses, credentials)
   }
 
   async start(name: string): Promise<void> {
     await this.run('admit', await peerId(this.place, name), '--sign', 'admission', '-o', `${name}.ticket`, ...FAR)
     const first = this.peers[0] === undefined ? [] : ['--bootstrap', this.peers[0].addresses[0]!]
     const flags = ['--root', 'root.json', '--group', 'shop', '--ticket', `${name}.ticket`, '--label', `zone=${name}`]
-    await startPeer(this.daemons, this.place, name, ...flags, ...first)
+    await startPeer(this.live.processes, this.place, name, ...flags, ...first)
   }
 
   /** Waits until so many peers serve a version of KV, as the first one knows it. */
@@ -62,7 +63,7 @@ class Fleet {
   }
 }
 
-async function makeKeys(fleet: Fleet): Promise<void> {
+async function makeKeys(fleet: Recording): Promise<void> {
   for (const name of ['root', 'alice', 'carol', 'operator', 'control', 'admission', 'me'])
     await fleet.run('keygen', name)
   await fleet.run('keygen', 'bob', '--encrypt')
@@ -73,7 +74,7 @@ async function makeKeys(fleet: Fleet): Promise<void> {
 }
 
 /** Version 1, a root with other keys, and a member that leaves for good. */
-async function begin(fleet: Fleet, leaver: Daemon): Promise<void> {
+async function begin(fleet: Recording, leaver: Daemon): Promise<void> {
   await until('all know each other', async () => (await upstart(fleet.place, 'status')).peers.length === 4)
   await fleet.run('roster', '--group', 'shop', ...OPERATOR)
   await fleet.run('sign', 'v1.upgrade', '--key', 'bob', '--root', 'root.json')
@@ -94,7 +95,7 @@ async function begin(fleet: Fleet, leaver: Daemon): Promise<void> {
 }
 
 /** Version 2, on all but one that is held; and the other kinds of statements, about an upgrade that no peer ever gets. */
-async function upgrade(fleet: Fleet, held: Daemon): Promise<void> {
+async function upgrade(fleet: Recording, held: Daemon): Promise<void> {
   await fleet.run('hold', held.peer, '--note', 'its disk is copied', ...OPERATOR)
   const control = ['--sign', 'control', ...FAR]
   await fleet.run('pause', '--label', 'zone=nowhere', '--class', 'KV', '--force', '--note', 'a sale', ...control)
@@ -127,7 +128,7 @@ function kill(pid: number): void {
 }
 
 /** Ends a peer between its old object and its new one: the old one, which does not run, cannot end. */
-async function killWhileUpgrading(fleet: Fleet, killed: Daemon): Promise<void> {
+async function killWhileUpgrading(fleet: Recording, killed: Daemon): Promise<void> {
   const { peer, process: daemon } = killed
   const children = readFileSync(`/proc/${daemon.pid}/task/${daemon.pid}/children`, 'utf8').trim().split(' ').map(Number)
   // A process for each question would be slower than the moment that is waited for.
@@ -136,7 +137,7 @@ async function killWhileUpgrading(fleet: Fleet, killed: Daemon): Promise<void> {
   try {
     await fleet.run('release', peer, ...OPERATOR)
     await until('it drains', async () => (await client.status()).objects['KV']!.phase === 'draining')
-    await fleet.daemons.stop(killed)
+    await fleet.live.processes.stop(killed)
   } finally {
     await client.close()
     for (const child of children) kill(child)
@@ -156,7 +157,7 @@ function enlarge(upgrade: string): void {
  * Sources of sets, for a fleet that no peer has begun: an upgrade with its rollback, and one whose check has failed and
  * kept the history.
  */
-async function packSets(fleet: Fleet, sources: string): Promise<void> {
+async function packSets(fleet: Recording, sources: string): Promise<void> {
   const { directory } = fleet.place
   const file = ['-o', 'sets.root.json', ...FAR]
   await fleet.run('root', 'new', '--open', '--root', 'root.pub', '--release', 'alice.pub', '--sign', 'root', ...file)
@@ -185,7 +186,7 @@ async function packSets(fleet: Fleet, sources: string): Promise<void> {
 
 /** @param sources a checkout of the release, with the programs written against its API in `programs` */
 export async function store(place: Place, sources: string): Promise<void> {
-  const fleet = new Fleet(place)
+  const fleet = new Recording(place)
   try {
     await makeKeys(fleet)
     for (const name of ['p1', 'p2', 'p3', 'p4']) await fleet.start(name)
@@ -210,7 +211,7 @@ export async function store(place: Place, sources: string): Promise<void> {
     await packSets(fleet, sources)
     await killWhileUpgrading(fleet, killed!)
   } finally {
-    await fleet.daemons.end('SIGTERM')
+    await fleet.live.processes.end('SIGTERM')
   }
   await storeShop(place, join(sources, 'programs/shop'))
   writeFileSync(join(place.directory, 'answers.json'), JSON.stringify(fleet.answers))

@@ -13,7 +13,7 @@ import { privateKeyFromSeed } from '../../../src/trust/keys.ts'
 import { holdersByRole, signRoot } from '../../../src/trust/root.ts'
 import { pieceTable } from '../../../src/upgrade/piece-table.ts'
 import { FAR, testFleet, testManifest, testSigner } from '../../src/upgrade/fleet.ts'
-import { CoreFleet } from './core-fleet.ts'
+import { CoreConnection } from './core-connection.ts'
 import { runUpstart } from './run-upstart.ts'
 
 const FREELY = { when: { kind: 'immediately' as const }, constraints: [] }
@@ -100,8 +100,8 @@ describe('orders', function () {
   after(() => rm(directory, { recursive: true }))
 
   /** A fleet of two peers with version 1, and version 2 on its way. */
-  async function begin({ after }: Order, state: State): Promise<{ core: CoreFleet; other: string }> {
-    const core = new CoreFleet(fleet, { aheadMs: state === 'clock late' ? 1_800_000 : 0 })
+  async function begin({ after }: Order, state: State): Promise<{ core: CoreConnection; other: string }> {
+    const core = new CoreConnection(fleet, { aheadMs: state === 'clock late' ? 1_800_000 : 0 })
     const first = core.upgrade()
     if (after === 'failure') core.failing.add(2)
     core.upgrade(after === 'failure' ? {} : { schedule: MANUAL }, [], await withRollback(core.peer.log.fleet, first))
@@ -117,7 +117,7 @@ describe('orders', function () {
     return [line.startsWith('root') ? 'root' : /^(revoke|admit)/.test(line) ? 'admission' : 'operator']
   }
 
-  async function give(core: CoreFleet, other: string, lines: string) {
+  async function give(core: CoreConnection, other: string, lines: string) {
     let last = { code: 0, answer: {} as any, text: '' }
     for (const line of lines.split(' && ')) {
       const words = line.split(' ').map((word) => {
@@ -135,7 +135,7 @@ describe('orders', function () {
   }
 
   /** Grows with all that a peer has accepted, and with a ticket that it accepts. */
-  function accepted({ peer }: CoreFleet): number {
+  function accepted({ peer }: CoreConnection): number {
     const { trust } = peer.roots
     const text = existsSync(at('ticket')) ? readFileSync(at('ticket'), 'utf8') : undefined
     const isAdmitted = text !== undefined && peer.admission.isGood(trust.openTicket(text))
@@ -143,7 +143,7 @@ describe('orders', function () {
   }
 
   /** What an operator sees, without what passes by itself. */
-  const seen = (core: CoreFleet): string => {
+  const seen = (core: CoreConnection): string => {
     const { at: _, upMs, headline, concerns, ...rest } = core.status()
     return JSON.stringify([core.commands, accepted(core), rest])
   }

@@ -15,9 +15,9 @@ import { type Place, peerId, startPeer, upstart } from '../../../scripts/src/rel
 import { simulate } from '../../../sim/cli/command-line.ts'
 import type * as Embedding from '../../fixtures/releases/0.1.0-779d497/programs/embedding.ts'
 import type * as Memory from '../../fixtures/releases/0.1.0-a584021c/programs/memory.ts'
-import { type Daemon, Daemons } from '../../harness/daemons.ts'
+import type { Daemon } from '../../harness/daemons.ts'
 import { startHere } from '../../harness/embedded-peers.ts'
-import { until } from '../../harness/fleet.ts'
+import { LiveFleet, until } from '../../harness/fleet.ts'
 import { assertFields, exportSources, FrozenRelease, releases } from '../../harness/frozen-release.ts'
 import { inProcess } from '../cli/in-process.ts'
 
@@ -27,29 +27,29 @@ const NAMES = ['p1', 'p2', 'p3'] as const
 type Name = (typeof NAMES)[number]
 
 /** The three peers of the stored fleet that are left, each run by the one or the other release. */
-class MixedFleet {
+class StoredPeers {
   readonly release: FrozenRelease
   /** Those that run. */
   readonly peers = new Map<Name, Daemon>()
-  readonly daemons: Daemons
+  readonly live: LiveFleet
   #client: Client | undefined
 
   constructor(release: FrozenRelease) {
     this.release = release
-    this.daemons = new Daemons(release.old.directory, 'root.json')
+    this.live = LiveFleet.in(release.old.directory)
   }
 
   async start(place: Place, name: Name): Promise<void> {
     const flags = ['--root', 'root.json', '--group', 'shop', '--ticket', `${name}.ticket`, '--label', `zone=${name}`]
     for (const { addresses } of this.peers.values()) flags.push('--bootstrap', addresses[0]!)
     const classes = ['KV', 'Stock', 'Places'].flatMap((one) => ['--class', one])
-    this.peers.set(name, await startPeer(this.daemons, place, name, ...flags, ...classes))
+    this.peers.set(name, await startPeer(this.live.processes, place, name, ...flags, ...classes))
   }
 
   async end(name: Name): Promise<void> {
     const peer = this.peers.get(name)!
     this.peers.delete(name)
-    await this.daemons.stop(peer, 'SIGTERM')
+    await this.live.processes.stop(peer, 'SIGTERM')
     assert.equal(peer.process.exitCode, 0)
   }
 
@@ -79,7 +79,7 @@ class MixedFleet {
 
   /** Where a peer took another for a forger, which costs that one its connection. */
   blames(): string[] {
-    return this.daemons.all.flatMap(({ stderr }) => stderr.filter((line) => line.includes('broke a rule')))
+    return this.live.daemons.flatMap(({ stderr }) => stderr.filter((line) => line.includes('broke a rule')))
   }
 
   /** @param name the peer that is called; any of them if it is left out */
@@ -91,15 +91,9 @@ class MixedFleet {
   }
 
   async #connect(): Promise<Client> {
-    const root = readFileSync(this.release.file('root.json'))
     const peers = [...this.peers.values()].map(({ addresses }) => addresses[0]!)
-    this.#client ??= await createClient({ root, peers, credentials: this.release.credentials })
+    this.#client ??= await this.live.client(peers, this.release.credentials)
     return this.#client
-  }
-
-  async close(): Promise<void> {
-    await this.#client?.close()
-    await this.daemons.end()
   }
 }
 
@@ -127,7 +121,7 @@ for (const name of releases) {
       if (later.includes(name)) it(title, test)
     }
     let release: FrozenRelease
-    let fleet: MixedFleet
+    let fleet: StoredPeers
     let hooks: ReturnType<typeof exportSources>
     let notes: RunningPeer | undefined
     /** What the stores said before their peers started. */
@@ -135,7 +129,7 @@ for (const name of releases) {
 
     before(async () => {
       release = new FrozenRelease(name, environment)
-      fleet = new MixedFleet(release)
+      fleet = new StoredPeers(release)
       hooks = exportSources()
       Object.assign(process.env, environment)
       permits = NAMES.map((one) => {
@@ -150,7 +144,7 @@ for (const name of releases) {
     })
     after(async () => {
       await notes?.close()
-      await fleet.close()
+      await fleet.live.close()
       for (const key of Object.keys(environment)) delete process.env[key]
       hooks.deregister()
       release.remove()
@@ -300,7 +294,7 @@ for (const name of releases) {
     })
 
     it('J3: no peer has taken another for a forger @long', () => {
-      assert.ok(fleet.daemons.all.every(({ stderr }) => stderr.length > 0))
+      assert.ok(fleet.live.daemons.every(({ stderr }) => stderr.length > 0))
       assert.deepEqual(fleet.blames(), [])
     })
   })

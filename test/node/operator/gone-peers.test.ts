@@ -3,14 +3,14 @@ import assert from 'node:assert/strict'
 import { RolloutProgress } from '../../../node/operator/rollout-progress.ts'
 import { versionUsage } from '../../../node/operator/status-report.ts'
 import type { StatementBody } from '../../../src/statements/statement.ts'
-import { SmallFleet } from '../../src/overlay/small-fleet.ts'
+import { PeerNetwork } from '../../src/overlay/peer-network.ts'
 
 type Said = Pick<StatementBody, 'what'> & Record<string, unknown>
 
 describe('a peer that is gone for good', () => {
-  let fleet: SmallFleet
+  let fleet: PeerNetwork
   beforeEach(() => {
-    fleet = new SmallFleet()
+    fleet = new PeerNetwork()
     for (const name of ['peerOne', 'peerTwo', 'peerThree']) fleet.add(name)
     fleet.join('peerOne', 'peerTwo')
     fleet.join('peerTwo', 'peerThree')

@@ -6,7 +6,7 @@ import { holdersByRole, type ParsedRoot, parseRoot, signRoot } from '../../../sr
 import { LAPSE_ALL, lapseMarkOf } from '../../../src/trust/rotation.ts'
 import { parseStatement, signStatement } from '../../../src/trust/signed-metadata.ts'
 import { FAR, testFleet, testSigner } from '../../src/upgrade/fleet.ts'
-import { CoreFleet } from '../cli/core-fleet.ts'
+import { CoreConnection } from '../cli/core-connection.ts'
 
 const fleet = testFleet(0, FAR, true)
 const idOf = ({ key }: Signer): string => peerIdOf(publicKeyFromRaw(Buffer.from(key.keyval.public, 'hex')))
@@ -18,14 +18,14 @@ function next(root: ParsedRoot, n: number, statements: string[]): Uint8Array {
 }
 
 describe('the status after a rotation', () => {
-  let core: CoreFleet
+  let core: CoreConnection
   let stolen: string
   const root = (): RootStatus => core.status().root
   const asked = (kind: string): string[] =>
     core.status().concerns!.flatMap((one) => (one.kind === kind ? [`${one.text}; ${one.fix}`] : []))
 
   beforeEach(() => {
-    core = new CoreFleet(fleet)
+    core = new CoreConnection(fleet)
     core.upgrade()
     const pause = core.statement({ what: 'pause', target: null })
     core.inject('statement', pause)
@@ -38,7 +38,7 @@ describe('the status after a rotation', () => {
       [[lapseMarkOf(stolen)], []],
       [[LAPSE_ALL], []]
     ]) {
-      const other = new CoreFleet(fleet)
+      const other = new CoreConnection(fleet)
       other.upgrade()
       other.inject('statement', core.peer.statements.get(stolen)!.bytes)
       other.inject('root', next(fleet.trust.root, 80, marks!))

@@ -1,7 +1,10 @@
-/** One peer of the core, alone, with a host that a test plays: what the other suites cannot order at will. */
+/**
+ * The driver of the core in tests: one `Peer` with a durable state in memory, and a host that the test plays. A test decides the order of
+ * all events. `peer-network.ts` connects several of these drivers.
+ */
 
 import { Peer } from '../../../src/overlay/peer.ts'
-import type { Effect, Event, HostCommand, HostCommandName } from '../../../src/overlay/protocol/events.ts'
+import type { Authority, Effect, Event, HostCommand, HostCommandName } from '../../../src/overlay/protocol/events.ts'
 import type { PeerInit } from '../../../src/overlay/protocol/peer-defaults.ts'
 import type { PeerRecord } from '../../../src/overlay/protocol/record.ts'
 import { hash53 } from '../../../src/overlay/protocol/record-signing.ts'
@@ -15,14 +18,29 @@ import { hash64, Signers } from './signers.ts'
 export const OBJECT = 'Av1'
 const FREELY: Schedule = { when: { kind: 'immediately' }, constraints: [] }
 
+/** What a peer shares with other peers, or with its test. */
+export interface Surroundings {
+  world?: Signers
+  clock?: { now: number }
+  /** Real keys, in place of those of `world`. */
+  authority?: Authority | undefined
+  /** Called before the effects of a step are performed. */
+  onStep?(event: Event, effects: readonly Effect[]): void
+  /** Whether the constructor calls `boot`. @default true */
+  boots?: boolean
+}
+
 export class LonePeer {
-  readonly world = new Signers()
+  readonly world: Signers
+  /** The next process of the peer signs and verifies with these real keys, if there are any. */
+  authority: Authority | undefined
+  /** The versions that fail their health check when `answerNext` plays the host. */
+  readonly failing = new Set<number>()
   readonly durable = new Map<string, unknown>()
   readonly alarms: string[] = []
   /** Thresholds of the load that the peer wants watched. */
   watched: number[] = []
   peer: Peer
-  now = Date.UTC(2027, 0)
   record: PeerRecord | undefined
   /** Commands to the host that no test has answered yet. */
   commands: HostCommand[] = []
@@ -35,13 +53,33 @@ export class LonePeer {
   #sequence = 0
 
   readonly #init: Partial<PeerInit>
+  readonly #clock: { now: number }
+  readonly #onStep: Surroundings['onStep']
 
   /** @param admitted by this ticket, to a private fleet */
-  constructor(init: Partial<PeerInit> = {}, admitted?: Partial<Ticket>) {
+  constructor(init: Partial<PeerInit> = {}, admitted?: Partial<Ticket>, around: Surroundings = {}) {
+    this.world = around.world ?? new Signers()
+    this.authority = around.authority
+    this.#clock = around.clock ?? { now: Date.UTC(2027, 0) }
+    this.#onStep = around.onStep
     if (admitted !== undefined) this.world.isPrivate = true
     this.#init = admitted === undefined ? init : { ...init, ticket: this.world.admit('peer-a', admitted) }
     this.peer = this.#make()
-    this.step({ type: 'boot', bundles: [] })
+    if (around.boots !== false) this.boot()
+  }
+
+  get now(): number {
+    return this.#clock.now
+  }
+  set now(time: number) {
+    this.#clock.now = time
+  }
+
+  /** Injects signed bytes. Returns the peer's response, with the name of the refusal first if there is one. */
+  submit(topic: 'entry' | 'statement' | 'root', bytes: Uint8Array): string {
+    const effects = this.step({ type: 'inject', request: 1, topic, bytes })
+    const { ok, refusal, text } = effects.find((one) => one.type === 'answer')!
+    return ok ? text : `${refusal}: ${text}`
   }
 
   /** The signer's next upgrade of the one class A, injected here with its bundle. */
@@ -93,6 +131,7 @@ export class LonePeer {
 
   step(event: Event): Effect[] {
     const effects = this.peer.step(event, this.now)
+    this.#onStep?.(event, effects)
     for (const effect of effects) this.#perform(effect)
     return effects
   }
@@ -110,6 +149,14 @@ export class LonePeer {
     const { object } = next
     const [attempt, version] = ['attempt' in next ? next.attempt : 0, 'version' in next ? next.version : 0]
     this.step({ type: 'done', command, object, attempt, version, ...outcome })
+  }
+
+  /** Completes the oldest command, whichever it is. */
+  answerNext(): void {
+    const [next] = this.commands
+    if (next === undefined) return
+    const fails = next.command === 'prove' && this.failing.has(next.version)
+    this.answer(next.command, { ok: !fails, reason: fails ? 'it threw' : '' })
   }
 
   answerAll(...commands: HostCommandName[]): void {
@@ -130,6 +177,10 @@ export class LonePeer {
   /** A new process on what is durable. */
   restart(): void {
     this.load()
+    this.boot()
+  }
+
+  boot(): void {
     const bundles = [...this.#held].map((bundle) => ({ bundle, pieces: new Uint8Array([1]), unpacked: true }))
     this.step({ type: 'boot', bundles })
   }
@@ -156,9 +207,11 @@ export class LonePeer {
   }
 
   #make(): Peer {
-    const authority = this.world.authorityOf(({ record }) => {
-      this.record = record
-    })
+    const authority =
+      this.authority ??
+      this.world.authorityOf(({ record }) => {
+        this.record = record
+      })
     const init = {
       peer: 'peer-a',
       group: null,

@@ -6,8 +6,8 @@ import { freePort } from '../../../../test/harness/daemons.ts'
 import { allAt, LiveFleet, until } from '../../../../test/harness/fleet.ts'
 import { type Caller, isOver, newCaller, spreadOf } from './alternating.ts'
 import type { Offered } from './caller.ts'
+import type { Topic } from './table.ts'
 import { atLeast, atMost, type Row } from './table.ts'
-import type { Topic } from './topics.ts'
 
 /** Long enough that the rest of the machine can make ten times the calls, and refuse them. */
 const WORK_MS = 10

@@ -1,6 +1,6 @@
 /** The rows of the benchmark of calls, as a table for people. */
 import { aligned } from '../../../../sim/runs/statistics.ts'
-import type { Measured, Rounds, Spread } from './alternating.ts'
+import type { Measured, Pace, Rounds, Spread } from './alternating.ts'
 import { spreadOf } from './alternating.ts'
 
 export interface Row {
@@ -23,6 +23,12 @@ export interface Figure {
   p99Us: Spread
   cpuUs: Spread
 }
+
+export interface Found {
+  rows: Row[]
+  figures: Figure[]
+}
+export type Topic = (pace: Pace) => Promise<Found>
 
 export const atLeast = (target: number, found: Spread) => ({
   target: `≥ ${target} ×`,

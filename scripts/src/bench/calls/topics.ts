@@ -20,19 +20,12 @@ import {
   isOver,
   type Measured,
   newCaller,
-  type Pace,
   share,
   spreadOf
 } from './alternating.ts'
 import type { Baseline, Shape } from './caller.ts'
 import { overload } from './overload.ts'
-import { atLeast, atMost, type Figure, figuresOf, type Row } from './table.ts'
-
-export interface Found {
-  rows: Row[]
-  figures: Figure[]
-}
-export type Topic = (pace: Pace) => Promise<Found>
+import { atLeast, atMost, type Found, figuresOf, type Topic } from './table.ts'
 
 const KIB = 1024
 /** Syncs take no time there. */

@@ -1,7 +1,7 @@
 /** `scripts/demo --schedule` (SPEC K37): for each schedule the line that an author writes, and how it is found out whether it held. */
 import { setTimeout as delay } from 'node:timers/promises'
 import { mostAtOnce, now, runs, type Seen } from '../../../../test/harness/audit.ts'
-import { Stage } from './stage.ts'
+import { CounterReleases } from './counter-releases.ts'
 
 export interface Finding {
   held: boolean
@@ -18,13 +18,13 @@ export interface Show {
   modules?: Readonly<Record<string, string>>
   /** The upgrade is injected by `play`, when the time has come. @default false: it is injected before */
   late?: boolean
-  play(stage: Stage, release: () => Promise<void>): Promise<Finding[]>
+  play(stage: CounterReleases, release: () => Promise<void>): Promise<Finding[]>
 }
 
 const seconds = (ms: number): string => `${(ms / 1000).toFixed(1)} s`
 const find = (held: boolean, text: string): Finding => ({ held, text })
 
-const all = (stage: Stage): Finding => {
+const all = (stage: CounterReleases): Finding => {
   const upgraded = stage.actors.filter(runs(stage.version)).length
   return find(upgraded === stage.actors.length, `${upgraded} of ${stage.actors.length} peers run the new version`)
 }
@@ -226,7 +226,7 @@ export function showsNamed(list: string): string[] {
   return names
 }
 
-async function show(name: string, stage: Stage, say: (line: string) => void): Promise<Shown> {
+async function show(name: string, stage: CounterReleases, say: (line: string) => void): Promise<Shown> {
   const { title, schedule, reader, late, play, ...extra } = SHOWS[name]!
   const also = reader?.(stage.version + 1)
   say(`\n${name}: ${title}\n  schedule: ${schedule}`)
@@ -245,7 +245,7 @@ export async function playShows(directory: string, peers: number, names: readonl
     const at = ((performance.now() - begunMs) / 1000).toFixed(1).padStart(6)
     process.stdout.write(text.startsWith('\n') ? `${text}\n` : `${at}  ${text}\n`)
   }
-  const stage = new Stage(directory, say)
+  const stage = new CounterReleases(directory, say)
   const play = async (): Promise<Shown[]> => {
     await stage.open(peers)
     const shown: Shown[] = []

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { compare, plotOf, quantileOf, tableOf } from '../../../../scripts/src/calibration/comparison.ts'
-import type { Run } from '../../../../scripts/src/calibration/fleet.ts'
 import { scenarioOf, simulate, type Work } from '../../../../scripts/src/calibration/simulated.ts'
+import type { Run } from '../../../../scripts/src/calibration/timed-rollouts.ts'
 import { svgOf } from '../../../../sim/report/svg-plot.ts'
 import { immediateSchedule } from '../../../../sim/scenario.ts'
 

@@ -1,17 +1,17 @@
 import assert from 'node:assert/strict'
 import { DEFAULT_LIMITS } from '../../../../src/overlay/protocol/peer-defaults.ts'
-import { SmallFleet } from '../small-fleet.ts'
+import { PeerNetwork } from '../peer-network.ts'
 
 const MINUTE_MS = 60_000
 const RELAYS = ['/ip4/203.0.113.7/tcp/4001/p2p/peerRelay']
 
-const say = (fleet: SmallFleet, peer: string, relays: string[] | undefined): void =>
+const say = (fleet: PeerNetwork, peer: string, relays: string[] | undefined): void =>
   fleet.step(peer, { type: 'annex', fields: { relays } })
 
 describe('annexes between peers (SPEC O29)', () => {
-  let fleet: SmallFleet
+  let fleet: PeerNetwork
   beforeEach(() => {
-    fleet = new SmallFleet()
+    fleet = new PeerNetwork()
   })
   afterEach(() => assert.deepEqual(fleet.blamed, []))
 

@@ -2,14 +2,14 @@ import assert from 'node:assert/strict'
 import type { AddressBook } from '../../../../src/overlay/membership/address-book.ts'
 import { ConnectionReversal } from '../../../../src/overlay/membership/connection-reversal.ts'
 import type { PeerContext } from '../../../../src/overlay/protocol/peer-context.ts'
-import { SmallFleet } from '../small-fleet.ts'
+import { PeerNetwork } from '../peer-network.ts'
 
 const MINUTE_MS = 60_000
 
 describe('peers that cannot be dialled (SPEC O30)', () => {
-  let fleet: SmallFleet
+  let fleet: PeerNetwork
   beforeEach(() => {
-    fleet = new SmallFleet()
+    fleet = new PeerNetwork()
   })
   afterEach(() => assert.deepEqual(fleet.blamed, []))
 

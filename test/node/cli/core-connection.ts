@@ -1,15 +1,16 @@
 /**
- * A fleet for the command line whose answers come from the production core: one peer with real keys, whose host does at once what it is
- * told, and further peers of which only records exist. There is no network, no file and no waiting.
+ * The operator's connection to a `LonePeer` with real keys, for tests of the command line. The peer's host completes each command at once,
+ * and other peers exist only as records. There is no network, no file and no waiting.
  */
+
 import type { Connection } from '../../../node/cli/connection.ts'
 import { historyOf, signedIn } from '../../../node/operator/history.ts'
 import { RolloutProgress } from '../../../node/operator/rollout-progress.ts'
 import type { Status } from '../../../node/operator/status.ts'
 import { statusOf } from '../../../node/operator/status-report.ts'
 import { Refusal } from '../../../src/errors.ts'
-import { Peer } from '../../../src/overlay/peer.ts'
-import type { Effect, Event, HostCommand } from '../../../src/overlay/protocol/events.ts'
+import type { Peer } from '../../../src/overlay/peer.ts'
+import type { Effect, Event } from '../../../src/overlay/protocol/events.ts'
 import type { PeerRecord } from '../../../src/overlay/protocol/record.ts'
 import { authority } from '../../../src/overlay/protocol/record-signing.ts'
 import type { StatementBody } from '../../../src/statements/statement.ts'
@@ -17,18 +18,15 @@ import { parseEntry, signEntry, signStatement, signTicket } from '../../../src/t
 import { encodeRoots, openTrust, type Trust } from '../../../src/trust/trust.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { pieceTable } from '../../../src/upgrade/piece-table.ts'
+import { LonePeer } from '../../src/overlay/lone-peer.ts'
 import { FAR, type TestFleet, testManifest } from '../../src/upgrade/fleet.ts'
 
 const seedOf = (n: number): Uint8Array => new Uint8Array(32).fill(n)
 
-export class CoreFleet {
-  readonly peer: Peer
-  /** Versions that the host cannot start. */
-  readonly failing = new Set<number>()
+export class CoreConnection {
+  readonly #driver: LonePeer
   readonly #fleet: TestFleet
   readonly #progress = new RolloutProgress()
-  #answer: Extract<Effect, { type: 'answer' }> | undefined
-
   readonly #aheadMs: number
   readonly #bundles = new Map<string, Uint8Array>()
   #sequence = 0
@@ -39,9 +37,17 @@ export class CoreFleet {
     this.#aheadMs = aheadMs
     const signing = authority(fleet.trust, seedOf(200))
     const said = { group: 'g', labels: { region: 'eu' }, addresses: ['/ip4/127.0.0.1/tcp/1'], classes: null }
-    const init = { ...said, ...this.#ticket(signing.peer), peer: signing.peer, bootstrap: [], seed: 1 }
-    this.peer = new Peer(init, signing, new Map())
-    this.step({ type: 'boot', bundles: [] })
+    const init = { ...said, ...this.#ticket(signing.peer), peer: signing.peer }
+    const clock = Object.defineProperty({ now: 0 }, 'now', { get: () => this.now })
+    this.#driver = new LonePeer(init, undefined, { authority: signing, clock })
+  }
+
+  get peer(): Peer {
+    return this.#driver.peer
+  }
+  /** Versions that the host cannot start. */
+  get failing(): Set<number> {
+    return this.#driver.failing
   }
 
   get now(): number {
@@ -119,30 +125,19 @@ export class CoreFleet {
 
   /** @throws Refusal */
   inject(topic: 'entry' | 'statement' | 'root', bytes: Uint8Array): string {
-    this.step({ type: 'inject', request: 1, topic, bytes })
-    const { ok, refusal, text } = this.#answer!
+    const effects = this.step({ type: 'inject', request: 1, topic, bytes })
+    const { ok, refusal, text } = effects.find((one) => one.type === 'answer')!
     if (ok) return text
     throw new Refusal(refusal!, text)
   }
 
-  step(event: Event): void {
-    for (const effect of this.peer.step(event, this.now)) this.#perform(effect)
-  }
-
-  #perform(effect: Effect): void {
-    if (effect.type === 'answer') this.#answer = effect
-    if (effect.type === 'unpack') this.step({ type: 'unpacked', bundle: effect.bundle, ok: true, reason: '' })
-    if (effect.type === 'run') this.#run(effect.command)
-  }
-
-  /** Commands to the host so far. */
+  /** The number of commands that the host has completed. */
   commands = 0
 
-  #run({ command, object, ...rest }: HostCommand): void {
-    this.commands += 1
-    const { attempt = 0, version = 0 } = rest as { attempt?: number; version?: number }
-    const ok = command !== 'prove' || !this.failing.has(version)
-    this.step({ type: 'done', command, object, attempt, version, ok, reason: ok ? '' : 'it threw' })
+  step(event: Event): Effect[] {
+    const effects = this.#driver.step(event)
+    for (; this.#driver.commands.length > 0; this.commands++) this.#driver.answerNext()
+    return effects
   }
 
   status(): Status {

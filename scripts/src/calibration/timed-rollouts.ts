@@ -21,7 +21,8 @@ export interface Fleet {
   bundleBytes: number
 }
 
-export class RealFleet {
+/** Times roll-outs on a `LiveFleet`. */
+export class TimedRollouts {
   readonly #fleet: LiveFleet
   readonly #crowd: Crowd
   readonly #of: Fleet
@@ -37,8 +38,8 @@ export class RealFleet {
   }
 
   /** Starts them, and waits until each knows all others. */
-  static async start(of: Fleet): Promise<RealFleet> {
-    const fleet = new RealFleet(await LiveFleet.create(), of)
+  static async start(of: Fleet): Promise<TimedRollouts> {
+    const fleet = new TimedRollouts(await LiveFleet.create(), of)
     try {
       fleet.#addresses = await fleet.#crowd.start(of.peers)
       await fleet.#crowd.observe()

@@ -7,8 +7,8 @@ import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { Audit, outagesOf, runs, type Seen, type Stretch } from '../../../../test/harness/audit.ts'
 import { Daemons } from '../../../../test/harness/daemons.ts'
-import { sentence } from '../demo.ts'
 import { Operator } from '../operator.ts'
+import { sentence } from '../sentence.ts'
 
 const OBJECT = 'Counter'
 
@@ -75,7 +75,7 @@ function combinatorsIn(schedule: string): string[] {
 
 const BOUND_MS = 60_000
 
-export class Stage {
+export class CounterReleases {
   readonly operator: Operator
   readonly daemons: Daemons
   readonly #directory: string

@@ -57,7 +57,7 @@ export interface Measured {
   peakMib: number
 }
 
-export class Stage {
+export class PauseRuns {
   readonly #fleet: LiveFleet
   readonly #data: string
   readonly #upgrades = new Map<Step | First, UpgradeFile>()
@@ -68,16 +68,16 @@ export class Stage {
     this.#data = join(fleet.directory, 'p0')
   }
 
-  static async in(directory: string): Promise<Stage> {
-    const stage = new Stage(await LiveFleet.create(0, false, directory))
-    for (const name of ['v1', 'program'] as const) await stage.#pack(name)
-    for (const name of ['same', 'form', 'hand'] as const) await stage.#pack(name, 'v1')
-    await stage.#pack('program-same', 'program')
-    const [form, out] = [stage.#upgrades.get('form')!, stage.#pathOf('undo')]
-    const signers = async () => stage.#fleet.keys.release.slice(0, 2)
+  static async in(directory: string): Promise<PauseRuns> {
+    const runs = new PauseRuns(await LiveFleet.create(0, false, directory))
+    for (const name of ['v1', 'program'] as const) await runs.#pack(name)
+    for (const name of ['same', 'form', 'hand'] as const) await runs.#pack(name, 'v1')
+    await runs.#pack('program-same', 'program')
+    const [form, out] = [runs.#upgrades.get('form')!, runs.#pathOf('undo')]
+    const signers = async () => runs.#fleet.keys.release.slice(0, 2)
     await writeRollback({ upgrade: form.envelope, bundle: form.bundle(), out, expiresMs: FAR, signers })
-    stage.#upgrades.set('undo', await openUpgradeFile(out))
-    return stage
+    runs.#upgrades.set('undo', await openUpgradeFile(out))
+    return runs
   }
 
   #pathOf(name: string): string {

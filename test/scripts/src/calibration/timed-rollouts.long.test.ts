@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict'
 import { measureCosts } from '../../../../scripts/src/calibration/costs.ts'
-import { RealFleet } from '../../../../scripts/src/calibration/fleet.ts'
+import { TimedRollouts } from '../../../../scripts/src/calibration/timed-rollouts.ts'
 import { immediateSchedule } from '../../../../sim/scenario.ts'
 import { STEPS } from '../../../harness/observer.ts'
 
 describe('scripts/validate --real, with real peers', () => {
   it('D30, M61: every peer of a real fleet is informed, fetches and upgrades, and what its work takes is observed', async function () {
     this.timeout(120_000)
-    const fleet = await RealFleet.start({ peers: 4, processes: 2, bundleBytes: 300_000 })
+    const fleet = await TimedRollouts.start({ peers: 4, processes: 2, bundleBytes: 300_000 })
     try {
       for (let version = 1; version <= 2; version++) {
         const run = await fleet.upgrade(immediateSchedule)
