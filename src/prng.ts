@@ -47,6 +47,11 @@ export class Generator {
     return least + this.below(most - least + 1)
   }
 
+  /** A whole duration from 75 to 125 % of `ms`, so that the timers of different peers drift apart. */
+  jittered(ms: number): number {
+    return Math.ceil(ms * (0.75 + this.fraction() / 2))
+  }
+
   /** True with the given probability. It draws nothing for 0 and 1, so that a disabled fault does not change a run. */
   chance(probability: number): boolean {
     if (probability <= 0) return false

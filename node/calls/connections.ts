@@ -24,31 +24,19 @@ export interface CallsInit {
   ticket?: TicketSource
   /** Calls of one caller that run at once. Others wait in the caller's own queue. @default 256 */
   concurrency?: number
-  /** Bound on dialling and opening a wire, ms. It leaves time to call another replica. @default 3000 */
-  connectMs?: number
   /** A wire that was idle for this long is closed, ms. @default 60000 */
   idleMs?: number
 }
 
-export interface Calls {
-  /** Rejects with CallError; `Unavailable` only if the callee certainly did not receive the call. */
-  call(peer: string, addresses: string[], call: Call): Promise<Encoded>
-  inFlight(peer: string): number
-  /**
-   * Accepts calls of other peers, and executes them with `serve`.
-   * @param admit why a peer may not call here; by default every peer may
-   */
-  serve(serve: Serve, admit?: Admit): Promise<void>
-  close(): Promise<void>
-}
-
 export const CALL_PROTOCOL = 'call/1.1.0'
+/** The bound on dialling and opening a wire. It leaves time to call another replica. */
+const CONNECT_MS = 3_000
 /** A peer that cannot be reached may be restarting. */
 const UNREACHED_RETRY_MS = 200
 
-export const createCalls = (init: CallsInit): Calls => new CallConnections(init)
+export const createCalls = (init: CallsInit): Calls => new Calls(init)
 
-class CallConnections implements Calls {
+export class Calls {
   readonly #init: CallsInit
   readonly #clients = new Map<string, CallClient>()
   /** Clients on relayed connections that a direct one replaced, until their last call has ended. */
@@ -69,6 +57,7 @@ class CallConnections implements Calls {
     this.#endSweeps = repeat(idleMs / 4, () => this.#closeIdle(idleMs))
   }
 
+  /** Rejects with CallError; `Unavailable` only if the callee certainly did not receive the call. */
   call(peer: string, addresses: string[], call: Call): Promise<Encoded> {
     const client = this.#clients.get(peer)
     return client?.isUsable ? client.call(call) : this.#connectAndCall(peer, addresses, call)
@@ -93,6 +82,10 @@ class CallConnections implements Calls {
     await Promise.all([...this.#servers].map((server) => server.close()))
   }
 
+  /**
+   * Accepts calls of other peers, and executes them with `serve`.
+   * @param admit why a peer may not call here; by default every peer may
+   */
   async serve(serve: Serve, admit: Admit = () => undefined): Promise<void> {
     // A program that only calls need not load what serves calls.
     const { CallerQueue, CallServer } = await import('./server.ts')
@@ -138,7 +131,7 @@ class CallConnections implements Calls {
   }
 
   async #connect(peer: string, addresses: string[]): Promise<CallClient> {
-    const signal = AbortSignal.timeout(this.#init.connectMs ?? 3_000)
+    const signal = AbortSignal.timeout(CONNECT_MS)
     let wire: Wire
     try {
       wire = await this.#init.wires.wire(peer, addresses, CALL_PROTOCOL, signal)

@@ -2,10 +2,12 @@
  * The messages on a wire of calls (SPEC N8, N21), each checked before it is used. A call and a result are an array of fields,
  * followed by the arguments or the result as bytes, which no peer on the way decodes. All other messages are maps.
  */
+
 import { z } from 'zod'
 import { CALL_ERROR_NAMES, CallError, decodeError, encodeError, Refusal } from '../../src/errors.ts'
 import { headSchema } from '../../src/overlay/protocol/record.ts'
 import { MAX_TICKET_BYTES } from '../../src/trust/ticket.ts'
+import { validated } from '../../src/validation.ts'
 import { type Call, faultIn, isWithin, MAX_PAYLOAD_BYTES, MAX_TIMEOUT_MS, nameOf } from '../encoding/call.ts'
 import { decode, decodeFirst } from '../encoding/cbor.ts'
 import { Encoded } from '../encoding/encoded-value.ts'
@@ -55,11 +57,11 @@ const ALL_FIELDS = 11
 
 /** @throws Refusal Malformed */
 export const readFromCaller = (payload: Uint8Array): FromCaller =>
-  isArray(payload) ? readCall(payload) : checked(fromCaller, decode(payload))
+  isArray(payload) ? readCall(payload) : validated(fromCaller, decode(payload), 'message of a call')
 
 /** @throws Refusal Malformed */
 export const readFromCallee = (payload: Uint8Array): FromCallee =>
-  isArray(payload) ? readReply(payload) : checked(fromCallee, decode(payload))
+  isArray(payload) ? readReply(payload) : validated(fromCallee, decode(payload), 'message of a call')
 
 function readCall(payload: Uint8Array): CallFrame {
   const { value, end } = decodeFirst(payload)
@@ -97,13 +99,6 @@ function readReply(payload: Uint8Array): ReplyFrame {
   if (fields.length !== 1 || !isWithin(id, 1, Number.MAX_SAFE_INTEGER))
     throw new Refusal('Malformed', 'malformed result: its one field is the number of its call')
   return { kind: 'reply', id, value: Encoded.from(payload.subarray(end)) }
-}
-
-function checked<T>(schema: z.ZodType<T>, message: unknown): T {
-  const parsed = schema.safeParse(message)
-  if (parsed.success) return parsed.data
-  const issue = parsed.error.issues[0]
-  throw new Refusal('Malformed', `malformed message of a call: ${issue?.path.join('.')}: ${issue?.message}`)
 }
 
 /** Throws CallError `PayloadTooLarge`. */

@@ -1,5 +1,7 @@
 /** `call` (SPEC C9): one call of a method, as a program outside of the fleet makes it. */
+
 import { type Command, InvalidArgumentError, Option } from 'commander'
+import { findPhrase } from '../../src/earlier-releases.ts'
 import { CallError, Refusal } from '../../src/errors.ts'
 import type { CallRequest, CallTarget, Value } from '../../src/versions/author-api.ts'
 import { fromJson, readableJson, withAllDigits } from '../library/program/json-values.ts'
@@ -77,7 +79,7 @@ function targetOf({ to, group, key, roster }: CallOptions): CallTarget['to'] {
 /** The last attempt may have ended by its time alone, which would hide that no peer can serve such a version. */
 function missingVersion(error: unknown, { class: name, version }: CallRequest, newest: number): CallError | undefined {
   if (!(error instanceof CallError) || error.name !== 'Unavailable') return undefined
-  if (version <= newest || error.message.includes('has no version')) return undefined
+  if (version <= newest || findPhrase(error.message, 'noSuchVersion')) return undefined
   const text = `there is no version ${version} of ${name}: the newest upgrade is version ${newest}; not executed`
   return new CallError('Unavailable', text, { cause: error })
 }

@@ -3,7 +3,7 @@
  * and starts the future SO that a call from a later version needs.
  */
 import { didYouMean } from '../../src/did-you-mean.ts'
-import { attempt, CallError, Refusal } from '../../src/errors.ts'
+import { attempt, CallError, notExecuted, Refusal } from '../../src/errors.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
 import type { Event } from '../../src/overlay/protocol/events.ts'
 import type { Ticket } from '../../src/trust/ticket.ts'
@@ -211,7 +211,7 @@ export class IncomingCalls {
 }
 
 function checkNotCancelled(signal: CallSignal): void {
-  if (signal.aborted) throw new CallError('Cancelled', 'cancelled by its caller; not executed')
+  if (signal.aborted) throw notExecuted('Cancelled', 'cancelled by its caller; not executed')
 }
 
 function checkMethod({ entry, upgrade }: Resolved, call: ReceivedCall): void {

@@ -2,8 +2,8 @@
  * The protocol `attest` (SPEC I6, I7): a process proves that it is alive, to the peer that asks or to one that forwards the
  * request. Two such proofs show whether two connections lead to different processes with one identity.
  */
+
 import { randomBytes } from 'node:crypto'
-import { pipe } from 'it-pipe'
 import { z } from 'zod'
 import { Refusal } from '../../src/errors.ts'
 import { peerIdSchema } from '../../src/names.ts'
@@ -14,11 +14,13 @@ import {
   MAX_ATTESTATION_BYTES
 } from '../../src/overlay/protocol/attestation.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
+import { bytesSchema, validated } from '../../src/validation.ts'
 import { decode } from '../encoding/cbor.ts'
-import { FrameReader, frameOf } from '../encoding/frames.ts'
+import { frameOf } from '../encoding/frames.ts'
 import type { Wires } from './network.ts'
+import { RequestWire, serveRequests } from './request-wire.ts'
 import { type SlotHolder, SlotPool } from './slot-pool.ts'
-import { duplexOf, type Wire } from './wire.ts'
+import type { Wire } from './wire.ts'
 
 export const ATTEST = 'attest'
 
@@ -31,10 +33,7 @@ const WIRE_MS = 30_000
 const ANSWER_MS = 5_000
 export const OPEN_TIMEOUT_MS = 5_000
 
-const bytes = z.custom<Uint8Array>(
-  (one) => one instanceof Uint8Array && one.byteLength <= MAX_ATTESTATION_BYTES,
-  `at most ${MAX_ATTESTATION_BYTES} bytes`
-)
+const bytes = bytesSchema(MAX_ATTESTATION_BYTES)
 /** Unknown fields are ignored, so that later releases can add some. */
 const requestSchema = z.object({
   /** The nonce or attestation to answer, after the attestation that it answers, if any. */
@@ -56,94 +55,29 @@ export async function serveAttest(wires: Pick<Wires, 'serve'>, answer: AttestAns
     const slot: SlotHolder = { holder: wire.peer, value: () => 0, evict: () => wire.abort('too many wires') }
     slots.acquire(slot)
     const timer = setTimeout(() => wire.abort(`open for ${exactDuration(WIRE_MS)}`), WIRE_MS).unref()
-    const { source, sink } = duplexOf(wire)
-    pipe(source, (chunks) => answers(chunks, wire.peer, answer), sink)
-      // A malformed request ends this wire only.
-      .catch((error: Error) => wire.abort(error.message))
-      .finally(() => {
-        clearTimeout(timer)
-        slots.release(slot)
-      })
+    let requests = 0
+    void serveRequests(wire, MAX_FRAME_BYTES, async (payload) => {
+      requests += 1
+      if (requests > MAX_REQUESTS) throw new Refusal('Oversize', `more than ${MAX_REQUESTS} requests on one wire`)
+      const attestation = await answer(validated(requestSchema, decode(payload), 'request to attest'), wire.peer)
+      return frameOf(attestation === undefined ? {} : { attestation }, MAX_FRAME_BYTES)
+    }).finally(() => {
+      clearTimeout(timer)
+      slots.release(slot)
+    })
   })
 }
 
-async function* answers(
-  chunks: AsyncIterable<Uint8Array>,
-  from: string,
-  answer: AttestAnswer
-): AsyncGenerator<Uint8Array, void, undefined> {
-  const reader = new FrameReader(MAX_FRAME_BYTES)
-  let requests = 0
-  for await (const chunk of chunks) {
-    for (const payload of reader.read(chunk)) {
-      requests += 1
-      if (requests > MAX_REQUESTS) throw new Refusal('Oversize', `more than ${MAX_REQUESTS} requests on one wire`)
-      const attestation = await answer(parsed(requestSchema, payload), from)
-      yield frameOf(attestation === undefined ? {} : { attestation }, MAX_FRAME_BYTES)
-    }
-  }
-}
-
-/** The requesting end of a wire: one request at a time. */
-export class AttestWire {
-  readonly #wire: Wire
-  readonly #reader = new FrameReader(MAX_FRAME_BYTES)
-  #waiting: PromiseWithResolvers<Uint8Array> | undefined
-  #ended: string | undefined
-
+export class AttestWire extends RequestWire<z.infer<typeof replySchema>> {
   constructor(wire: Wire) {
-    this.#wire = wire
-    wire.listen({
-      data: (chunk) => this.#read(chunk),
-      closed: (reason) => this.#end(reason)
-    })
+    super(wire, { maxRequestBytes: MAX_FRAME_BYTES, maxReplyBytes: MAX_FRAME_BYTES, replySchema, answerMs: ANSWER_MS })
   }
 
   /** Throws Refusal `Unreachable`, also where the peer that was asked is not connected with the one that is meant. */
   async ask(request: AttestRequest): Promise<Uint8Array> {
-    if (this.#ended !== undefined || !this.#wire.open) throw this.#unanswered(this.#ended ?? 'closed')
-    const waiting = Promise.withResolvers<Uint8Array>()
-    this.#waiting = waiting
-    const timer = setTimeout(() => this.abort(`no answer within ${exactDuration(ANSWER_MS)}`), ANSWER_MS)
-    try {
-      this.#wire.send(frameOf(request, MAX_FRAME_BYTES))
-      return await waiting.promise
-    } finally {
-      clearTimeout(timer)
-    }
-  }
-
-  close(): void {
-    this.#end('closed')
-    void this.#wire.close()
-  }
-
-  abort(reason: string): void {
-    this.#end(reason)
-    this.#wire.abort(reason)
-  }
-
-  #read(chunk: Uint8Array): void {
-    try {
-      for (const payload of this.#reader.read(chunk)) {
-        const { attestation } = parsed(replySchema, payload)
-        if (attestation === undefined) this.#waiting?.reject(this.#unanswered('it is not connected to that peer'))
-        else this.#waiting?.resolve(attestation)
-        this.#waiting = undefined
-      }
-    } catch (error) {
-      this.abort((error as Error).message)
-    }
-  }
-
-  #end(reason: string): void {
-    this.#ended ??= reason
-    this.#waiting?.reject(this.#unanswered(reason))
-    this.#waiting = undefined
-  }
-
-  #unanswered(reason: string): Refusal {
-    return new Refusal('Unreachable', `peer ${this.#wire.peer} did not answer: ${reason}`)
+    const { attestation } = await this.request(request)
+    if (attestation === undefined) throw this.unanswered('it is not connected to that peer')
+    return attestation
   }
 }
 
@@ -178,7 +112,7 @@ export class WireRespondent implements Respondent {
   }
 
   close(): void {
-    this.#wire?.close()
+    void this.#wire?.close()
   }
 }
 
@@ -220,11 +154,4 @@ async function attested(peer: string, form: AttestationForm, respondent: Respond
   const inquiry = new Inquiry(peer, form, randomBytes(32))
   const answer = await respondent.ask(inquiry.next!.chain)
   return answer === undefined ? undefined : inquiry.receive(answer)
-}
-
-function parsed<Schema extends z.ZodType>(schema: Schema, payload: Uint8Array): z.infer<Schema> {
-  const result = schema.safeParse(decode(payload))
-  if (result.success) return result.data
-  const issue = result.error.issues[0]
-  throw new Refusal('Malformed', `no message of the protocol ${ATTEST}: ${issue?.path.join('.')}: ${issue?.message}`)
 }

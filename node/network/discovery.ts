@@ -2,8 +2,10 @@
  * Discovers peers of the fleet on the local network by multicast DNS (SPEC N17). The service name is derived from the fleet's
  * root, so fleets on one network stay apart. A discovered peer is an address to dial, and proves nothing.
  */
+
 import type { PeerDiscovery, Startable } from '@libp2p/interface'
 import { mdns } from '@libp2p/mdns'
+import { isLoopback } from './addresses.ts'
 
 export interface DiscoveryEvents {
   found(peer: string, addresses: string[]): void
@@ -40,7 +42,7 @@ export class Discovery {
       this.#found += 1
       if (this.#found > MAX_FOUND) return
       const all = detail.multiaddrs.map((address) => address.toString())
-      const elsewhere = all.filter((address) => !/^\/(ip4\/127\.|ip6\/::1\/)/.test(address))
+      const elsewhere = all.filter((address) => !isLoopback(address))
       found(detail.id.toString(), (elsewhere.length > 0 ? elsewhere : all).slice(0, 8))
     })
     const query = (): void => {

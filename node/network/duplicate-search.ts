@@ -115,7 +115,7 @@ export class OwnDuplicates {
     try {
       return await wire.ask({ chain })
     } finally {
-      wire.close()
+      void wire.close()
     }
   }
 

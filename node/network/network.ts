@@ -72,38 +72,6 @@ export interface Wires {
   reachable(peer: string): boolean
 }
 
-export interface Network extends Wires {
-  /** Undefined where the transport has none. */
-  readonly relays: Relays | undefined
-  /** Where this peer can be dialled: at most 8, each ending in `/p2p/<peer>`. */
-  addresses(): string[]
-  /** Listens at these addresses only. */
-  listen(addresses: readonly string[]): Promise<void>
-  /** Peers of the fleet with a session. */
-  peers(): string[]
-  /** Accepts connections and begins sessions from now on. */
-  start(handlers: NetworkHandlers): void
-  /** Resolves when there is a session. Throws Refusal `Unreachable` or `WrongFleet`. */
-  connect(peer: string, addresses: string[]): Promise<void>
-  /** Ends the session. With `blame` all connections are aborted, calls included; else they stay while other protocols use them. */
-  disconnect(peer: string, reason: string, blame?: boolean): void
-  /** Queues a message for a connected peer, in order; does nothing for others. Queued messages are lost with the connection. */
-  send(peer: string, message: Message): void
-  /**
-   * The same of a piece, which other messages overtake. Resolves when it was sent, or cannot be. Bytes that have a buffer of their own
-   * are freed then.
-   */
-  sendPiece(peer: string, message: MessageOf<'piece'>): Promise<void>
-  publish(topic: GossipTopic, bytes: Uint8Array): void
-  /**
-   * Ends all sessions and begins no new one. Connections are closed after half a second, in which calls are still refused with
-   * an answer. Connections with protocols other than these stay open.
-   */
-  withdraw(protocols: readonly string[]): Promise<void>
-  close(): Promise<void>
-}
-
-const MAX_ADDRESSES = 8
 const SESSION_TIMEOUT_MS = 10_000
 const DEFAULT_SWEEP_MS = 15_000
 const MAX_UNUSED_SWEEPS = 3
@@ -126,7 +94,7 @@ export async function createNetwork(init: NetworkInit): Promise<Network> {
   }
   const { mdns } = node.services
   const discovery = mdns && new (await import('./discovery.ts')).Discovery(mdns)
-  const network = new OverlayNetwork(init, transport, broadcast, accept, discovery, relays)
+  const network = new Network(init, transport, broadcast, accept, discovery, relays)
   await network.open()
   return network
 }
@@ -146,9 +114,10 @@ interface Session {
   unusedSweeps: number
 }
 
-export class OverlayNetwork implements Network {
+export class Network implements Wires {
   readonly peer: string
   readonly fleet: string
+  /** Undefined where the transport has none. */
   readonly relays: Relays | undefined
   readonly #transport: Transport
   readonly #gossip: Gossip
@@ -189,6 +158,7 @@ export class OverlayNetwork implements Network {
     for (const protocol of this.#overlay) await this.#transport.handle(protocol, (wire) => this.#accept(wire))
   }
 
+  /** Accepts connections and begins sessions from now on. */
   start(handlers: NetworkHandlers): void {
     this.#handlers = handlers
     this.#transport.start({
@@ -216,15 +186,18 @@ export class OverlayNetwork implements Network {
     })
   }
 
+  /** Where this peer can be dialled: at most 8, each ending in `/p2p/<peer>`. */
   addresses(): string[] {
-    return this.#transport.addresses().slice(0, MAX_ADDRESSES)
+    return this.#transport.addresses()
   }
 
+  /** Listens at these addresses only. */
   async listen(addresses: readonly string[]): Promise<void> {
     await this.#transport.listen(addresses)
     this.#reportAddresses()
   }
 
+  /** Peers of the fleet with a session. */
   peers(): string[] {
     return [...this.#sessions.values()].filter((session) => session.member).map((session) => session.peer)
   }
@@ -233,6 +206,7 @@ export class OverlayNetwork implements Network {
     return this.#transport.connected(peer)
   }
 
+  /** Resolves when there is a session. Throws Refusal `Unreachable` or `WrongFleet`. */
   async connect(peer: string, addresses: string[]): Promise<void> {
     if (peer === this.peer) throw unreachable(peer, 'it is this peer itself')
     this.#checkNotWithdrawn(peer)
@@ -259,6 +233,7 @@ export class OverlayNetwork implements Network {
     }
   }
 
+  /** Ends the session. With `blame` all connections are aborted, calls included; else they stay while other protocols use them. */
   disconnect(peer: string, reason: string, blame = false): void {
     const session = this.#sessions.get(peer)
     if (session === undefined) return
@@ -269,10 +244,15 @@ export class OverlayNetwork implements Network {
     this.#hangUp(session, blame)
   }
 
+  /** Queues a message for a connected peer, in order; does nothing for others. Queued messages are lost with the connection. */
   send(peer: string, message: Message): void {
     this.#sessions.get(peer)?.outbound.send(message)
   }
 
+  /**
+   * The same of a piece, which other messages overtake. Resolves when it was sent, or cannot be. Bytes that have a buffer of their own
+   * are freed then.
+   */
   async sendPiece(peer: string, message: MessageOf<'piece'>): Promise<void> {
     await this.#sessions.get(peer)?.outbound.sendPiece(message)
   }
@@ -296,6 +276,10 @@ export class OverlayNetwork implements Network {
     await this.#transport.handle(protocolOf(this.fleet, name), accept)
   }
 
+  /**
+   * Ends all sessions and begins no new one. Connections are closed after half a second, in which calls are still refused with
+   * an answer. Connections with protocols other than these stay open.
+   */
   async withdraw(protocols: readonly string[]): Promise<void> {
     const ended = [...this.#overlay, ...protocols.map((name) => protocolOf(this.fleet, name))]
     this.#isWithdrawn = true

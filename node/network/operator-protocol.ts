@@ -2,11 +2,11 @@
  * The control protocol (SPEC N15): requests of operators, whose machine need not be a peer. Requests on one wire are answered in
  * order. The number of wires, the size of requests and their time are bounded.
  */
-import { pipe } from 'it-pipe'
+
 import { z } from 'zod'
 import { decodeError, encodeError, Refusal } from '../../src/errors.ts'
 import { hashSchema } from '../../src/names.ts'
-import { MAX_ROOTS_TOLD } from '../../src/overlay/protocol/messages.ts'
+import { MAX_ROOTS_TOLD, pieceIndex } from '../../src/overlay/protocol/messages.ts'
 import { MAX_LOCK_MS, MAX_LOCK_NAME, MAX_LOCK_REASON } from '../../src/overlay/rollout/upgrade-locks.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
 import type { StatementBody } from '../../src/statements/statement.ts'
@@ -14,12 +14,14 @@ import { MAX_STATEMENT_BYTES } from '../../src/statements/statement.ts'
 import { MAX_ROOT_BYTES } from '../../src/trust/root.ts'
 import { MAX_SIGNATURES } from '../../src/trust/signed-metadata.ts'
 import { MAX_TICKET_BYTES } from '../../src/trust/ticket.ts'
-import { MAX_ENTRY_BYTES, MAX_PIECES } from '../../src/upgrade/manifest.ts'
+import { MAX_ENTRY_BYTES, MAX_PIECE_BYTES, MAX_PIECES } from '../../src/upgrade/manifest.ts'
+import { bytesSchema, validated } from '../../src/validation.ts'
 import { decode } from '../encoding/cbor.ts'
-import { FrameReader, frameOf } from '../encoding/frames.ts'
+import { frameOf } from '../encoding/frames.ts'
 import type { Wires } from './network.ts'
+import { RequestWire, serveRequests } from './request-wire.ts'
 import { type SlotHolder, SlotPool } from './slot-pool.ts'
-import { duplexOf, type Wire } from './wire.ts'
+import type { Wire } from './wire.ts'
 
 /** The client at the other end of a control wire, and the ticket that it sent. */
 export interface ControlClient {
@@ -73,33 +75,31 @@ export interface ControlLimits {
   requestMs?: number
 }
 
-const MAX_PIECE_BYTES = 4 * 1024 * 1024
 const MAX_REQUEST_BYTES = MAX_PIECE_BYTES + 4096
 const MAX_REPLY_BYTES = 8 * 1024 * 1024
 const MAX_TEXT = 2_000
 /** Items in one answer, which then has at most 4 MiB. */
 const MAX_SIGNED = 1_024
 const CONTROL = 'control'
-
-const bytes = (max: number) =>
-  z.custom<Uint8Array>((one) => one instanceof Uint8Array && one.byteLength <= max, `at most ${max} bytes`)
-const index = z
-  .int()
-  .min(0)
-  .max(MAX_PIECES - 1)
+const OTHER_RELEASE = "use the tool of the peer's release"
 
 const requestSchema = z.discriminatedUnion('op', [
   z.strictObject({ op: z.literal('ticket'), ticket: z.string().max(MAX_TICKET_BYTES) }),
   z.strictObject({ op: z.literal('status') }),
   z.strictObject({ op: z.literal('history') }),
-  z.strictObject({ op: z.literal('inject-entry'), bytes: bytes(MAX_ENTRY_BYTES * 2) }),
-  z.strictObject({ op: z.literal('inject-piece'), bundle: hashSchema, index, bytes: bytes(MAX_PIECE_BYTES) }),
-  z.strictObject({ op: z.literal('inject-statement'), bytes: bytes(MAX_STATEMENT_BYTES) }),
-  z.strictObject({ op: z.literal('inject-root'), bytes: bytes(MAX_ROOT_BYTES) }),
+  z.strictObject({ op: z.literal('inject-entry'), bytes: bytesSchema(MAX_ENTRY_BYTES * 2) }),
+  z.strictObject({
+    op: z.literal('inject-piece'),
+    bundle: hashSchema,
+    index: pieceIndex,
+    bytes: bytesSchema(MAX_PIECE_BYTES)
+  }),
+  z.strictObject({ op: z.literal('inject-statement'), bytes: bytesSchema(MAX_STATEMENT_BYTES) }),
+  z.strictObject({ op: z.literal('inject-root'), bytes: bytesSchema(MAX_ROOT_BYTES) }),
   z.strictObject({ op: z.literal('roots'), after: z.int().min(1) }),
   z.strictObject({ op: z.literal('signed'), from: z.int().min(0) }),
   z.strictObject({ op: z.literal('entry'), hash: hashSchema }),
-  z.strictObject({ op: z.literal('piece'), bundle: hashSchema, index }),
+  z.strictObject({ op: z.literal('piece'), bundle: hashSchema, index: pieceIndex }),
   z.strictObject({
     op: z.literal('lock'),
     token: hashSchema,
@@ -113,7 +113,7 @@ const replySchema = z.discriminatedUnion('answer', [
   z.strictObject({ answer: z.literal('status'), status: z.unknown() }),
   z.strictObject({ answer: z.literal('history'), history: z.unknown() }),
   z.strictObject({ answer: z.literal('accepted'), text: z.string().max(MAX_TEXT) }),
-  z.strictObject({ answer: z.literal('need'), pieces: z.array(index).max(MAX_PIECES) }),
+  z.strictObject({ answer: z.literal('need'), pieces: z.array(pieceIndex).max(MAX_PIECES) }),
   z.strictObject({ answer: z.literal('stored') }),
   z.strictObject({
     answer: z.literal('signed'),
@@ -123,8 +123,8 @@ const replySchema = z.discriminatedUnion('answer', [
       )
       .max(MAX_SIGNED)
   }),
-  z.strictObject({ answer: z.literal('roots'), roots: z.array(bytes(MAX_ROOT_BYTES)).max(MAX_ROOTS_TOLD) }),
-  z.strictObject({ answer: z.literal('bytes'), bytes: bytes(MAX_PIECE_BYTES) }),
+  z.strictObject({ answer: z.literal('roots'), roots: z.array(bytesSchema(MAX_ROOT_BYTES)).max(MAX_ROOTS_TOLD) }),
+  z.strictObject({ answer: z.literal('bytes'), bytes: bytesSchema(MAX_PIECE_BYTES) }),
   z.strictObject({ answer: z.literal('refused'), name: z.string().max(40), text: z.string().max(MAX_TEXT) })
 ])
 export type ControlRequest = z.infer<typeof requestSchema>
@@ -140,15 +140,18 @@ export async function serveControl(wires: Wires, handlers: ControlHandlers, limi
       wire.abort(`the peer handles requests of ${max} other operators; try again`)
       return
     }
-    const { source, sink } = duplexOf(wire)
     const client: ControlClient = { peer: wire.peer }
-    pipe(source, (chunks) => answers(chunks, handlers, client, timer), sink)
-      // Malformed requests, time-outs and lost connections end this wire.
-      .catch((error: Error) => wire.abort(error.message))
-      .finally(() => {
-        timer.stop()
-        slots.release(timer)
-      })
+    const respond = async (payload: Uint8Array): Promise<Uint8Array> => {
+      timer.stop()
+      const answer = await answered(payload, handlers, client)
+      // The timer runs while the response is sent, too: a client that does not read must not hold a slot.
+      timer.start()
+      return answer
+    }
+    void serveRequests(wire, MAX_REQUEST_BYTES, respond, () => timer.onData()).finally(() => {
+      timer.stop()
+      slots.release(timer)
+    })
   })
 }
 
@@ -196,25 +199,6 @@ class RequestTimer implements SlotHolder {
   }
 }
 
-async function* answers(
-  chunks: AsyncIterable<Uint8Array>,
-  handlers: ControlHandlers,
-  client: ControlClient,
-  timer: RequestTimer
-): AsyncGenerator<Uint8Array, void, undefined> {
-  const reader = new FrameReader(MAX_REQUEST_BYTES)
-  for await (const chunk of chunks) {
-    timer.onData()
-    for (const payload of reader.read(chunk)) {
-      timer.stop()
-      const answer = await answered(payload, handlers, client)
-      // It runs while the answer is sent, too: a client that does not read must not hold a slot.
-      timer.start()
-      yield answer
-    }
-  }
-}
-
 async function answered(payload: Uint8Array, handlers: ControlHandlers, client: ControlClient): Promise<Uint8Array> {
   try {
     return frameOf(await answerTo(requestOf(payload), handlers, client), MAX_REPLY_BYTES)
@@ -227,14 +211,8 @@ async function answered(payload: Uint8Array, handlers: ControlHandlers, client: 
 }
 
 /** @throws Refusal Malformed */
-export function requestOf(payload: Uint8Array): ControlRequest {
-  const parsed = requestSchema.safeParse(decode(payload))
-  if (parsed.success) return parsed.data
-  const issue = parsed.error.issues[0]
-  throw new Refusal('Malformed', `malformed request: ${issue?.path.join('.')}: ${issue?.message}`, {
-    fix: "use the tool of the peer's release"
-  })
-}
+export const requestOf = (payload: Uint8Array): ControlRequest =>
+  validated(requestSchema, decode(payload), 'request', OTHER_RELEASE)
 
 async function answerTo(request: ControlRequest, handlers: ControlHandlers, client: ControlClient): Promise<Reply> {
   switch (request.op) {
@@ -276,28 +254,6 @@ async function answerTo(request: ControlRequest, handlers: ControlHandlers, clie
   }
 }
 
-/** The operator's side of a wire. Several requests may be in flight; they are answered in order. */
-export interface Control {
-  readonly open: boolean
-  /** Sends the ticket that admits this client to a private fleet. */
-  ticket(ticket: string): Promise<string>
-  status(): Promise<unknown>
-  history(): Promise<unknown>
-  injectEntry(bytes: Uint8Array): Promise<EntryAnswer>
-  injectPiece(bundle: string, index: number, bytes: Uint8Array): Promise<void>
-  injectStatement(bytes: Uint8Array): Promise<string>
-  injectRoot(bytes: Uint8Array): Promise<string>
-  /** Roots after version `after`, as many as fit into one answer. */
-  roots(after: number): Promise<Uint8Array[]>
-  /** The peer's entries and statements with their signers. */
-  signed(): Promise<SignedItem[]>
-  /** The entry of an upgrade, and pieces of its bundle; not verified. */
-  entry(hash: string): Promise<Uint8Array>
-  piece(bundle: string, index: number): Promise<Uint8Array>
-  lock(token: string, name: string, change: LockChange | null): Promise<string>
-  close(): Promise<void>
-}
-
 /** Throws Refusal `Unreachable` or `WrongFleet`. */
 export async function openControl(
   wires: Wires,
@@ -305,32 +261,17 @@ export async function openControl(
   addresses: string[],
   answerMs = 60_000
 ): Promise<Control> {
-  return new ControlWire(await wires.wire(peer, addresses, CONTROL), answerMs)
+  return new Control(await wires.wire(peer, addresses, CONTROL), answerMs)
 }
 
-interface PendingRequest {
-  resolve(reply: Reply): void
-  reject(refusal: Refusal): void
-}
-
-class ControlWire implements Control {
-  readonly #wire: Wire
-  readonly #answerMs: number
-  readonly #pending: PendingRequest[] = []
-  readonly #reader = new FrameReader(MAX_REPLY_BYTES)
-  #timer: NodeJS.Timeout | undefined
-  #ended: string | undefined
-
+/** The operator's side of a wire. */
+export class Control extends RequestWire<Reply> {
   constructor(wire: Wire, answerMs: number) {
-    this.#wire = wire
-    this.#answerMs = answerMs
-    wire.listen({ data: (chunk) => this.#read(chunk), closed: (reason) => this.#fail(reason) })
+    const fix = 'run this again: what it acknowledged is stored'
+    super(wire, { maxRequestBytes: MAX_REQUEST_BYTES, maxReplyBytes: MAX_REPLY_BYTES, replySchema, answerMs, fix })
   }
 
-  get open(): boolean {
-    return this.#ended === undefined && this.#wire.open
-  }
-
+  /** Sends the ticket that admits this client to a private fleet. */
   async ticket(ticket: string): Promise<string> {
     return expected(await this.#request({ op: 'ticket', ticket }), 'accepted').text
   }
@@ -360,10 +301,12 @@ class ControlWire implements Control {
     return expected(await this.#request({ op: 'inject-root', bytes: root }), 'accepted').text
   }
 
+  /** Roots after version `after`, as many as fit into one answer. */
   async roots(after: number): Promise<Uint8Array[]> {
     return expected(await this.#request({ op: 'roots', after }), 'roots').roots
   }
 
+  /** The peer's entries and statements with their signers. */
   async signed(): Promise<SignedItem[]> {
     const items: SignedItem[] = []
     for (let page = MAX_SIGNED; page === MAX_SIGNED; ) {
@@ -375,6 +318,7 @@ class ControlWire implements Control {
     return items
   }
 
+  /** The entry of an upgrade and the pieces of its bundle are not verified here. */
   async entry(hash: string): Promise<Uint8Array> {
     return expected(await this.#request({ op: 'entry', hash }), 'bytes').bytes
   }
@@ -387,59 +331,16 @@ class ControlWire implements Control {
     return expected(await this.#request({ op: 'lock', token, name, change }), 'accepted').text
   }
 
-  async close(): Promise<void> {
-    await this.#wire.close()
-  }
-
   async #request(request: ControlRequest): Promise<Reply> {
-    const frame = frameOf(request, MAX_REQUEST_BYTES)
-    if (!this.open) throw this.#unreachable(this.#ended ?? 'closed')
-    const reply = await new Promise<Reply>((resolve, reject) => {
-      this.#pending.push({ resolve, reject })
-      if (this.#pending.length === 1) this.#restartTimer()
-      this.#wire.send(frame)
-    })
+    const reply = await this.request(request)
     if (reply.answer === 'refused') throw decodeError({ family: 'refusal', name: reply.name, message: reply.text })
     return reply
-  }
-
-  #restartTimer(): void {
-    clearTimeout(this.#timer)
-    if (this.#pending.length === 0) return
-    this.#timer = setTimeout(() => {
-      this.#wire.abort('no answer')
-      this.#fail(`no answer within ${exactDuration(this.#answerMs)}`)
-    }, this.#answerMs)
-  }
-
-  #read(chunk: Uint8Array): void {
-    try {
-      for (const payload of this.#reader.read(chunk)) {
-        this.#pending.shift()?.resolve(replySchema.parse(decode(payload)))
-        this.#restartTimer()
-      }
-    } catch (error) {
-      this.#wire.abort('malformed reply')
-      this.#fail(`it does not speak this protocol: ${(error as Error).message}`)
-    }
-  }
-
-  #fail(reason: string): void {
-    this.#ended ??= reason
-    clearTimeout(this.#timer)
-    for (const { reject } of this.#pending.splice(0)) reject(this.#unreachable(reason))
-  }
-
-  #unreachable(reason: string): Refusal {
-    return new Refusal('Unreachable', `peer ${this.#wire.peer} did not answer: ${reason}`, {
-      fix: 'run this again: what it acknowledged is stored'
-    })
   }
 }
 
 function expected<A extends Reply['answer']>(reply: Reply, answer: A): Extract<Reply, { answer: A }> {
   if (reply.answer === answer) return reply as Extract<Reply, { answer: A }>
   throw new Refusal('Malformed', `the peer answered "${reply.answer}" where "${answer}" was expected`, {
-    fix: "use the tool of the peer's release"
+    fix: OTHER_RELEASE
   })
 }

@@ -4,8 +4,8 @@
  * consumer.
  */
 
-import { Refusal } from '../../src/errors.ts'
 import { MAX_MESSAGE_BYTES, type Message, type MessageOf, messageSchema } from '../../src/overlay/protocol/messages.ts'
+import { validated } from '../../src/validation.ts'
 import { decode } from '../encoding/cbor.ts'
 import { FrameReader, frameAround, frameOf, isUnshared } from '../encoding/frames.ts'
 import { inVersion, OVERLAY_VERSIONS, type OverlayVersion, sendsWholePieces } from './earlier-releases.ts'
@@ -268,9 +268,4 @@ export class Inbound {
 /** @throws Refusal Malformed */
 export const messageOf = (payload: Uint8Array): Message => parsedMessage(decode(payload))
 
-function parsedMessage(value: unknown): Message {
-  const parsed = messageSchema.safeParse(value)
-  if (parsed.success) return parsed.data
-  const issue = parsed.error.issues[0]
-  throw new Refusal('Malformed', `malformed message: ${issue?.path.join('.')}: ${issue?.message}`)
-}
+const parsedMessage = (value: unknown): Message => validated(messageSchema, value, 'message')

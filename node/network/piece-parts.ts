@@ -2,11 +2,13 @@
  * Pieces travel in parts (SPEC N6), so that other messages pass between them: on a thin line a piece takes seconds. Each part is
  * confirmed by the receiver.
  */
+
 import { z } from 'zod'
 import { Refusal } from '../../src/errors.ts'
 import { hashSchema } from '../../src/names.ts'
-import { MAX_MESSAGE_BYTES, type MessageOf } from '../../src/overlay/protocol/messages.ts'
-import { MAX_PIECE_BYTES, MAX_PIECES } from '../../src/upgrade/manifest.ts'
+import { MAX_MESSAGE_BYTES, type MessageOf, pieceIndex } from '../../src/overlay/protocol/messages.ts'
+import { MAX_PIECE_BYTES } from '../../src/upgrade/manifest.ts'
+import { validated } from '../../src/validation.ts'
 import { frameAround, frameOf, isUnshared, joined } from '../encoding/frames.ts'
 import type { SendWindow } from './send-window.ts'
 
@@ -18,15 +20,7 @@ const partSchema = z.discriminatedUnion('kind', [
   z.strictObject({
     kind: z.literal('part'),
     /** Of the first part: the piece that begins. */
-    piece: z
-      .tuple([
-        hashSchema,
-        z
-          .int()
-          .min(0)
-          .max(MAX_PIECES - 1)
-      ])
-      .optional(),
+    piece: z.tuple([hashSchema, pieceIndex]).optional(),
     /** Bytes of the piece that follow in other parts. */
     left: z.int().min(0).max(MAX_PIECE_BYTES),
     bytes
@@ -40,10 +34,7 @@ type Part = Extract<PartMessage, { kind: 'part' }>
 /** Undefined for any other message. @throws Refusal Malformed */
 export function partOf(value: unknown): PartMessage | undefined {
   const kind = (value as { kind?: unknown } | null)?.kind
-  if (kind !== 'part' && kind !== 'received') return undefined
-  const parsed = partSchema.safeParse(value)
-  if (parsed.success) return parsed.data
-  throw new Refusal('Malformed', `malformed message: ${parsed.error.issues[0]?.message}`)
+  return kind === 'part' || kind === 'received' ? validated(partSchema, value, 'message') : undefined
 }
 
 export const RECEIVED = frameOf({ kind: 'received' }, MAX_MESSAGE_BYTES)

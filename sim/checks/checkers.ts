@@ -7,9 +7,9 @@ import type { Effect, Event, HostCommand } from '../../src/overlay/protocol/even
 import { type ObjectState, TRANSITIONS } from '../../src/overlay/protocol/lifecycle.ts'
 import { type Message, messageSchema } from '../../src/overlay/protocol/messages.ts'
 import { type PeerRecord, PHASES, type PhaseName } from '../../src/overlay/protocol/record.ts'
+import { entryKey, rootKey } from '../../src/overlay/protocol/snapshot.ts'
 import type { PermitState } from '../../src/overlay/rollout/permits.ts'
 import type { Statement } from '../../src/statements/statement.ts'
-import type { Head } from '../../src/upgrade/log.ts'
 import type { Entry } from '../../src/upgrade/manifest.ts'
 import { groupCount } from '../inventory.ts'
 import type { MachineObserver, ObservedMachine } from '../machine/observer.ts'
@@ -27,10 +27,9 @@ const PASSIVE: ReadonlySet<PhaseName> = new Set(['idle', 'fetching', 'waiting'])
 /** An upgrade begins with these. */
 const BEGINS: ReadonlySet<PhaseName> = new Set(['warming', 'draining'])
 
-const NOTHING: ReadonlySet<string> = new Set()
+export { rootKey }
 
-const entryKey = ({ version, hash }: Entry): string => `entry/${String(version).padStart(7, '0')}/${hash}`
-export const rootKey = ({ version, hash }: Head): string => `root/${String(version).padStart(7, '0')}/${hash}`
+const NOTHING: ReadonlySet<string> = new Set()
 
 /** The durable phases to which one step may lead from another. */
 function phasesAfter(from: PhaseName, isEmpty: boolean): ReadonlySet<PhaseName> {

@@ -34,7 +34,7 @@ interface Options extends RunOptions {
   plot: string[]
 }
 
-const whole = (text: string): number => {
+export const whole = (text: string): number => {
   const number = Number(text)
   if (!Number.isSafeInteger(number) || number < 0) throw new InvalidArgumentError('write a whole number')
   return number

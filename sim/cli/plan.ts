@@ -109,6 +109,9 @@ export interface Plan {
   notes: string[]
 }
 
+const schedulesIn = (actions: Scenario['actions']) =>
+  actions.flatMap((one) => (one.what === 'upgrade' ? [one.schedule, ...Object.values(one.schedules ?? {})] : []))
+
 /** Schedules that name peers by a label which none of the simulated ones has (S47). */
 function labelNotes({ labels, places, regions, inventory, actions }: Scenario, columns: readonly string[]): string[] {
   const values = Object.entries(labels).flatMap(([label, shares]) =>
@@ -119,10 +122,7 @@ function labelNotes({ labels, places, regions, inventory, actions }: Scenario, c
   // Peers have only those labels of an inventory that the scenario names.
   const others = columns.filter((column) => !named.some((one) => column in one)).map((column) => ({ [column]: '' }))
   const known = [...named, ...others]
-  const schedules = actions.flatMap((one) =>
-    one.what === 'upgrade' ? [one.schedule, ...Object.values(one.schedules ?? {})] : []
-  )
-  const found = schedules.flatMap((schedule) => unknownPeers(schedule, known))
+  const found = schedulesIn(actions).flatMap((schedule) => unknownPeers(schedule, known))
   return found.map((one) => (one.includes('did you mean') ? one : `${one}; see "labels" of the scenario`))
 }
 
@@ -169,10 +169,7 @@ function limitNotes({ groupSize, unavailable }: Scenario, plain: unknown): strin
 function windowNotes({ timezones: { zones, otherwise }, inventory, actions }: Scenario): string[] {
   const listed = inventory?.rows.flatMap(({ timezone }) => timezone ?? []) ?? []
   const local = [...Object.values(zones), otherwise, ...listed].find((one) => one !== 'UTC')
-  const schedules = actions.flatMap((one) =>
-    one.what === 'upgrade' ? [one.schedule, ...Object.values(one.schedules ?? {})] : []
-  )
-  const found = schedules
+  const found = schedulesIn(actions)
     .flatMap((schedule) => [...conditionsOf(combinedCondition(schedule))])
     .find((one) => one.kind === 'window' && one.timezone === 'UTC')
   if (local === undefined || found?.kind !== 'window') return []

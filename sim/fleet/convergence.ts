@@ -1,7 +1,3 @@
-/**
- * Decides when a run has converged (SPEC M17, M18, M21): every peer runs the last version, or a failure holds it where it is. Names the
- * peers that are stuck. Checked once a second of virtual time; most checks end at the first peer, the one that was late last time.
- */
 import { type ObjectState, targetOf } from '../../src/overlay/protocol/lifecycle.ts'
 import { DEFAULT_LIMITS } from '../../src/overlay/protocol/peer-defaults.ts'
 import { PHASES } from '../../src/overlay/protocol/record.ts'

@@ -1,5 +1,5 @@
 /** How each fault of a scenario is done to a simulated fleet (SPEC M11). */
-import { rootKey } from '../checks/checkers.ts'
+import { rootKey } from '../../src/overlay/protocol/snapshot.ts'
 import { EventKind } from '../kernel/event-queue.ts'
 import type { Machine } from '../machine/machine.ts'
 import { hash64, peerName } from '../names.ts'
@@ -16,6 +16,7 @@ interface FaultyFleet extends Fleet {
 
 /** When faults stop, clocks are set to be off by this much at most, which schedules tolerate. */
 const MAX_SKEW_MS = 120_000
+const HOSTILE_ENTRY = { schedule: immediateSchedule, pieces: 1, future: true, past: true }
 
 /** @param index of the fault in its scenario: the event of a lasting fault is repeated */
 export function applyFault(fleet: FaultyFleet, fault: Fault, index: number): void {
@@ -88,13 +89,7 @@ function forge(fleet: FaultyFleet, node: number, from: number): void {
   const { world, machines, scenario } = fleet
   const machine = machines[node]!
   const sender = peerName(from)
-  const forged = world.forgeEntry({
-    lineages: scenario.lineages,
-    schedule: immediateSchedule,
-    pieces: 1,
-    future: true,
-    past: true
-  })
+  const forged = world.forgeEntry({ ...HOSTILE_ENTRY, lineages: scenario.lineages })
   const bytes = () => world.forgeBytes(400)
   machine.step({ type: 'published', from: sender, topic: 'entry', bytes: forged.bytes })
   machine.step({ type: 'published', from: sender, topic: 'statement', bytes: bytes() })
@@ -118,8 +113,7 @@ function forge(fleet: FaultyFleet, node: number, from: number): void {
 function sendStolen({ world, scenario }: Fleet, machine: Machine, from: string): void {
   const root = world.roots.at(-1)!
   if (root.version === 1 || !machine.durable.has(rootKey(root))) return
-  const request = { lineages: scenario.lineages, schedule: immediateSchedule, pieces: 1, future: true, past: true }
-  const { bytes } = world.stealEntry(request)
+  const { bytes } = world.stealEntry({ ...HOSTILE_ENTRY, lineages: scenario.lineages })
   machine.step({ type: 'published', from, topic: 'entry', bytes })
   const message = { kind: 'delta' as const, more: false, entries: [bytes], statements: [], records: [] }
   machine.step({ type: 'message', from, message })

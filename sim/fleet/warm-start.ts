@@ -6,6 +6,7 @@
  */
 
 import { shortHash } from '../../src/names.ts'
+import { PieceSet } from '../../src/overlay/bundles/piece-set.ts'
 import type { Contact } from '../../src/overlay/membership/passive-view.ts'
 import type { Event } from '../../src/overlay/protocol/events.ts'
 import { EMPTY, elementOf, withElement } from '../../src/overlay/protocol/hyperloglog.ts'
@@ -13,6 +14,7 @@ import { emptyObject, type ObjectState } from '../../src/overlay/protocol/lifecy
 import { MAX_SHUFFLED, type Message, type MessageOf } from '../../src/overlay/protocol/messages.ts'
 import { DEFAULT_LIMITS, type PeerLimits } from '../../src/overlay/protocol/peer-defaults.ts'
 import type { SignedRecord } from '../../src/overlay/protocol/record.ts'
+import { entryKey, keptObjects } from '../../src/overlay/protocol/snapshot.ts'
 import type { Acquaintance } from '../../src/overlay/warm-start.ts'
 import type { Generator } from '../../src/prng.ts'
 import { UpgradeLog } from '../../src/upgrade/log.ts'
@@ -80,7 +82,7 @@ export class WarmStart {
     this.#contacts = contacts
     const there = late.size === 0 ? contacts : this.#peers.map((node) => contacts[node]!)
     for (const node of late) machines[node]!.init.bootstrap = this.#random.sample(there, scenario.bootstrap)
-    const objects = [...image.durable.values()].flatMap((value) => (isObject(value) ? [value.object] : []))
+    const objects = [...keptObjects(image.durable).keys()]
     for (const node of this.#peers) {
       const machine = machines[node]!
       machine.install(image, objects)
@@ -304,7 +306,7 @@ export class WarmStart {
     const { sha256, pieces } = manifest.bundle
     return {
       served: lineagesOf(entry, this.#fleet.world.fleet).map((object) => ({ ...started, object })),
-      have: [{ kind: 'have', bundle: sha256, pieces: allOf(pieces.length) }],
+      have: [{ kind: 'have', bundle: sha256, pieces: PieceSet.all(pieces.length).bits }],
       digest,
       census: [this.#countAll(entry)]
     }
@@ -329,10 +331,10 @@ export class WarmStart {
     const durable = new Map<string, unknown>()
     for (const { hash, bytes } of world.statements) durable.set(`statement/${hash}`, bytes)
     if (entry === undefined) return { durable, bundles: new Map() }
-    durable.set(`entry/${String(entry.version).padStart(7, '0')}/${entry.hash}`, entry.bytes)
+    durable.set(entryKey(entry), entry.bytes)
     for (const object of lineagesOf(entry, world.fleet)) durable.set(`object/${object}`, installed(object, entry))
     const { sha256, pieces } = entry.manifest.bundle
-    return { durable, bundles: new Map([[sha256, { pieces: allOf(pieces.length), unpacked: true }]]) }
+    return { durable, bundles: new Map([[sha256, { pieces: PieceSet.all(pieces.length).bits, unpacked: true }]]) }
   }
 
   /** The census of an idle fleet: all peers run this version. */
@@ -376,16 +378,6 @@ const recordsOf = (records: Uint8Array[]): Message => ({
   more: false
 })
 
-/** A bit for each of so many pieces. */
-function allOf(pieces: number): Uint8Array {
-  const all = new Uint8Array(Math.ceil(pieces / 8))
-  for (let index = 0; index < pieces; index++) all[index >> 3]! |= 1 << (index & 7)
-  return all
-}
-
-const isObject = (value: unknown): value is ObjectState =>
-  typeof value === 'object' && value !== null && 'object' in value && 'phase' in value
-
 /** Actions before the run: the installation, and the rosters that precede the next upgrade. */
 function formerActions({ actions }: Scenario): number[] {
   const next = actions.findIndex((one, index) => one.what === 'upgrade' && index > 0)
@@ -396,13 +388,11 @@ function formerActions({ actions }: Scenario): number[] {
   })
 }
 
-function logOf(entries: readonly Entry[], fleet: string): UpgradeLog {
+function lineagesOf(entry: Entry, fleet: string): string[] {
   const log = new UpgradeLog(fleet)
-  for (const entry of entries) log.add(entry)
-  return log
+  log.add(entry)
+  return [...log.schema.lineages.keys()]
 }
-
-const lineagesOf = (entry: Entry, fleet: string): string[] => [...logOf([entry], fleet).schema.lineages.keys()]
 
 const installed = (object: string, entry: Entry): ObjectState => ({
   ...emptyObject(object),

@@ -2,10 +2,12 @@
  * Command line of the swarm (SPEC M47, M48): draws scenarios from seeds, runs them, and reduces those that break a rule to the actions and
  * faults that are needed for it.
  */
+
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { Command, InvalidArgumentError } from 'commander'
+import { Command } from 'commander'
 import { Refusal } from '../../src/errors.ts'
+import { whole } from '../cli/command-line.ts'
 import { type Result, run } from '../fleet/simulator.ts'
 import { drawScenario, freshSeed } from '../random/scenario.ts'
 import { drawServerScenario } from '../random/servers.ts'
@@ -34,12 +36,6 @@ const RECHECKS = 3
 
 /** Failures that are reduced: many of them have few causes. */
 const MAX_SHRUNK = 3
-
-const whole = (text: string): number => {
-  const number = Number(text)
-  if (!Number.isSafeInteger(number) || number < 0) throw new InvalidArgumentError('write a whole number')
-  return number
-}
 
 const program = new Command('scripts/swarm')
   .description('runs simulated fleets whose scenarios are drawn from seeds, and checks every event')

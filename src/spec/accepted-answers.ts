@@ -37,9 +37,7 @@ const isCompound = (value: unknown): value is Record<string, unknown> =>
 export function isAccepted(method: string, model: MethodModel<any>, answer: unknown, expected: unknown): boolean {
   const { accepts } = model
   if (accepts === undefined || typeof answer === 'symbol' || typeof expected === 'symbol') return false
-  const all = [frozen(answer), frozen(expected)]
-  const run = ([answer, expected]: readonly any[]) => accepts(answer, expected)
-  return modelled(`accepts of ${method}`, () => run(all), all, run)
+  return modelled(`accepts of ${method}`, accepts, [frozen(answer), frozen(expected)])
 }
 
 /** Whether callers take two outcomes of a method for the same. */

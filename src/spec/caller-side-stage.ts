@@ -6,7 +6,7 @@ import type { Interface } from '../upgrade/manifest.ts'
 import type { Value } from '../versions/author-api.ts'
 import { type CallerSideLink, CallerSideLinks } from '../versions/caller-side-links.ts'
 import { passed } from './plain-values.ts'
-import type { CheckedCode, Hooks, Stage, Subject } from './stage.ts'
+import type { CheckedCode, Stage, Subject } from './stage.ts'
 
 const isStateless = (declared: Interface, method: string): boolean => declared.methods[method]?.stateless === true
 
@@ -18,20 +18,10 @@ export function claimsStateless({ future, past }: CheckedCode): boolean {
   )
 }
 
-export class CallersStage implements Stage {
-  readonly name = "on callers' nodes"
-  readonly #code: CheckedCode
-  readonly #inner: Stage
-
-  constructor(code: CheckedCode, inner: Stage) {
-    this.#code = code
-    this.#inner = inner
-  }
-
-  async open(hooks?: Hooks): Promise<Subject> {
-    return new CallersSubject(this.#code, await this.#inner.open(hooks))
-  }
-}
+export const callersStage = (code: CheckedCode, inner: Stage): Stage => ({
+  name: "on callers' nodes",
+  open: async (hooks) => new CallersSubject(code, await inner.open(hooks))
+})
 
 class CallersSubject implements Subject {
   readonly #code: CheckedCode

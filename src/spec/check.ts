@@ -4,7 +4,7 @@
  */
 import type { Interface } from '../upgrade/manifest.ts'
 import { hasFormMethods } from '../versions/form-methods.ts'
-import { CallersStage, claimsStateless } from './caller-side-stage.ts'
+import { callersStage, claimsStateless } from './caller-side-stage.ts'
 import { Coverage, type CoverageRow } from './coverage.ts'
 import { same } from './deep-equality.ts'
 import { checkEffects, emits } from './effects.ts'
@@ -261,7 +261,7 @@ class Check {
   async #onCallers(): Promise<void> {
     if (!claimsStateless(this.#code)) return
     const { seed, calls } = this.#effort
-    const callers = { ...this.#setup, stage: new CallersStage(this.#code, this.#stages.main) }
+    const callers = { ...this.#setup, stage: callersStage(this.#code, this.#stages.main) }
     const budget = { calls: calls * CALLERS_SHARE, least: 1, most: 4, seed, growth: growthOf(this.#spec) }
     await this.#pass("stateless SOs on their callers' nodes", EXHAUSTIVE, () =>
       tryWithin(callers, budget, upgradeAnywhere, this.#coverage)

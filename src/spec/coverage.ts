@@ -15,7 +15,6 @@ export class Coverage {
   histories = 0
   /** Steps of the longest history since this was last set. */
   longest = 0
-  readonly events: Record<string, number> = {}
   readonly #rows: Record<Side, Map<string, Record<Phase, CoverageRow> & { name: string; isMutator: boolean }>>
   /** Ordered pairs of mutators that came one after the other. */
   readonly #followed = new Set<string>()
@@ -55,10 +54,6 @@ export class Coverage {
     if (!isMutator) return
     if (this.#last !== '') this.#followed.add(`${this.#last} → ${name}`)
     this.#last = name
-  }
-
-  event(what: string, phase: Phase): void {
-    this.events[`${what} ${phase}`] = (this.events[`${what} ${phase}`] ?? 0) + 1
   }
 
   rows(): CoverageRow[] {

@@ -2,6 +2,7 @@
  * Checks the `effects` of an SO against the shadows (SPEC Q18). No history of two versions calls them: only another SO on top of
  * this one does. So a probe takes the place of that SO, and records what it is offered.
  */
+
 import type { Coverage } from './coverage.ts'
 import { mutatorSequences } from './histories.ts'
 import {
@@ -17,6 +18,7 @@ import {
   stateKey
 } from './model.ts'
 import type { Specification } from './specification.ts'
+import { mutatorsOf } from './specification.ts'
 import { type CheckedCode, type CheckedSimulation, NeedsDirectory, type Stage, type Subject } from './stage.ts'
 import { type CheckSetup, formatCall, type Line, type Violation, versionOf } from './steps.ts'
 
@@ -123,8 +125,7 @@ function withProbe(
   spec: Specification,
   record: (method: string, args: any[]) => void
 ): CheckedCode[] {
-  const watched = spec[phase === 'before' ? 'new' : 'old'].methods
-  const intercepts = Object.keys(watched).filter((method) => watched[method]!.kind === 'mutator')
+  const intercepts = mutatorsOf(spec[phase === 'before' ? 'new' : 'old'])
   const nothing = { methods: {}, calls: {} }
   const probe: CheckedSimulation = {
     interface: nothing,

@@ -48,8 +48,7 @@ export function* simulateAnywhere(calls: readonly CallStep[], { future }: CheckS
       yield [...begun, ...calls.slice(at, end), UPGRADE, ...calls.slice(end)]
   }
   for (let at = 0; at <= calls.length; at++)
-    if (!calls.slice(0, at).some((call) => call.side === 'new'))
-      yield [...calls.slice(0, at), UPGRADE, ...calls.slice(at)]
+    if (!calls.slice(0, at).some((call) => call.side === 'new')) yield upgradedAt(at, calls)
 }
 
 /** One crash of the object's process at every position, of the TF after a few writes, beside the upgrade at every position. */
@@ -57,8 +56,7 @@ export function* crashAnywhere(calls: readonly CallStep[], setup: CheckSetup): G
   for (const steps of upgradeAnywhere(calls, setup)) {
     for (let at = 1; at <= steps.length; at++) yield [...steps.slice(0, at), { do: 'restart' }, ...steps.slice(at)]
     const upgrade = steps.indexOf(UPGRADE)
-    for (const interruptedAfter of [0, 1, 2])
-      yield [...steps.slice(0, upgrade), { do: 'upgrade', interruptedAfter }, ...steps.slice(upgrade + 1)]
+    for (const interruptedAfter of [0, 1, 2]) yield steps.with(upgrade, { do: 'upgrade', interruptedAfter })
   }
 }
 
@@ -73,15 +71,10 @@ export function* togetherAnywhere(calls: readonly CallStep[], setup: CheckSetup,
   const first = [...observers.old, ...observers.new].map((call) => ({ call, prefix: calls.slice(0, -1) }))
   if (calls.length > 1) first.push({ call: calls.at(-2)!, prefix: calls.slice(0, -2) })
   for (const { call, prefix } of first) {
-    yield* atEachPoint((heldAt) => [...begun(setup), ...prefix, { do: 'together', first: call, second: last, heldAt }])
+    const together = (heldAt: number): Step => ({ do: 'together', first: call, second: last, heldAt })
+    yield* atEachPoint((heldAt) => [...begun(setup), ...prefix, together(heldAt)])
     for (let at = 0; at <= prefix.length; at++)
-      yield* atEachPoint((heldAt) => [
-        ...begun(setup),
-        ...prefix.slice(0, at),
-        UPGRADE,
-        ...prefix.slice(at),
-        { do: 'together', first: call, second: last, heldAt }
-      ])
+      yield* atEachPoint((heldAt) => [...begun(setup), ...upgradedAt(at, prefix), together(heldAt)])
   }
 }
 

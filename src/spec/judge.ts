@@ -242,7 +242,6 @@ class Run {
       return this.#broken(step, error as Error)
     }
     const node = this.#nodes[memberOf(step) ?? 0]!
-    this.#options.coverage?.event(step.do, node.phase)
     const { spec } = this.#setup
     if (step.do === 'elapse') this.#change((pair) => elapsed(spec, pair, step.ms))
     if (step.do === 'simulate' || step.do === 'upgrade') {
@@ -395,7 +394,6 @@ class Run {
     }
     const [first, second] = [this.#asked(step.first), step.do === 'cut' ? null : this.#asked(step.second)]
     if (first === undefined || second === undefined) return undefined
-    this.#options.coverage?.event(step.do, this.#phaseOf(step.first))
     const end = step.do === 'cut' ? 'killed' : 'waits'
     const { held, answer } = this.#gate.hold(step.heldAt, end, () => this.#answer(first))
     const isHeld = await held

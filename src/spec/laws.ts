@@ -159,11 +159,9 @@ function once<Of, Key extends object, Found>(work: (of: Of, key: Key) => Found) 
   }
 }
 
-const holds = once((spec: Specification, { pair }: NumberedPair) => {
-  const run = ([old, next]: readonly any[]) => spec.invariant(old, next)
-  const all = [pair.old, pair.next]
-  return modelled('invariant', () => run(all), all, run)
-})
+const holds = once((spec: Specification, { pair }: NumberedPair) =>
+  modelled('invariant', (old, next) => spec.invariant(old, next), [pair.old, pair.next])
+)
 
 const invariantFix = ({ invariant }: Specification): string =>
   invariant === isSameState

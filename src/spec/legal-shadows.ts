@@ -75,9 +75,7 @@ export function witnessed(spec: Specification, side: Side, call: Call, pair: { o
   const shadow = spec.shadows[side][call.method]!
   const witness = typeof shadow === 'function' ? undefined : shadow.witness
   if (witness === undefined || witness === 'none') return undefined
-  const run = ([old, next, ...args]: readonly any[]) => witness(old, next, ...args)
-  const all = [pair.old, pair.next, ...call.args]
-  const words = modelled(`the witness of ${call.method}`, () => run(all), all, run)
+  const words = modelled(`the witness of ${call.method}`, witness, [pair.old, pair.next, ...call.args])
   let state = side === 'old' ? pair.old : pair.next
   for (const [method, ...args] of words) {
     const model = spec[side].methods[method]

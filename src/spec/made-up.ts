@@ -17,15 +17,8 @@ const formsFrom = ({ old, new: next, mayRepeat = false }: MadeUp, at: number): F
 
 function formFrom(form: RegExp | MadeUpForm, title: string): MadeUpForm {
   if (form instanceof RegExp) return patternForm(form)
-  const checked = <Given, Made>(what: 'read' | 'write', given: Given, run: (given: Given) => Made): Made =>
-    modelled(
-      `${title}.${what}`,
-      () => run(given),
-      [given],
-      ([one]) => run(one)
-    )
   return {
-    read: (value) => checked('read', value, (one) => form.read(one)),
-    write: (text) => checked('write', text, (one) => form.write(one))
+    read: (value) => modelled(`${title}.read`, (one) => form.read(one), [value]),
+    write: (text) => modelled(`${title}.write`, (one) => form.write(one), [text])
   }
 }

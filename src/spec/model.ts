@@ -59,20 +59,18 @@ export function initialPair(spec: Specification): Pair {
 
 /**
  * Runs a function of the author that must not throw.
- * @param again the same with other states, to see whether it changes what it is given
- * @throws Refusal Malformed, which names the function and the state
+ * @throws Refusal Malformed, which names the function and its arguments
  */
 export function modelled<Answer>(
   what: string,
-  run: () => Answer,
+  run: (...args: any[]) => Answer,
   given: readonly unknown[],
-  again: (given: readonly any[]) => unknown,
   fix?: string
 ): Answer {
   try {
-    return run()
+    return run(...given)
   } catch (error) {
-    throw inPlace(what, error, given, again) ?? faultOf(what, `throws ${String(error)}`, given, fix)
+    throw inPlace(what, error, given, run) ?? faultOf(what, `throws ${String(error)}`, given, fix)
   }
 }
 
@@ -84,13 +82,13 @@ function inPlace(
   what: string,
   error: unknown,
   given: readonly unknown[],
-  again: (given: readonly any[]) => unknown
+  again: (...args: any[]) => unknown
 ): Refusal | undefined {
   if (error instanceof Refusal) return error
   if (!(error instanceof TypeError)) return undefined
   const copies = given.map(thawed)
   try {
-    again(copies)
+    again(...copies)
   } catch (other) {
     // After its change it may throw for another reason.
     if (other instanceof Refusal) return other
@@ -117,10 +115,7 @@ export function resolveArgs(spec: Specification, pair: Pair, call: Call): Call {
 
 function givenArgs(method: string, model: MethodModel<any>, state: unknown, args: readonly Value[]): Value[] {
   if (model.given === undefined) return args as Value[]
-  const { given } = model
-  const run = ([state, ...args]: readonly any[]) => given(state, ...args)
-  const all = [state, ...args]
-  return frozen(modelled(`"given" of ${method}`, () => run(all), all, run)) as Value[]
+  return frozen(modelled(`"given" of ${method}`, model.given, [state, ...args])) as Value[]
 }
 
 export const methodOf = (spec: Specification, { side, method }: Pick<Call, 'side' | 'method'>): MethodModel<any> =>
@@ -133,8 +128,7 @@ export function isDisallowed(spec: Specification, pair: Pair, phase: Phase, call
   const predicate = spec.disallows[phase][call.method]
   if (predicate === undefined) return false
   const all = [pair.old, pair.next, ...resolveArgs(spec, pair, call).args]
-  const run = ([old, next, ...args]: readonly any[]) => predicate(old, next, ...args)
-  return modelled(`disallows.${phase}.${call.method}`, () => run(all), all, run)
+  return modelled(`disallows.${phase}.${call.method}`, predicate, all)
 }
 
 /** What a call answers, and its own state after it. */
@@ -147,7 +141,7 @@ export function perform(method: string, model: MethodModel<any>, state: unknown,
     if (model.kind === 'observer') return { value, state }
     return { value, state: checkedState(`the effect of ${method}`, model.effect(state, ...args), state, args) }
   } catch (error) {
-    const again = ([state, ...args]: readonly any[]) => {
+    const again = (state: unknown, ...args: Value[]) => {
       resultOf(model, state, args)
       if (model.kind === 'mutator') model.effect(state, ...args)
     }
@@ -199,10 +193,8 @@ export function begun(spec: Specification, { old, next }: Pair): Pair {
   return { old, next: spec.fromNowOn === true ? mapped(spec, old) : next }
 }
 
-function mapped(spec: Specification, old: unknown): unknown {
-  const run = ([old]: readonly any[]) => spec.mapping(old)
-  return frozen(modelled('mapping', () => run([old]), [old], run))
-}
+const mapped = (spec: Specification, old: unknown): unknown =>
+  frozen(modelled('mapping', (state) => spec.mapping(state), [old]))
 
 /** The pair after a call that is not refused: its effect on its own state, its shadow on the other. */
 export function after(spec: Specification, pair: Pair, call: Call, made?: string): Pair {
@@ -225,10 +217,9 @@ export function stateAfter(type: TypeModel<any>, side: Side, state: unknown, ms:
   const { elapse } = type
   if (elapse === undefined) return state
   const what = `"elapse" of the ${side} type`
-  const run = ([state]: readonly any[]) => elapse(state, ms)
   return checkedState(
     what,
-    modelled(what, () => run([state]), [state], run),
+    modelled(what, (before) => elapse(before, ms), [state]),
     state,
     []
   )
@@ -255,18 +246,12 @@ export function shadowed(
 ): unknown {
   const shadow = spec.shadows[side][method]!
   const state = side === 'old' ? pair.old : pair.next
-  const isOfPair = typeof shadow !== 'function'
-  const all = isOfPair ? [pair.old, pair.next, ...args] : [state, ...args]
-  const run = isOfPair
-    ? ([old, next, ...args]: readonly any[]) => shadow.effect(old, next, ...args)
-    : ([state, ...args]: readonly any[]) => shadow(state, ...args)
   const what = `the shadow of ${method} (shadows.${side})`
-  return checkedState(
-    what,
-    modelled(what, () => run(all), all, run, SHADOW_THROWS),
-    state,
-    args
-  )
+  const next =
+    typeof shadow === 'function'
+      ? modelled(what, shadow, [state, ...args], SHADOW_THROWS)
+      : modelled(what, shadow.effect.bind(shadow), [pair.old, pair.next, ...args], SHADOW_THROWS)
+  return checkedState(what, next, state, args)
 }
 
 /** Also for the shadow that the author left out, which is the effect of the other type's own method. */
@@ -334,7 +319,6 @@ export function combinations(lists: readonly (readonly Value[])[]): Value[][] {
   return found
 }
 
-export const pairKey = (pair: Pair): string => canonical(`${keyOf(pair.old)} / ${keyOf(pair.next)}`)
 export const stateKey = (state: unknown): string => canonical(keyOf(state))
 
 /** The name of an error that the code's own exceptions have for callers. */

@@ -171,11 +171,6 @@ export class StatementSet {
     )
   }
 
-  /** When the next pause expires, Unix ms; Infinity if there is none. */
-  nextPauseExpiry(now: number): number {
-    return this.#pausesInForce(now).at(-1)?.expires ?? Number.POSITIVE_INFINITY
-  }
-
   /** Pauses that were not lifted, the next to expire last. */
   #pausesInForce(now: number): readonly StatementOf<'pause'>[] {
     const pauses = this.#known.about('pause', '')

@@ -143,11 +143,6 @@ export class UpgradeLog {
     return siblings.length > 0 ? 'fork' : 'added'
   }
 
-  /** Other entries with the same parent. If there are any, this one makes a fork. */
-  siblings(entry: Entry): readonly Entry[] {
-    return (this.#state.children.get(entry.parent) ?? []).filter((child) => child.hash !== entry.hash)
-  }
-
   /** The schema at the end of the chain if the entry is on it, else the schema at the entry. */
   schemaOf(hash: string): Schema {
     const entry = this.#state.entries.get(hash)

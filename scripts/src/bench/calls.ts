@@ -4,10 +4,11 @@
  * Everything runs in turns; figures are medians of the rounds with the least and the most, and what counts is
  * ratios: absolute times are this machine's.
  */
+
 import { parseArgs } from 'node:util'
 import { share } from './calls/alternating.ts'
-import { printed } from './calls/table.ts'
-import { type Found, TOPICS } from './calls/topics.ts'
+import { type Found, printed } from './calls/table.ts'
+import { TOPICS } from './calls/topics.ts'
 
 const { values } = parseArgs({
   options: {

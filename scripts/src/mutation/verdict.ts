@@ -6,7 +6,7 @@ import { linkedCode, loadCode } from '../../../node/authoring/check/code.ts'
 import { DiskStage } from '../../../node/authoring/check/disk-stage.ts'
 import { readStatics } from '../../../node/authoring/pack/interfaces.ts'
 import { importDefault } from '../../../node/runtime/object-runtime.ts'
-import { CallersStage } from '../../../src/spec/caller-side-stage.ts'
+import { callersStage } from '../../../src/spec/caller-side-stage.ts'
 import { interceptionsOf } from '../../../src/spec/check.ts'
 import { Coverage } from '../../../src/spec/coverage.ts'
 import { checkEffects, emits } from '../../../src/spec/effects.ts'
@@ -57,7 +57,7 @@ export async function load(
   }
   const code = await loadCode(plan)
   const memory = new MemoryStage(code, { defer: (callback) => queueMicrotask(callback) })
-  const onCallers = where === 'callers' ? new CallersStage(code, memory) : memory
+  const onCallers = where === 'callers' ? callersStage(code, memory) : memory
   const stage = where === 'disk' ? new DiskStage(linkedCode(plan)) : onCallers
   return { bench: { spec, from, to, future: true, past: true, stage }, code, sight: interceptionsOf(code) }
 }

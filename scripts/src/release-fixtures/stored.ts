@@ -9,6 +9,7 @@ import { appendFileSync, cpSync, mkdirSync, readFileSync, rmSync, writeFileSync 
 import { join } from 'node:path'
 import type { Client } from '../../../node/client.ts'
 import { hasCode } from '../../../src/error-codes.ts'
+import type { Daemon } from '../../../test/harness/daemons.ts'
 import { LiveFleet } from '../../../test/harness/fleet.ts'
 import { ROLLBACK } from '../../../test/node/cli/sets-rollback.ts'
 import { FAR, type Place, peerId, startPeer, until, upstart } from './programs.ts'

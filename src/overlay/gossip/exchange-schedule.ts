@@ -49,7 +49,7 @@ export class ExchangeSchedule {
     const { fleet, limits } = this.#context
     const factor = cause === 'broadcast' && fleet.comparesSamples ? LARGE_GROWTH : 1
     this.#intervalMs = Math.min(this.#intervalMs, limits.roundMs * factor)
-    this.#advanceRoundTo(now + this.#jittered(this.#intervalMs))
+    this.#advanceRoundTo(now + this.#context.generator.jittered(this.#intervalMs))
     // If one update has arrived, others may have been missed.
     this.#pullAt = Math.min(this.#pullAt, now + limits.roundMaxLargeMs * AWAITING)
     this.#pullFactor = 1
@@ -70,7 +70,7 @@ export class ExchangeSchedule {
   rest(metAt: number, now: number): void {
     const { limits, generator, neighbours } = this.#context
     this.#intervalMs = Math.max(limits.roundMaxMs, limits.roundMaxLargeMs)
-    this.#roundAt = now + this.#jittered(this.#intervalMs)
+    this.#roundAt = now + this.#context.generator.jittered(this.#intervalMs)
     this.#slackMs = this.#intervalMs
     this.onFullExchange(metAt)
     this.#remaining = generator.shuffle(neighbours.slice()).slice(ROUNDS_UNTIL_REST)
@@ -78,7 +78,7 @@ export class ExchangeSchedule {
 
   /** The time of the next round. It is the time at which the census has counts to send, unless that would be too late. */
   nextRoundAt(countsDueAt: number, now: number): number {
-    if (this.#roundAt === 0) this.#roundAt = now + this.#jittered(this.#intervalMs)
+    if (this.#roundAt === 0) this.#roundAt = now + this.#context.generator.jittered(this.#intervalMs)
     return countsDueAt <= this.#roundAt + this.#slackMs ? countsDueAt : this.#roundAt
   }
 
@@ -101,7 +101,7 @@ export class ExchangeSchedule {
     this.#intervalMs = isLarge
       ? Math.min(largeMs, this.#intervalMs * largeGrowth)
       : Math.min(roundMaxMs, this.#intervalMs * GROWTH)
-    this.#roundAt = now + this.#jittered(this.#intervalMs)
+    this.#roundAt = now + this.#context.generator.jittered(this.#intervalMs)
     const isUrgent = awaitsOthers || (hasNewUpdates && !this.isSlow)
     this.#slackMs = isLarge && !isUrgent && this.#intervalMs > DELAYABLE_MS ? this.#intervalMs : 0
     return this.#roundAt
@@ -112,7 +112,7 @@ export class ExchangeSchedule {
   }
 
   onFullExchange(now: number): void {
-    this.#fullExchangeAt = now + this.#jittered(this.#context.limits.recordsMs)
+    this.#fullExchangeAt = now + this.#context.generator.jittered(this.#context.limits.recordsMs)
   }
 
   /** Whether the summary that is sent now is a pull. In a large fleet, only a peer whose schedule waits for other peers pulls. */
@@ -125,9 +125,5 @@ export class ExchangeSchedule {
     this.#pullAt = time + limits.roundMaxLargeMs * AWAITING * this.#pullFactor
     this.#pullFactor = Math.min(MAX_PULL_FACTOR, 2 * this.#pullFactor)
     return true
-  }
-
-  #jittered(ms: number): number {
-    return Math.ceil(ms * (0.75 + this.#context.generator.fraction() / 2))
   }
 }

@@ -209,9 +209,9 @@ export class Membership {
 
   /** Dials the peer that was silent longest, and drops its record if it cannot be reached (SPEC O11). */
   #probe(now: number): number {
-    if (this.#probeAt === 0) this.#earliestProbe = this.#probeAt = now + this.#jitter()
+    if (this.#probeAt === 0) this.#earliestProbe = this.#probeAt = now + this.#context.generator.jittered(PROBE_MS)
     if (now < this.#earliestProbe) return this.#probeAt
-    this.#probeAt = now + this.#jitter()
+    this.#probeAt = now + this.#context.generator.jittered(PROBE_MS)
     this.#earliestProbe = this.#probeAt
     const silent = this.#view.longestSilent(now - this.#context.limits.silentMs)
     // The next one to exceed `silentMs` is the one with the oldest sign of life now.
@@ -226,9 +226,5 @@ export class Membership {
     else if (this.#book.addresses(silent).length === 0) this.#view.drop(silent)
     else if (this.neighbours.probe(silent, now)) this.#probed = silent
     return this.#probeAt
-  }
-
-  #jitter(): number {
-    return Math.ceil(PROBE_MS * (0.75 + this.#context.generator.fraction() / 2))
   }
 }

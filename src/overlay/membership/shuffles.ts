@@ -45,13 +45,13 @@ export class Shuffles {
   /** Shortens the interval, because the neighbours changed. Only a peer with few contacts needs others soon. */
   wake(now: number): void {
     this.#intervalMs = Math.min(this.#intervalMs, this.#book.hasEnoughContacts ? CHANGED_MS : FIRST_SHUFFLE_MS)
-    this.#nextAt = Math.min(this.#nextAt, now + this.#jitter())
+    this.#nextAt = Math.min(this.#nextAt, now + this.#context.generator.jittered(this.#intervalMs))
   }
 
   /** Shuffles are as rare as ten minutes after the neighbours changed last (SPEC M32). */
   rest(now: number): void {
     this.#intervalMs = RESTING_MS
-    this.#nextAt = now + this.#jitter()
+    this.#nextAt = now + this.#context.generator.jittered(this.#intervalMs)
   }
 
   forget(peer: string): void {
@@ -67,14 +67,14 @@ export class Shuffles {
   tick(now: number): number {
     const { neighbours, generator, fleet } = this.#context
     if (neighbours.length === 0) return Number.POSITIVE_INFINITY
-    if (this.#nextAt === 0) this.#nextAt = now + this.#jitter()
+    if (this.#nextAt === 0) this.#nextAt = now + this.#context.generator.jittered(this.#intervalMs)
     if (now < this.earliestAt) return this.#nextAt
     this.#expireAccepted(now)
     const other = generator.pick(neighbours)
     this.#pending = { with: other, sent: this.#send(other, true, now) }
     const growth = this.#book.passive.isHalfFull ? FILLED_GROWTH : GROWTH
     this.#intervalMs = Math.min(fleet.shuffleMaxMs, this.#intervalMs * growth)
-    this.#nextAt = now + this.#jitter()
+    this.#nextAt = now + this.#context.generator.jittered(this.#intervalMs)
     return this.#nextAt
   }
 
@@ -129,9 +129,5 @@ export class Shuffles {
     }
     outbox.send({ type: 'send', to, message: { kind: 'shuffle', contacts, answer } })
     return sent
-  }
-
-  #jitter(): number {
-    return Math.ceil(this.#intervalMs * (0.75 + this.#context.generator.fraction() / 2))
   }
 }

@@ -1,10 +1,12 @@
 /** Messages between neighbours (SPEC O4). The driver encodes them as CBOR and checks them against `messageSchema`. */
+
 import { z } from 'zod'
 import { hashSchema, nameSchema, peerIdSchema, versionSchema } from '../../names.ts'
 import { MAX_STATEMENT_BYTES } from '../../statements/statement.ts'
 import { MAX_ROOT_BYTES } from '../../trust/root.ts'
 import { MAX_TICKET_BYTES } from '../../trust/ticket.ts'
 import { MAX_CLASSES, MAX_ENTRY_BYTES, MAX_PIECES } from '../../upgrade/manifest.ts'
+import { bytesSchema } from '../../validation.ts'
 import { MAX_ANNEX_BYTES } from './annex.ts'
 import { SKETCH_BYTES } from './hyperloglog.ts'
 import { addressesSchema, headSchema, MAX_RECORD_BYTES } from './record.ts'
@@ -23,13 +25,11 @@ export const MAX_INTRODUCED = 3
 /** Contacts in one shuffle. */
 export const MAX_SHUFFLED = 8
 
-const bytes = (max: number) =>
-  z.custom<Uint8Array>((value) => value instanceof Uint8Array && value.byteLength <= max, `bytes, at most ${max}`)
 /** Contacts share them. Said by type alone: zod's `readonly` throws where it finds bytes in place of a list. */
 const sharedAddresses = addressesSchema as z.ZodType<readonly string[]>
 const count = z.int().min(0).max(Number.MAX_SAFE_INTEGER)
 const digest = z.string().max(64)
-const pieceIndex = z
+export const pieceIndex = z
   .int()
   .min(0)
   .max(MAX_PIECES - 1)
@@ -108,25 +108,25 @@ export const messageSchema = z.discriminatedUnion('kind', [
   z.strictObject({
     kind: z.literal('delta'),
     /** Told before all else, in order (O27). */
-    roots: z.array(bytes(MAX_ROOT_BYTES)).max(MAX_ROOTS_TOLD).optional(),
-    entries: z.array(bytes(MAX_ENTRY_BYTES * 2)).max(64),
-    statements: z.array(bytes(MAX_STATEMENT_BYTES)).max(256),
-    records: z.array(bytes(MAX_RECORD_BYTES)).max(1024),
+    roots: z.array(bytesSchema(MAX_ROOT_BYTES)).max(MAX_ROOTS_TOLD).optional(),
+    entries: z.array(bytesSchema(MAX_ENTRY_BYTES * 2)).max(64),
+    statements: z.array(bytesSchema(MAX_STATEMENT_BYTES)).max(256),
+    records: z.array(bytesSchema(MAX_RECORD_BYTES)).max(1024),
     /** Of each record: for how long the sender has had no sign of life of its peer; left out if there were of all. */
     agesMs: z.array(count).max(1024).optional(),
     /** Annexes of peers of these or earlier records (SPEC O29). */
-    annexes: z.array(bytes(MAX_ANNEX_BYTES)).max(1024).optional(),
+    annexes: z.array(bytesSchema(MAX_ANNEX_BYTES)).max(1024).optional(),
     /** More was left out for the budget. */
     more: z.boolean()
   }),
   /** Announces which pieces of a bundle the sender holds: a bit field, lowest bit of the first byte is piece 0. */
-  z.strictObject({ kind: z.literal('have'), bundle: hashSchema, pieces: bytes(MAX_PIECES / 8) }),
+  z.strictObject({ kind: z.literal('have'), bundle: hashSchema, pieces: bytesSchema(MAX_PIECES / 8) }),
   z.strictObject({ kind: z.literal('want'), bundle: hashSchema, index: pieceIndex }),
   z.strictObject({
     kind: z.literal('piece'),
     bundle: hashSchema,
     index: pieceIndex,
-    bytes: bytes(4 * 1024 * 1024)
+    bytes: bytesSchema(4 * 1024 * 1024)
   }),
   /** Answer to `want` of something the sender does not hold or cannot send now. */
   z.strictObject({ kind: z.literal('lack'), bundle: hashSchema, index: pieceIndex }),
@@ -140,7 +140,7 @@ export const messageSchema = z.discriminatedUnion('kind', [
     what: z.enum(['ask', 'accept', 'refuse', 'leave']),
     urgent: z.boolean(),
     /** The sender's record, of `ask` and `accept`: neighbours know each other. */
-    record: bytes(MAX_RECORD_BYTES).optional(),
+    record: bytesSchema(MAX_RECORD_BYTES).optional(),
     /** Other peers to ask: in `accept` the neighbour that was dropped for the receiver, in `refuse` some neighbours. */
     contacts: z
       .array(z.strictObject({ peer: peerIdSchema, addresses: addressesSchema }))

@@ -96,9 +96,6 @@ function opener<Body extends { readonly peer: string }, Signed>(
   }
 }
 
-export const recordOpener = (opened = new WeakMap<Uint8Array, SignedRecord>()): ((bytes: Uint8Array) => SignedRecord) =>
-  opener(RECORD, keyRing(), opened)
-
 /**
  * @param peerKey the peer's libp2p Ed25519 private key: 32 bytes of seed, or libp2p's `raw` of 64 that begins with it
  * @returns the functions that `Peer` is given, and the peer's id

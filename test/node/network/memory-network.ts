@@ -1,7 +1,7 @@
 /** The network in memory, for tests: the same sessions and protocols as over libp2p, without sockets (SPEC N2). */
 import { createHash } from 'node:crypto'
 import { MAX_OUTBOX } from '../../../node/network/gossipsub.ts'
-import { type Network, OverlayNetwork } from '../../../node/network/network.ts'
+import { Network } from '../../../node/network/network.ts'
 import {
   type Gossip,
   type GossipEvents,
@@ -22,9 +22,7 @@ export interface MemoryNetworkInit {
 
 export async function createMemoryNetwork(init: MemoryNetworkInit): Promise<Network> {
   const transport = new MemoryTransport(init.hub, init.peer)
-  const network = new OverlayNetwork(init, transport, new MemoryGossip(transport, init.fleet), () =>
-    init.hub.join(transport)
-  )
+  const network = new Network(init, transport, new MemoryGossip(transport, init.fleet), () => init.hub.join(transport))
   await network.open()
   return network
 }

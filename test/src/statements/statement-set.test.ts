@@ -145,14 +145,7 @@ describe('statements that several peers of one process hold (SPEC T8)', () => {
   const meaningOf = (set: StatementSet) => [
     [...set.all()].map(({ hash }) => hash).sort(),
     all.map(({ hash }) => [set.has(hash), set.get(hash)?.hash]),
-    [
-      set.size,
-      set.digest,
-      set.newestRoster('g'),
-      set.roster('g', 2)?.disputed,
-      set.nextPauseExpiry(0),
-      set.nextPauseExpiry(7)
-    ],
+    [set.size, set.digest, set.newestRoster('g'), set.roster('g', 2)?.disputed, set.pauses(UPGRADE, 7)],
     [set.pauses(UPGRADE, 0), set.abort(UPGRADE), set.retired(UPGRADE), set.leaveOrders('peer00001')],
     [set.retries(UPGRADE, 'peer00001'), set.discardRetries('peer00001'), set.revokedUpTo('peer00001')],
     [set.excluded('g', 'peer00001', 1), set.excludedAnywhere('peer00001')]

@@ -3,7 +3,7 @@ import fc from 'fast-check'
 import { Refusal } from '../../../../src/errors.ts'
 import { MAX_GROUP_MEMBERS } from '../../../../src/names.ts'
 import { boundedObjects, MAX_RECORD_BYTES, type PeerRecord } from '../../../../src/overlay/protocol/record.ts'
-import { authority, hash53, recordOpener } from '../../../../src/overlay/protocol/record-signing.ts'
+import { authority, hash53 } from '../../../../src/overlay/protocol/record-signing.ts'
 import { peerIdOf, publicKeyOfPeer } from '../../../../src/trust/keys.ts'
 import { MAX_CLASSES } from '../../../../src/upgrade/manifest.ts'
 import { testFleet } from '../../upgrade/fleet.ts'
@@ -42,7 +42,7 @@ describe('sealed records', () => {
     const text = new TextDecoder('latin1').decode(bytes).replace(one.peer, two.peer)
     const forged = Uint8Array.from(text, (letter) => letter.charCodeAt(0))
     forged.set(bytes.subarray(0, 64))
-    assert.throws(() => recordOpener()(forged), { name: 'WrongSignature' })
+    assert.throws(() => two.openRecord(forged), { name: 'WrongSignature' })
   })
 
   it('T11: oversize, short and foreign bytes are refused', () => {
