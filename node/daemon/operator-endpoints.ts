@@ -113,6 +113,7 @@ export class OperatorEndpoints {
       upMs: performance.now() - this.#startedAt,
       calls: router.counts(),
       answered: incomingCalls.answered(),
+      served: this.#below.served.counts(),
       guests: callerSideCalls.counts(),
       operators: authorization.operators(),
       unavailable: (object) => objects.unavailable(object),

@@ -1,9 +1,11 @@
 /** The status of the peer as Prometheus metrics (SPEC W9). */
-import { Counter, collectDefaultMetrics, Gauge, Registry } from 'prom-client'
+import { Counter, collectDefaultMetrics, Gauge, type Metric, Registry } from 'prom-client'
+import { DURATION_BOUNDS_MS, type ServedCount } from '../operator/served-counts.ts'
 import type { Status, VersionHealth } from '../operator/status.ts'
 
 type Labels = Record<string, string | number>
-type Reading = [labels: Labels, value: number]
+/** `suffix`: the part of a histogram that the value belongs to. */
+type Reading = [labels: Labels, value: number, suffix?: '_bucket' | '_sum' | '_count']
 
 export interface Figure {
   /** Ends in `_total` if the value only grows. */
@@ -11,6 +13,7 @@ export interface Figure {
   /** What it says, for the text format and for docs/signals.md. */
   help: string
   labels: string[]
+  isHistogram?: true
   read(status: Status): Reading[]
 }
 
@@ -30,6 +33,23 @@ const ofVersions =
           read(one).map(([labels, value]): Reading => [{ object, version: one.version, ...labels }, value])
         )
     )
+
+const SERVED_LABELS = ['object', 'version', 'running']
+
+const ofServed =
+  (read: (count: ServedCount, labels: Labels) => Reading[]) =>
+  ({ served = [] }: Status): Reading[] =>
+    served.flatMap((one) => read(one, { object: one.object, version: one.version, running: one.running }))
+
+function histogramOf({ durations, durationSumMs }: ServedCount, labels: Labels): Reading[] {
+  let count = 0
+  const buckets = durations.map((calls, index): Reading => {
+    const boundMs = DURATION_BOUNDS_MS[index]
+    count += calls
+    return [{ ...labels, le: boundMs === undefined ? '+Inf' : boundMs / 1000 }, count, '_bucket']
+  })
+  return [...buckets, [labels, durationSumMs / 1000, '_sum'], [labels, count, '_count']]
+}
 
 const seconds = (time: string): number => Date.parse(time) / 1000
 
@@ -139,6 +159,25 @@ export const FIGURES: readonly Figure[] = [
       answered.map(({ count, caller, ...labels }) => [{ ...labels, caller: caller ?? 'client' }, count])
   },
   {
+    name: 'upstart_served_calls_total',
+    help: 'Calls, HTTP requests and connections to `ports` that the objects of this peer served, by called version and running version',
+    labels: SERVED_LABELS,
+    read: ofServed(({ calls }, labels) => [[labels, calls]])
+  },
+  {
+    name: 'upstart_served_failures_total',
+    help: 'Served calls that failed: exceptions, responses with a failure status, hangs, truncated responses and failed connections',
+    labels: SERVED_LABELS,
+    read: ofServed(({ failed }, labels) => [[labels, failed]])
+  },
+  {
+    name: 'upstart_served_duration_seconds',
+    help: 'Duration of served calls; for an HTTP request, the time from its last byte to the head of the response',
+    labels: SERVED_LABELS,
+    isHistogram: true,
+    read: ofServed(histogramOf)
+  },
+  {
     name: 'upstart_messages_sent_total',
     help: 'Messages sent to other peers',
     labels: ['kind'],
@@ -207,14 +246,38 @@ export const FIGURES: readonly Figure[] = [
   }
 ]
 
+/** A histogram whose buckets are already counted. The one of prom-client accepts only single observations. */
+class CountedHistogram {
+  readonly name: string
+  readonly help: string
+  readings: Reading[] = []
+
+  constructor(name: string, help: string, registry: Registry) {
+    this.name = name
+    this.help = help
+    registry.registerMetric(this as unknown as Metric)
+  }
+
+  reset(): void {
+    this.readings = []
+  }
+
+  get(): object {
+    const { name, help, readings } = this
+    const values = readings.map(([labels, value, suffix]) => ({ metricName: `${name}${suffix}`, labels, value }))
+    return { name, help, type: 'histogram', values }
+  }
+}
+
 export class Metrics {
   readonly #registry = new Registry()
-  readonly #figures: { read: Figure['read']; metric: Counter | Gauge }[]
+  readonly #figures: { read: Figure['read']; metric: Counter | Gauge | CountedHistogram }[]
 
   constructor() {
     // Sampling the event loop more often than every 50 ms would cost an idle peer processor time.
     collectDefaultMetrics({ register: this.#registry, eventLoopMonitoringPrecision: 50 })
-    this.#figures = FIGURES.map(({ name, help, labels: labelNames, read }) => {
+    this.#figures = FIGURES.map(({ name, help, labels: labelNames, isHistogram, read }) => {
+      if (isHistogram) return { read, metric: new CountedHistogram(name, help, this.#registry) }
       const options = { name, help, labelNames, registers: [this.#registry] }
       return { read, metric: name.endsWith('_total') ? new Counter(options) : new Gauge(options) }
     })
@@ -224,7 +287,8 @@ export class Metrics {
     for (const { read, metric } of this.#figures) {
       // The status has the totals since the start.
       metric.reset()
-      for (const [labels, value] of read(status)) metric.inc(labels, value)
+      if (metric instanceof CountedHistogram) metric.readings = read(status)
+      else for (const [labels, value] of read(status)) metric.inc(labels, value)
     }
     return { type: this.#registry.contentType, text: await this.#registry.metrics() }
   }

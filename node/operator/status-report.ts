@@ -21,7 +21,9 @@ import { healthOf } from './fleet-health.ts'
 import { headlineOf } from './headline.ts'
 import { signedIn } from './history.ts'
 import { hostProblemsOf } from './host-problems.ts'
+import { lastCallAt } from './last-calls.ts'
 import { namer, readableObjects } from './peer-status.ts'
+import { quantileMs, type ServedCount } from './served-counts.ts'
 import { forbidRollback } from './server-rollback.ts'
 import type {
   Alarm,
@@ -56,6 +58,7 @@ export interface StatusInit
   sandbox: Sandbox
   problems: SettingProblem[]
   joined: boolean
+  served?: readonly ServedCount[]
   /** The values of its `--gateway`. */
   gateways?: readonly string[]
   /** @default only the dials of this peer decide */
@@ -151,6 +154,11 @@ function plainStatus(init: StatusInit): Status {
     bundles: init.bundles,
     calls: init.calls,
     answered: init.answered,
+    served: (init.served ?? []).map((one) => ({
+      ...one,
+      p50Ms: quantileMs(one.durations, 0.5),
+      p99Ms: quantileMs(one.durations, 0.99)
+    })),
     guests: init.guests,
     sandbox: init.sandbox.bwrap === null ? 'none' : 'bwrap',
     unconfined: init.sandbox.bwrap === null ? { reason: init.sandbox.reason, fix: init.sandbox.fix } : null,
@@ -339,15 +347,9 @@ const MAX_BEHIND = 8
 const presentRecords = (peer: Peer): PeerRecord[] => peer.records().filter((record) => !peer.isGone(record))
 
 export function versionUsage(peer: Peer, entry: Entry): VersionUsage {
-  const { log, census } = peer
+  const { log } = peer
   const objects = entry.manifest.classes.flatMap(({ to }) => log.schema.find(to, entry.version)?.object ?? [])
-  const older = objects.flatMap((object) =>
-    log.schema
-      .versions(object)
-      .filter((one) => one.version <= entry.version)
-      .map((one) => ({ object, ...one }))
-  )
-  const lastCall = Math.max(0, ...older.map((one) => census.lastCall(one.object, one.entry)))
+  const lastCall = Math.max(0, ...objects.map((object) => lastCallAt(peer, object, entry.version)))
   return {
     behind: behind(peer, objects, entry.version),
     callers: callers(peer, objects, entry.version),

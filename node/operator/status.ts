@@ -7,6 +7,7 @@ import type { SettingProblem } from '../config/setting-problems.ts'
 import type { DialCause } from '../network/dial-failure.ts'
 import type { Relayed } from '../network/relay-server.ts'
 import type { Tally } from './rollout-timeline.ts'
+import type { ServedCount } from './served-counts.ts'
 
 /** Calls of other nodes and clients that this node answered, by the version called and by the versions that both ran. */
 export interface AnsweredCount {
@@ -394,6 +395,8 @@ export interface Status {
   calls: { class: string; version: number; method: string; outcome: string; count: number }[]
   /** Calls of other nodes and of clients that this node answered. */
   answered: AnsweredCount[]
+  /** What the objects of this node have served since its start, with estimates of the durations. Missing in earlier releases. */
+  served?: (ServedCount & { p50Ms: number | null; p99Ms: number | null })[]
   /** Calls made by this node and answered by SOs on it, because the other node does not serve the version. */
   guests: GuestCount[]
   /** How hosted code is confined: `bwrap` or `none`. */

@@ -35,9 +35,9 @@ const alertRow = ({ alert, for: after = 'at once', labels, annotations }: Rule):
   `${named(annotations.summary)}. ${named(annotations.description)}`
 ]
 
-const metricRow = ({ name, labels, help }: Figure): string[] => [
+const metricRow = ({ name, labels, help, isHistogram }: Figure): string[] => [
   code(name),
-  name.endsWith('_total') ? 'counter' : 'gauge',
+  isHistogram ? 'histogram' : name.endsWith('_total') ? 'counter' : 'gauge',
   labels.map(code).join(', '),
   `${help}.`
 ]
