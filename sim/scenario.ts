@@ -96,6 +96,8 @@ export type Action = { atMs: number } & (
       broken?: number
       /** Share of the calls that fail because of its objects. */
       errors?: number
+      /** How many times longer its objects take for a request. @default 1 */
+      slowdown?: number
       effort?: Effort
       /** Needs `servers` in the scenario. @default its classes are ordinary objects */
       server?: ServerVersion
@@ -183,6 +185,18 @@ export interface CallOptions {
   capacity?: number
 }
 
+/** The traffic that guards and `minimumCalls` judge. */
+export interface RequestOptions {
+  /** On each peer. */
+  perSecond: number
+  /** The median duration. */
+  latencyMs: number
+  /** Each peer's failure rate is multiplied by a new log-normal factor every five seconds. This is the standard deviation of its logarithm. */
+  noise: number
+  /** Times in which a dependency of all versions fails a share of the requests, or makes them slower by a factor. */
+  outages: { atMs: number; forMs: number; errors: number; slowdown: number }[]
+}
+
 export interface Scenario {
   seed: number
   /** Wall-clock time of virtual time 0, ms since 1970: windows, and what expires, go by it. @default EPOCH_MS */
@@ -238,6 +252,8 @@ export interface Scenario {
   calls: CallOptions
   /** Writes of clients a second, over the whole fleet. */
   writesPerSecond: number
+  /** @default guards judge only the writes */
+  requests?: RequestOptions
   /** Virtual time after which a run that has not converged is given up, ms. Infinity: once no peer gets any further (SPEC M72). */
   durationMs: number
   /** How long the run goes on after the fleet converged, ms. */

@@ -15,3 +15,12 @@ export const PROGRAM_ADDRESS = Symbol.for('upstart-peer.program-address')
  * the state is not complete before the object starts.
  */
 export const START_EARLY = Symbol.for('upstart-peer.start-early')
+
+/** An HTTP status, or all statuses of one hundred. */
+export type FailureStatus = number | '4xx' | '5xx'
+
+/** Whether a response counts as a failed call (SPEC S24). A list that the author gives replaces the default. */
+export const isFailureStatus = (status: number, failures?: readonly FailureStatus[]): boolean =>
+  failures === undefined
+    ? status >= 500 && status <= 599
+    : failures.some((one) => one === status || one === (status >= 500 ? '5xx' : status >= 400 ? '4xx' : undefined))

@@ -1,22 +1,16 @@
 /**
- * Failure rates of the calls that objects answer, and the load while a schedule depends on it (SPEC S24, S25). The core receives
- * an event only when a figure changes a decision.
+ * Counts the calls that objects answer, and the load while a schedule depends on it (SPEC S24, S25). The core receives the calls of each
+ * object in windows of a few seconds, and the load when it crosses a threshold.
  */
-import { CallError, type CallErrorName } from '../../src/errors.ts'
-import { type CallCounts, CallFailureRate } from '../../src/overlay/protocol/call-failure-rate.ts'
+import { CallError } from '../../src/errors.ts'
+import { type FailureStatus, isFailureStatus } from '../../src/http-method.ts'
+import { CallWindow, WINDOW_MS } from '../../src/overlay/protocol/call-sample.ts'
 import type { Event } from '../../src/overlay/protocol/events.ts'
 import { staysQuiet } from '../../src/overlay/rollout/load-thresholds.ts'
+import { isFault } from './served-calls.ts'
 
 /** The load is the average of this many seconds. */
 const SECONDS = 10
-
-/** Outcomes that count as failures of the object. Declared refusals and faults of callers do not. */
-const FAULTS: ReadonlySet<CallErrorName> = new Set([
-  'ApplicationError',
-  'OutcomeUnknown',
-  'Unavailable',
-  'DeadlineExceeded'
-])
 
 type MetricEvent = Extract<Event, { type: 'measured' | 'load' }>
 
@@ -26,11 +20,13 @@ export interface CallMetricsInit {
   now?(): number
 }
 
-interface AttemptRate {
-  attempt: number
-  rate: CallFailureRate
-  /** How the last failed call failed. */
-  fault: string | undefined
+interface AttemptCalls {
+  readonly attempt: number
+  window: CallWindow
+  /** The error of the last failed call in the window. */
+  error: unknown
+  /** It runs while the window has calls. */
+  timer: NodeJS.Timeout | undefined
   /** Until when calls that are not executed are no failures: the member of a replicated class catches up. */
   settledAt: number
 }
@@ -53,7 +49,8 @@ const faultText = (error: unknown): string => {
 export class CallMetrics {
   readonly #post: (event: MetricEvent) => void
   readonly #now: () => number
-  readonly #objects = new Map<string, AttemptRate>()
+  readonly #objects = new Map<string, AttemptCalls>()
+  readonly #failureStatuses = new Map<string, readonly FailureStatus[] | undefined>()
   /** Calls in each of the last seconds, the current one last. */
   #seconds: number[] = []
   /** Threshold → whether the load was below it in the last event. */
@@ -65,36 +62,57 @@ export class CallMetrics {
     this.#now = now ?? (() => performance.now())
   }
 
+  /** The process of an object has started, and names the HTTP statuses that are failures. Undefined stands for the default. */
+  setFailureStatuses(object: string, statuses: readonly FailureStatus[] | undefined): void {
+    this.#failureStatuses.set(object, statuses)
+  }
+
+  /** Whether a response with this status is a failed call of the version that the object runs. */
+  isFailure(object: string, status: number): boolean {
+    return isFailureStatus(status, this.#failureStatuses.get(object))
+  }
+
   /** `error` is undefined if the call was answered. */
-  onCallEnded(object: string, attempt: number, error: unknown): void {
+  onCallEnded(object: string, attempt: number, error: unknown, durationMs?: number): void {
     if (this.#seconds.length > 0) this.#seconds[this.#seconds.length - 1]! += 1
     const name = error instanceof CallError ? error.name : undefined
     // A cancelled call is neither a success nor a failure.
     if (name === 'Cancelled') return
-    const failed = error !== undefined && (name === undefined || FAULTS.has(name as CallErrorName))
-    const counted = this.#rateOf(object, attempt)
+    const failed = isFault(error)
+    const counted = this.#callsOf(object, attempt)
     if (name === 'NotCommitted') counted.settledAt = this.#now() + SETTLING_MS
     if (name === 'Unavailable' && this.#now() < counted.settledAt) return
-    if (failed) counted.fault = faultText(error)
-    this.#report(object, counted, counted.rate.count(failed, this.#now()))
+    if (failed) counted.error = error
+    counted.window.count(failed, durationMs)
+    counted.timer ??= setTimeout(() => this.#flush(object, counted), WINDOW_MS).unref()
   }
 
-  /** The process stops for an upgrade. Its failure rate is the baseline for the next version. */
+  /** The process stops for an upgrade. Its last calls still belong to the baseline of the next version. */
   onStopped(object: string, attempt: number): void {
-    const counted = this.#rateOf(object, attempt)
+    this.#flush(object, this.#callsOf(object, attempt))
     this.#objects.delete(object)
-    this.#report(object, counted, counted.rate.last())
   }
 
-  #report(object: string, { attempt, fault }: AttemptRate, calls: CallCounts | undefined): void {
-    if (calls === undefined) return
-    const why = calls.failed === 0 || fault === undefined ? {} : { fault }
-    this.#post({ type: 'measured', object, attempt, ...calls, ...why })
+  #flush(object: string, counted: AttemptCalls): void {
+    const { attempt, window, error, timer } = counted
+    clearTimeout(timer)
+    Object.assign(counted, { window: new CallWindow(), error: undefined, timer: undefined })
+    if (window.calls === 0) return
+    const { calls, failed, durations } = window
+    this.#post({
+      type: 'measured',
+      object,
+      attempt,
+      calls,
+      failed,
+      durations,
+      ...(failed === 0 ? {} : { fault: faultText(error) })
+    })
   }
 
   watchLoad(thresholds: readonly number[]): void {
     this.#watched = new Map(thresholds.map((below) => [below, this.#watched.get(below)]))
-    if (thresholds.length === 0) return this.close()
+    if (thresholds.length === 0) return this.#stopWatching()
     if (this.#timer !== undefined) return
     this.#seconds = [0]
     this.#timer = setInterval(() => this.tick(), 1000).unref()
@@ -114,15 +132,22 @@ export class CallMetrics {
   }
 
   close(): void {
+    this.#stopWatching()
+    for (const { timer } of this.#objects.values()) clearTimeout(timer)
+    this.#objects.clear()
+  }
+
+  #stopWatching(): void {
     clearInterval(this.#timer)
     this.#timer = undefined
     this.#seconds = []
   }
 
-  #rateOf(object: string, attempt: number): AttemptRate {
+  #callsOf(object: string, attempt: number): AttemptCalls {
     let counted = this.#objects.get(object)
     if (counted?.attempt !== attempt) {
-      counted = { attempt, rate: new CallFailureRate(), fault: undefined, settledAt: 0 }
+      if (counted !== undefined) this.#flush(object, counted)
+      counted = { attempt, window: new CallWindow(), error: undefined, timer: undefined, settledAt: 0 }
       this.#objects.set(object, counted)
     }
     return counted

@@ -17,6 +17,7 @@ import {
   type ObjectHealth
 } from '../../src/overlay/protocol/annex.ts'
 import type { Event } from '../../src/overlay/protocol/events.ts'
+import { failureRate, isConclusive } from '../../src/schedule/traffic-comparison.ts'
 import { causeOf, type SettingProblem } from '../config/setting-problems.ts'
 import { repeat } from '../os/repeating.ts'
 import { obstacle } from '../os/system-errors.ts'
@@ -120,8 +121,6 @@ export interface OwnAnnexInit {
 export class OwnAnnex {
   readonly #init: OwnAnnexInit
   readonly #restarts: Map<string, Restarts>
-  /** Object → percent of its calls that fail, and the attempt that they are of. */
-  readonly #failing = new Map<string, { attempt: number; percent: number }>()
   readonly #sources: (() => readonly Fault[])[] = []
   readonly #fieldSources: (() => AnnexFields)[] = []
   /** Key of the store → its value as JSON. */
@@ -170,11 +169,6 @@ export class OwnAnnex {
   /** Notes what an event for the core says of an object's health. */
   note(event: Event): void {
     if (event.type === 'died') this.#onDied(event)
-    if (event.type === 'measured')
-      this.#failing.set(event.object, {
-        attempt: event.attempt,
-        percent: stepOf(Math.floor((100 * event.failed) / Math.max(1, event.calls)))
-      })
   }
 
   /** A full disk is published by itself; every other end of a process counts, for a version that leaks may be killed from outside. */
@@ -229,18 +223,22 @@ export class OwnAnnex {
   }
 
   #health(): AnnexFields['health'] {
-    const found = [...this.#init.core.objects].flatMap(([object, { state }]): [string, ObjectHealth][] => {
-      const { current } = state
-      if (current === null) return []
-      const published = this.#published.health?.[object]
-      const known = published?.version === current.version ? published : undefined
-      const restarts = this.#restartsOf(object, current.version, known)
-      const rate = this.#failing.get(object)
-      const failing = rate?.attempt === current.attempt && rate.percent > 0 ? { failing: rate.percent } : {}
-      return 'restarts' in restarts || 'failing' in failing
-        ? [[object, { version: current.version, ...restarts, ...failing }]]
-        : []
-    })
+    const found = [...this.#init.core.objects].flatMap(
+      ([object, { state, publishedTraffic }]): [string, ObjectHealth][] => {
+        const { current } = state
+        if (current === null) return []
+        const published = this.#published.health?.[object]
+        const known = published?.version === current.version ? published : undefined
+        const restarts = this.#restartsOf(object, current.version, known)
+        // Earlier releases read the failure rate here, since they do not know the field `traffic`.
+        const { recent } = publishedTraffic ?? {}
+        const percent = recent !== undefined && isConclusive(recent) ? stepOf(Math.floor(100 * failureRate(recent))) : 0
+        const failing = percent > 0 ? { failing: percent } : {}
+        return 'restarts' in restarts || 'failing' in failing
+          ? [[object, { version: current.version, ...restarts, ...failing }]]
+          : []
+      }
+    )
     return found.length === 0 ? undefined : Object.fromEntries(found)
   }
 

@@ -86,7 +86,7 @@ function peerInit({ options, snapshot, network, key, entitlement, sandbox }: Res
   return {
     peer: key.peer,
     group,
-    annex: namesOf(name, snapshot),
+    annex: { ...namesOf(name, snapshot), countsTraffic: true },
     addresses: network.addresses(),
     ...entitlement,
     adopt,

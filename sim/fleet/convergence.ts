@@ -265,12 +265,13 @@ export class Convergence {
 
   /** Whether the schedule judges other peers, and a failure of this version or an earlier one holds it (S8, S22, S40 to S43). */
   #isHeldByOthers({ target, reason }: { target: number; reason: string }): boolean {
-    const { entries, errors } = this.#fleet.world
+    const { entries, errors, slowdowns } = this.#fleet.world
     const isHalted = reason.startsWith('halted: ')
     const judges = ({ schedule }: { schedule: Schedule }) => dependsOnPeers(combinedCondition(schedule)) || isHalted
     if (!(entries[target - 1]?.manifest.classes ?? []).some(judges)) return false
     // Objects that let calls fail pass the health check of their host.
     if (isHalted && [...errors].some(([version, share]) => version <= target && share > 0)) return true
+    if (isHalted && [...slowdowns].some(([version, factor]) => version <= target && factor > 1)) return true
     const isBelow = (other: Machine) => Object.values(other.objects).some((one) => one.version < target)
     for (const other of this.failed) {
       if (isBelow(other) && [...other.failures].some((version) => version <= target)) return true

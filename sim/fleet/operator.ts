@@ -345,7 +345,7 @@ export class Operator {
 
   #makeUpgrade(action: Upgrade): Entry {
     const { world, scenario, measures } = this.#fleet
-    const { broken, errors, effort, schedule, ...request } = action
+    const { broken, errors, slowdown, effort, schedule, ...request } = action
     const entry = world.makeEntry({
       ...request,
       schedule: atVersion(schedule, world.entries.length + 1),
@@ -355,6 +355,7 @@ export class Operator {
     const { version } = entry
     if (broken !== undefined) world.broken.set(version, broken)
     if (errors !== undefined) world.errors.set(version, errors)
+    if (slowdown !== undefined) world.slowdowns.set(version, slowdown)
     if (effort !== undefined) world.efforts.set(version, effort)
     this.lastVersion = version
     measures.onMade()

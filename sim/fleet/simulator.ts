@@ -45,6 +45,7 @@ import type { Fleet } from './fleet.ts'
 import type { LoadReport } from './load.ts'
 import { Operator } from './operator.ts'
 import { Presence } from './presence.ts'
+import { Requests } from './requests.ts'
 import { ServerChecker } from './server-checker.ts'
 import { WarmStart } from './warm-start.ts'
 
@@ -495,6 +496,10 @@ export class Simulator implements Fleet {
     for (const [index, { atMs }] of scenario.actions.entries()) kernel.at(atMs, EventKind.operator, 0, index)
     for (const [index, { atMs }] of scenario.faults.entries()) kernel.at(atMs, EventKind.fault, 0, index)
     if (scenario.writesPerSecond > 0) kernel.after(1000 / scenario.writesPerSecond, EventKind.call, 0)
+    if (scenario.requests !== undefined) {
+      const requests = new Requests(scenario.requests, kernel, this.world, new Generator(scenario.seed, 80))
+      for (const machine of this.machines) requests.start(machine)
+    }
     kernel.after(CHECK_MS, EventKind.check, 0)
   }
 
@@ -527,6 +532,7 @@ export class Simulator implements Fleet {
     const isBad = (version: number) =>
       (world.broken.get(version) ?? 0) > 0 ||
       (world.errors.get(version) ?? 0) > 0 ||
+      (world.slowdowns.get(version) ?? 1) > 1 ||
       world.efforts.get(version)?.fails?.some(({ share }) => share > 0) === true
     return checkers.history.versions(operator.lastVersion, failures, isBad)
   }

@@ -41,7 +41,7 @@ export const EventKind = {
   presence: 18,
   /** The last part of a piece has left its sender. */
   pieceLeft: 19,
-  /** A timer of a cluster of servers. The payload is the function to call. */
+  /** A timer of a cluster of servers, or of the requests of a peer. The payload is the function to call. */
   cluster: 20
 } as const
 export type EventKind = (typeof EventKind)[keyof typeof EventKind]

@@ -3,9 +3,10 @@
  * reference object for each attempt. A command that would lose or corrupt state on a real host is a violation by the peer.
  */
 
-import { CallFailureRate } from '../../src/overlay/protocol/call-failure-rate.ts'
+import { type CallSample, CallWindow } from '../../src/overlay/protocol/call-sample.ts'
 import type { Event, HostCommand, HostCommandName } from '../../src/overlay/protocol/events.ts'
 import type { Generator } from '../../src/prng.ts'
+import { LEAST_BASELINE_CALLS } from '../../src/schedule/traffic-comparison.ts'
 import type { HostOptions } from '../environment.ts'
 import { type Clock, EventKind } from '../kernel/event-queue.ts'
 import type { Curve } from '../scenario.ts'
@@ -62,6 +63,9 @@ export interface HostContext {
 
 /** Commands that run in a process, which can be killed. */
 const KILLABLE: ReadonlySet<HostCommandName> = new Set(['start', 'copy', 'warm', 'transform', 'prove', 'simulate'])
+
+/** Writes are few and spread over the fleet. A window for each would cost a large fleet more events than its roll-out does. */
+const WRITES_IN_WINDOW = 128
 
 const isHook = (command: HostCommand): command is HookCommand =>
   command.command === 'leader' || command.command === 'hand-over' || command.command === 'finish'
@@ -123,13 +127,26 @@ export class SimulatedHost {
     return true
   }
 
-  /** Counts another call, which fails with the probability of its version (SPEC S24). */
+  /** Counts a write as a call, which fails with the probability of its version (SPEC S24). */
   #count(object: string, hosted: SimulatedObject): void {
     const { attempt, version } = hosted.open!
-    if (hosted.rate?.attempt !== attempt) hosted.rate = { attempt, calls: new CallFailureRate() }
+    if (hosted.rate?.attempt !== attempt) hosted.rate = { attempt, window: new CallWindow() }
+    const { window } = hosted.rate
     const share = this.#context.errorShare(version)
-    const calls = hosted.rate.calls.count(share > 0 && this.#context.random.chance(share), this.#context.kernel.now)
-    if (calls !== undefined) this.#context.onEvent({ type: 'measured', object, attempt, ...calls })
+    window.count(share > 0 && this.#context.random.chance(share))
+    if (window.calls < WRITES_IN_WINDOW) return
+    hosted.rate = undefined
+    this.#context.onEvent({ type: 'measured', object, attempt, ...window })
+  }
+
+  /** Each object that serves answers the requests of one window. */
+  answerAll(drawWindow: (version: number) => CallSample): void {
+    for (const object of [...this.#objects.names()]) {
+      const open = this.#objects.get(object)?.open
+      if (open?.state !== 'serving') continue
+      const window = drawWindow(open.version)
+      if (window.calls > 0) this.#context.onEvent({ type: 'measured', object, attempt: open.attempt, ...window })
+    }
   }
 
   /** A copy of the state directories. */
@@ -321,8 +338,9 @@ export class SimulatedHost {
   #drain(object: string, hosted: SimulatedObject, open: NonNullable<SimulatedObject['open']>): void {
     open.state = 'draining'
     const { attempt } = open
-    const calls = hosted.rate?.attempt === attempt ? hosted.rate.calls.last() : undefined
-    if (calls !== undefined)
+    const calls = hosted.rate?.attempt === attempt ? hosted.rate.window : undefined
+    hosted.rate = undefined
+    if (calls !== undefined && calls.calls >= LEAST_BASELINE_CALLS)
       this.#context.kernel.after(0, EventKind.completion, this.#context.index, this.#context.process, {
         type: 'measured',
         object,

@@ -2,7 +2,7 @@
  * The objects of a simulated host: their state directories, processes and commands (SPEC M8). Nearly all objects of a fleet have one
  * directory, serve from it, and do nothing else; hosts whose only object is in such a state share it until one of them changes it.
  */
-import type { CallFailureRate } from '../../src/overlay/protocol/call-failure-rate.ts'
+import type { CallWindow } from '../../src/overlay/protocol/call-sample.ts'
 import type { HostCommand } from '../../src/overlay/protocol/events.ts'
 import { SmallMap, SmallSet } from '../../src/small-map.ts'
 import { SharedValues } from '../kernel/compact-tables.ts'
@@ -41,8 +41,8 @@ export class SimulatedObject {
   inFlight = new SmallSet<InFlight>()
   /** The last attempt whose process ended by itself. */
   died = 0
-  /** Calls that the process of this attempt answered. */
-  rate: { attempt: number; calls: CallFailureRate } | undefined
+  /** Writes that the process of this attempt answered, and that its peer has not been told of. */
+  rate: { attempt: number; window: CallWindow } | undefined
   /** Other hosts have it too: it must be copied before a change. */
   isShared = false
 

@@ -191,6 +191,8 @@ export class SigningWorld {
   readonly efforts = new Map<number, Effort>()
   /** Version → share of the calls that its objects let fail. */
   readonly errors = new Map<number, number>()
+  /** Version → how many times longer its objects take for a request. */
+  readonly slowdowns = new Map<number, number>()
   /** Trust in the first root. */
   readonly trust: Trusted
   readonly roots: SimulatedRoot[]

@@ -2,7 +2,7 @@
 import type { PeerLimits } from '../../src/overlay/protocol/peer-defaults.ts'
 import { deadline, defaultSchedule } from '../../src/schedule/dsl.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
-import type { Constraint, Schedule } from '../../src/schedule/schedule.ts'
+import { type Constraint, conditionsOf, type Schedule } from '../../src/schedule/schedule.ts'
 import { withWaveGuard } from '../../src/schedule/wave-guards.ts'
 import { pieceLengthFor } from '../../src/upgrade/piece-table.ts'
 import { findServer } from '../../src/upgrade/server.ts'
@@ -26,7 +26,7 @@ import { fleetOf } from './inventory-fleet.ts'
 import { checkApprovals, operatorActions } from './operator.ts'
 import { functionOf } from './schedule-code.ts'
 import { bare, takesArguments, type WrittenSchedule } from './schedules.ts'
-import type { Document, DocumentUpgrade } from './schema.ts'
+import { type Document, type DocumentUpgrade, requestsSchema } from './schema.ts'
 import { serverOf, serversOf } from './servers.ts'
 import { parseLocalTime, parseTimeOfDay } from './times-of-day.ts'
 import { FieldError } from './yaml-parser.ts'
@@ -91,6 +91,7 @@ export function compile(document: Document, enclosed: Enclosed, seed: number): S
     disk: { syncMs: disk.sync, storeMs: disk.store },
     calls: callsOf(document),
     writesPerSecond: document.writes,
+    ...requestsOf(document, made),
     idleMs: document.idle,
     strict,
     history: strict ? 24 : 0
@@ -100,6 +101,24 @@ export function compile(document: Document, enclosed: Enclosed, seed: number): S
   const actions = [...made, ...stated, ...operatorActions(document, bare, made.length, stated.length)]
   const faults = strikes(document, bare)
   return { ...bare, actions, faults, durationMs: document.duration ?? Number.POSITIVE_INFINITY }
+}
+
+/** Without requests a slow version would go unnoticed, and a schedule that requires calls would wait for ever. */
+function requestsOf({ requests }: Document, made: readonly UpgradeAction[]): Pick<Scenario, 'requests'> {
+  const schedules = made.flatMap((one) => [one.schedule, ...Object.values(one.schedules ?? {})])
+  const areNeeded =
+    made.some(({ slowdown }) => slowdown !== undefined) ||
+    schedules.some(({ when }) => [...conditionsOf(when)].some((one) => 'minimumCalls' in one))
+  const given = requests ?? (areNeeded ? requestsSchema.parse({}) : undefined)
+  if (given === undefined) return {}
+  const { latency: latencyMs, outages, ...same } = given
+  return {
+    requests: {
+      ...same,
+      latencyMs,
+      outages: outages.map(({ at: atMs, for: forMs, ...rest }) => ({ atMs, forMs, ...rest }))
+    }
+  }
 }
 
 function callsOf({ calls, upgrades }: Document): CallOptions {
@@ -217,6 +236,7 @@ function upgradeAction(
     ...(one.replaces === undefined ? {} : { replaces: one.replaces - 1 }),
     ...(one.broken ? { broken: 1 } : {}),
     ...(one.errors === undefined ? {} : { errors: one.errors }),
+    ...(one.slowdown === undefined ? {} : { slowdown: one.slowdown }),
     effort: effortOf(one, enclosed),
     ...serverOf(document, one, path)
   }

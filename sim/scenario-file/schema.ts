@@ -115,6 +115,8 @@ export const upgradeSchema = fields({
   broken: z.boolean().default(false),
   /** Share of the calls that its objects let fail. */
   errors: share.optional(),
+  /** How many times longer its objects take for a request. */
+  slowdown: z.number().positive().max(10_000).optional(),
   /** What an SO of it adds to a call, and the share of calls that it refuses. */
   simulation: fields({ cost: duration.default(0), disallows: share.default(0) }).optional(),
   /** The version that it replaces. */
@@ -402,6 +404,25 @@ const callsSchema = fields({
   capacity: z.number().positive('a capacity is a number of calls a second, above 0').max(1e6).optional()
 })
 
+export const requestsSchema = fields({
+  /** On each peer. */
+  perSecond: z.number().min(0).max(1000).default(5),
+  /** The median. */
+  latency: duration.default(20),
+  noise: z.number().min(0).max(3).default(0),
+  outages: z
+    .array(
+      fields({
+        at: duration,
+        for: duration,
+        errors: share.default(0),
+        slowdown: z.number().min(1).max(10_000).default(1)
+      })
+    )
+    .max(64)
+    .default([])
+})
+
 const UPLOAD_HOURS_FORM = 'write hours like 22:00-06:00, or with a time zone 22:00-06:00 Europe/Berlin'
 const uploadHours = z.string(UPLOAD_HOURS_FORM).transform((text, context) => {
   const [hours = '', zone = 'UTC'] = text.trim().split(/\s+/)
@@ -487,6 +508,8 @@ export const documentSchema = fields({
   /** Named, for upgrades and for --compare. */
   schedules: z.record(label, scheduleOrName).default({}),
   calls: callsSchema.prefault({}),
+  /** The traffic that guards judge. @default none, unless an upgrade has `slowdown` or a schedule has `minimumCalls` */
+  requests: requestsSchema.optional(),
   /** Of clients, a second, over the whole fleet. */
   writes: z.number().min(0).max(1e6).default(20),
   /** Time after which a run that has not converged is given up. @default once no peer gets any further */

@@ -24,7 +24,7 @@ export function announce(peer: Components, now: number): void {
     antiEntropy.push(membership.groupNeighbours(), ownRecord.seal())
   else if (neighbours.length === 0) ownRecord.seal()
   // In a large fleet other peers wait only for failures, new addresses, and records of judged peers.
-  const isAwaited = change.forAll || view.judged.isAwaited(context.self)
+  const isAwaited = change.forAll || (change.isMinor !== true && view.judged.isAwaited(context.self))
   if (isAwaited || fleet.awaitsEveryChange) antiEntropy.wake(now, isAwaited ? [context.self] : [])
 }
 

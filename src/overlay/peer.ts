@@ -3,11 +3,12 @@
  * loops around this class; what is simulated is what runs.
  */
 import type { Refusal } from '../errors.ts'
+import type { Halt } from '../schedule/guard.ts'
 import type { SmallMap } from '../small-map.ts'
 import type { StatementSet } from '../statements/statement-set.ts'
 import type { UpgradeLog } from '../upgrade/log.ts'
 import type { Entry } from '../upgrade/manifest.ts'
-import type { Schema } from '../upgrade/version-schema.ts'
+import type { LineageVersion, Schema } from '../upgrade/version-schema.ts'
 import type { PieceTransfer } from './bundles/transfer.ts'
 import { Components } from './components.ts'
 import type { Census } from './gossip/census.ts'
@@ -165,6 +166,11 @@ export class Peer {
   annexOf(peer: string): AnnexFields {
     return peer === this.id ? this.#context.annex : (this.view.annexes.get(peer)?.annex ?? NO_FIELDS)
   }
+  /** Why a guard holds peers back from a version; undefined if none does. */
+  haltOf({ entry, upgrade }: LineageVersion, object: string): (Halt & { waiting: number }) | undefined {
+    this.#gossip.ownRecord.seal()
+    return this.#host.guards.halt(entry, object, upgrade.schedule)
+  }
   /** Where other live processes have this peer's identity; undefined while none is known. */
   get duplicates(): readonly string[] | undefined {
     return this.#context.duplicates
@@ -247,6 +253,11 @@ export class Peer {
   /** Signs what has changed in the own record, as when another peer needs it. */
   sign(): void {
     this.#gossip.ownRecord.seal()
+  }
+
+  /** Signs an annex for a driver that cannot store the last step, and so must not send a record (SPEC D40). */
+  signAnnex(fields: AnnexFields): Uint8Array | undefined {
+    return this.#gossip.ownRecord.sealAnnexAlone(fields)
   }
 
   // ---- events
@@ -334,7 +345,7 @@ export class Peer {
       case 'done':
         return object?.onDone(event, this.now)
       case 'measured':
-        return object?.onMeasured(event)
+        return object?.onMeasured(event, this.now)
       case 'died':
         return object?.onDied(event, this.now)
       case 'copy-lost':
@@ -510,8 +521,7 @@ export class Peer {
     for (const [at, bytes] of delta.records.entries()) {
       if (!this.#onRecordBytes(from, bytes, this.now - (delta.agesMs?.[at] ?? 0))) return
     }
-    for (const bytes of delta.annexes ?? [])
-      if (!this.#isAcceptable(from, this.#gossip.ingest.receiveAnnex(bytes))) return
+    for (const bytes of delta.annexes ?? []) if (!this.#onAnnexBytes(from, bytes)) return
     if (delta.more) this.#gossip.antiEntropy.pull(from)
     // The delta had entries without their predecessors, which an honest peer would have sent. Ask again, but rate-limited.
     else if (orphans) this.#askOnce(from)
@@ -526,6 +536,15 @@ export class Peer {
     else if (record !== undefined && learned.what === 'new') this.#onRecord(record)
     if (isReport && record?.peer === from) this.#onReport(record)
     return true
+  }
+
+  /** Returns false if the annex is forged. */
+  #onAnnexBytes(from: string, bytes: Uint8Array): boolean {
+    const learned = this.#gossip.ingest.receiveAnnex(bytes)
+    const { awaitedFrom: peer } = learned
+    if (peer !== undefined && (this.#context.fleet.awaitsEveryChange || this.view.judged.isAwaited(peer)))
+      this.#gossip.antiEntropy.wake(this.now, [peer])
+    return this.#isAcceptable(from, learned)
   }
 
   /** A peer has sent its own record, as it is now (P12). */

@@ -12,6 +12,12 @@ type Of<Kind extends Condition['kind']> = Extract<Condition, { kind: Kind }>
 type Waves = Of<'canary' | 'waves'>
 type FirstWave = Of<'canary'>['share']
 
+/** The calls that a peer has served at the version, as far as it has published them. */
+export type ServedCalls = (peer: string) => number
+
+const minimumOf = ({ minimumCalls }: Waves | Of<'domains'>, served: ServedCalls) =>
+  minimumCalls === undefined ? undefined : { calls: minimumCalls, served }
+
 /** Canaries are the first of two waves. Later waves begin and end at these places, per million. */
 function wavesOf(condition: Waves): { first: FirstWave; later: { from: number; to: number }[]; soakMs: number } {
   if (condition.kind === 'canary') {
@@ -23,7 +29,12 @@ function wavesOf(condition: Waves): { first: FirstWave; later: { from: number; t
   return { first: { perMillion: ends[0]! }, later, soakMs: everyMs }
 }
 
-export function evaluateWaves(condition: Waves, evaluation: Evaluation, peers: PeerSample): Verdict {
+export function evaluateWaves(
+  condition: Waves,
+  evaluation: Evaluation,
+  peers: PeerSample,
+  served: ServedCalls
+): Verdict {
   const { kind } = condition
   const { progress } = evaluation
   const { first, later, soakMs } = wavesOf(condition)
@@ -50,6 +61,7 @@ export function evaluateWaves(condition: Waves, evaluation: Evaluation, peers: P
     version: peers.version,
     success: condition.success ?? MILLION,
     soakMs,
+    minimum: minimumOf(condition, served),
     waitsForInformed: false,
     ownCohort: () => peers.countBetween(Math.max(from / MILLION, leaders.at(-1)!.place), to / MILLION)
   }
@@ -81,7 +93,8 @@ export function evaluateDomains(
   condition: Of<'domains'>,
   evaluation: Evaluation,
   labels: Readonly<Record<string, string>>,
-  sample: () => PeerSample
+  sample: () => PeerSample,
+  served: ServedCalls
 ): Verdict {
   const { kind, by, order, success, everyMs } = condition
   const found = order.findIndex((values) => values.includes(labels[by] ?? ''))
@@ -99,7 +112,15 @@ export function evaluateDomains(
     const others = filter === undefined ? [] : peers.panel(filter).judged.filter((one) => one.peer !== peers.self)
     return { known: others.length, run: others.filter((one) => one.state === 'runs').length }
   }
-  const rules = { kind, version: peers.version, success, soakMs: everyMs, waitsForInformed: true, ownCohort }
+  const rules = {
+    kind,
+    version: peers.version,
+    success,
+    soakMs: everyMs,
+    minimum: minimumOf(condition, served),
+    waitsForInformed: true,
+    ownCohort
+  }
   return awaitCohorts(cohorts, rules, evaluation)
 }
 

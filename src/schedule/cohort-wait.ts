@@ -2,7 +2,7 @@
  * Waiting for other peers (SPEC S8, S40 to S42): one cohort after another has to run the version in good health, then
  * comes a soak. What is known of these peers comes from their signed records.
  */
-import { peersInReason } from '../format.ts'
+import { formatCount, peersInReason } from '../format.ts'
 import { formatDuration, formatTime } from './duration.ts'
 import { type Candidate, SETTLE_MS, type VersionState } from './peer-sample.ts'
 import { type Condition, MILLION } from './schedule.ts'
@@ -34,6 +34,8 @@ export interface CohortRules {
   /** Share of each cohort that must run the version, per million. */
   readonly success: number
   readonly soakMs: number
+  /** The calls that the last cohort must have served together, and the calls that each peer has published. */
+  readonly minimum?: { readonly calls: number; served(peer: string): number } | undefined
   /** Whether peers that know the upgrade are waited for without limit; the others never are. */
   readonly waitsForInformed: boolean
   /** Other peers in this one's own cohort: where most of them run the version, their soak counts for this peer, too. */
@@ -88,11 +90,20 @@ export function awaitCohorts(cohorts: readonly Cohort[], rules: CohortRules, eva
   if (last.judged.length === 0) return { go: true, progress }
   progress = countTime({ progress, passedMs }, path, counting, rules.soakMs, SOAK)
   const leftMs = rules.soakMs - progress[path]!
-  if (leftMs <= 0) return { go: true, progress }
+  if (leftMs > 0) {
+    const soak = `soaks until ${formatTime(now + leftMs)}, ${formatDuration(rules.soakMs)} in all`
+    return waits(progress, `${awaited}; ${soak}`, leftMs)
+  }
+  const { minimum } = rules
+  const running = last.judged.filter((one) => one.state === 'runs')
+  if (minimum === undefined || running.reduce((sum, { peer }) => sum + minimum.served(peer), 0) >= minimum.calls)
+    return { go: true, progress }
+  // The number so far is left to the status: a reason is not published again when only a number in it changes.
   return waits(
     progress,
-    `${awaited}; soaks until ${formatTime(now + leftMs)}, ${formatDuration(rules.soakMs)} in all`,
-    leftMs
+    `${awaited}; waits until they have served ${formatCount(minimum.calls, 'call')}`,
+    undefined,
+    running
   )
 }
 

@@ -3,7 +3,13 @@
  * out, so that soaks count elapsed time and survive restarts.
  */
 
-import { evaluateAfterClass, evaluateDomains, evaluateSignalled, evaluateWaves } from './canaries-and-waves.ts'
+import {
+  evaluateAfterClass,
+  evaluateDomains,
+  evaluateSignalled,
+  evaluateWaves,
+  type ServedCalls
+} from './canaries-and-waves.ts'
 import { type CustomAnswer, evaluateCustom } from './custom-condition.ts'
 import { formatDuration, formatTime } from './duration.ts'
 import { describeUnknown } from './forward-compatibility.ts'
@@ -31,6 +37,7 @@ export interface Facts {
   /** The peer's own labels. */
   readonly labels: Readonly<Record<string, string>>
   others(): PeerSample
+  readonly served: ServedCalls
   /** What the code of a custom schedule answered last. */
   customAnswer(module: string): CustomAnswer
   /** From 0 to 1, for this peer, this upgrade and a salt: the same at every evaluation. */
@@ -81,9 +88,9 @@ function evaluateOne(condition: Condition, evaluation: Evaluation, facts: Facts)
       return evaluateLock(condition, evaluation, facts)
     case 'canary':
     case 'waves':
-      return evaluateWaves(condition, evaluation, facts.others())
+      return evaluateWaves(condition, evaluation, facts.others(), facts.served)
     case 'domains':
-      return evaluateDomains(condition, evaluation, facts.labels, facts.others)
+      return evaluateDomains(condition, evaluation, facts.labels, facts.others, facts.served)
     case 'afterClass':
       return evaluateAfterClass(condition, evaluation, facts.others())
     case 'signalled':

@@ -10,10 +10,14 @@ import {
   type Constraint,
   conditionSchema,
   MAX_DELAY_MS,
+  MAX_MINIMUM_CALLS,
   MILLION,
   type ReadinessScope,
-  type Schedule
+  type Schedule,
+  type Slower,
+  type Worse
 } from './schedule.ts'
+import { DEFAULT_SLOWER, DEFAULT_WORSE, MOST_WEIGHT } from './traffic-comparison.ts'
 import { windowError } from './window.ts'
 
 type Unit = 'ms' | 's' | 'm' | 'min' | 'h' | 'd' | 'w'
@@ -90,22 +94,24 @@ export function after(what: { delay: Duration } | { class: string; version: numb
 /**
  * A few peers first: a fraction of the fleet (0.05), a number of peers (at most 64), or those with a label. The others
  * upgrade once these have run the version in good health for `soak`. The roll-out stops if more than 1 − `success` of the
- * canaries fail (default: if any fails).
+ * canaries fail (default: if any fails). With `minimumCalls` the others also wait until the canaries together have served that many calls.
  */
 export function canary(
   few: ({ fraction: number } | { count: number } | { where: Record<string, string | string[]> }) & {
     soak: Duration
     success?: number
+    minimumCalls?: number
   }
 ): Condition {
-  checkOptions(few, 'canary', 'fraction', 'count', 'where', 'soak', 'success')
+  checkOptions(few, 'canary', 'fraction', 'count', 'where', 'soak', 'success', 'minimumCalls')
   const soakMs = durationMs(few.soak, 'canary: soak')
-  if ('where' in few) return labelledFirst(few.where, few.soak, few.success)
+  const minimum = minimumOf(few, 'canary')
+  if ('where' in few) return labelledFirst(few.where, few.soak, few.success, minimum)
   const success = few.success === undefined ? {} : { success: millionths(few.success, 'canary: success') }
   if ('count' in few) {
     if (!Number.isInteger(few.count) || few.count < 1 || few.count > MAX_JUDGED)
       throw new Refusal('Malformed', `canary: count is a whole number from 1 to ${MAX_JUDGED}, not ${few.count}`)
-    return { kind: 'canary', share: { count: few.count }, soakMs, ...success }
+    return { kind: 'canary', share: { count: few.count }, soakMs, ...success, ...minimum }
   }
   if (typeof few.fraction !== 'number')
     throw new Refusal(
@@ -115,27 +121,54 @@ export function canary(
   const perMillion = Math.round(few.fraction * MILLION)
   if (!(perMillion >= 1 && perMillion < MILLION))
     throw new Refusal('Malformed', `canary: a fraction lies between 0 and 1 (like 0.05), not ${few.fraction}`)
-  return { kind: 'canary', share: { perMillion }, soakMs, ...success }
+  return { kind: 'canary', share: { perMillion }, soakMs, ...success, ...minimum }
+}
+
+type Minimum = { minimumCalls?: number }
+
+function minimumOf({ minimumCalls }: Minimum, what: string): Minimum {
+  if (minimumCalls === undefined) return {}
+  if (!Number.isInteger(minimumCalls) || minimumCalls < 1 || minimumCalls > MAX_MINIMUM_CALLS)
+    throw new Refusal(
+      'Malformed',
+      `${what}: minimumCalls must be a whole number from 1 to ${MAX_MINIMUM_CALLS}, not ${minimumCalls}`
+    )
+  return { minimumCalls }
 }
 
 /** Canaries that a label names are the first of two domains. */
-function labelledFirst(labels: Record<string, string | string[]>, every: Duration, success?: number): Condition {
+function labelledFirst(
+  labels: Record<string, string | string[]>,
+  every: Duration,
+  success: number | undefined,
+  minimum: Minimum
+): Condition {
   const [first, ...more] = Object.entries(labels)
   if (first === undefined || more.length > 0)
     throw new Refusal('Malformed', 'canary: where names one label, like { ring: "early" }')
   const [by, values] = first
-  return domains({ by, order: [[values].flat()], every, ...(success === undefined ? {} : { success }) })
+  return domains({ by, order: [[values].flat()], every, ...(success === undefined ? {} : { success }), ...minimum })
 }
 
 /**
  * The fleet in growing shares, each wave once the one before has run the version in good health for `every`:
- * waves([0.01, 0.1, 0.5, 1], { every: '1h' }). The roll-out stops if more than 1 − `success` of a wave fail.
+ * waves([0.01, 0.1, 0.5, 1], { every: '1h' }). The roll-out stops if more than 1 − `success` of a wave fail. With `minimumCalls`
+ * each wave must also have served that many calls.
  */
-export function waves(shares: readonly number[], soak: { every: Duration; success?: number }): Condition {
-  const { every, success = 1 } = checkOptions(soak, 'waves', 'every', 'success')
+export function waves(
+  shares: readonly number[],
+  soak: { every: Duration; success?: number; minimumCalls?: number }
+): Condition {
+  const { every, success = 1 } = checkOptions(soak, 'waves', 'every', 'success', 'minimumCalls')
   const ends = shares.map((share) => millionths(share, 'waves: each one'))
   return checked(
-    { kind: 'waves', ends, everyMs: durationMs(every, 'waves: every'), success: millionths(success, 'waves: success') },
+    {
+      kind: 'waves',
+      ends,
+      everyMs: durationMs(every, 'waves: every'),
+      success: millionths(success, 'waves: success'),
+      ...minimumOf(soak, 'waves')
+    },
     'waves'
   )
 }
@@ -149,12 +182,25 @@ export function domains(domain: {
   order: readonly (string | readonly string[])[]
   every?: Duration
   success?: number
+  minimumCalls?: number
 }): Condition {
-  const { by, order, every = 0, success = 1 } = checkOptions(domain, 'domains', 'by', 'order', 'every', 'success')
+  const {
+    by,
+    order,
+    every = 0,
+    success = 1
+  } = checkOptions(domain, 'domains', 'by', 'order', 'every', 'success', 'minimumCalls')
   const values = order.map((one) => (typeof one === 'string' ? [one] : [...one]))
   const everyMs = durationMs(every, 'domains: every')
   return checked(
-    { kind: 'domains', by, order: values, everyMs, success: millionths(success, 'domains: success') },
+    {
+      kind: 'domains',
+      by,
+      order: values,
+      everyMs,
+      success: millionths(success, 'domains: success'),
+      ...minimumOf(domain, 'domains')
+    },
     'domains'
   )
 }
@@ -293,42 +339,76 @@ export interface WorseThanBaseline {
   factor?: number
   /** @default 0.01 */
   difference?: number
-  /** Calls that are needed before the upgrade, and since, for a comparison. @default 100 */
+  /** Calls that are needed before the upgrade, and since, for a comparison. Fewer suffice if most of them fail. @default 100 */
+  calls?: number
+}
+
+/** The p99 is too slow if it is more than `factor` times that before the upgrade, and exceeds it by more than `difference`. */
+export interface SlowerThanBaseline {
+  /** @default 2 */
+  factor?: number
+  /** @default '20ms' */
+  difference?: Duration
+  /** Calls that a peer needs before the upgrade, and since, for a comparison. @default 100 */
   calls?: number
 }
 
 /**
  * Halts the upgrade on nodes that have not begun it, while it does badly elsewhere. `failedAbove`: a larger share of the
  * known peers that tried the version rolled back. `unhealthyAbove`: a larger share of those that run it do not serve, or
- * crash repeatedly. `worseThanBaseline`: more of their calls fail than on the same nodes before. Shares lie in [0, 1]; a
- * single peer halts the others only where the limit is 0.
+ * crash repeatedly. `worseThanBaseline`: more of their calls fail than on the same nodes before. `slowerThanBaseline`: the p99 latency
+ * of at least half of them is higher than before. Shares lie in [0, 1]; a single peer halts the others only where the limit is 0.
  */
 export function guard(limits: {
   failedAbove?: number
   unhealthyAbove?: number
   worseThanBaseline?: true | WorseThanBaseline
+  slowerThanBaseline?: true | SlowerThanBaseline
 }): Constraint {
-  checkOptions(limits, 'guard', 'failedAbove', 'unhealthyAbove', 'worseThanBaseline')
-  const { failedAbove, unhealthyAbove, worseThanBaseline } = limits
-  if (failedAbove === undefined && unhealthyAbove === undefined && worseThanBaseline === undefined)
-    throw new Refusal('Malformed', 'guard: name at least one of failedAbove, unhealthyAbove and worseThanBaseline')
+  checkOptions(limits, 'guard', 'failedAbove', 'unhealthyAbove', 'worseThanBaseline', 'slowerThanBaseline')
+  const { failedAbove, unhealthyAbove, worseThanBaseline, slowerThanBaseline } = limits
+  if ((failedAbove ?? unhealthyAbove ?? worseThanBaseline ?? slowerThanBaseline) === undefined)
+    throw new Refusal(
+      'Malformed',
+      'guard: name at least one of failedAbove, unhealthyAbove, worseThanBaseline and slowerThanBaseline'
+    )
   return {
     kind: 'guard',
     ...(failedAbove === undefined ? {} : { failedPerMillion: perMillionOf('failedAbove', failedAbove) }),
     ...(unhealthyAbove === undefined ? {} : { unhealthyPerMillion: perMillionOf('unhealthyAbove', unhealthyAbove) }),
-    ...(worseThanBaseline === undefined ? {} : { worse: worseOf(worseThanBaseline === true ? {} : worseThanBaseline) })
+    ...(worseThanBaseline === undefined ? {} : { worse: worseOf(worseThanBaseline === true ? {} : worseThanBaseline) }),
+    ...(slowerThanBaseline === undefined
+      ? {}
+      : { slower: slowerOf(slowerThanBaseline === true ? {} : slowerThanBaseline) })
   }
 }
 
-function worseOf(worse: WorseThanBaseline) {
-  checkOptions(worse, 'guard: worseThanBaseline', 'factor', 'difference', 'calls')
-  const { factor = 2, difference = 0.01, calls = 100 } = worse
+function worseOf(worse: WorseThanBaseline): Worse {
+  const { factorPercent, calls } = comparisonOf(worse, 'worseThanBaseline', DEFAULT_WORSE, MILLION)
+  const { difference = DEFAULT_WORSE.differencePerMillion / MILLION } = worse
+  return { factorPercent, differencePerMillion: perMillionOf('worseThanBaseline.difference', difference), calls }
+}
+
+function slowerOf(slower: SlowerThanBaseline): Slower {
+  // Each peer is judged alone, and keeps no more calls than this for certain.
+  const { factorPercent, calls } = comparisonOf(slower, 'slowerThanBaseline', DEFAULT_SLOWER, MOST_WEIGHT)
+  const { difference = DEFAULT_SLOWER.differenceMs } = slower
+  return { factorPercent, differenceMs: durationMs(difference, 'guard: slowerThanBaseline.difference'), calls }
+}
+
+function comparisonOf(
+  given: { factor?: number; calls?: number },
+  name: string,
+  defaults: Worse | Slower,
+  mostCalls: number
+): { factorPercent: number; calls: number } {
+  checkOptions(given, `guard: ${name}`, 'factor', 'difference', 'calls')
+  const { factor = defaults.factorPercent / 100, calls = defaults.calls } = given
   if (!(factor >= 1 && factor <= 10_000))
-    throw new Refusal('Malformed', `guard: worseThanBaseline.factor is from 1 to 10000 (like 2), not ${factor}`)
-  if (!(Number.isInteger(calls) && calls >= 32 && calls <= 1_000_000))
-    throw new Refusal('Malformed', `guard: worseThanBaseline.calls is a whole number from 32 to 1000000, not ${calls}`)
-  const differencePerMillion = perMillionOf('worseThanBaseline.difference', difference)
-  return { factorPercent: Math.round(factor * 100), differencePerMillion, calls }
+    throw new Refusal('Malformed', `guard: ${name}.factor is from 1 to 10000 (like 2), not ${factor}`)
+  if (!(Number.isInteger(calls) && calls >= 32 && calls <= mostCalls))
+    throw new Refusal('Malformed', `guard: ${name}.calls is a whole number from 32 to ${mostCalls}, not ${calls}`)
+  return { factorPercent: Math.round(factor * 100), calls }
 }
 
 function perMillionOf(name: string, share: number): number {

@@ -31,6 +31,8 @@ export interface Cohort {
   membersOf(fitting: readonly Candidate[]): readonly Candidate[]
   /** Share that must run the version, per million. */
   success: number
+  /** The calls that its peers must have served together. */
+  minimumCalls?: number | undefined
 }
 
 const atMost = (fitting: readonly Candidate[]): readonly Candidate[] => fitting.slice(0, MAX_JUDGED)
@@ -50,7 +52,12 @@ function stepsIn(condition: Condition, classes: readonly string[]): ScheduleStep
     filtersOf(condition).map((filter, at) => ({
       kind,
       text: names[at]!,
-      cohort: { filter, membersOf: atMost, success },
+      cohort: {
+        filter,
+        membersOf: atMost,
+        success,
+        ...('minimumCalls' in condition ? { minimumCalls: condition.minimumCalls } : {})
+      },
       soakMs
     }))
   switch (kind) {

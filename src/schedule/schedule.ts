@@ -16,6 +16,7 @@ export const MAX_PANELS = 16
 export const MILLION = 1_000_000
 /** A year. */
 export const MAX_DELAY_MS = 366 * 24 * 3600 * 1000
+export const MAX_MINIMUM_CALLS = 1_000_000_000
 export const MAX_PORT = 65_535
 /** Ports that a peer holds for one server. */
 export const MAX_PORTS = 16
@@ -24,7 +25,13 @@ export type Condition =
   | { kind: 'immediately' }
   | { kind: 'manual' }
   | { kind: 'after'; delayMs: number }
-  | { kind: 'canary'; share: { perMillion: number } | { count: number }; soakMs: number; success?: number }
+  | {
+      kind: 'canary'
+      share: { perMillion: number } | { count: number }
+      soakMs: number
+      success?: number
+      minimumCalls?: number
+    }
   | { kind: 'never' }
   | { kind: 'at'; timeMs: number }
   | { kind: 'gradual'; overMs: number; shape: 'even' | 'growing' }
@@ -36,8 +43,8 @@ export type Condition =
   | { kind: 'any'; of: Condition[] }
   | { kind: 'all'; of: Condition[] }
   | { kind: 'sequence'; of: Condition[] }
-  | { kind: 'waves'; ends: number[]; everyMs: number; success: number }
-  | { kind: 'domains'; by: string; order: string[][]; everyMs: number; success: number }
+  | { kind: 'waves'; ends: number[]; everyMs: number; success: number; minimumCalls?: number }
+  | { kind: 'domains'; by: string; order: string[][]; everyMs: number; success: number; minimumCalls?: number }
   | { kind: 'afterClass'; class: string; version: number; success: number }
   | { kind: 'signalled'; of: ReadinessScope; share: number }
   | { kind: 'random'; withinMs: number }
@@ -57,7 +64,7 @@ export type Constraint =
   | { kind: 'rolling'; by: 'group'; unavailable: number; minimumAlive?: number }
   | { kind: 'notWhile'; condition: Condition }
   /** Limits on shares of the known peers; at least one is given. */
-  | { kind: 'guard'; failedPerMillion?: number; unhealthyPerMillion?: number; worse?: Worse }
+  | { kind: 'guard'; failedPerMillion?: number; unhealthyPerMillion?: number; worse?: Worse; slower?: Slower }
   | ServerConstraint
   /** Marks the rollback of a server, which brings back the code of version `to`. Each member checks that its version allows that (SPEC X8). */
   | { kind: 'downgrade'; to: number }
@@ -86,6 +93,14 @@ export interface Worse {
   calls: number
 }
 
+/** When the p99 of calls counts as slower than before the upgrade: it exceeds both limits. */
+export interface Slower {
+  factorPercent: number
+  differenceMs: number
+  /** Calls needed on either side of the comparison. */
+  calls: number
+}
+
 export interface Schedule {
   when: Condition
   constraints: Constraint[]
@@ -93,6 +108,8 @@ export interface Schedule {
 
 const shareSchema = z.int().min(1).max(MILLION)
 const labelSchema = z.string().max(64)
+/** The calls that the peers which go first must have served together. Earlier releases do not know the field, so they hold the upgrade. */
+const minimumCallsSchema = z.int().min(1).max(MAX_MINIMUM_CALLS).optional()
 
 const peerConditions = [
   z.strictObject({
@@ -106,7 +123,8 @@ const peerConditions = [
       .refine((ends) => ends.at(-1) === MILLION, 'the last wave is all: 1'),
     everyMs: z.int().min(0).max(MAX_DELAY_MS),
     /** Share of each wave that must run the version, per million. */
-    success: shareSchema
+    success: shareSchema,
+    minimumCalls: minimumCallsSchema
   }),
   z.strictObject({
     kind: z.literal('domains'),
@@ -118,7 +136,8 @@ const peerConditions = [
       .max(MAX_PANELS)
       .refine((order) => new Set(order.flat()).size === order.flat().length, 'each value is in one domain, once'),
     everyMs: z.int().min(0).max(MAX_DELAY_MS),
-    success: shareSchema
+    success: shareSchema,
+    minimumCalls: minimumCallsSchema
   }),
   z.strictObject({
     kind: z.literal('afterClass'),
@@ -168,7 +187,8 @@ const leaf = [
     ]),
     soakMs: z.int().min(0).max(MAX_DELAY_MS),
     /** Share of the canaries that must run the version, per million; absent: all. */
-    success: shareSchema.optional()
+    success: shareSchema.optional(),
+    minimumCalls: minimumCallsSchema
   }),
   z.strictObject({ kind: z.literal('never') }),
   z.strictObject({ kind: z.literal('at'), timeMs: z.int().min(0).max(8_640_000_000_000_000) }),
@@ -258,6 +278,13 @@ export const constraintSchema: z.ZodType<Constraint> = z.discriminatedUnion(
           .strictObject({
             factorPercent: z.int().min(100).max(1_000_000),
             differencePerMillion: perMillion,
+            calls: z.int().min(32).max(MILLION)
+          })
+          .optional(),
+        slower: z
+          .strictObject({
+            factorPercent: z.int().min(100).max(1_000_000),
+            differenceMs: z.int().min(0).max(MAX_DELAY_MS),
             calls: z.int().min(32).max(MILLION)
           })
           .optional()

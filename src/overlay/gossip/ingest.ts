@@ -87,11 +87,16 @@ export class Ingest {
     return { what: this.#view.put(signed, seenAt) ? 'new' : 'known', signed }
   }
 
-  /** An annex counts only beside a stored record of its peer (SPEC O29). */
-  receiveAnnex(bytes: Uint8Array): Ingested {
+  /** An annex counts only beside a stored record of its peer (SPEC O29). `awaitedFrom`: its peer, if schedules wait for its figures (S52). */
+  receiveAnnex(bytes: Uint8Array): Ingested & { awaitedFrom?: string } {
     const signed = attempt(() => this.#context.authority.openAnnex(bytes))
     if (signed instanceof Refusal) return { what: 'forged', refusal: signed }
-    return { what: this.#view.putAnnex(signed) ? 'new' : 'known' }
+    const { peer, trafficRevision } = signed.annex
+    const known = this.#view.annexes.get(peer)?.annex.trafficRevision
+    if (!this.#view.putAnnex(signed)) return { what: 'known' }
+    return trafficRevision === undefined || trafficRevision === known
+      ? { what: 'new' }
+      : { what: 'new', awaitedFrom: peer }
   }
 
   /**

@@ -4,7 +4,7 @@
  * process for a proof of life: if both run, `duplicate-election.ts` decides which one stays.
  */
 import { Refusal } from '../../errors.ts'
-import { type AnnexFields, NO_FIELDS } from '../protocol/annex.ts'
+import { type AnnexFields, isNews, NO_FIELDS } from '../protocol/annex.ts'
 import { BEGUN } from '../protocol/lifecycle.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { boundedObjects, type ObjectRecord, type PeerRecord, type PermitRecord } from '../protocol/record.ts'
@@ -181,6 +181,15 @@ export class SelfRecord {
     return bytes
   }
 
+  /** Signs an annex without a record (SPEC D40). The next record comes with the peer's present annex, which replaces this one. */
+  sealAnnexAlone(fields: AnnexFields): Uint8Array | undefined {
+    if (this.#signed === undefined) return undefined
+    this.#counter += 1
+    this.#signed = { ...this.#signed, annex: fields }
+    this.#sealAnnex(fields)
+    return this.#view.annexes.get(this.#context.self)?.bytes
+  }
+
   /** An annex has the incarnation and the counter of the record that it comes with. */
   #sealAnnex(fields: AnnexFields): void {
     this.#signedAnnex = fields
@@ -204,12 +213,14 @@ export interface RecordChange {
   forGroup: boolean
   /** Failures and addresses concern every peer. */
   forAll: boolean
+  /** Only figures of its traffic have changed, and no schedule waits for them. */
+  isMinor?: true
 }
 
 function changeBetween(last: RecordContent, next: RecordContent): RecordChange | undefined {
   let hasChanged = last.head.hash !== next.head.hash
   let forGroup = last.left !== next.left || !same(last.permit, next.permit)
-  let forAll = !same(last.addresses, next.addresses) || last.annex !== next.annex
+  let forAll = !same(last.addresses, next.addresses) || isNews(last.annex, next.annex)
   for (const name in next.objects) {
     const now = next.objects[name]!
     const before = last.objects[name]
@@ -219,7 +230,8 @@ function changeBetween(last: RecordContent, next: RecordContent): RecordChange |
     if (!same(before?.failed, now.failed) || isHealthChanged || isDown(before) !== isDown(now)) forAll = true
     hasChanged ||= before === undefined || !isEquivalent(before, now)
   }
-  return hasChanged || forGroup || forAll ? { forGroup, forAll } : undefined
+  if (hasChanged || forGroup || forAll) return { forGroup, forAll }
+  return last.annex === next.annex ? undefined : { forGroup, forAll, isMinor: true }
 }
 
 /** Not serving, for another cause than an upgrade. */

@@ -6,9 +6,13 @@ import { z } from 'zod'
 import { nameSchema, peerIdSchema, peerNameSchema, versionSchema } from '../../names.ts'
 import { MAX_CLASSES } from '../../upgrade/manifest.ts'
 import { addressesSchema } from './record.ts'
+import { fitTraffic, type TrafficFields, trafficSchema } from './traffic-report.ts'
 
 /** The same in all releases: what one of them signs, each of them passes on. */
 export const MAX_ANNEX_BYTES = 8 * 1024
+
+/** The signature, the peer's id and its counters take less than this. */
+const ENVELOPE_BYTES = 256
 
 const count = z.int().min(0).max(Number.MAX_SAFE_INTEGER)
 
@@ -16,6 +20,8 @@ export const MAX_FAULTS = 8
 export const MAX_FAULT_TEXT = 200
 export const MAX_LISTENERS = 32
 export const MAX_LOST = 8
+export const MAX_OLD_CALLS = 8
+export const MAX_OPERATOR_TICKETS = 8
 const MAX_FAULT_FIELDS = 8
 /** The size of all reports in one annex, as JSON. Together with the addresses they must never make an annex too large to be accepted. */
 const MAX_REPORT_BYTES = 4 * 1024
@@ -68,6 +74,12 @@ const listenerSchema = z.object({
 /** A neighbour whose connection broke, with its incarnation and its `alive` number at that time (SPEC O31). */
 const lostPeerSchema = z.object({ peer: peerIdSchema, incarnation: count, alive: count })
 
+/** The last hour, counted from 1970, in which the peer served a call at a version that is too old for the census (SPEC R7). */
+const oldCallSchema = z.object({ object: nameSchema, version: versionSchema, hour: count })
+
+/** An operator's ticket that the peer has seen (SPEC A22). */
+const operatorTicketSchema = z.object({ peer: peerIdSchema, number: count, expires: count })
+
 /** How far a server is with `upstart finish` (SPEC X9). `agreed`: it has durably given up the rollback. `done`: its hook has succeeded. */
 const finishStepSchema = z.object({ version: versionSchema, step: z.enum(['agreed', 'done']) })
 
@@ -75,6 +87,8 @@ export type FinishStep = Readonly<z.infer<typeof finishStepSchema>>
 export type ObjectHealth = Readonly<z.infer<typeof objectHealthSchema>>
 export type Fault = Readonly<z.infer<typeof faultSchema>>
 export type ReportedListener = Readonly<z.infer<typeof listenerSchema>>
+export type OldCall = Readonly<z.infer<typeof oldCallSchema>>
+export type OperatorTicket = Readonly<z.infer<typeof operatorTicketSchema>>
 export type LostPeer = Readonly<z.infer<typeof lostPeerSchema>>
 
 /**
@@ -89,6 +103,12 @@ const fields = {
   /** What operators call the peer, and what they called it before. */
   name: peerNameSchema.optional().catch(undefined),
   formerName: peerNameSchema.optional().catch(undefined),
+  /** The release of upstart-peer that it runs, with its commit. Release 0.1.0 does not state it. */
+  release: z
+    .string()
+    .regex(/^[\w.+-]{1,64}$/)
+    .optional()
+    .catch(undefined),
   health: z
     .record(nameSchema, objectHealthSchema)
     .refine((objects) => Object.keys(objects).length <= MAX_CLASSES)
@@ -101,6 +121,11 @@ const fields = {
   alive: count.optional().catch(undefined),
   /** Whether `faults`, `listeners` and `health` are complete. Earlier releases report only a part of them, and lack this field. */
   reportsAll: z.boolean().optional().catch(undefined),
+  oldCalls: z.array(oldCallSchema).max(MAX_OLD_CALLS).optional().catch(undefined),
+  operators: z.array(operatorTicketSchema).max(MAX_OPERATOR_TICKETS).optional().catch(undefined),
+  traffic: trafficSchema.optional().catch(undefined),
+  trafficRevision: count.optional().catch(undefined),
+  countsTraffic: z.boolean().optional().catch(undefined),
   /** Object → the last rollback of a server that it took with data of an earlier version (SPEC X8). */
   rolledBack: z
     .record(nameSchema, versionSchema)
@@ -116,15 +141,18 @@ const fields = {
 
 export const annexSchema = z.object({ peer: peerIdSchema, incarnation: count, counter: count, ...fields })
 
-export interface AnnexFields {
+export interface AnnexFields extends TrafficFields {
   readonly relays?: readonly string[] | undefined
   readonly duplicates?: readonly string[] | undefined
   readonly name?: string | undefined
   readonly formerName?: string | undefined
+  readonly release?: string | undefined
   readonly health?: Readonly<Record<string, ObjectHealth>> | undefined
   readonly faults?: readonly Fault[] | undefined
   readonly listeners?: readonly ReportedListener[] | undefined
   readonly lost?: readonly LostPeer[] | undefined
+  readonly oldCalls?: readonly OldCall[] | undefined
+  readonly operators?: readonly OperatorTicket[] | undefined
   readonly alive?: number | undefined
   readonly reportsAll?: boolean | undefined
   readonly rolledBack?: Readonly<Record<string, number>> | undefined
@@ -157,15 +185,20 @@ export const NO_FIELDS: AnnexFields = Object.freeze({})
 
 /** The fields after a change: the same object if nothing changed, `NO_FIELDS` if none is left. */
 export function changedFields(known: AnnexFields, change: AnnexFields): AnnexFields {
-  const said = Object.entries(withinBounds({ ...known, ...change })).filter(([, value]) => value !== undefined)
+  const bounded = fitTraffic(withinBounds({ ...known, ...change }), MAX_ANNEX_BYTES - ENVELOPE_BYTES)
+  const said = Object.entries(bounded).filter(([, value]) => value !== undefined)
   const fields: AnnexFields = said.length === 0 ? NO_FIELDS : Object.fromEntries(said)
   return JSON.stringify(fields) === JSON.stringify(known) ? known : fields
 }
 
+/** Whether two annexes of a peer differ in more than figures of its traffic that no other peer waits for. */
+export const isNews = (a: AnnexFields, b: AnnexFields): boolean =>
+  a !== b && JSON.stringify({ ...a, traffic: undefined }) !== JSON.stringify({ ...b, traffic: undefined })
+
 /** Leaves out the reports that do not fit, the least important first, and withdraws the claim that they are complete. */
 function withinBounds(fields: AnnexFields): AnnexFields {
-  const { health, faults, listeners, lost } = fields
-  if ((health ?? faults ?? listeners ?? lost) === undefined) return fields
+  const { health, faults, listeners, lost, operators } = fields
+  if ((health ?? faults ?? listeners ?? lost ?? operators) === undefined) return fields
   let left = MAX_REPORT_BYTES
   let isComplete = true
   const fits = (one: unknown): boolean => {
@@ -186,6 +219,7 @@ function withinBounds(fields: AnnexFields): AnnexFields {
     ...kept,
     health: objects && Object.fromEntries(objects),
     listeners: fitting(listeners),
+    operators: fitting(operators),
     ...(isComplete || fields.reportsAll === undefined ? {} : { reportsAll: false })
   }
 }

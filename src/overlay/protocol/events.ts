@@ -224,8 +224,16 @@ export type Event =
   | { type: 'readiness'; object: string; version: number; ready: boolean; overdue: boolean; reason: string }
   /** The copy of the state in `attempt` follows the object no more, since one of their processes ended, or it could not keep up. */
   | { type: 'copy-lost'; object: string; attempt: number }
-  /** Of the calls that an attempt's process answered, so many failed through its fault (SPEC S24). `fault`: how one of them failed. */
-  | { type: 'measured'; object: string; attempt: number; calls: number; failed: number; fault?: string }
+  /** The calls that an attempt's process has answered since the last such event, as a `CallSample` (SPEC S24). `fault`: how the last failed call failed. */
+  | {
+      type: 'measured'
+      object: string
+      attempt: number
+      calls: number
+      failed: number
+      durations?: readonly number[]
+      fault?: string
+    }
   /** A program on this host holds upgrades up, or does no more; answered by an `answer` with the same request number. */
   | { type: 'lock'; request: number; name: string; reason: string; forMs: number }
   | { type: 'unlock'; request: number; name: string }

@@ -9,8 +9,8 @@
  *   L5  a version that failed here is not tried again, unless a later retry says so.
  */
 import type { Progress } from '../../schedule/verdict.ts'
-import type { CallCounts } from './call-failure-rate.ts'
 import type { PhaseName } from './record.ts'
+import type { Baseline } from './traffic-report.ts'
 
 /** `target` and `entry`: number and hash of the upgrade entry that the object is on its way to. */
 export type Phase =
@@ -68,8 +68,8 @@ export interface ObjectState {
   /** Retries that discard future SOs and had been stated when some were withheld: one more lifts that (L15). */
   discards?: number
   failures: Failure[]
-  /** How many calls failed at the version before, when it stopped for this one; null: too few to be significant (S24). */
-  before?: CallCounts | null
+  /** How the calls went on this peer before the current version; null: it had none (S24). */
+  before?: Baseline | null
   /** How often the upgrade on the way was cut short from outside (L20). */
   interruptions: number
   /** Of the target's schedule. */

@@ -15,6 +15,7 @@ import type { ObjectState } from './lifecycle.ts'
 import { Outbox } from './outbox.ts'
 import { DEFAULT_LIMITS, type PeerInit, type PeerLimits } from './peer-defaults.ts'
 import type { ObjectRecord } from './record.ts'
+import type { TrafficReport } from './traffic-report.ts'
 
 const NO_PEERS: readonly string[] = []
 const NO_OBJECTS: readonly ObjectView[] = []
@@ -28,6 +29,8 @@ export interface ObjectView {
   readonly awaitsOthers: boolean
   /** Its schedule may count the peers of the view that are ready. Only their neighbours are told of that. */
   readonly countsReadyPeers: boolean
+  /** The figures of its calls that belong in the annex. */
+  readonly publishedTraffic: TrafficReport | undefined
   /** Versions below one that past SOs are hosted for, retired ones left out. */
   pastOf(version: number): readonly number[]
   /** Its part of the own record, as it is now. */

@@ -10,6 +10,9 @@ export const statementKey = (hash: string): string => `statement/${hash}`
 /** Whether other peers can replace the value of a key: what is signed. Roots come first, since they verify the others. */
 export const SIGNED_KEYS = ['root/', 'entry/', 'statement/']
 export const isReplaceable = (key: string): boolean => SIGNED_KEYS.some((kind) => key.startsWith(kind))
+export const TRAFFIC_KEYS = 'traffic/'
+/** Whether no effect depends on the value of a key being durable, so that a peer with a full disk may skip the write. */
+export const isExpendable = (key: string): boolean => key.startsWith(TRAFFIC_KEYS)
 const padded = (version: number): string => String(version).padStart(7, '0')
 
 /** What earlier steps persisted. A map that knows its keys by their beginnings saves a peer the way through all of them. */

@@ -1,5 +1,6 @@
 /** What a peer's signed record shows of a version (SPEC S8, S43). */
 import type { VersionState } from '../../schedule/peer-sample.ts'
+import { failsMore } from '../../schedule/traffic-comparison.ts'
 import type { UpgradeLog } from '../../upgrade/log.ts'
 import type { Entry } from '../../upgrade/manifest.ts'
 import { BEGUN } from './lifecycle.ts'
@@ -51,9 +52,12 @@ export function showsBundle(record: Shows | undefined, { version, hash }: Entry,
   return false
 }
 
-/** S23: of one peer: more calls fail than twice as many as before, and than one. */
+/**
+ * S23: whether a peer's calls may add to a halt, so that its record must spread fast. The test is loose on purpose, because guards add up
+ * many peers. `failsMore` is the test for a verdict on one peer.
+ */
 export function gotWorse(calls: ObjectRecord['calls']): boolean {
   if (calls === undefined) return false
   const { now, before } = calls
-  return now.failed > 1 + (2 * now.calls * before.failed) / before.calls
+  return now.failed > 1 + (2 * now.calls * before.failed) / before.calls || failsMore(now, before)
 }

@@ -1,12 +1,10 @@
 /**
- * The service of an object at its current version (SPEC L4, L16, R6, S24): starts its process, restarts it with back-off, removes
- * retired past SOs from it, and knows how its calls fail.
+ * The service of an object at its current version (SPEC L4, L16, R6): starts its process, restarts it with back-off, and removes
+ * retired past SOs from it.
  */
 import type { StatementSet } from '../../statements/statement-set.ts'
 import type { Schema } from '../../upgrade/version-schema.ts'
-import type { CallCounts } from '../protocol/call-failure-rate.ts'
 import type { Event } from '../protocol/events.ts'
-import { gotWorse } from '../protocol/version-status.ts'
 import type { FutureSos, FutureSosOwner } from './future-sos.ts'
 import { RestartBackoff } from './restart-backoff.ts'
 
@@ -25,9 +23,6 @@ const SERVING: ServiceState = { name: 'serving' }
 const RETIRING: ServiceState = { name: 'retiring' }
 const STOPPED: ServiceState = { name: 'stopped' }
 
-/** Share of failed calls that is worth a word. */
-const MANY_FAILED = 0.1
-
 export const NO_VERSIONS: readonly number[] = []
 
 type Done = Extract<Event, { type: 'done' }>
@@ -35,12 +30,10 @@ type Done = Extract<Event, { type: 'done' }>
 export class CurrentObject {
   readonly #owner: FutureSosOwner
   readonly #futures: FutureSos
-  readonly #deaths = new RestartBackoff()
+  #deaths = new RestartBackoff()
   #state = NONE
   /** Versions of the past that its process hosts. */
   #hostedPast = NO_VERSIONS
-  /** How many calls fail at the current version, as the driver last measured, and how one of them did. */
-  #measured: { rate: CallCounts; fault: string } | undefined
 
   constructor(owner: FutureSosOwner, futures: FutureSos) {
     this.#owner = owner
@@ -60,9 +53,6 @@ export class CurrentObject {
   }
   get crashes(): number {
     return this.#deaths.crashes
-  }
-  get rate(): CallCounts | undefined {
-    return this.#measured?.rate
   }
   /** When it is started again, ms. */
   get restartAt(): number {
@@ -93,7 +83,8 @@ export class CurrentObject {
   /** The next version has become the current one. @param hostedPast past SOs of its process, those retired since included */
   onCommitted(hostedPast: readonly number[]): void {
     this.#hostedPast = hostedPast
-    this.#measured = undefined
+    // The crashes of a faulty version must not count against the rollback, whose guard would then halt at every peer.
+    this.#deaths = new RestartBackoff()
   }
 
   onServing(now: number): void {
@@ -129,19 +120,6 @@ export class CurrentObject {
   onRetired({ ok, reason }: Done): void {
     this.#state = SERVING
     if (!ok) this.#owner.host.outbox.send({ type: 'alarm', name: 'RetireFailed', text: reason })
-  }
-
-  onMeasured({ attempt, calls, failed, fault = '' }: Extract<Event, { type: 'measured' }>): void {
-    if (attempt === this.#owner.state.current?.attempt) this.#measured = { rate: { calls, failed }, fault }
-  }
-
-  /** What operators should know of an object that serves: how its calls fail, if many do, or more than before the upgrade. */
-  get callFailures(): string {
-    if (this.#measured === undefined || this.#measured.fault === '') return ''
-    const { rate: now, fault } = this.#measured
-    const before = this.#owner.state.before ?? undefined
-    const isBad = now.failed >= MANY_FAILED * now.calls || (before !== undefined && gotWorse({ now, before }))
-    return isBad ? `calls fail: ${fault}` : ''
   }
 }
 

@@ -3,19 +3,29 @@
  * estimated by the census (O24).
  */
 
-import type { Culprit, Evidence } from '../../schedule/constraints.ts'
+import {
+  type Culprit,
+  type Evidence,
+  findHalt,
+  type Halt,
+  type PeerTraffic,
+  type Repaired
+} from '../../schedule/guard.ts'
+import type { Schedule } from '../../schedule/schedule.ts'
+import { MOST_WEIGHT } from '../../schedule/traffic-comparison.ts'
 import { SmallMap } from '../../small-map.ts'
 import type { Entry } from '../../upgrade/manifest.ts'
 import type { Census } from '../gossip/census.ts'
 import type { View } from '../gossip/view.ts'
+import { BEGUN } from '../protocol/lifecycle.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { isWrittenOff, type ObjectRecord } from '../protocol/record.ts'
+import { type TrafficReport, trafficAt } from '../protocol/traffic-report.ts'
 import { gotWorse, statusIn } from '../protocol/version-status.ts'
 
-/** Calls of one peer that count at most: with more it could hide the failures of all others. */
-const MOST_WEIGHT = 4096
 /** Named in a verdict, at most. */
 const MAX_CULPRITS = 8
+
 export class Guards {
   readonly #context: PeerContext
   readonly #view: View
@@ -29,14 +39,72 @@ export class Guards {
     this.#census = census
   }
 
+  /** What this peer's own guard decides by. */
   evidence(entry: Entry, object: string): readonly Evidence[] {
+    const known = this.#ofOthers(entry, object)
+    const own = this.#context.objects.get(object)?.record()
+    if (own === undefined) return this.#withCensus(known, entry, object)
+    // The view has this peer's record and annex only as they were last sent.
+    const report = this.#traffic(this.#context.self, object, own)
+    const behind = [...(known.behind ?? []), ...withCalls(this.#context.self, own, report)]
+    return this.#withCensus({ ...known, behind, repairs: this.#repaired(own, report, entry, object) }, entry, object)
+  }
+
+  /** The halt that the known peers decide by, and how many of them it holds back; undefined if it holds back none. */
+  halt(entry: Entry, object: string, { constraints }: Schedule): (Halt & { waiting: number }) | undefined {
+    const guards = constraints.filter((one) => one.kind === 'guard')
+    if (guards.length === 0) return undefined
+    const evidence = this.#withCensus(this.#count(entry, object, undefined), entry, object)
+    const halt = guards.map((guard) => findHalt(guard, evidence)).find((one) => one !== undefined)
+    if (halt === undefined) return undefined
+    const isServer = constraints.some(({ kind }) => kind === 'server')
+    const held = this.#view.all().filter(({ record }) => {
+      const own = record.objects[object]
+      if (own === undefined || own.version >= entry.version || isWrittenOff(record, this.#context.statements))
+        return false
+      if (BEGUN.has(own.phase) || statusIn(record, object, entry).state === 'failed') return false
+      const repaired = this.#repaired(own, this.#traffic(record.peer, object, own), entry, object)
+      // A stranded member of a cluster takes a repair whatever the guard says (X5).
+      return repaired === undefined || !(halt.spares(repaired) || (isServer && !repaired.isHealthy))
+    })
+    return held.length === 0 ? undefined : { ...halt, waiting: held.length }
+  }
+
+  /** The calls that a peer has served at the version. A peer that has gone on to a later version has nothing more to show. */
+  served(peer: string, entry: Entry, object: string): number {
+    const record = this.#view.get(peer)?.objects[object]
+    if (record === undefined || record.version < entry.version) return 0
+    return record.version > entry.version
+      ? Number.POSITIVE_INFINITY
+      : (this.#traffic(peer, object, record)?.served ?? 0)
+  }
+
+  #traffic(peer: string, object: string, { version }: ObjectRecord): TrafficReport | undefined {
+    const { self, annex } = this.#context
+    return trafficAt(peer === self ? annex : this.#view.annexes.get(peer)?.annex, object, version)
+  }
+
+  /** Undefined unless the object runs a version that has been rolled back or replaced. */
+  #repaired(
+    record: ObjectRecord,
+    report: TrafficReport | undefined,
+    entry: Entry,
+    object: string
+  ): Repaired | undefined {
+    const schema = this.#context.log.schemaOf(entry.hash)
+    const running = schema.at(object, record.version)
+    if (running === undefined || !schema.replaced.has(running.entry.hash)) return undefined
+    return { isHealthy: record.serving && record.crashes === undefined, recent: report?.recent ?? record.calls?.now }
+  }
+
+  #ofOthers(entry: Entry, object: string): Evidence {
     const seen = this.#view.changes + this.#context.statements.size
     const known = this.#counted?.get(object)
-    if (known?.entry === entry && known.seen === seen) return this.#withCensus(known.evidence, entry, object)
-    const evidence = this.#count(entry, object)
+    if (known?.entry === entry && known.seen === seen) return known.evidence
+    const evidence = this.#count(entry, object, this.#context.self)
     this.#counted ??= new SmallMap()
     this.#counted.set(object, { entry, seen, evidence })
-    return this.#withCensus(evidence, entry, object)
+    return evidence
   }
 
   /** Adds what the census says of the whole fleet. It has no names: known peers that failed are its examples. */
@@ -54,9 +122,11 @@ export class Guards {
     ]
   }
 
-  #count(entry: Entry, object: string): Evidence {
+  /** @param except the peer that asks for itself */
+  #count(entry: Entry, object: string, except: string | undefined): Evidence {
     const counts = { tried: 0, mayRun: 0, failed: 0, failedBeside: 0, run: 0, unhealthy: 0 }
     const culprits: Culprit[] = []
+    const [upgraded, behind]: [PeerTraffic[], PeerTraffic[]] = [[], []]
     const calls = { calls: 0, failed: 0, expected: 0, before: 0 }
     const blame = (peer: string, what: Culprit['what'], reason: string): void => {
       if (culprits.filter((one) => one.what === what).length < MAX_CULPRITS) culprits.push({ peer, what, reason })
@@ -67,9 +137,16 @@ export class Guards {
     const beside = this.#view.knownAsFailed()
     for (const { record } of this.#view.all()) {
       // A peer that rolled back itself asks only after a retry, which its own record may not show yet.
-      if (record.peer === self || record.objects[object] === undefined || isWrittenOff(record, statements)) continue
+      if (record.peer === except || record.objects[object] === undefined || isWrittenOff(record, statements)) continue
       const { state, reason } = statusIn(record, object, entry)
       const runs = state === 'runs' || state === 'sick'
+      const own = record.objects[object]
+      const traffic = withCalls(record.peer, own, this.#traffic(record.peer, object, own))
+      // In a fleet larger than the view the figures of most peers are hours old, and would hide what has just happened.
+      const isTimely = (): boolean =>
+        timely === undefined || record.peer === self || this.#view.judged.isAwaited(record.peer)
+      if (own.version === entry.version && runs) upgraded.push(...traffic)
+      else if (own.version < entry.version && traffic.length > 0 && isTimely()) behind.push(...traffic)
       if (!runs && state !== 'failed') {
         if (timely?.has(record.peer) === false) counts.mayRun += 1
         continue
@@ -81,15 +158,22 @@ export class Guards {
       }
       counts.tried += 1
       if (runs) counts.run += 1
-      const worse = record.objects[object].version === entry.version && compare(record.objects[object], calls)
+      const worse = own.version === entry.version && compare(own, calls)
       if (worse) blame(record.peer, 'worse', worse)
       if (state === 'runs') continue
       const what = state === 'failed' ? 'failed' : 'unhealthy'
       counts[what] += 1
       blame(record.peer, what, reason)
     }
-    return { of: 'known peers', ...counts, calls, culprits }
+    return { of: 'known peers', ...counts, calls, upgraded, behind, culprits }
   }
+}
+
+/** Empty for a peer without calls. */
+function withCalls(peer: string, { reason, why }: ObjectRecord, report: TrafficReport | undefined): PeerTraffic[] {
+  if (report === undefined || report.recent.calls === 0) return []
+  const { recent, usual, baseline } = report
+  return [{ peer, recent, usual, baseline, reason: why === undefined ? reason : '' }]
 }
 
 /** S23: adds one peer's calls; in words if they got worse. */

@@ -22,10 +22,12 @@ import {
   targetOf
 } from '../protocol/lifecycle.ts'
 import type { ObjectRecord } from '../protocol/record.ts'
+import type { TrafficReport } from '../protocol/traffic-report.ts'
 import type { AdoptedObject } from './adoptions.ts'
 import { CurrentObject, NO_VERSIONS, pastOf, type Service } from './current-object.ts'
 import { Decision, type DecisionOwner } from './decision.ts'
 import { FutureSos, type FutureSosOwner } from './future-sos.ts'
+import type { ObjectTraffic } from './own-traffic.ts'
 import type { PermitWish } from './permits.ts'
 import type { ObjectHost } from './rollout-components.ts'
 import { ServerMember } from './server-member.ts'
@@ -90,6 +92,8 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   readonly #current: CurrentObject
   /** Few objects are servers, and a simulated fleet has a million objects. */
   server: ServerMember | undefined
+  /** Undefined until the object has had a call or a baseline. */
+  traffic: ObjectTraffic | undefined
   #preparation = UNPREPARED
   /** As data where a schedule gives it. */
   #reason: string | Reason = ''
@@ -150,6 +154,9 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   get futureReason(): string {
     return this.#futures.reason
   }
+  get publishedTraffic(): TrafficReport | undefined {
+    return this.traffic?.published
+  }
   get busy(): boolean {
     return this.state.phase.name === 'warming' || BEGUN.has(this.state.phase.name)
   }
@@ -157,6 +164,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   /** After construction from durable state. */
   boot(now: number): void {
     this.#onVersion(now)
+    this.traffic = this.host.restoreTraffic(this)
     const resumption = resume(this.state, this.#retries())
     if (resumption.state !== this.state) this.persistState(resumption.state)
     if (resumption.serve) {
@@ -178,6 +186,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   advance(now: number): number {
     const steadyAt = this.#isChecking ? Number.POSITIVE_INFINITY : this.#current.tick(now)
     this.#futures.withholdStrays()
+    const publishAt = this.traffic?.tick(now) ?? Number.POSITIVE_INFINITY
     const { name } = this.state.phase
     let next = this.server?.advance(now) ?? Number.POSITIVE_INFINITY
     if (name === 'idle' || name === 'fetching' || name === 'waiting') next = Math.min(next, this.#considerUpgrade(now))
@@ -190,7 +199,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     this.#current.considerRetirement()
     // The copy has the state of the SOs that are removed: the next run gives it up.
     if (this.#current.isRetiring && this.#copy !== undefined && this.state.phase.name === 'waiting') next = now
-    return Math.min(next, this.#isChecking ? Number.POSITIVE_INFINITY : this.#current.restartAt, steadyAt)
+    return Math.min(next, this.#isChecking ? Number.POSITIVE_INFINITY : this.#current.restartAt, steadyAt, publishAt)
   }
 
   /** A server that crashes is not restarted meanwhile. The restart would wait behind the next version's check, and then void its result. */
@@ -238,8 +247,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
         return this.#onHook(event, now)
       case 'drain':
         return this.#onStep(event, 'draining', now, () => {
-          const next = enter(this.state, { ...this.#attempt(), name: 'transforming' })
-          this.persistState({ ...next, before: this.#current.rate ?? null })
+          this.persistState(enter(this.state, { ...this.#attempt(), name: 'transforming' }))
           this.#transform()
         })
       case 'transform':
@@ -266,8 +274,10 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     }
   }
 
-  onMeasured(event: Extract<Event, { type: 'measured' }>): void {
-    this.#current.onMeasured(event)
+  onMeasured(event: Extract<Event, { type: 'measured' }>, now: number): void {
+    if (event.attempt !== this.state.current?.attempt) return
+    this.traffic ??= this.host.createTraffic(this)
+    this.traffic.onMeasured(event, now)
   }
 
   /** Its part of the own record; `SelfRecord` fills `since` in. */
@@ -284,7 +294,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
       phase: phase.name,
       target: targetOf(phase),
       serving: this.server?.isReady ?? this.isServing,
-      reason: (reason === '' && this.isServing ? this.#current.callFailures : reason).slice(0, 300),
+      reason: (reason === '' && this.isServing ? (this.traffic?.failures ?? '') : reason).slice(0, 300),
       since: 0,
       failed:
         failures.length === 0
@@ -296,10 +306,10 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
       record.why = { kind, peers: peers === undefined ? NO_PEERS : [...peers] }
       if (statement !== undefined) record.why.statement = statement
     }
-    const { crashes, rate: now } = this.#current
+    const { crashes } = this.#current
     if (crashes > 0) record.crashes = crashes
-    const before = this.state.before ?? undefined
-    if (now !== undefined && before !== undefined && this.#isCompared()) record.calls = { now, before }
+    const calls = this.traffic?.compared
+    if (calls !== undefined) record.calls = calls
     return record
   }
 
@@ -318,14 +328,6 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     if (findServer(found?.upgrade) !== undefined || awaitsReady === true || rolledBack !== undefined)
       this.server ??= new ServerMember(this)
     this.server?.onVersion(found, now)
-  }
-
-  /** Failure rates are in the record only if a guard of the upgrade to this version reads them. */
-  #isCompared(): boolean {
-    const { current, object } = this.state
-    if (current === null) return false
-    const found = this.host.log.schemaOf(current.entry).at(object, current.version)
-    return found?.upgrade.schedule.constraints.some((one) => one.kind === 'guard' && one.worse !== undefined) ?? false
   }
 
   // ---- choosing and scheduling the next version
@@ -356,9 +358,10 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
       this.persistState({ ...next, failures, interruptions: 0, progress, progressOf: entry.hash })
       this.#decision.begin(now)
     }
-    const missing = missingBundle(this, target, this.host) ?? refusedPermission(target, this.host.allowed)
-    if (missing !== undefined) {
-      this.reason = missing
+    const missing = missingBundle(this, target, this.host)
+    const refused = refusedPermission(target, this.host.allowed)
+    if (missing !== undefined || refused !== undefined) {
+      this.#reason = missing ?? { kind: 'allow', sentence: refused! }
       return Number.POSITIVE_INFINITY
     }
     if (this.state.phase.name === 'fetching')
@@ -535,7 +538,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     // The next transition makes this durable.
     if (this.server !== undefined && this.state.current !== null) this.state = { ...this.state, awaitsReady: true }
     if (isServing) {
-      this.persistState({ ...enter(this.state, { name: 'draining', target, entry, attempt }), before: null })
+      this.persistState(enter(this.state, { name: 'draining', target, entry, attempt }))
       this.run({ command: 'drain', object: this.state.object, boundMs: this.host.drainMs })
       return
     }
@@ -545,7 +548,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
 
   #beginTransform(): void {
     this.#preparation = UNPREPARED
-    this.persistState({ ...enter(this.state, { name: 'transforming', ...this.#attempt() }), before: null })
+    this.persistState(enter(this.state, { name: 'transforming', ...this.#attempt() }))
     this.#transform()
   }
 
@@ -591,8 +594,9 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   #commit(now: number): void {
     const { target, attempt } = this.#attempt()
     this.#current.onCommitted([...new Set([...this.#warmPast, ...this.pastOf(target)])])
-    const committed = commit(this.state, this.#inPlace.inPlace)
+    const committed = { ...commit(this.state, this.#inPlace.inPlace), before: this.traffic?.nextBaseline() ?? null }
     this.persistState(this.server?.withCommit(committed) ?? committed)
+    this.traffic?.onVersion()
     this.#onVersion(now)
     this.run({ command: 'serve', object: this.state.object, attempt, version: target })
   }
@@ -705,6 +709,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     const { object, attempts, current } = this.state
     this.server = undefined
     this.persistState({ ...emptyObject(object), attempts })
+    this.traffic?.onVersion()
     this.#current.stop()
     this.#abandon(current!.attempt)
   }

@@ -12,6 +12,7 @@ import type { Gossip } from '../gossip/gossip-components.ts'
 import type { PeerHistory } from '../gossip/peer-history.ts'
 import type { Membership } from '../membership/membership.ts'
 import { type AnnexFields, changedFields, type FinishStep, NO_FIELDS } from '../protocol/annex.ts'
+import type { ObjectState } from '../protocol/lifecycle.ts'
 import type { Outbox } from '../protocol/outbox.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { isWrittenOff, type PeerRecord } from '../protocol/record.ts'
@@ -22,6 +23,8 @@ import { Departure } from './departure.ts'
 import { Guards } from './guard-evidence.ts'
 import { LocalConditions } from './local-conditions.ts'
 import { OwnPermit } from './own-permit.ts'
+import { ObjectTraffic, storedHistories } from './own-traffic.ts'
+import type { TrafficHistory } from './traffic-history.ts'
 
 /** Another member of the cluster that a server of this peer belongs to. */
 export interface FellowMember {
@@ -47,6 +50,7 @@ export class ObjectHost {
   /** A schedule has read records or clocks of other peers since this was reset: it has to run again when they change. */
   observesPeers = false
   #customSchedules: CustomSchedules | undefined
+  readonly #histories: ReadonlyMap<string, TrafficHistory> | undefined
 
   /** @param snapshot what earlier steps persisted: key → plain value */
   constructor(
@@ -68,6 +72,7 @@ export class ObjectHost {
     this.departure = new Departure(context, view, ownRecord, snapshot)
     this.permit = new OwnPermit(context, view, membership, snapshot.get('permit'))
     this.adopted = new AdoptedClasses(context.outbox, context.log, context.init.adopt, snapshot)
+    this.#histories = storedHistories(snapshot)
   }
 
   get census(): Census {
@@ -102,6 +107,15 @@ export class ObjectHost {
   get customSchedules(): CustomSchedules {
     this.#customSchedules ??= new CustomSchedules(this.#context, this.#gossip, this.pieces)
     return this.#customSchedules
+  }
+
+  createTraffic(owner: { readonly state: ObjectState }): ObjectTraffic {
+    return new ObjectTraffic(owner, this.#context, this.#gossip.view.judged, this.#histories?.get(owner.state.object))
+  }
+  /** Undefined if earlier processes have stored nothing about the object's calls. */
+  restoreTraffic(owner: { readonly state: ObjectState }): ObjectTraffic | undefined {
+    const { before, object } = owner.state
+    return before != null || this.#histories?.has(object) === true ? this.createTraffic(owner) : undefined
   }
 
   /** The time of day by which pauses end (S27). */
@@ -203,6 +217,7 @@ export class ObjectHost {
       locks: this.conditions.locks(time),
       customAnswer: (module) => this.#observing().customSchedules.opinion(entry, object, module, time),
       others: () => this.#observing().#gossip.view.judged.others(entry, object, time, this.#membership),
+      served: (peer) => this.guards.served(peer, entry, object),
       evidence: () => this.#observing().guards.evidence(entry, object),
       groupMembers: () => this.#observing().permit.otherMembers()
     }

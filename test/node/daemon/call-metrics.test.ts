@@ -3,7 +3,6 @@ import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { CallMetrics } from '../../../node/daemon/call-metrics.ts'
 import { CallError } from '../../../src/errors.ts'
-import { CHUNK_MS } from '../../../src/overlay/protocol/call-failure-rate.ts'
 import type { Event } from '../../../src/overlay/protocol/events.ts'
 import { FIXTURES, LiveFleet, until } from '../../harness/fleet.ts'
 
@@ -19,7 +18,7 @@ describe('metrics of calls (SPEC S24, S25)', () => {
   }
 
   it('S24: faults of the object count; refusals, faults of callers and cancelled calls do not', () => {
-    const { told, clock, measures, calls } = measuring()
+    const { told, measures, calls } = measuring()
     for (const name of ['ApplicationError', 'OutcomeUnknown', 'Unavailable', 'DeadlineExceeded'] as const)
       calls(10, new CallError(name, ''))
     calls(10, new Error('not even a call error'))
@@ -27,28 +26,49 @@ describe('metrics of calls (SPEC S24, S25)', () => {
     for (const name of ['Disallowed', 'NoSuchMethod', 'Retired', 'WouldBlock', 'PayloadTooLarge'] as const)
       calls(10, new CallError(name, ''))
     calls(1000, new CallError('Cancelled', ''))
-    clock.now = CHUNK_MS
     calls(100)
     const fault = 'ApplicationError: A@2.put: TypeError: no shelf'
-    assert.deepEqual(told, [{ type: 'measured', object: 'A', attempt: 1, calls: 128, failed: 51, fault }])
     measures.onStopped('A', 1)
-    assert.deepEqual(told.slice(1), [{ type: 'measured', object: 'A', attempt: 1, calls: 201, failed: 51, fault }])
+    assert.deepEqual(told, [
+      { type: 'measured', object: 'A', attempt: 1, calls: 201, failed: 51, durations: [], fault }
+    ])
     measures.onStopped('A', 2)
-    assert.equal(told.length, 2, 'of the next attempt nothing is known')
+    assert.equal(told.length, 1, 'of the next attempt nothing is known')
   })
 
   it('S24: what a member of a replicated class refuses until it has caught up does not count', () => {
-    const { told, clock, calls } = measuring()
+    const { told, clock, measures, calls } = measuring()
     const unavailable = new CallError('Unavailable', 'A is overloaded')
     calls(1, new CallError('NotCommitted', 'it does not vote yet'))
     clock.now = 5_000
     calls(500, unavailable)
-    clock.now = CHUNK_MS
+    clock.now = 10_000
     calls(27, unavailable)
     calls(100)
+    measures.onStopped('A', 1)
     assert.deepEqual(told, [
-      { type: 'measured', object: 'A', attempt: 1, calls: 128, failed: 27, fault: 'Unavailable: A is overloaded' }
+      {
+        type: 'measured',
+        object: 'A',
+        attempt: 1,
+        calls: 128,
+        failed: 27,
+        durations: [],
+        fault: 'Unavailable: A is overloaded'
+      }
     ])
+  })
+
+  it('S24: 5xx responses are failures, unless the running version names other statuses', () => {
+    const { measures } = measuring()
+    const failures = () => [200, 404, 429, 500, 503].filter((status) => measures.isFailure('A', status))
+    assert.deepEqual(failures(), [500, 503])
+    measures.setFailureStatuses('A', ['5xx', 429])
+    assert.deepEqual(failures(), [429, 500, 503])
+    measures.setFailureStatuses('A', ['4xx', 500])
+    assert.deepEqual(failures(), [404, 429, 500])
+    measures.setFailureStatuses('A', undefined)
+    assert.deepEqual(failures(), [500, 503])
   })
 
   it('S25: the load is reported after ten seconds, and when it crosses a watched threshold', () => {
@@ -113,7 +133,7 @@ describe('calls that fail, in the record of a real peer (SPEC S24)', function ()
       'its figures are told',
       async () => {
         for (let count = 0; count < 40; count++) await call('ColorSet', 2, 'getColor', count % 4 === 0 ? 99 : count)
-        return seen()?.calls !== undefined
+        return (seen()?.calls?.now.calls ?? 0) >= 128
       },
       60_000,
       seen

@@ -26,6 +26,7 @@ const NOON = Date.parse('2026-11-23T12:00:00Z')
 const FACTS: Facts = {
   customAnswer: () => assert.fail('no condition here is of code'),
   approved: false,
+  served: () => 0,
   others,
   now: NOON,
   labels: { region: 'eu' },

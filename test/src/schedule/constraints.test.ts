@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
-import { type ConstraintFacts, type Evidence, evaluateConstraints } from '../../../src/schedule/constraints.ts'
+import { type ConstraintFacts, evaluateConstraints } from '../../../src/schedule/constraints.ts'
 import { after, guard, manual, not, notWhile, rolling, window } from '../../../src/schedule/dsl.ts'
+import type { Evidence } from '../../../src/schedule/guard.ts'
 import { type Constraint, constraintSchema } from '../../../src/schedule/schedule.ts'
 import type { Verdict } from '../../../src/schedule/verdict.ts'
 import { CONSTRAINT_FACTS } from './facts.ts'
@@ -103,7 +104,7 @@ describe('constraints (SPEC S5, S20 to S22)', () => {
     const worse = (calls: number, failed: number, expected: number, before = calls) =>
       judge([guard({ worseThanBaseline: true })], known({ calls: { calls, failed, expected, before } }))
     const verdict = worse(1000, 50, 10)
-    assert.match(sentence(verdict), /^halted: 5.0 % of 1000 calls to known peers fail, 1.0 % did before the upgrade$/)
+    assert.match(sentence(verdict), /^halted: 5% of 1000 calls to known peers fail, 1% did before the upgrade$/)
     assert.ok(worse(1000, 19, 10).go, 'not twice as many')
     assert.ok(worse(1000, 9, 0).go, 'not one per cent more')
     assert.ok(worse(99, 99, 0).go, 'too few calls since')

@@ -7,6 +7,7 @@ export const NOON = Date.parse('2026-11-23T12:00:00Z')
 export const CONSTRAINT_FACTS: ConstraintFacts = {
   approved: false,
   others: () => assert.fail('no condition here looks at others'),
+  served: () => 0,
   now: NOON,
   labels: {},
   place: () => 0.5,

@@ -63,6 +63,7 @@ export class Onlooker {
     }
     const facts: Facts = {
       approved: false,
+      served: () => 0,
       others: () => others,
       now: 0,
       labels: this.labels,

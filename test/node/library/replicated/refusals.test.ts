@@ -2,7 +2,6 @@ import assert from 'node:assert/strict'
 import { CallMetrics } from '../../../../node/daemon/call-metrics.ts'
 import { mutator, Replicated } from '../../../../node/library/replicated/index.ts'
 import { createTestGroup } from '../../../../node/testing/index.ts'
-import { CHUNK_CALLS } from '../../../../src/overlay/protocol/call-failure-rate.ts'
 import type { Event } from '../../../../src/overlay/protocol/events.ts'
 
 class Cart extends Replicated<string> {
@@ -35,10 +34,11 @@ describe('a member that catches up after its restart', () => {
         const told: Event[] = []
         let now = 0
         const metrics = new CallMetrics({ post: (event) => told.push(event), now: () => now })
-        for (let call = 0; call <= CHUNK_CALLS; call++, now += 1000) metrics.onCallEnded('Cart', 1, error)
+        for (let call = 0; call < 128; call++, now += 1000) metrics.onCallEnded('Cart', 1, error)
+        metrics.onStopped('Cart', 1)
         return (told[0] as Extract<Event, { type: 'measured' }>).failed
       }
-      assert.deepEqual([failed(refusal), failed(wrong)], [0, CHUNK_CALLS])
+      assert.deepEqual([failed(refusal), failed(wrong)], [0, 128])
     } finally {
       await group.close()
     }

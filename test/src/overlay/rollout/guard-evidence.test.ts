@@ -179,7 +179,7 @@ describe('calls before and after an upgrade (SPEC S23, S24)', () => {
     assert.equal(shown(peer), undefined, 'nothing came before it')
     peer.inject({ when: IMMEDIATELY, constraints: [guard({ worseThanBaseline: true })] })
     peer.answer('warm')
-    measured(peer, 1, 200, 3)
+    measured(peer, 1, 72, 1)
     peer.answerAll('drain', 'transform', 'prove', 'serve', 'clean')
     assert.equal(shown(peer), undefined, 'nothing is known of the new version yet')
     measured(peer, 1, 500, 500)
@@ -199,7 +199,7 @@ describe('calls before and after an upgrade (SPEC S23, S24)', () => {
     peer.installed()
     const reason = (failed: number) => {
       const fault = 'ApplicationError: A@1.put: no shelf'
-      peer.step({ type: 'measured', object: OBJECT, attempt: 1, calls: 1000, failed, fault })
+      peer.step({ type: 'measured', object: OBJECT, attempt: 1, calls: 10_000, failed: 10 * failed, fault })
       return object(peer).record().reason
     }
     assert.equal(reason(50), '')
@@ -221,7 +221,7 @@ describe('calls before and after an upgrade (SPEC S23, S24)', () => {
     hear(peer, 'peer-3', 1, { version: 2 })
     peer.state({ what: 'approve', target: entry.hash })
     const { reason } = object(peer)
-    assert.match(reason, /^halted: 35 % of 2000 calls to known peers fail, 26 % did before the upgrade/)
+    assert.match(reason, /^halted: 35% of 2000 calls to known peers fail, 26% did before the upgrade/)
     assert.match(reason, /…peer-2: 200 of 1000 calls fail, 10 of 1000 did before; calls fail: A@2.put: no shelf$/)
     hear(peer, 'peer-2', 2, { version: 2, ...rates(12, 10) })
     assert.deepEqual(names(peer), ['warm'])
@@ -240,7 +240,7 @@ describe('a record that lies (SPEC S23)', () => {
     hear(peer, 'peer-2', 1, { version: 2, ...calls(4096, 2048, 10) })
     hear(peer, 'peer-liar', 1, { version: 2, ...calls(Number.MAX_SAFE_INTEGER, 0, 0) })
     peer.state({ what: 'approve', target: entry.hash })
-    assert.match(object(peer).reason, /^halted: 33 % of 12288 calls to known peers fail/)
+    assert.match(object(peer).reason, /^halted: 33% of 12288 calls to known peers fail/)
   })
 })
 

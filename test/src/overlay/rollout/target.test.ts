@@ -40,6 +40,7 @@ function fleetAt(versions: number, when = immediately()) {
     const others = (): never => assert.fail('no schedule here looks at others')
     const facts = ({ hash }: Entry) => ({
       approved: statements.approved(hash),
+      served: () => 0,
       others,
       now: 0,
       labels: {},

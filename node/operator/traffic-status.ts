@@ -1,0 +1,186 @@
+/** What the status says about the calls that objects serve: by peer, by version, for canaries, and where a guard halts (SPEC S52, S53). */
+import { formatCount, shortPeer } from '../../src/format.ts'
+import type { Peer } from '../../src/overlay/peer.ts'
+import type { PeerRecord } from '../../src/overlay/protocol/record.ts'
+import { type TrafficReport, trafficAt } from '../../src/overlay/protocol/traffic-report.ts'
+import { abortOf } from '../../src/overlay/rollout/target.ts'
+import { blamesVersion, type HaltCause } from '../../src/schedule/guard.ts'
+import { stepsOf } from '../../src/schedule/schedule-steps.ts'
+import { type Figures, failureRate } from '../../src/schedule/traffic-comparison.ts'
+import type { LineageVersion } from '../../src/upgrade/version-schema.ts'
+
+export type { Figures, HaltCause, TrafficReport }
+
+/** The calls of all known peers that run one version of an object. */
+export interface VersionTraffic {
+  object: string
+  version: number
+  /** The known peers that run it, and how many of them report their calls. Peers of earlier releases do not. */
+  peers: number
+  reporting: number
+  /** A lower bound for the calls since these peers began to run it. */
+  served: number
+  perSecond: number
+  /** The failure rate and `p50Ms` are averages, weighted by the peers' request rates. `p99Ms` is that of the slowest peer. */
+  recent: Figures
+  /** The same peers before they upgraded to it; null if none of them had calls then. */
+  baseline: Figures | null
+}
+
+/** The peers that a schedule sends first and that run the version. Of several waves or domains it is the latest one that has begun. */
+export interface CanaryStatus {
+  object: string
+  version: number
+  peers: string[]
+  /** A lower bound for the calls that they have served at this version. Zero means that they have reported none. */
+  served: number
+  /** How many of the peers do not report their calls. */
+  unreported: number
+  /** The schedule's `minimumCalls`; null if it has none. */
+  required: number | null
+  /** The same as one clause. */
+  text: string
+}
+
+/** A guard that holds peers back from a version. It shows as soon as its evidence is known, even while those peers still soak. */
+export interface HaltStatus {
+  object: string
+  version: number
+  cause: HaltCause
+  /** False if the old version suffers too, or if there is nothing to compare with. A rollback may not help then. */
+  blamesVersion: boolean
+  /** The finding as a sentence without its full stop. */
+  text: string
+  /** Some of the peers on which the version does badly. */
+  peers: string[]
+  /** The number of known peers that it holds back. */
+  waiting: number
+}
+
+export interface TrafficStatus {
+  traffic: VersionTraffic[]
+  canaries: CanaryStatus[]
+  halts: HaltStatus[]
+}
+
+/** This peer's own figures are as of the last few seconds. Those of other peers are as they were last published. */
+function reportOf(peer: Peer, record: PeerRecord, object: string): TrafficReport | undefined {
+  const version = record.objects[object]?.version ?? 0
+  const own = record.peer === peer.id ? peer.objects.get(object)?.traffic?.report(peer.now) : undefined
+  return own?.version === version ? own : trafficAt(peer.annexOf(record.peer), object, version)
+}
+
+export function peerTraffic(peer: Peer, record: PeerRecord): Record<string, TrafficReport> {
+  const reports = Object.keys(record.objects).map((object) => [object, reportOf(peer, record, object)] as const)
+  return Object.fromEntries(reports.filter((one): one is [string, TrafficReport] => one[1] !== undefined))
+}
+
+export function trafficStatusOf(peer: Peer): TrafficStatus {
+  const present = peer.records().filter((record) => !peer.isGone(record))
+  const { lineages, replaced } = peer.log.schema
+  const status: TrafficStatus = { traffic: [], canaries: [], halts: [] }
+  for (const [object, versions] of lineages) {
+    const running = Map.groupBy(present, ({ objects }) => objects[object]?.version ?? -1)
+    const oldest = Math.min(...[...running.keys()].filter((version) => version >= 0))
+    for (const one of versions.toReversed()) {
+      const records = running.get(one.version) ?? []
+      if (records.length > 0) status.traffic.push(versionTraffic(peer, object, one.version, records))
+      if (one.version < oldest || replaced.has(one.entry.hash) || abortOf(peer, one.entry) !== undefined) continue
+      const canaries = canariesOf(peer, object, one, records)
+      if (canaries !== undefined) status.canaries.push(canaries)
+      const halt = one.version > oldest ? peer.haltOf(one, object) : undefined
+      if (halt === undefined) continue
+      const { cause, sentence: text, peers, waiting } = halt
+      status.halts.push({
+        object,
+        version: one.version,
+        cause,
+        blamesVersion: blamesVersion(cause),
+        text,
+        peers: [...peers],
+        waiting
+      })
+    }
+  }
+  return status
+}
+
+const sum = (values: readonly number[]): number => values.reduce((all, one) => all + one, 0)
+
+function versionTraffic(peer: Peer, object: string, version: number, records: readonly PeerRecord[]): VersionTraffic {
+  const reports = records.flatMap((record) => reportOf(peer, record, object) ?? [])
+  const baselines = reports.flatMap(({ baseline }) => baseline ?? [])
+  return {
+    object,
+    version,
+    peers: records.length,
+    reporting: reports.length,
+    served: sum(reports.map(({ served }) => served)),
+    perSecond: Number(sum(reports.map(({ perSecond }) => perSecond)).toPrecision(3)),
+    recent: combine(reports.map(({ recent, perSecond }) => ({ ...recent, perSecond }))),
+    baseline: baselines.length === 0 ? null : combine(baselines)
+  }
+}
+
+/** The figures of peers cover periods of different lengths, so their numbers of calls are the right weights only if no rate is known. */
+function combine(all: readonly (Figures & { perSecond?: number | undefined })[]): Figures {
+  const mean = (some: typeof all, pick: (one: Figures) => number): number => {
+    const hasRates = some.some(({ perSecond = 0 }) => perSecond > 0)
+    const weights = some.map(({ calls, perSecond = 0 }) => (hasRates ? perSecond : calls))
+    return sum(some.map((one, at) => pick(one) * weights[at]!)) / (sum(weights) || 1)
+  }
+  const calls = sum(all.map((one) => one.calls))
+  const counts = { calls, failed: Math.round(calls * mean(all, failureRate)) }
+  const timed = all.filter(({ p50Ms, p99Ms }) => p50Ms !== undefined && p99Ms !== undefined)
+  if (timed.length === 0) return counts
+  const p50Ms = Number(mean(timed, (one) => one.p50Ms!).toPrecision(2))
+  return { ...counts, p50Ms, p99Ms: Math.max(...timed.map((one) => one.p99Ms!)) }
+}
+
+/** @param running the records of the peers that run the version */
+function canariesOf(
+  peer: Peer,
+  object: string,
+  { version, entry, upgrade }: LineageVersion,
+  running: readonly PeerRecord[]
+): CanaryStatus | undefined {
+  if (running.length === 0) return undefined
+  const classes = peer.log.schema.versions(object).map(({ className }) => className)
+  const begun = stepsOf(upgrade.schedule, classes).flatMap(({ cohort }) => {
+    if (cohort === null || cohort.filter.by === 'class') return []
+    const members = new Set(
+      cohort.membersOf(peer.view.judged.members(entry, object, cohort.filter)).map((one) => one.peer)
+    )
+    const records = running.filter((record) => members.has(record.peer))
+    return records.length === 0 ? [] : [{ records, required: cohort.minimumCalls ?? null }]
+  })
+  const latest = begun.findLast(({ required }) => required !== null) ?? begun.at(-1)
+  if (latest === undefined) return undefined
+  const { records, required } = latest
+  const reports = records.flatMap((record) => reportOf(peer, record, object) ?? [])
+  const counts = {
+    served: sum(reports.map(({ served }) => served)),
+    unreported: records.length - reports.length,
+    required
+  }
+  const peers = records.map((record) => record.peer)
+  return { object, version, peers, ...counts, text: describeCanaries(peers, version, counts) }
+}
+
+function describeCanaries(
+  peers: readonly string[],
+  version: number,
+  { served, unreported, required }: Pick<CanaryStatus, 'served' | 'unreported' | 'required'>
+): string {
+  const [subject, has] =
+    peers.length === 1 ? [`the canary ${shortPeer(peers[0]!)}`, 'has'] : [`the ${peers.length} canaries`, 'have']
+  if (unreported === peers.length)
+    return `it is unknown how many calls ${subject} ${has} served at version ${version}, because earlier releases of upstart-peer do not report calls`
+  const calls = served === 0 ? '0 calls' : `at least ${formatCount(served, 'call')}`
+  const notes = [
+    ...(unreported === 0 ? [] : [`not counting ${formatCount(unreported, 'peer')} of an earlier release`]),
+    ...(served === 0 && unreported === 0 ? ['so real traffic has not tested that version yet'] : []),
+    ...(required !== null && served < required ? [`and the schedule requires ${required.toLocaleString('en')}`] : [])
+  ]
+  return [`${subject} ${has} served ${calls} at version ${version}`, ...notes].join(', ')
+}

@@ -1,0 +1,60 @@
+/**
+ * Requests that every peer answers, with the failures and latencies that guards judge (SPEC M90). The requests of one window are drawn
+ * together and reach the peer as one event, as they do in the daemon.
+ */
+import { CallWindow, WINDOW_MS } from '../../src/overlay/protocol/call-sample.ts'
+import type { Generator } from '../../src/prng.ts'
+import { EventKind, type Kernel } from '../kernel/event-queue.ts'
+import type { Machine } from '../machine/machine.ts'
+import type { SigningWorld } from '../machine/simulated-signatures.ts'
+import type { RequestOptions } from '../scenario.ts'
+
+/** The spread of durations: the p99 is about three times the median. */
+const LATENCY_SIGMA = 0.5
+
+export class Requests {
+  readonly #options: RequestOptions
+  readonly #kernel: Kernel
+  readonly #world: SigningWorld
+  readonly #random: Generator
+
+  constructor(options: RequestOptions, kernel: Kernel, world: SigningWorld, random: Generator) {
+    this.#options = options
+    this.#kernel = kernel
+    this.#world = world
+    this.#random = random
+  }
+
+  start(machine: Machine): void {
+    const answer = (): void => {
+      machine.host.answerAll((version) => this.#drawWindow(version))
+      this.#kernel.after(WINDOW_MS, EventKind.cluster, machine.index, 0, answer)
+    }
+    this.#kernel.after(this.#random.between(0, WINDOW_MS), EventKind.cluster, machine.index, 0, answer)
+  }
+
+  #drawWindow(version: number): CallWindow {
+    const { perSecond, latencyMs, noise, outages } = this.#options
+    const { now } = this.#kernel
+    const outage = outages.find(({ atMs, forMs }) => now >= atMs && now < atMs + forMs)
+    // The mean of the factor is 1, so noise does not change a version's failure rate in the long run.
+    const own = (this.#world.errors.get(version) ?? 0) * this.#logNormal(noise) * Math.exp(-(noise ** 2) / 2)
+    const failureRate = Math.min(1, own + (outage?.errors ?? 0))
+    const medianMs = latencyMs * (this.#world.slowdowns.get(version) ?? 1) * (outage?.slowdown ?? 1)
+    const window = new CallWindow()
+    for (let atMs = this.#gapMs(perSecond); atMs < WINDOW_MS; atMs += this.#gapMs(perSecond))
+      window.count(this.#random.chance(failureRate), medianMs * this.#logNormal(LATENCY_SIGMA))
+    return window
+  }
+
+  /** Requests arrive independently of each other. */
+  #gapMs(perSecond: number): number {
+    return (-1000 * Math.log(1 - this.#random.fraction())) / perSecond
+  }
+
+  /** A factor whose median is 1, by the Box-Muller transform. */
+  #logNormal(sigma: number): number {
+    const radius = Math.sqrt(-2 * Math.log(1 - this.#random.fraction()))
+    return Math.exp(sigma * radius * Math.cos(2 * Math.PI * this.#random.fraction()))
+  }
+}

@@ -1,0 +1,87 @@
+/**
+ * Calls, failures and durations of one object over some time (SPEC S24). Drivers count them in a `CallWindow` and pass each window to
+ * the core, which adds the windows up.
+ */
+import type { CallCounts, Figures } from '../../schedule/traffic-comparison.ts'
+
+/** A driver passes on a window this long after its first call. An object without calls costs no timer and no event. */
+export const WINDOW_MS = 5_000
+
+/** Bucket n holds the durations up to FIRST_BOUND_MS × 2^(n/4), so a quantile is known to within 9%. The last bound is 110 s. */
+const FIRST_BOUND_MS = 0.125
+const PER_DOUBLING = 4
+const LAST_BUCKET = 79
+/** A p99 counts as higher than another one only beyond this many standard deviations of each. */
+const LATENCY_DEVIATIONS = 3
+
+/** The counts are fractions once old calls have been given less weight. */
+export interface CallSample extends CallCounts {
+  /** The number of calls in each bucket, up to the last one in use. */
+  readonly durations: readonly number[]
+}
+
+export const NO_CALLS: CallSample = { calls: 0, failed: 0, durations: [] }
+
+export class CallWindow implements CallSample {
+  calls = 0
+  failed = 0
+  readonly durations: number[] = []
+
+  count(failed: boolean, durationMs?: number): void {
+    this.calls += 1
+    if (failed) this.failed += 1
+    if (durationMs === undefined) return
+    const exact = durationMs > FIRST_BOUND_MS ? PER_DOUBLING * Math.log2(durationMs / FIRST_BOUND_MS) : 0
+    const bucket = Math.min(LAST_BUCKET, Math.ceil(exact))
+    while (this.durations.length <= bucket) this.durations.push(0)
+    this.durations[bucket]! += 1
+  }
+}
+
+export function addSamples(a: CallSample, b: CallSample): CallSample {
+  const length = Math.max(a.durations.length, b.durations.length)
+  const durations = Array.from({ length }, (_, at) => (a.durations[at] ?? 0) + (b.durations[at] ?? 0))
+  return { calls: a.calls + b.calls, failed: a.failed + b.failed, durations }
+}
+
+export const scaleSample = ({ calls, failed, durations }: CallSample, factor: number): CallSample => ({
+  calls: calls * factor,
+  failed: failed * factor,
+  durations: durations.map((one) => one * factor)
+})
+
+/** The timed calls, with those from a bucket on in the place of failures, so that two tails compare like two failure rates. */
+export function tailOf({ durations }: CallSample, bucket: number): CallCounts {
+  let [calls, failed] = [0, 0]
+  for (const [at, count] of durations.entries()) {
+    calls += count
+    if (at >= bucket) failed += count
+  }
+  return { calls, failed }
+}
+
+/** The duration that this many calls exceed; undefined if there are no more calls than that. */
+function exceededBy({ durations }: CallSample, calls: number): number | undefined {
+  let slower = 0
+  for (let at = durations.length - 1; at >= 0; at--) {
+    slower += durations[at]!
+    if (slower > calls) return Number((FIRST_BOUND_MS * 2 ** ((at - 0.5) / PER_DOUBLING)).toPrecision(2))
+  }
+  return undefined
+}
+
+/** An upper bound for a count that is expected to be this large. The constant covers the skew of small counts. */
+const atMost = (expected: number): number => expected + LATENCY_DEVIATIONS * (Math.sqrt(expected) + 1)
+
+/** @param comparedCalls the number of calls in the baseline that the p99 will be compared with, if there is one */
+export function figuresOf(sample: CallSample, comparedCalls = 0): Figures {
+  const counts = { calls: Math.round(sample.calls), failed: Math.round(Math.min(sample.failed, sample.calls)) }
+  const timed = tailOf(sample, 0).calls
+  if (timed === 0) return counts
+  const figures = { ...counts, p50Ms: exceededBy(sample, timed / 2), p99Ms: exceededBy(sample, timed / 100) }
+  if (comparedCalls === 0) return figures
+  // The measured p99 of a small baseline may be the true p95, so up to this share of equally fast calls can exceed it.
+  const share = atMost(comparedCalls / 100) / comparedCalls
+  const p99FloorMs = exceededBy(sample, atMost(timed * share))
+  return p99FloorMs === undefined ? figures : { ...figures, p99FloorMs }
+}

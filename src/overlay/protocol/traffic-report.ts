@@ -1,0 +1,83 @@
+/** What a peer publishes in its annex about the calls of each object (SPEC S52). */
+import { z } from 'zod'
+import { nameSchema, versionSchema } from '../../names.ts'
+import type { Figures } from '../../schedule/traffic-comparison.ts'
+import { MAX_CLASSES } from '../../upgrade/manifest.ts'
+
+/** The calls of the same peer before its upgrade. A baseline that an earlier release stored has only the two counts. */
+export interface Baseline extends Figures {
+  readonly version?: number | undefined
+  readonly perSecond?: number | undefined
+}
+
+export interface TrafficReport {
+  /** The version that the object runs. */
+  readonly version: number
+  /** Calls since this version began on the peer. The number is published in steps, so other peers know a lower bound. */
+  readonly served: number
+  readonly perSecond: number
+  /** The calls since the failure rate or the latency last changed. */
+  readonly recent: Figures
+  /** How this version usually does on the peer. It is present only while the recent calls fail more often or are slower than that. */
+  readonly usual?: Figures | undefined
+  readonly baseline?: Baseline | undefined
+}
+
+const count = z.int().min(0).max(Number.MAX_SAFE_INTEGER)
+const amount = z.number().min(0).max(1e12)
+const isPossible = ({ calls, failed }: Figures): boolean => failed <= calls
+
+const figuresSchema = z.object({
+  calls: count,
+  failed: count,
+  p50Ms: amount.optional(),
+  p99Ms: amount.optional(),
+  p99FloorMs: amount.optional()
+})
+
+const reportSchema = z.object({
+  version: versionSchema,
+  served: count,
+  perSecond: amount,
+  recent: figuresSchema.refine(isPossible),
+  usual: figuresSchema.refine(isPossible).optional(),
+  baseline: figuresSchema
+    .extend({ version: versionSchema.optional(), perSecond: amount.optional() })
+    .refine(isPossible)
+    .optional()
+})
+
+export const trafficSchema = z.record(nameSchema, reportSchema).refine((all) => Object.keys(all).length <= MAX_CLASSES)
+
+export interface TrafficFields {
+  readonly traffic?: Readonly<Record<string, TrafficReport>> | undefined
+  /** The peer raises this number when schedules of other peers wait for a change in `traffic`. Peers pass such an annex on at once. */
+  readonly trafficRevision?: number | undefined
+  /** Whether an object that is missing in `traffic` has had no calls. Earlier releases lack this field. */
+  readonly countsTraffic?: boolean | undefined
+}
+
+/** The report on an object that runs `version`; undefined if the peer does not publish one. */
+export function trafficAt(
+  annex: TrafficFields | undefined,
+  object: string,
+  version: number
+): TrafficReport | undefined {
+  const report =
+    annex?.traffic !== undefined && Object.hasOwn(annex.traffic, object) ? annex.traffic[object] : undefined
+  if (report !== undefined) return report.version === version ? report : undefined
+  const isIdle = annex?.countsTraffic === true && version > 0
+  return isIdle ? { version, served: 0, perSecond: 0, recent: { calls: 0, failed: 0 } } : undefined
+}
+
+/** Leaves out the reports that do not fit, those of the oldest versions first, since no roll-out waits for them. */
+export function fitTraffic<Fields extends TrafficFields>(fields: Fields, maxBytes: number): Fields {
+  const fits = (one: Fields): boolean => new TextEncoder().encode(JSON.stringify(one)).byteLength <= maxBytes
+  if (fields.traffic === undefined || fits(fields)) return fields
+  const kept = Object.entries(fields.traffic).sort(([, a], [, b]) => b.version - a.version)
+  for (;;) {
+    kept.pop()
+    const cut = { ...fields, traffic: kept.length === 0 ? undefined : Object.fromEntries(kept), countsTraffic: false }
+    if (kept.length === 0 || fits(cut)) return cut
+  }
+}

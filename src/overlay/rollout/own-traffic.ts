@@ -1,0 +1,321 @@
+/**
+ * Keeps the traffic history of one object, stores it, and decides when the peer publishes it (SPEC S24, S52). Every publication travels to
+ * all peers, so a report is replaced only for one of these reasons:
+ *
+ * - the number of calls served has reached its next step, which happens a bounded number of times for each version;
+ * - a guard or an operator would judge the object differently;
+ * - the request rate or the latency has moved by half.
+ *
+ * The last two are limited in rate. Steady traffic, or none, publishes nothing.
+ */
+import { conditionsOf, type Slower, type Worse } from '../../schedule/schedule.ts'
+import {
+  DEFAULT_SLOWER,
+  DEFAULT_WORSE,
+  deviation,
+  type Figures,
+  failsMore,
+  failureRate,
+  isConclusive,
+  isSlower,
+  LEAST_BASELINE_CALLS,
+  MOST_WEIGHT,
+  mostlyFails
+} from '../../schedule/traffic-comparison.ts'
+import type { JudgedPeers } from '../gossip/judged-peers.ts'
+import { changedFields } from '../protocol/annex.ts'
+import { WINDOW_MS } from '../protocol/call-sample.ts'
+import type { Event } from '../protocol/events.ts'
+import type { ObjectState } from '../protocol/lifecycle.ts'
+import type { PeerContext } from '../protocol/peer-context.ts'
+import type { ObjectRecord } from '../protocol/record.ts'
+import { entriesUnder, TRAFFIC_KEYS } from '../protocol/snapshot.ts'
+import type { Baseline, TrafficReport } from '../protocol/traffic-report.ts'
+import { addWindow, emptyHistory, figuresIn, nextBaseline, roundRate, type TrafficHistory } from './traffic-history.ts'
+
+const MINUTE_MS = 60_000
+const NEVER = Number.POSITIVE_INFINITY
+/** A history that has had calls is stored at least this often, so a crash loses no more than that. */
+const STORE_MS = 15 * MINUTE_MS
+/** A peer publishes when it has served this many calls. A canary also does so at each doubling, up to the last of these. */
+const STEPS = [1, 16, 128, 1024, 8192]
+/** The growth between two publications while other peers wait for a minimum number of calls. */
+const AWAITED_GROWTH = 1.25
+/** A rate or a latency is published again when it has changed by this factor. */
+const MOVED = 1.5
+/** The share of failed calls from which on the record names an error. */
+const MANY_FAILED = 0.1
+
+/** Allows a burst of publications, and then one in each interval. */
+class Budget {
+  readonly #burstMs: number
+  readonly #intervalMs: number
+  #refilledAt = Number.NEGATIVE_INFINITY
+
+  constructor(burst: number, intervalMs: number) {
+    this.#burstMs = (burst - 1) * intervalMs
+    this.#intervalMs = intervalMs
+  }
+  get availableAt(): number {
+    return this.#refilledAt - this.#burstMs
+  }
+  spend(now: number): void {
+    this.#refilledAt = Math.max(this.#refilledAt, now) + this.#intervalMs
+  }
+}
+
+/** The request rate over the last seven windows, which is half a minute for an object with steady traffic. */
+class RequestRate {
+  #windows: { at: number; calls: number }[] = []
+
+  /** Returns the time that the window stands for, ms. */
+  add(calls: number, now: number): number {
+    const gapMs = now - (this.#windows.at(-1)?.at ?? Number.NEGATIVE_INFINITY)
+    // A burst after a silence says nothing about the silence. Single calls do: they are the rate of a quiet service.
+    const isFresh = gapMs > STORE_MS || (now >= this.idleAt && calls > 2)
+    this.#windows = [...(isFresh ? [] : this.#windows.slice(-6)), { at: now, calls }]
+    return isFresh ? WINDOW_MS : Math.max(1, gapMs)
+  }
+
+  /** The object counts as idle once ten calls are overdue. */
+  get idleAt(): number {
+    const last = this.#windows.at(-1)
+    return last === undefined ? 0 : last.at + Math.max(6 * WINDOW_MS, Math.ceil(10_000 / this.#perSecond))
+  }
+
+  at(now: number): number {
+    return now >= this.idleAt ? 0 : roundRate(this.#perSecond)
+  }
+
+  get #perSecond(): number {
+    const [first, ...later] = this.#windows
+    if (later.length === 0) return (1000 * first!.calls) / WINDOW_MS
+    const calls = later.reduce((sum, one) => sum + one.calls, 0)
+    return (1000 * calls) / Math.max(WINDOW_MS, later.at(-1)!.at - first!.at)
+  }
+}
+
+/** What the schedule of the running version asks of its calls. */
+interface Demands {
+  readonly worse: Worse | undefined
+  readonly slower: Slower | undefined
+  readonly minimumCalls: number
+}
+
+export class ObjectTraffic {
+  readonly #owner: { readonly state: ObjectState }
+  readonly #context: PeerContext
+  readonly #judged: JudgedPeers
+  readonly #verdicts = new Budget(8, MINUTE_MS)
+  readonly #moves = new Budget(6, 10 * MINUTE_MS)
+  #rate = new RequestRate()
+  #history: TrafficHistory
+  #stored = { served: 0, at: 0 }
+  #published: TrafficReport | undefined
+  /** When to look at the figures again. Nothing changes them but a window, a commit and time. */
+  #dueAt = 0
+
+  /** @param stored what an earlier process stored, perhaps for another version */
+  constructor(
+    owner: { readonly state: ObjectState },
+    context: PeerContext,
+    judged: JudgedPeers,
+    stored?: TrafficHistory
+  ) {
+    this.#owner = owner
+    this.#context = context
+    this.#judged = judged
+    const entry = owner.state.current?.entry ?? ''
+    this.#history = stored?.entry === entry ? stored : emptyHistory(entry)
+    this.#stored = { served: this.#history.served, at: context.time }
+  }
+
+  get #baseline(): Baseline | undefined {
+    return this.#owner.state.before ?? undefined
+  }
+
+  get #demands(): Demands {
+    const { current, object } = this.#owner.state
+    const found = current === null ? undefined : this.#context.log.schemaOf(current.entry).at(object, current.version)
+    const { when = { kind: 'never' }, constraints = [] } = found?.upgrade.schedule ?? {}
+    const guards = constraints.filter((one) => one.kind === 'guard')
+    const minimums = [...conditionsOf(when)].map((one) => ('minimumCalls' in one ? (one.minimumCalls ?? 0) : 0))
+    return {
+      worse: guards.find((one) => one.worse !== undefined)?.worse,
+      slower: guards.find((one) => one.slower !== undefined)?.slower,
+      minimumCalls: Math.max(...minimums)
+    }
+  }
+
+  onMeasured({ calls, failed, durations = [], fault }: Extract<Event, { type: 'measured' }>, now: number): void {
+    if (calls === 0) return
+    this.#history = addWindow(this.#history, { calls, failed, durations }, this.#rate.add(calls, now), fault)
+    this.#dueAt = now
+    const { served } = this.#history
+    const hasDoubled = this.#stored.served < MOST_WEIGHT && served >= 2 * this.#stored.served
+    if (hasDoubled || now - this.#stored.at >= STORE_MS) this.#store(now)
+  }
+
+  /** The baseline of the version that is about to be committed. It is stored in the same write as the commit. */
+  nextBaseline(): Baseline | undefined {
+    const { current } = this.#owner.state
+    if (current === null) return undefined
+    const isReplaced = this.#context.log.schema.replaced.has(current.entry)
+    return nextBaseline(this.#history, this.#baseline, { version: current.version, isReplaced })
+  }
+
+  /** The object runs another version now, or none. */
+  onVersion(): void {
+    const now = this.#context.time
+    this.#history = emptyHistory(this.#owner.state.current?.entry ?? '')
+    this.#rate = new RequestRate()
+    this.#stored = { served: 0, at: now }
+    this.#context.outbox.forget(TRAFFIC_KEYS + this.#owner.state.object)
+    this.#publish(this.report(now), false)
+  }
+
+  /** The figures as of the last window; undefined for an object without state. */
+  report(now: number): TrafficReport | undefined {
+    const { current } = this.#owner.state
+    if (current === null) return undefined
+    const baseline = this.#baseline
+    return {
+      version: current.version,
+      served: this.#history.served,
+      perSecond: this.#rate.at(now),
+      ...figuresIn(this.#history, baseline),
+      ...(baseline === undefined ? {} : { baseline })
+    }
+  }
+
+  /** The figures that other peers know. */
+  get published(): TrafficReport | undefined {
+    return this.#published
+  }
+
+  /** The part of the record that guards of every release read. It costs messages, so it is there only if a guard uses it. */
+  get compared(): ObjectRecord['calls'] {
+    const { recent, baseline } = this.#published ?? {}
+    if (recent === undefined || baseline === undefined || baseline.calls < LEAST_BASELINE_CALLS) return undefined
+    const { worse } = this.#demands
+    if (worse === undefined) return undefined
+    if (recent.calls < Math.min(worse.calls, DEFAULT_WORSE.calls) && !failsMore(recent, baseline)) return undefined
+    return { now: countsOf(recent), before: countsOf(baseline) }
+  }
+
+  /** How the calls fail, if many do or more than before the upgrade; otherwise empty. */
+  get failures(): string {
+    const { recent, baseline } = this.#published ?? {}
+    if (recent === undefined || this.#history.fault === '') return ''
+    const isBad = manyFail(recent) || (baseline !== undefined && failsMore(recent, baseline))
+    return isBad ? `calls fail: ${this.#history.fault}` : ''
+  }
+
+  /** Publishes the figures if that is due. Returns when to run again without a window, ms. */
+  tick(now: number): number {
+    if (now < this.#dueAt) return this.#dueAt
+    const report = this.report(now)
+    const deferredAt = report === undefined ? NEVER : this.#consider(report, now)
+    this.#dueAt = Math.min(deferredAt, this.#rate.idleAt > now ? this.#rate.idleAt : NEVER)
+    return this.#dueAt
+  }
+
+  /** Returns when a change that the budget holds back can be published, ms. */
+  #consider(report: TrafficReport, now: number): number {
+    const last = this.#published
+    const demands = this.#demands
+    const [before, after] = [last === undefined ? 0 : alarmsOf(last, demands), alarmsOf(report, demands)]
+    // A new alarm never waits. Its rate is bounded all the same, because it can only come again after it was withdrawn.
+    const isAlarm = (after & ~before) !== 0
+    const isVerdict = last !== undefined && (after !== before || hasShifted(last.recent, report.recent))
+    if (isAlarm || (isVerdict && this.#verdicts.availableAt <= now)) {
+      if (!isAlarm) this.#verdicts.spend(now)
+      this.#store(now)
+      this.#publish(report, true)
+      return NEVER
+    }
+    const step = this.#stepBetween(last?.served ?? 0, report.served, demands)
+    if (last === undefined || step !== undefined) {
+      this.#publish(report, step === 'awaited')
+      return NEVER
+    }
+    if (isVerdict) return this.#verdicts.availableAt
+    if (!hasMoved(last, report)) return NEVER
+    if (this.#moves.availableAt > now) return this.#moves.availableAt
+    this.#moves.spend(now)
+    this.#publish(report, false)
+    return NEVER
+  }
+
+  /** `awaited`: other peers wait for the number, or an operator watches it. */
+  #stepBetween(from: number, to: number, { minimumCalls }: Demands): 'awaited' | 'plain' | undefined {
+    const { self, fleet } = this.#context
+    if (to > from && this.#judged.isAwaited(self)) {
+      if (from < minimumCalls && to >= Math.min(minimumCalls, AWAITED_GROWTH * from)) return 'awaited'
+      if (fleet.awaitsEveryChange && from < STEPS.at(-1)! && to >= 2 * from) return 'awaited'
+    }
+    return STEPS.some((step) => from < step && to >= step) ? 'plain' : undefined
+  }
+
+  #store(now: number): void {
+    if (this.#history.served === this.#stored.served) return
+    this.#stored = { served: this.#history.served, at: now }
+    this.#context.outbox.persist(TRAFFIC_KEYS + this.#owner.state.object, this.#history)
+  }
+
+  #publish(report: TrafficReport | undefined, isUrgent: boolean): void {
+    this.#published = report
+    const { annex, hosted } = this.#context
+    const reports = hosted.flatMap(({ state, publishedTraffic: one }): [string, TrafficReport][] =>
+      one === undefined || (one.served === 0 && one.baseline === undefined) ? [] : [[state.object, one]]
+    )
+    this.#context.annex = changedFields(annex, {
+      traffic: reports.length === 0 ? undefined : Object.fromEntries(reports),
+      ...(annex.countsTraffic === undefined ? {} : { countsTraffic: true }),
+      ...(isUrgent ? { trafficRevision: (annex.trafficRevision ?? 0) + 1 } : {})
+    })
+  }
+}
+
+/** The stored histories by object; undefined if there is none, as on most simulated peers. */
+export function storedHistories(snapshot: ReadonlyMap<string, unknown>): Map<string, TrafficHistory> | undefined {
+  const entries = entriesUnder(snapshot, TRAFFIC_KEYS)
+  if (entries.length === 0) return undefined
+  return new Map(entries.map(([key, value]) => [key.slice(TRAFFIC_KEYS.length), value as TrafficHistory]))
+}
+
+const countsOf = ({ calls, failed }: Figures) => ({ calls, failed })
+
+const manyFail = (recent: Figures): boolean => isConclusive(recent) && failureRate(recent) >= MANY_FAILED
+
+/** One bit for each finding that a guard or the status draws from a report. */
+function alarmsOf({ recent, usual, baseline }: TrafficReport, { worse = DEFAULT_WORSE, slower }: Demands): number {
+  const isWorse = baseline !== undefined && failsMore(recent, baseline, worse)
+  const findings = [
+    manyFail(recent),
+    mostlyFails(recent),
+    isWorse,
+    isWorse && recent.calls >= worse.calls,
+    baseline !== undefined && isSlower(recent, baseline, slower ?? DEFAULT_SLOWER),
+    usual !== undefined,
+    usual !== undefined && failsMore(recent, usual)
+  ]
+  return findings.reduce((bits, isFound) => 2 * bits + Number(isFound), 0)
+}
+
+/** Whether the failure rate is another one now, by more than a percentage point and by more than chance. */
+const hasShifted = (a: Figures, b: Figures): boolean =>
+  Math.abs(failureRate(a) - failureRate(b)) > 0.01 && Math.abs(deviation(a, b)) > 5
+
+function hasMoved(last: TrafficReport, next: TrafficReport): boolean {
+  const differ = (a = 0, b = 0): boolean => Math.max(a, b) > MOVED * Math.min(a, b)
+  const [before, now] = [last.recent, next.recent]
+  // After a change the first figures rest on few calls.
+  const isFirmer = before.calls < MOST_WEIGHT && now.calls >= 8 * Math.max(1, before.calls)
+  const isTimed = now.calls >= DEFAULT_SLOWER.calls
+  return (
+    isFirmer ||
+    differ(last.perSecond, next.perSecond) ||
+    (isTimed && (differ(before.p50Ms, now.p50Ms) || differ(before.p99Ms, now.p99Ms)))
+  )
+}

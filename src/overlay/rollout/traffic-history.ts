@@ -1,0 +1,137 @@
+/**
+ * How the calls of one object have gone at one version (SPEC S24). The history is plain data, which the peer stores. It answers two
+ * questions: how the object does now (`recentOf`), and how it usually does (`usualOf`), which becomes the baseline of the next version.
+ *
+ * - The recent calls start again whenever new calls differ from them by more than chance, so hours of good calls never hide a fault.
+ * - The usual calls leave out an incident while it lasts, so that a peer can tell that its errors rose.
+ */
+import {
+  deviation,
+  type Figures,
+  failsMore,
+  failureRate,
+  isSlower,
+  LEAST_BASELINE_CALLS,
+  MOST_WEIGHT,
+  mostlyFails
+} from '../../schedule/traffic-comparison.ts'
+import { addSamples, type CallSample, figuresOf, NO_CALLS, scaleSample, tailOf } from '../protocol/call-sample.ts'
+import type { Baseline } from '../protocol/traffic-report.ts'
+
+const MINUTE_MS = 60_000
+/** New calls stay apart from the earlier ones until they are this many, so that a change shows in them undiluted. */
+const CHUNK_CALLS = 128
+/** Two rates are the same unless they differ by more than both of these. Each window is a test, so the second is strict. */
+const CHANGE_DIFFERENCE = 0.01
+const CHANGE_DEVIATIONS = 5
+/** Older calls lose weight beyond these times, provided that MOST_WEIGHT calls remain. */
+const RECENT_MS = 5 * MINUTE_MS
+const USUAL_MS = 60 * MINUTE_MS
+/** A rise that ends sooner is part of the service's usual noise. A longer one was an incident, and is left out of the baseline. */
+const BURST_MS = MINUTE_MS
+
+interface Period extends CallSample {
+  readonly ms: number
+}
+
+export interface TrafficHistory {
+  /** The hash of the entry whose version answered the calls. */
+  readonly entry: string
+  readonly served: number
+  /** How the last failed call failed. */
+  readonly fault: string
+  /** The newest calls, which none of the other periods contains yet. */
+  readonly chunk: Period
+  /** The calls since the last change. */
+  readonly level: Period
+  readonly usual: Period
+  /** The calls since the object began to do worse than usual. */
+  readonly rise: Period
+}
+
+const NONE: Period = { ...NO_CALLS, ms: 0 }
+
+export const emptyHistory = (entry: string): TrafficHistory => ({
+  entry,
+  served: 0,
+  fault: '',
+  chunk: NONE,
+  level: NONE,
+  usual: NONE,
+  rise: NONE
+})
+
+const add = (a: Period, b: Period): Period => ({ ...addSamples(a, b), ms: a.ms + b.ms })
+
+function fade(period: Period, keptMs: number): Period {
+  const factor = Math.max(keptMs / period.ms, MOST_WEIGHT / period.calls)
+  return factor >= 1 ? period : { ...scaleSample(period, factor), ms: period.ms * factor }
+}
+
+/** @param ms the time in which the calls of the window were made */
+export function addWindow(history: TrafficHistory, window: CallSample, ms: number, fault?: string): TrafficHistory {
+  const chunk = add(history.chunk, { calls: window.calls, failed: window.failed, durations: window.durations, ms })
+  const next = { ...history, served: history.served + window.calls, fault: fault ?? history.fault, chunk }
+  const isChange = differ(history.level, chunk)
+  // The first calls form a level at once, so that a change soon after the start is seen, too.
+  if (!isChange && chunk.calls < Math.min(CHUNK_CALLS, history.level.calls)) return next
+  const level = isChange ? chunk : fade(add(history.level, chunk), RECENT_MS)
+  const { usual, rise } = history
+  if (!isWorse(level, usual)) {
+    const noise = rise.ms <= BURST_MS ? add(rise, chunk) : chunk
+    return { ...next, chunk: NONE, level, usual: fade(add(usual, noise), USUAL_MS), rise: NONE }
+  }
+  const risen = add(rise, chunk)
+  // What lasts for an hour is how the service does now. Otherwise it would halt every later roll-out.
+  return { ...next, chunk: NONE, level, ...(risen.ms > USUAL_MS ? { usual: risen, rise: NONE } : { rise: risen }) }
+}
+
+/** Whether failure rates differ, in either direction, or the calls of one period are slower than those of the other. */
+function differ(a: CallSample, b: CallSample): boolean {
+  const isAbove = (one: Figures, other: Figures): boolean =>
+    failureRate(one) - failureRate(other) > CHANGE_DIFFERENCE && deviation(one, other) > CHANGE_DEVIATIONS
+  if (isAbove(a, b) || isAbove(b, a)) return true
+  // Tails are compared two buckets apart, so that a shift of less than 40% is no change.
+  for (let at = 0; at < Math.max(a.durations.length, b.durations.length); at++)
+    if (isAbove(tailOf(a, at + 2), tailOf(b, at)) || isAbove(tailOf(b, at + 2), tailOf(a, at))) return true
+  return false
+}
+
+const isWorse = (now: CallSample, usual: CallSample): boolean =>
+  failsMore(now, usual) || isSlower(figuresOf(now, usual.calls), figuresOf(usual))
+
+const recentOf = ({ level, chunk }: TrafficHistory): CallSample => addSamples(level, chunk)
+
+/** Whether the object does worse than it usually does at this version. */
+const hasRisen = (history: TrafficHistory): boolean => isWorse(recentOf(history), history.usual)
+
+const usualOf = (history: TrafficHistory): Period =>
+  hasRisen(history) ? history.usual : add(history.usual, history.chunk)
+
+export function figuresIn(
+  history: TrafficHistory,
+  baseline: Baseline | undefined
+): { recent: Figures; usual?: Figures } {
+  const recent = figuresOf(recentOf(history), baseline?.calls)
+  return hasRisen(history) ? { recent, usual: figuresOf(history.usual) } : { recent }
+}
+
+/**
+ * The baseline for the next version. A version that is rolled back or replaced must not lower the standard for its successors, and
+ * neither must a version that had hardly any calls. In both cases the earlier baseline stays.
+ */
+export function nextBaseline(
+  history: TrafficHistory,
+  earlier: Baseline | undefined,
+  leaving: { version: number; isReplaced: boolean }
+): Baseline | undefined {
+  const usual = usualOf(history)
+  if (usual.calls === 0 || (earlier !== undefined && usual.calls < Math.min(earlier.calls, LEAST_BASELINE_CALLS)))
+    return earlier
+  const own = figuresOf(usual, earlier?.calls)
+  const wasBad = mostlyFails(own) || (earlier !== undefined && (failsMore(own, earlier) || isSlower(own, earlier)))
+  if (leaving.isReplaced && wasBad) return earlier
+  return { ...figuresOf(usual), version: leaving.version, perSecond: roundRate((1000 * usual.calls) / usual.ms) }
+}
+
+export const roundRate = (perSecond: number): number => Number(perSecond.toPrecision(2))

@@ -1,0 +1,261 @@
+/**
+ * Whether a guard halts a version, and whether the evidence blames that version (SPEC S22, S23, S51, S53). Peers that have not begun decide
+ * by it, and the status shows the same verdict.
+ */
+import { formatCount, formatPercent, peersInReason } from '../format.ts'
+import { type Constraint, MILLION, type Slower, type Worse } from './schedule.ts'
+import {
+  type CallCounts,
+  DECISIVE_FAILURES,
+  exceedsLimits,
+  type Figures,
+  failsMore,
+  failureRate,
+  isSlower,
+  LEAST_BASELINE_CALLS,
+  latencyLimitMs,
+  mostlyFails,
+  pool
+} from './traffic-comparison.ts'
+
+/** How the version does elsewhere. */
+export interface Evidence {
+  /** Whose records it comes from, as sentences name them: 'known peers'. */
+  readonly of: string
+  /** Peers that run the version or a later one, or rolled back from it. */
+  readonly tried: number
+  /** Peers that had not tried it by their records, which may be hours old, though failures of the same peers would be known. */
+  readonly mayRun: number
+  readonly failed: number
+  /** Others that are known only because they failed: they count where none may, and say nothing of a share. */
+  readonly failedBeside: number
+  /** Peers that run it or a later one. */
+  readonly run: number
+  readonly unhealthy: number
+  /** Of the peers that run exactly this version, and know how their calls did before it. */
+  readonly calls: ComparedCalls
+  /** The peers that run exactly this version, and the peers that still run an older one, as far as they have had calls. */
+  readonly upgraded?: readonly PeerTraffic[]
+  readonly behind?: readonly PeerTraffic[]
+  /** The asking peer, if it runs a version that this one replaces. */
+  readonly repairs?: Repaired | undefined
+  /** Some of the peers that failed or are unhealthy. */
+  readonly culprits: readonly Culprit[]
+}
+
+export interface ComparedCalls {
+  readonly calls: number
+  readonly failed: number
+  /** Failures that these calls would have had at the rate before the upgrade. */
+  readonly expected: number
+  /** Calls before the upgrade from which that rate is known. */
+  readonly before: number
+}
+
+export interface PeerTraffic {
+  readonly peer: string
+  readonly recent: Figures
+  /** It is present while the peer does worse than it usually does at its version. */
+  readonly usual?: Figures | undefined
+  readonly baseline?: Figures | undefined
+  /** How its calls fail, if its record says so. */
+  readonly reason: string
+}
+
+/** How a peer does on a version that is being rolled back or replaced. */
+export interface Repaired {
+  readonly isHealthy: boolean
+  readonly recent: Figures | undefined
+}
+
+export interface Culprit {
+  readonly peer: string
+  readonly what: 'failed' | 'unhealthy' | 'worse'
+  readonly reason: string
+}
+
+/** `shared-…`: peers on the old version suffer too. `no-baseline`: most calls fail, and no earlier calls are known to compare with. */
+export type HaltCause =
+  | 'rolled-back'
+  | 'unhealthy'
+  | 'errors'
+  | 'latency'
+  | 'shared-errors'
+  | 'shared-latency'
+  | 'no-baseline'
+
+export interface Halt {
+  readonly cause: HaltCause
+  /** The finding, with one of the peers as an example. */
+  readonly sentence: string
+  /** Some of the peers on which the version does badly. */
+  readonly peers: readonly string[]
+  /** Whether a peer has nothing to lose by the version, because the version that it replaces does no better there. */
+  spares(peer: Repaired): boolean
+}
+
+type Guard = Extract<Constraint, { kind: 'guard' }>
+type Example = Pick<Culprit, 'peer' | 'reason'>
+
+const BLAMING: ReadonlySet<HaltCause> = new Set(['rolled-back', 'unhealthy', 'errors', 'latency'])
+export const blamesVersion = (cause: HaltCause): boolean => BLAMING.has(cause)
+
+/** A problem counts as shared if this share of the old version's peers has it. One sick host among many excuses nothing. */
+const SHARED_BY = 0.25
+const MAX_PEERS = 8
+
+/** Each piece of evidence can halt alone, and none outweighs another. */
+export function findHalt(guard: Guard, evidence: readonly Evidence[]): Halt | undefined {
+  for (const one of evidence) {
+    const halts = [
+      tooManyFailed(one, guard.failedPerMillion),
+      tooManyUnhealthy(one, guard.unhealthyPerMillion),
+      guard.worse && tooManyErrors(one, guard.worse),
+      guard.slower && tooSlow(one, guard.slower)
+    ]
+    const found = halts.find((halt) => halt !== undefined && !(one.repairs !== undefined && halt.spares(one.repairs)))
+    if (found !== undefined) return found
+  }
+  return undefined
+}
+
+function halt(cause: HaltCause, finding: string, examples: readonly Example[], spares: Halt['spares']): Halt {
+  const [first] = examples
+  const example = first === undefined ? '' : `; ${peersInReason(first.peer)}: ${first.reason}`
+  return { cause, sentence: finding + example, peers: examples.slice(0, MAX_PEERS).map(({ peer }) => peer), spares }
+}
+
+const sparesNone = (): boolean => false
+const culpritsOf = ({ culprits }: Evidence, what: Culprit['what']) => culprits.filter((one) => one.what === what)
+
+/** A single peer says nothing of a share of the fleet: alone it halts only where the limit is 0. */
+const isAbove = (bad: number, all: number, limit: number): boolean =>
+  bad * MILLION > all * limit && (bad > 1 || limit === 0)
+
+/** Without those that may run it a few failures would halt any large fleet: they are known first. */
+function tooManyFailed(evidence: Evidence, limit: number | undefined): Halt | undefined {
+  const { of, mayRun } = evidence
+  const beside = limit === 0 ? evidence.failedBeside : 0
+  const [failed, tried] = [evidence.failed + beside, evidence.tried + beside]
+  if (limit === undefined || !isAbove(failed, tried + mayRun, limit)) return undefined
+  const others = mayRun === 0 ? '' : `, and ${mayRun} others may have tried it`
+  const finding = `${failed} of ${tried} ${of} that tried the version rolled back${others} (limit ${formatPercent(limit / MILLION)})`
+  return halt('rolled-back', finding, culpritsOf(evidence, 'failed'), sparesNone)
+}
+
+function tooManyUnhealthy(evidence: Evidence, limit: number | undefined): Halt | undefined {
+  const { of, unhealthy, run } = evidence
+  if (limit === undefined || !isAbove(unhealthy, run, limit)) return undefined
+  const finding = `${unhealthy} of ${run} ${of} that run the version are unhealthy (limit ${formatPercent(limit / MILLION)})`
+  return halt('unhealthy', finding, culpritsOf(evidence, 'unhealthy'), sparesNone)
+}
+
+// ---- failed calls
+
+const percentOf = (counts: CallCounts): string => formatPercent(Number(failureRate(counts).toPrecision(2)))
+
+/** A failure rate that is too high, and the rate that it was compared with. */
+interface Comparison {
+  readonly now: CallCounts
+  /** Undefined if there is nothing to compare with. */
+  readonly before: CallCounts | undefined
+  /** What `before` is, as the end of a sentence. */
+  readonly when: string
+  readonly examples: readonly Example[]
+}
+
+function tooManyErrors(evidence: Evidence, limits: Worse): Halt | undefined {
+  const comparison = worseThanBaseline(evidence, limits) ?? mostCallsFail(evidence, limits)
+  if (comparison === undefined) return undefined
+  const { now, before, when, examples } = comparison
+  const spares = ({ isHealthy, recent }: Repaired): boolean =>
+    !isHealthy || (recent !== undefined && recent.failed > 0 && !exceedsLimits(now, recent, limits))
+  const fail = `${percentOf(now)} of ${Math.round(now.calls)} calls to ${evidence.of} fail`
+  if (before === undefined)
+    return halt('no-baseline', `${fail}, and too few earlier calls are known to compare with`, examples, spares)
+  const finding = `${fail}, ${percentOf(before)} ${when}`
+  const suffering = peersWithErrors(evidence.behind ?? [], now, before, limits)
+  if (suffering.length === 0) return halt('errors', finding, examples, spares)
+  const old = `${percentOf(pool(suffering.map(({ recent }) => recent)))} on ${formatCount(suffering.length, 'peer')}`
+  const shared = `errors rose on the old version too (${old}), so the cause may be something that both versions use: ${finding}`
+  return halt('shared-errors', shared, examples, spares)
+}
+
+/** Each peer is compared with itself: its rate before the upgrade gives the number of failures that is expected since. */
+function worseThanBaseline(evidence: Evidence, limits: Worse): Comparison | undefined {
+  const { calls, failed, expected, before: callsBefore } = evidence.calls
+  if (calls < limits.calls || callsBefore < limits.calls) return undefined
+  const [now, before] = [
+    { calls, failed },
+    { calls: callsBefore, failed: (callsBefore * expected) / calls }
+  ]
+  if (!failsMore(now, before, limits)) return undefined
+  return { now, before, when: 'did before the upgrade', examples: culpritsOf(evidence, 'worse') }
+}
+
+/** A quiet or new service has too few calls for the comparison above, but a version that fails most of them must not pass for that. */
+function mostCallsFail({ upgraded = [], behind = [] }: Evidence, limits: Worse): Comparison | undefined {
+  const now = pool(upgraded.map(({ recent }) => recent))
+  if (!mostlyFails(now)) return undefined
+  const examples = upgraded
+    .filter(({ recent }) => 2 * recent.failed > recent.calls)
+    .map(({ peer, recent, reason }) => {
+      const why = reason === '' ? '' : `; ${reason}`
+      return { peer, reason: `${recent.failed} of ${recent.calls} calls fail${why}` }
+    })
+  const own = pool(upgraded.flatMap(({ baseline }) => baseline ?? []))
+  if (failsMore(now, own, limits)) return { now, before: own, when: 'did before the upgrade', examples }
+  if (own.calls >= LEAST_BASELINE_CALLS) return undefined
+  const old = pool(behind.map(({ recent, usual }) => usual ?? recent))
+  if (failsMore(now, old, limits)) return { now, before: old, when: 'usually do on the old version', examples }
+  const known = pool([own, old])
+  const isUsual = known.calls >= DECISIVE_FAILURES && !exceedsLimits(now, known, limits)
+  return isUsual ? undefined : { now, before: undefined, when: '', examples }
+}
+
+/** The peers on the old version that share the problem; none if they are too few to explain it. */
+function peersWithErrors(
+  behind: readonly PeerTraffic[],
+  now: CallCounts,
+  before: CallCounts,
+  limits: Worse
+): readonly PeerTraffic[] {
+  // After an hour a peer takes a high rate for its usual one. It then still fails as often as the new version does.
+  const suffering = behind.filter(
+    ({ recent, usual }) =>
+      (usual !== undefined && failsMore(recent, usual)) ||
+      (failsMore(recent, before, limits) && !exceedsLimits(now, recent, limits))
+  )
+  return suffering.length >= SHARED_BY * behind.length ? suffering : []
+}
+
+// ---- latency
+
+/** Percentiles cannot be added up, so each peer is judged alone. One slow host among many does not halt the roll-out. */
+function tooSlow({ upgraded = [], behind = [] }: Evidence, limits: Slower): Halt | undefined {
+  const compared = upgraded.filter(
+    ({ recent, baseline }) => baseline?.p99Ms !== undefined && Math.min(recent.calls, baseline.calls) >= limits.calls
+  )
+  const slow = compared.filter(({ recent, baseline }) => isSlower(recent, baseline!, limits))
+  if (slow.length === 0 || 2 * slow.length < compared.length) return undefined
+  const examples = slow.map(({ peer, recent, baseline }) => {
+    const limitMs = Math.round(latencyLimitMs(baseline!.p99Ms!, limits))
+    return { peer, reason: `p99 ${recent.p99Ms} ms, ${baseline!.p99Ms} ms before the upgrade (limit ${limitMs} ms)` }
+  })
+  const isAsSlow = ({ p99Ms }: Figures): boolean =>
+    p99Ms !== undefined && slow.some(({ recent }) => recent.p99FloorMs! <= latencyLimitMs(p99Ms, limits))
+  const spares = ({ isHealthy, recent }: Repaired): boolean => !isHealthy || (recent !== undefined && isAsSlow(recent))
+  const finding = `the version is too slow on ${slow.length} of ${formatCount(compared.length, 'peer')}`
+  const isAboveLimit = ({ p99Ms = 0 }: Figures, { p99Ms: beforeMs }: Figures): boolean =>
+    beforeMs !== undefined && p99Ms > latencyLimitMs(beforeMs, limits)
+  const suffering = behind.filter(
+    ({ recent, usual }) =>
+      (usual !== undefined && isAboveLimit(recent, usual)) ||
+      (recent.calls >= limits.calls && isAboveLimit(recent, slow[0]!.baseline!) && isAsSlow(recent))
+  )
+  if (suffering.length === 0 || suffering.length < SHARED_BY * behind.length)
+    return halt('latency', finding, examples, spares)
+  const old = `p99 ${Math.max(...suffering.map(({ recent }) => recent.p99Ms!))} ms on ${formatCount(suffering.length, 'peer')}`
+  const shared = `latency rose on the old version too (${old}), so the cause may be something that both versions use: ${finding}`
+  return halt('shared-latency', shared, examples, spares)
+}

@@ -1,0 +1,40 @@
+/** The schedule of a rollback (SPEC U12): it is urgent, but it stops at its first failure. */
+import { defaultSchedule } from './dsl.ts'
+import { type Constraint, MAX_CONSTRAINTS, placesOf, type Schedule } from './schedule.ts'
+
+/**
+ * A rollback has no canaries and no waiting times, but takes one member of a group at a time. It goes to the peers that the version
+ * was for, and asks for permits where that did: else it would bring the class to all others, or wait for groups that do not exist.
+ *
+ * @param written the schedule that the rollback was written or derived with
+ * @param undone the schedule of the version that it rolls back
+ */
+export function rollbackSchedule(written: Schedule, undone: Schedule | undefined): Schedule {
+  const { when, constraints } = written
+  const guards = constraints.filter(({ kind }) => kind === 'guard')
+  const isUrgent =
+    (when.kind === 'immediately' || when.kind === 'where') &&
+    constraints.every(({ kind }) => kind === 'rolling' || kind === 'guard')
+  if (isUrgent) return withGuard(written)
+  const own = placesOf(when)
+  const rolls = undone === undefined || undone.constraints.some(({ kind }) => kind === 'rolling')
+  const oneAtATime: Constraint[] = rolls ? [{ kind: 'rolling', by: 'group', unavailable: 1 }] : []
+  return withGuard({
+    when: own.kind === 'immediately' && undone !== undefined ? placesOf(undone.when) : own,
+    constraints: [...oneAtATime, ...guards]
+  })
+}
+
+/**
+ * Adds the guard of the default schedule, unless the author has said how many peers may fail. Earlier releases packed rollbacks without
+ * any guard, so `undo` applies this to the rollbacks that it reads, too.
+ */
+export function withGuard(schedule: Schedule): Schedule {
+  const { when, constraints } = schedule
+  const isGuarded = constraints.some((one) => one.kind === 'guard' && one.failedPerMillion !== undefined)
+  if (isGuarded || constraints.length >= MAX_CONSTRAINTS) return schedule
+  return {
+    when,
+    constraints: [...constraints, ...defaultSchedule(true).constraints.filter(({ kind }) => kind === 'guard')]
+  }
+}

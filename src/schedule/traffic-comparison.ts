@@ -1,0 +1,85 @@
+/**
+ * Compares the calls of one period with those of another (SPEC S23, S51). Guards, the status and a peer's own history all use these tests,
+ * so they agree on what "worse" means.
+ */
+import { MILLION, type Slower, type Worse } from './schedule.ts'
+
+export interface CallCounts {
+  readonly calls: number
+  /** The calls that failed through the fault of the object. */
+  readonly failed: number
+}
+
+/** The latencies are absent where no duration was measured, as for connections to the ports of a server. */
+export interface Figures extends CallCounts {
+  readonly p50Ms?: number | undefined
+  readonly p99Ms?: number | undefined
+  /** The p99 is at least this high, after allowing for chance in these calls and in those that they are compared with. */
+  readonly p99FloorMs?: number | undefined
+}
+
+export const DEFAULT_WORSE: Worse = { factorPercent: 200, differencePerMillion: 10_000, calls: 100 }
+export const DEFAULT_SLOWER: Slower = { factorPercent: 200, differenceMs: 20, calls: 100 }
+
+/** A failure rate of fewer calls is not used as a baseline on its own. */
+export const LEAST_BASELINE_CALLS = 32
+/** This many failures are evidence however few calls there were, provided that they are the majority. */
+export const DECISIVE_FAILURES = 10
+/** Equal rates differ by this many standard deviations, in one direction, about once in 30,000 comparisons. */
+const SIGNIFICANT = 4
+
+export const failureRate = ({ calls, failed }: CallCounts): number => (calls === 0 ? 0 : failed / calls)
+
+/**
+ * How many standard deviations the failure rate of `a` lies above that of `b`; negative if it lies below. This is the signed root of the
+ * likelihood ratio test (G-test). The usual normal approximation overrates two or three failures among few calls.
+ */
+export function deviation(a: CallCounts, b: CallCounts): number {
+  if (a.calls === 0 || b.calls === 0) return 0
+  const pooled = (a.failed + b.failed) / (a.calls + b.calls)
+  const term = (seen: number, expected: number): number =>
+    seen > 0 && expected > 0 ? seen * Math.log(seen / expected) : 0
+  const terms = ({ calls, failed }: CallCounts): number =>
+    term(failed, calls * pooled) + term(calls - failed, calls * (1 - pooled))
+  return Math.sign(failureRate(a) - failureRate(b)) * Math.sqrt(Math.max(0, 2 * (terms(a) + terms(b))))
+}
+
+/** Whether a rate exceeds both limits, whatever the number of calls. A rate above a half cannot double, so halved successes count too. */
+export function exceedsLimits(now: CallCounts, before: CallCounts, limits = DEFAULT_WORSE): boolean {
+  const [rate, baseline, factor] = [failureRate(now), failureRate(before), limits.factorPercent / 100]
+  const isMultiple = rate > baseline * factor || (1 - rate) * factor < 1 - baseline
+  return isMultiple && (rate - baseline) * MILLION > limits.differencePerMillion
+}
+
+/** Whether more calls fail than before, by both limits and by more than chance. */
+export const failsMore = (now: CallCounts, before: CallCounts, limits = DEFAULT_WORSE): boolean =>
+  exceedsLimits(now, before, limits) && deviation(now, before) > SIGNIFICANT
+
+export const mostlyFails = ({ calls, failed }: CallCounts): boolean => failed >= DECISIVE_FAILURES && 2 * failed > calls
+
+/** Whether there were enough calls to show their failure rate to an operator as a problem. */
+export const isConclusive = ({ calls, failed }: CallCounts): boolean =>
+  calls >= DEFAULT_WORSE.calls || failed >= DECISIVE_FAILURES
+
+/** Whether the p99 exceeds both limits, by more than chance. */
+export function isSlower(now: Figures, before: Figures, limits = DEFAULT_SLOWER): boolean {
+  if (now.p99FloorMs === undefined || before.p99Ms === undefined) return false
+  if (now.calls < limits.calls || before.calls < limits.calls) return false
+  return now.p99FloorMs > latencyLimitMs(before.p99Ms, limits)
+}
+
+export const latencyLimitMs = (baselineMs: number, { factorPercent, differenceMs }: Slower): number =>
+  Math.max((baselineMs * factorPercent) / 100, baselineMs + differenceMs)
+
+/** The calls of one peer count up to this number in a total. With more it could hide the failures of all other peers. */
+export const MOST_WEIGHT = 4096
+
+export function pool(all: readonly CallCounts[]): CallCounts {
+  let [calls, failed] = [0, 0]
+  for (const one of all) {
+    const weight = Math.min(one.calls, MOST_WEIGHT)
+    calls += weight
+    failed += weight * failureRate(one)
+  }
+  return { calls, failed }
+}
