@@ -17,6 +17,7 @@ import { exactDuration } from '../../src/schedule/duration.ts'
 import { bytesSchema, validated } from '../../src/validation.ts'
 import { decode } from '../encoding/cbor.ts'
 import { frameOf } from '../encoding/frames.ts'
+import { attestNextToEarlierRelease } from './earlier-releases.ts'
 import type { Wires } from './network.ts'
 import { RequestWire, serveRequests } from './request-wire.ts'
 import { type SlotHolder, SlotPool } from './slot-pool.ts'
@@ -129,29 +130,10 @@ export async function inquire(
   for (let { next } = inquiry; next !== undefined; next = inquiry.next) {
     const answer = await respondents[next.way].ask(next.chain)
     if (answer === undefined) {
-      const attesting = await besideOlder(peer, form, respondents[1 - next.way]!, respondents[next.way])
+      const attesting = await attestNextToEarlierRelease(peer, form, respondents[1 - next.way]!, respondents[next.way])
       return attesting === undefined ? undefined : next.way === 0 ? [undefined, attesting] : [attesting, undefined]
     }
     inquiry.receive(answer)
   }
   return inquiry.proof?.processes
-}
-
-/** An older release answers without an attestation. The two differ if the other process attests both before and after that. */
-async function besideOlder(
-  peer: string,
-  form: AttestationForm,
-  respondent: Respondent,
-  older: Respondent
-): Promise<Attestation | undefined> {
-  const before = await attested(peer, form, respondent)
-  if (before === undefined || (await older.ask([randomBytes(32)])) !== undefined) return undefined
-  const after = await attested(peer, form, respondent)
-  return after?.process === before.process ? after : undefined
-}
-
-async function attested(peer: string, form: AttestationForm, respondent: Respondent): Promise<Attestation | undefined> {
-  const inquiry = new Inquiry(peer, form, randomBytes(32))
-  const answer = await respondent.ask(inquiry.next!.chain)
-  return answer === undefined ? undefined : inquiry.receive(answer)
 }

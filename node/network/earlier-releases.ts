@@ -1,5 +1,7 @@
-/** Sessions with peers of earlier releases (SPEC J3), which close a session when a message has a field or kind that they do not know. */
+/** Connections with peers of earlier releases (SPEC J3). They close a session if a message has a field or kind that they do not know. */
+import { randomBytes } from 'node:crypto'
 import { EARLIER_RELEASES } from '../../src/earlier-releases.ts'
+import { Inquiry } from '../../src/overlay/membership/duplicate-proof.ts'
 import type { Message } from '../../src/overlay/protocol/messages.ts'
 
 const OWN_VERSION = '1.2.0'
@@ -23,4 +25,27 @@ export function inVersion(message: Message, version: OverlayVersion): Message | 
   const { annexes, ...others } = message
   if (!converted.has(message)) converted.set(message, others as Message)
   return converted.get(message)
+}
+
+/** A process that is asked to attest that it is alive. It responds with undefined if its release does not know that protocol. */
+interface Asked {
+  ask(chain: readonly Uint8Array[]): Promise<Uint8Array | undefined>
+}
+
+/** Proves that `newer` and `earlier` are different processes: the same process attests both before and after the other one fails to. */
+export async function attestNextToEarlierRelease(
+  peer: string,
+  form: AttestationForm,
+  newer: Asked,
+  earlier: Asked
+): Promise<Attestation | undefined> {
+  const attest = async (): Promise<Attestation | undefined> => {
+    const inquiry = new Inquiry(peer, form, randomBytes(32))
+    const answer = await newer.ask(inquiry.next!.chain)
+    return answer === undefined ? undefined : inquiry.receive(answer)
+  }
+  const before = await attest()
+  if (before === undefined || (await earlier.ask([randomBytes(32)])) !== undefined) return undefined
+  const after = await attest()
+  return after?.process === before.process ? after : undefined
 }

@@ -14,7 +14,7 @@ import type {
 } from '../../src/versions/author-api.ts'
 import { calledObject } from '../../src/versions/called-object.ts'
 import type { ChainCall, OutwardCall } from '../../src/versions/chain-interface.ts'
-import { withContext } from '../../src/versions/completed-context.ts'
+import { withContext } from '../../src/versions/earlier-releases.ts'
 import { exact, exactTransformContext } from '../../src/versions/exact-context.ts'
 import { checkStorable } from '../../src/versions/exact-values.ts'
 import { simulationSpace } from '../../src/versions/state-store.ts'

@@ -1,8 +1,6 @@
 /** How many peers try the last upgrade before the others judge them (SPEC M75): what a faulty version costs. */
-import { type Condition, combinedCondition, conditionsOf } from '../../src/schedule/schedule.ts'
+import { type Condition, combinedCondition, conditionsOf, MILLION } from '../../src/schedule/schedule.ts'
 import type { Scenario } from '../scenario.ts'
-
-const MILLION = 1_000_000
 
 /** Undefined: no peer waits for others. */
 export function firstPeers({ actions, peers }: Scenario): number | undefined {

@@ -84,15 +84,9 @@ export function spreadOf(values: readonly number[]): Spread {
   return { p50: at(0.5), p95: at(0.95), least: at(0), most: at(1) }
 }
 
-const keyOf = (variant: Variant): string => JSON.stringify(variant)
-
 /** One summary for each variant, in the order of their first runs. */
 export function summarize(outcomes: readonly Outcome[]): Summary[] {
-  const variants = new Map<string, Outcome[]>()
-  for (const outcome of outcomes) {
-    const key = keyOf(outcome.variant)
-    variants.set(key, [...(variants.get(key) ?? []), outcome])
-  }
+  const variants = Map.groupBy(outcomes, ({ variant }) => JSON.stringify(variant))
   return [...variants.values()].map((runs) => ({
     variant: runs[0]!.variant,
     runs: runs.length,

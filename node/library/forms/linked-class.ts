@@ -3,7 +3,7 @@
  * its transactions. Both methods take functions, which only code of the same process can pass.
  */
 import type { MethodDeclarationInput, ObjectContext, Value } from '../../../src/versions/author-api.ts'
-import { completed, withContext } from '../../../src/versions/completed-context.ts'
+import { completed, withContext } from '../../../src/versions/earlier-releases.ts'
 import { exactContext } from '../../../src/versions/exact-context.ts'
 import { FORM_METHODS, SAME_AS, versionsLike } from '../../../src/versions/form-methods.ts'
 import { refusalBy } from '../conversions/author-functions.ts'

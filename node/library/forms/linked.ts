@@ -1,5 +1,5 @@
 /** What the modules import that `pack` writes for classes with state (SPEC V15). Bundles contain it. */
-export { withContext } from '../../../src/versions/completed-context.ts'
+export { withContext } from '../../../src/versions/earlier-releases.ts'
 export { exact } from '../../../src/versions/exact-context.ts'
 export { sameRelease } from '../../../src/versions/form-methods.ts'
 export { withFormKeys } from '../replicated/form-keys.ts'

@@ -5,7 +5,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { CallError, Refusal } from '../../../src/errors.ts'
 import type { MethodDeclarationInput, SimulationContext, Value } from '../../../src/versions/author-api.ts'
-import { completed } from '../../../src/versions/completed-context.ts'
+import { completed } from '../../../src/versions/earlier-releases.ts'
 import { exact, exactContext } from '../../../src/versions/exact-context.ts'
 import { FORM_METHODS, SAME_AS } from '../../../src/versions/form-methods.ts'
 import { MARK } from './adapter-state.ts'
