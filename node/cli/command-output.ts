@@ -2,9 +2,11 @@
  * How every command of `upstart` answers (SPEC C1): text, or with `--json` one JSON object on one line. A failure is one line
  * with its cause and fix, or `{ "error": { name, message } }`, of a failed call also `executed`, and an exit code other than 0.
  */
+
 import type { Command } from 'commander'
 import { CallError, type Executed, Refusal } from '../../src/errors.ts'
 import { CONTROLLING, escaped } from '../os/control-characters.ts'
+import { blamingDisk } from '../os/system-errors.ts'
 import { bar, coloured, cut, oneLine } from '../os/text-layout.ts'
 
 export interface Answer {
@@ -81,7 +83,8 @@ export const printable = (terminal: Terminal, text: string): string =>
 export const jsonLine = (value: unknown): string => `${escaped(JSON.stringify(value))}\n`
 
 /** Errors of the file system and the network are named by their code, ours by their name. */
-export function failureOf(error: unknown): { name: string; message: string; executed?: Executed } {
+export function failureOf(thrown: unknown): { name: string; message: string; executed?: Executed } {
+  const error = blamingDisk(thrown)
   if (error instanceof CallError) return { name: error.name, message: oneLine(error.message), executed: error.executed }
   if (error instanceof Refusal) return { name: error.name, message: oneLine(error.message) }
   const { name, message, code } = error as NodeJS.ErrnoException
@@ -89,7 +92,8 @@ export function failureOf(error: unknown): { name: string; message: string; exec
 }
 
 /** 2 for a wrong command line, 1 for every other failure. */
-export function exitCodeOf(error: unknown): number {
+export function exitCodeOf(thrown: unknown): number {
+  const error = blamingDisk(thrown)
   return error instanceof Refusal && error.code === 'Usage' ? 2 : 1
 }
 

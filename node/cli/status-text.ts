@@ -1,6 +1,6 @@
 /** The text of `upstart status` (SPEC C8): the fleet first, then a line for each object of each peer, with the reason it waits. */
 
-import { shortPeer } from '../../src/format.ts'
+import { formatCount, shortPeer } from '../../src/format.ts'
 import { shortHash } from '../../src/names.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
 import { describePauseScope, endOfPause, isHold } from '../../src/statements/describe.ts'
@@ -209,13 +209,10 @@ function relayLines({ peers, relayed }: Status): string[] {
     const more = reached.length > MAX_RELAYED ? ` and ${reached.length - MAX_RELAYED} more` : ''
     return `reaches ${names.join(', ')}${more} through relay ${shortPeer(relay)}`
   })
-  if (relayed == null || relayed.reservations.length + relayed.circuits.length === 0) return lines
-  const { reservations, circuits, bytes } = relayed
-  const connections = `${circuits.length} connection${circuits.length === 1 ? '' : 's'}`
-  return [
-    ...lines,
-    `relays for ${reservations.length} peer${reservations.length === 1 ? '' : 's'} that others cannot dial: ${connections}, ${mebibytes(bytes)} since its start`
-  ]
+  // A reservation can outlive the outage that caused it, so only open connections show that a relay is needed.
+  if (relayed == null || relayed.circuits.length === 0) return lines
+  const connections = formatCount(relayed.circuits.length, 'connection')
+  return [...lines, `relays ${connections} between other peers, ${mebibytes(relayed.bytes)} since its start`]
 }
 
 const rehearsedLines = ({ version, rehearsed }: LoggedUpgrade): string[] =>

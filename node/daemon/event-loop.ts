@@ -1,13 +1,18 @@
 /**
  * The loop around the core (SPEC D20, D21): events in, `Peer.step`, effects out in their order. Events that wait together
- * share one durable write, which is complete before any other effect of them is performed.
+ * share one durable write, which is complete before any other effect of them is performed. While the disk is full the loop holds
+ * that batch and retries its write (SPEC D40). Objects and listeners do not depend on the loop, and keep serving.
  */
+
 import { errorMessage } from '../../src/error-codes.ts'
-import { Refusal, receivedRefusal } from '../../src/errors.ts'
-import { type Action, batchOf } from '../../src/overlay/batch.ts'
+import { attempt, Refusal, receivedRefusal } from '../../src/errors.ts'
+import { type Action, type Batch, batchOf } from '../../src/overlay/batch.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
 import type { AlarmName } from '../../src/overlay/protocol/alarms.ts'
+import { type AnnexFields, MAX_FAULTS } from '../../src/overlay/protocol/annex.ts'
 import type { AdoptionOrder, Effect, Event, HostCommand, Topic } from '../../src/overlay/protocol/events.ts'
+import type { Message } from '../../src/overlay/protocol/messages.ts'
+import { isExpendable } from '../../src/overlay/protocol/snapshot.ts'
 import type { ScheduleFacts } from '../../src/schedule/custom-api.ts'
 import type { Bundles } from '../bundles/bundles.ts'
 import type { Logs } from '../config/log-levels.ts'
@@ -18,6 +23,7 @@ import type { Alarm } from '../operator/status.ts'
 import { repeat } from '../os/repeating.ts'
 import type { Store } from '../store/store.ts'
 import { BundleEffects } from './bundle-effects.ts'
+import { HeldBatch } from './held-batch.ts'
 import { TurnWatch, turns } from './loop-trace.ts'
 
 /** Alarms kept for status. */
@@ -26,6 +32,10 @@ const MAX_ALARMS = 100
 const CLOCK_MS = 10_000
 /** A smaller difference between the two clocks of a host does not mean that one was set. */
 const LEAST_MOVED_MS = 1_000
+/** How often a commit is retried while the disk is full. */
+const RETRY_COMMIT_MS = 1_000
+/** What a peer that holds a batch reports about itself. */
+export const DISK_IS_FULL = 'its disk is full, so it takes no part in upgrades and does not restart objects'
 
 export interface EventLoopInit {
   peer: Peer
@@ -64,6 +74,11 @@ export class EventLoop {
   #scheduled = false
   #closed = false
   #timer: NodeJS.Timeout | undefined
+  #held: HeldBatch | undefined
+  /** The message that tells other peers about the held batch. */
+  #notice: Message | undefined
+  /** This peer's annex after the last batch that was stored. */
+  #durableAnnex: AnnexFields = {}
   /** The host's clock at the start less the monotonic clock, ms. */
   readonly #epochMs = Date.now() - performance.now()
   /** How far the host's clock was ahead of `now()` at the last clock event, ms. */
@@ -97,12 +112,25 @@ export class EventLoop {
     return this.#init.peer.timeAt(this.now())
   }
 
+  /** Whether a commit waits for free space. */
+  get isHeld(): boolean {
+    return this.#held !== undefined
+  }
+
   post(event: Event): void {
     if (this.#closed) return
+    if (this.#held !== undefined) {
+      this.#held.keep(event)
+      if (event.type === 'connected') this.#sendNotice(event.peer)
+      return
+    }
     this.#queue.push(event)
     if (this.#scheduled) return
     this.#scheduled = true
-    setImmediate(() => this.#run())
+    setImmediate(() => {
+      this.#scheduled = false
+      this.#run(() => this.#runBatch())
+    })
   }
 
   /** Passes an operator's entry, statement or root to the core; resolves when it is durable. @throws Refusal */
@@ -129,6 +157,7 @@ export class EventLoop {
 
   #ask(eventOf: (request: number) => Event): Promise<string> {
     if (this.#closed) return Promise.reject(stopping())
+    if (this.#held !== undefined) return Promise.reject(notStored('nothing was changed'))
     this.#request += 1
     const request = this.#request
     return new Promise((resolve, reject) => {
@@ -142,16 +171,19 @@ export class EventLoop {
     this.bundles.close()
     clearTimeout(this.#timer)
     this.#endClock()
-    for (const { reject } of this.#requests.values()) reject(stopping())
+    this.#rejectRequests(stopping())
+  }
+
+  #rejectRequests(refusal: Refusal): void {
+    for (const { reject } of this.#requests.values()) reject(refusal)
     this.#requests.clear()
   }
 
   /** After a failure of the core or its store the loop ends, since further messages could contradict what is on disk. */
-  #run(): void {
-    this.#scheduled = false
+  #run(turn: () => void): void {
     if (this.#closed) return
     try {
-      this.#runBatch()
+      turn()
     } catch (error) {
       this.close()
       this.#init.failed(error)
@@ -159,17 +191,68 @@ export class EventLoop {
   }
 
   #runBatch(): void {
-    const { peer, store } = this.#init
+    const { peer } = this.#init
     const events = [...this.#clockEvent(), ...this.#queue.splice(0)]
     const watch = turns.hasSubscribers ? new TurnWatch() : undefined
-    const { persist, actions } = batchOf(events.flatMap((event) => peer.step(event, this.now())))
+    const batch = batchOf(events.flatMap((event) => peer.step(event, this.now())))
     watch?.stepped()
-    if (persist !== undefined) store.commit(persist)
+    if (!this.#commit(batch)) return this.#hold(batch)
     watch?.durable()
+    this.#finish(batch)
+    if (watch !== undefined)
+      turns.publish(watch.ended(peer.id, events, batch.persist?.put.map(([key]) => key) ?? [], batch.actions))
+  }
+
+  /** @returns false if the batch has to wait for free space; the store is then unchanged */
+  #commit({ persist }: Batch): boolean {
+    if (persist === undefined) return true
+    const failure = attempt(() => this.#init.store.commit(persist))
+    if (failure instanceof Refusal && failure.code !== 'NoSpace') throw failure
+    // A full disk makes calls fail, and the peer must still be able to report that.
+    return failure === undefined || [...persist.delete, ...persist.put.map(([key]) => key)].every(isExpendable)
+  }
+
+  #finish({ actions }: Batch): void {
+    const { peer } = this.#init
+    this.#durableAnnex = peer.annexOf(peer.id)
     for (const action of actions) this.#perform(action)
     this.#init.settled()
-    if (watch !== undefined)
-      turns.publish(watch.ended(peer.id, events, persist?.put.map(([key]) => key) ?? [], actions))
+  }
+
+  #hold(batch: Batch): void {
+    const { peer, network, logs } = this.#init
+    logs.overlay.error('the disk is full: objects keep serving, and everything else waits until there is free space')
+    this.#held = new HeldBatch(batch)
+    this.#rejectRequests(notStored('the command takes effect only if space is freed before the peer stops'))
+    // The notice repeats only what is durable, so it promises nothing that a crash could take back.
+    const others = this.#durableAnnex.faults?.filter(({ kind }) => kind !== 'disk').slice(0, MAX_FAULTS - 1) ?? []
+    const fault = { kind: 'disk', grade: 'bad' as const, text: DISK_IS_FULL, fields: { full: true } }
+    const annex = peer.signAnnex({ ...this.#durableAnnex, faults: [fault, ...others] })
+    this.#notice = annex && { kind: 'delta', entries: [], statements: [], records: [], annexes: [annex], more: false }
+    for (const neighbour of network.peers()) this.#sendNotice(neighbour)
+    this.#retryLater(this.#held)
+  }
+
+  #sendNotice(to: string): void {
+    const { peer, network } = this.#init
+    if (this.#notice !== undefined && peer.admission.admits(to)) network.send(to, this.#notice)
+  }
+
+  /** The timer of the core's next wake is free for this, because the core is woken when the batch is stored. */
+  #retryLater(held: HeldBatch): void {
+    clearTimeout(this.#timer)
+    const retry = (): void => (this.#commit(held.batch) ? this.#resume(held) : this.#retryLater(held))
+    this.#timer = setTimeout(() => this.#run(retry), RETRY_COMMIT_MS)
+  }
+
+  #resume(held: HeldBatch): void {
+    const { network, logs } = this.#init
+    logs.overlay.info('the disk has free space again, and the peer continues')
+    this.#held = undefined
+    for (const event of held.events()) this.post(event)
+    this.#finish(held.batch)
+    // A new session repeats the greeting and the reports that were dropped.
+    for (const peer of held.ignored) network.disconnect(peer, 'its messages were dropped while the disk was full')
   }
 
   /** The host's clock was set, or the host slept. The core decides whether it adopts the new time. */
@@ -274,5 +357,10 @@ export class EventLoop {
     else request?.reject(receivedRefusal(effect.refusal ?? 'Malformed', effect.text))
   }
 }
+
+const notStored = (outcome: string): Refusal =>
+  new Refusal('NoSpace', `the disk of this peer is full, and ${outcome}`, {
+    fix: 'free space there, or give the command to another peer'
+  })
 
 const stopping = (): Refusal => new Refusal('Unreachable', 'this peer is stopping', { fix: 'inject at another' })

@@ -2,8 +2,9 @@
  * How a peer reaches its fleet: why a peer cannot be dialled (SPEC J8), which addresses of `--bootstrap` fail (J10), and whether this
  * peer has joined since its data directory was made (J11).
  */
+
 import type { Logger } from 'pino'
-import { Refusal } from '../../src/errors.ts'
+import { attempt, Refusal } from '../../src/errors.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
 import type { Event } from '../../src/overlay/protocol/events.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
@@ -275,7 +276,10 @@ export class Joining {
       return head !== undefined && (head.version === 0 || core.log.has(head.hash))
     }
     if (!core.neighbours.all().some(isCaughtUp)) return
-    store.commit({ put: [[JOINED, true]], delete: [] })
+    const failure = attempt(() => store.commit({ put: [[JOINED, true]], delete: [] }))
+    // The next poll tries again.
+    if (failure instanceof Refusal && failure.code === 'NoSpace') return
+    if (failure instanceof Refusal) throw failure
     this.#hasJoined = true
     clearTimeout(this.#timer)
     this.#settle.resolve()

@@ -7,7 +7,7 @@ import { setFlagsFromString } from 'node:v8'
 import type { ConfigurationSource } from '../config/configuration-watch.ts'
 import { levelsOf } from '../config/log-levels.ts'
 import type { Configuration, Sources } from '../config/settings.ts'
-import { LogOutput } from '../os/log-output.ts'
+import { formatForLog, LogOutput } from '../os/log-output.ts'
 import { obstacle } from '../os/system-errors.ts'
 import { RELEASE } from '../startup/package.ts'
 import { ownDirectory } from '../store/data-directory.ts'
@@ -172,6 +172,6 @@ main(process.argv.slice(2)).catch((error: unknown) => {
   // The process ends only when the text is written, unless its reader is stuck.
   const exit = (): never => process.exit(code)
   process.stderr.on('error', exit)
-  process.stderr.write(text, exit)
+  process.stderr.write(formatForLog(process.stderr.fd)(text), exit)
   setTimeout(exit, LAST_LINES_MS)
 })

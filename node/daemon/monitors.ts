@@ -1,5 +1,7 @@
 /** The layer of the daemon that watches the peer itself: its dials, its joining, its settings, its identity and its health. */
 
+import type { Problem } from '../config/setting-problems.ts'
+import { DISK_IS_FULL } from './event-loop.ts'
 import { IdentityConflict } from './identity-conflict.ts'
 import { Bootstrap, Dials, hasJoinedIn, Joining } from './joining.ts'
 import { OwnAnnex } from './own-annex.ts'
@@ -38,6 +40,15 @@ export function createMonitors(below: Resources & RunningCore): Monitors {
   const settings = new SettingsMonitor({ ...below, bootstrap, joining })
   for (const check of checks) settings.add(check)
   settings.add(() => release.problems())
+  const fullDisk: Problem = {
+    source: sourceOf(options.sources, 'data'),
+    value: directory,
+    grade: 'bad',
+    cause: DISK_IS_FULL,
+    fault: { kind: 'disk', fields: { full: true } },
+    fix: 'free space there; the peer then continues by itself'
+  }
+  settings.add(() => (loop.isHeld ? [fullDisk] : []))
 
   const conflict = new IdentityConflict({
     key,

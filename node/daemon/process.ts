@@ -2,10 +2,12 @@
  * `upstart-peer` as a process: what it prints when it cannot start (SPEC C1), what it reports to systemd (SPEC J5), and
  * which unhandled rejections do not end it (SPEC N6).
  */
+
 import { execFile } from 'node:child_process'
 import type { Logger } from 'pino'
 import { Refusal, type RefusalName } from '../../src/errors.ts'
 import type { Problem } from '../config/setting-problems.ts'
+import { blamingDisk } from '../os/system-errors.ts'
 
 export interface StartupError {
   /** One line with cause and fix; for a defect of this program, the stack. */
@@ -29,7 +31,8 @@ const READ_ONLY = 'mount its file system for writing; if the kernel made it read
 const NO_RIGHTS =
   'give --data a directory that only this peer uses, and make the user that runs it its owner (chown -R)'
 
-export function startupErrorOf(error: unknown, stage: StartupStage): StartupError {
+export function startupErrorOf(thrown: unknown, stage: StartupStage): StartupError {
+  const error = blamingDisk(thrown)
   const { name, message, stack, code } = error as NodeJS.ErrnoException
   const isDefect = !(error instanceof Refusal) && code === undefined
   const text =

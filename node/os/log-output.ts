@@ -3,7 +3,7 @@
  * disk is full, the reader has gone or is stuck) are dropped, and counted in a line of their own once there is a way again.
  */
 
-import { write, writeSync } from 'node:fs'
+import { fstatSync, write, writeSync } from 'node:fs'
 import { setTimeout as delay } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import { hasCode } from '../../src/error-codes.ts'
@@ -17,10 +17,31 @@ const RETRY_MS = 50
 const NEWLINE = 10
 const WARNING = 40
 
+/** The syslog priorities of pino's levels. */
+const PRIORITIES: Readonly<Record<string, number>> = { 10: 7, 20: 7, 30: 6, 40: 4, 50: 3, 60: 2 }
+const ERROR_PRIORITY = 3
+
 const writeTo = promisify(write)
+
+/** systemd names the stream that leads to its journal, so that a program can tell whether its output was redirected. */
+function isJournal(descriptor: number): boolean {
+  const stream = process.env['JOURNAL_STREAM']
+  if (stream === undefined) return false
+  const { dev, ino } = fstatSync(descriptor, { bigint: true })
+  return stream === `${dev}:${ino}`
+}
+
+/** The journal takes a line's priority from this prefix, and removes it. Lines that pino did not write report failures. */
+const withPriorities = (text: string): string =>
+  text.replace(/^(?:\{"level":(\d+))?.+/gm, (line, level = '') => `<${PRIORITIES[level] ?? ERROR_PRIORITY}>${line}`)
+
+/** Text for a descriptor, with the priorities that `journalctl -p` selects by if the descriptor leads to the journal. */
+export const formatForLog = (descriptor: number): ((text: string) => string) =>
+  isJournal(descriptor) ? (text) => withPriorities(escaped(text)) : escaped
 
 export class LogOutput {
   readonly #descriptor: number
+  readonly #format: (text: string) => string
   #waiting: Buffer[] = []
   #waitingBytes = 0
   /** Undefined while nothing is being written. */
@@ -33,6 +54,7 @@ export class LogOutput {
   /** @param descriptor a pipe or socket must not block: a write that waits in a thread keeps the process from ending */
   constructor(descriptor: number) {
     this.#descriptor = descriptor
+    this.#format = formatForLog(descriptor)
   }
 
   /** Standard error. Whatever else is written there by this process or its libraries cannot end it either. */
@@ -51,7 +73,7 @@ export class LogOutput {
 
   /** One or more lines, which may quote hosted code and other peers. Returns at once. */
   write(text: string): void {
-    const bytes = Buffer.from(escaped(text))
+    const bytes = Buffer.from(this.#format(text))
     if (this.#waitingBytes + bytes.length > MAX_WAITING_BYTES) {
       this.#drop(bytes, 'its reader is too slow')
       return
@@ -91,7 +113,7 @@ export class LogOutput {
     const reported = this.#dropped
     // The rest of a line that was cut is lost.
     const begin: Buffer[] = this.#isTorn ? [Buffer.from('\n')] : []
-    if (reported > 0) begin.push(droppedLine(reported, this.#reason))
+    if (reported > 0) begin.push(Buffer.from(this.#format(droppedLine(reported, this.#reason))))
     const text = Buffer.concat(lines)
     let rest: Buffer = Buffer.concat([...begin, text])
     try {
@@ -125,7 +147,5 @@ export class LogOutput {
   }
 }
 
-const droppedLine = (count: number, reason = ''): Buffer =>
-  Buffer.from(
-    `${JSON.stringify({ level: WARNING, time: Date.now(), msg: `${count} lines of this log were dropped: ${reason}` })}\n`
-  )
+const droppedLine = (count: number, reason = ''): string =>
+  `${JSON.stringify({ level: WARNING, time: Date.now(), msg: `${count} lines of this log were dropped: ${reason}` })}\n`

@@ -53,6 +53,18 @@ export function lacksSpace(error: unknown): boolean {
   return name === 'NoSpace' || code === 'NoSpace' || lacksSpace(cause)
 }
 
+const isDiskFailure = (error: unknown): boolean =>
+  error instanceof Error && (hasCode(error, 'EIO', 'EROFS', 'ESTALE') || isDiskFailure(error.cause))
+
+/** A path that cannot be used is usually a mistake in the command, and is refused as `Usage`. This corrects that where the disk is at fault. */
+export function blamingDisk(error: unknown): unknown {
+  if (!(error instanceof Refusal) || error.code !== 'Usage') return error
+  const { problem, cause } = error
+  if (lacksSpace(cause)) return new Refusal('NoSpace', problem, { fix: 'free space on that disk and try again', cause })
+  const fix = "mount the disk for writing, or see the system's log for its fault, and try again"
+  return isDiskFailure(cause) ? new Refusal('DiskFailure', problem, { fix, cause }) : error
+}
+
 /** For `catch`: refuses a file that cannot be read. */
 export function unreadable(path: string, remedy: string): (cause: unknown) => never {
   return (cause) => {

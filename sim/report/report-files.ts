@@ -1,7 +1,9 @@
 /** The files that `--out DIR` writes (SPEC M31): the report, its plots, and the data as CSV and JSON. */
+
 import { constants } from 'node:fs'
 import { access, mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { hasCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import type { Run } from '../runs/outcome.ts'
 import { MEASURES, nameOf, type Summary } from '../runs/statistics.ts'
@@ -34,7 +36,8 @@ async function refusing(directory: string, write: () => Promise<unknown>): Promi
   try {
     await write()
   } catch (error) {
-    throw new Refusal('Usage', `--out ${directory}: ${describeFileError(error)}`, {
+    const name = hasCode(error, 'ENOSPC') ? 'NoSpace' : hasCode(error, 'EIO', 'EROFS') ? 'DiskFailure' : 'Usage'
+    throw new Refusal(name, `--out ${directory}: ${describeFileError(error)}`, {
       fix: 'name a directory that you may write to'
     })
   }

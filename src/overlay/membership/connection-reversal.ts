@@ -25,6 +25,8 @@ export class ConnectionReversal {
   readonly #requested = new SmallMap<string, { at: number; waitMs: number }>()
   /** Requesting peer → when it was answered, ms. */
   readonly #answered = new SmallMap<string, number>()
+  /** Requesting peer that is being dialled → the member that passed its request on. */
+  readonly #dialled = new SmallMap<string, string>()
 
   constructor(context: PeerContext, book: AddressBook) {
     this.#context = context
@@ -46,22 +48,30 @@ export class ConnectionReversal {
 
   onConnected(peer: string): void {
     this.#requested.delete(peer)
+    this.#dialled.delete(peer)
   }
 
-  /** @param isUndialable This peer's last dials to the requesting one failed. */
-  onSeek(from: string, message: MessageOf<'seek'>, isUndialable: boolean, now: number): void {
+  /** Only a dial that failed after the request shows that a relay is needed. Earlier ones may have failed because the peer was down. */
+  onConnectFailed(peer: string): void {
+    const relay = this.#dialled.get(peer)
+    this.#dialled.delete(peer)
+    if (relay !== undefined) this.#context.outbox.send({ type: 'reserve', relay })
+  }
+
+  onSeek(from: string, message: MessageOf<'seek'>, now: number): void {
     const { self, outbox } = this.#context
     const { peer, by } = message
-    if (peer === self) this.#answer(message, from, isUndialable, now)
+    if (peer === self) this.#answer(message, from, now)
     // Passed on once: only if it came from the requesting peer itself.
     else if (by === from && this.#context.isConnected(peer)) outbox.send({ type: 'send', to: peer, message })
   }
 
-  #answer({ by, addresses }: MessageOf<'seek'>, relay: string, isUndialable: boolean, now: number): void {
+  #answer({ by, addresses }: MessageOf<'seek'>, relay: string, now: number): void {
     if (this.#context.isConnected(by) || (this.#answered.get(by) ?? 0) + ANSWER_AGAIN_MS > now) return
     remember(this.#answered, by, now, MAX_ANSWERED)
     this.#book.addContact({ peer: by, addresses }, now)
-    if (isUndialable || this.#book.dialAddresses(by).length === 0) this.#context.outbox.send({ type: 'reserve', relay })
+    remember(this.#dialled, by, relay, MAX_ANSWERED)
+    if (this.#book.dialAddresses(by).length === 0) this.onConnectFailed(by)
     else this.#book.connect(by)
   }
 }

@@ -80,7 +80,7 @@ export class Membership {
   }
 
   onSeek(from: string, message: MessageOf<'seek'>, now: number): void {
-    this.neighbours.reversal.onSeek(from, message, this.neighbours.hasFailedDials(message.by), now)
+    this.neighbours.reversal.onSeek(from, message, now)
   }
 
   onConnected(peer: string, now: number): void {

@@ -155,11 +155,12 @@ export class Neighbours {
     return !this.isConnected(peer) && (this.#dials.get(peer)?.unanswered ?? 0) >= dials && this.#wants(peer)
   }
 
-  hasFailedDials(peer: string): boolean {
+  #hasFailedDials(peer: string): boolean {
     return (this.#dials.get(peer)?.unanswered ?? 0) > 0
   }
 
   onConnectFailed(peer: string, now: number): void {
+    this.#reversal?.onConnectFailed(peer)
     const failures = (this.#dials.get(peer)?.failures ?? 0) + 1
     const unanswered = (this.#dials.get(peer)?.unanswered ?? 0) + 1
     // Without any neighbour this peer may be the one that is cut off.
@@ -287,7 +288,7 @@ export class Neighbours {
   }
 
   #isLateSeed(peer: string): boolean {
-    if (!this.hasFailedDials(peer) || this.has(peer)) return false
+    if (!this.#hasFailedDials(peer) || this.has(peer)) return false
     return this.#context.init.bootstrap.some((one) => one.peer === peer)
   }
 

@@ -149,12 +149,14 @@ describe('status and explain', () => {
   })
 
   it('C8: who is reached by way of which relay, and what the peer relays itself', async () => {
-    assert.doesNotMatch(statusText(fleet.status), /through relay|relays for/)
+    assert.doesNotMatch(statusText(fleet.status), /through relay|^relays /m)
     fleet.status.peers[1]!.via = OTHER
     fleet.status.relayed = { reservations: [SECOND], circuits: [], bytes: 3 * 2 ** 20 }
+    assert.doesNotMatch(statusText(fleet.status), /^relays /m)
+    fleet.status.relayed.circuits.push({ from: OTHER, to: SECOND, bytes: 1 })
     const text = statusText(fleet.status)
     assert.match(text, new RegExp(`^reaches …${SECOND.slice(-8)} through relay …${OTHER.slice(-8)}$`, 'm'))
-    assert.match(text, /^relays for 1 peer that others cannot dial: 0 connections, 3 MiB since its start$/m)
+    assert.match(text, /^relays 1 connection between other peers, 3 MiB since its start$/m)
   })
 
   it('C8: who paused what, for whom, until when, with which key', async () => {

@@ -8,6 +8,7 @@ import type { Store } from '../../../node/store/store.ts'
 import { Refusal } from '../../../src/errors.ts'
 import type { Peer } from '../../../src/overlay/peer.ts'
 import type { Effect, Event } from '../../../src/overlay/protocol/events.ts'
+import { until } from '../../harness/fleet.ts'
 
 const MESSAGE = { kind: 'want', bundle: '0'.repeat(64), index: 0 } as const
 
@@ -16,9 +17,19 @@ function driven(step: (event: Event) => Effect[], commit: Store['commit']) {
   const left: string[] = []
   const failed = Promise.withResolvers<unknown>()
   const driver = new EventLoop({
-    peer: { step, timeAt: (now: number) => now } as unknown as Peer,
+    peer: {
+      step,
+      timeAt: (now: number) => now,
+      annexOf: () => ({}),
+      signAnnex: () => new Uint8Array(1),
+      admission: { admits: (peer: string) => peer !== 'stranger' }
+    } as unknown as Peer,
     store: { commit } as Store,
-    network: { send: (to: string) => void left.push(to) } as unknown as Network,
+    network: {
+      send: (to: string, { annexes }: any) => void left.push(annexes === undefined ? to : `notice to ${to}`),
+      peers: () => ['peer-c', 'stranger'],
+      disconnect: (peer: string) => void left.push(`new session with ${peer}`)
+    } as unknown as Network,
     bundles: {} as Bundles,
     run: (command) => left.push(command.command),
     watchLoad: () => undefined,
@@ -42,16 +53,53 @@ describe('the loop around the core (SPEC D20)', () => {
       return [send, persist, send]
     }
     const commit = () => {
-      throw new Refusal('NoSpace', 'no space left')
+      throw new Refusal('DiskFailure', 'the disk failed')
     }
     const { driver, left, failed } = driven(step, commit)
     const injected = driver.inject('entry', new Uint8Array(1))
-    assert.equal(((await failed) as Refusal).code, 'NoSpace')
+    assert.equal(((await failed) as Refusal).code, 'DiskFailure')
     await assert.rejects(injected, { code: 'Unreachable' })
     driver.post({ type: 'wake' })
     await assert.rejects(driver.inject('entry', new Uint8Array(1)), { code: 'Unreachable' })
     await new Promise(setImmediate)
     assert.deepEqual([steps, left], [1, []])
+  })
+
+  it('D40: a full disk holds all effects and events, and the same commit is retried', async () => {
+    const stepped: Event[] = []
+    const commits: unknown[] = []
+    const { driver, left } = driven(
+      (event) => (stepped.push(event) === 1 ? [send, persist] : []),
+      (change) => {
+        if (commits.push(change) === 1) throw new Refusal('NoSpace', 'no space left')
+      }
+    )
+    await assert.rejects(driver.inject('entry', new Uint8Array(1)), { code: 'NoSpace' })
+    await assert.rejects(driver.inject('entry', new Uint8Array(1)), { code: 'NoSpace' })
+    for (let round = 0; round < 1000; round++) {
+      driver.post({ type: 'message', from: 'peer-c', message: MESSAGE })
+      driver.post({ type: 'addresses', addresses: [`address ${round}`] })
+      driver.post({ type: 'connected', peer: 'stranger' })
+      driver.post({ type: 'disconnected', peer: 'stranger' })
+    }
+    driver.post({ type: 'connected', peer: 'peer-d' })
+    driver.post({ type: 'schedule-answer', question: 1, value: 'go' })
+    await new Promise(setImmediate)
+    assert.deepEqual([stepped.length, left], [1, ['notice to peer-c', 'notice to peer-d']])
+
+    await until('the core steps again', () => stepped.length > 1)
+    driver.close()
+    assert.deepEqual(commits, [persist, persist])
+    assert.deepEqual(left.slice(2, 5), ['peer-b', 'settled', 'new session with peer-c'])
+    assert.deepEqual(stepped.slice(1, 4), [
+      { type: 'addresses', addresses: ['address 999'] },
+      { type: 'connected', peer: 'peer-d' },
+      { type: 'schedule-answer', question: 1, value: 'go' }
+    ])
+    assert.deepEqual(
+      stepped.slice(4).map(({ type }) => type),
+      ['annex', 'wake']
+    )
   })
 
   it('a defect of the core ends the loop as well', async () => {

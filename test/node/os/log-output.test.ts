@@ -1,7 +1,17 @@
 import assert from 'node:assert/strict'
 import { execFileSync, spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
-import { closeSync, constants, existsSync, mkdtempSync, openSync, readFileSync, readSync, rmSync } from 'node:fs'
+import {
+  closeSync,
+  constants,
+  existsSync,
+  fstatSync,
+  mkdtempSync,
+  openSync,
+  readFileSync,
+  readSync,
+  rmSync
+} from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -22,6 +32,31 @@ describe('log output', () => {
       .trim()
       .split('\n')
       .map((line) => (line.startsWith('{') ? JSON.parse(line).msg : line))
+
+  it('J13: lines have their priority in the journal of systemd, and nowhere else', async () => {
+    const lines = [
+      '{"level":30,"msg":"a"}',
+      '{"level":40,"msg":"b"}',
+      '{"level":60,"msg":"c"}',
+      'upstart-peer: NoSpace'
+    ]
+    const logged = async (name: string, otherStream?: string) => {
+      const descriptor = openSync(join(directory, name), 'w')
+      const { dev, ino } = fstatSync(descriptor, { bigint: true })
+      process.env['JOURNAL_STREAM'] = otherStream ?? `${dev}:${ino}`
+      const output = new LogOutput(descriptor)
+      delete process.env['JOURNAL_STREAM']
+      output.write(`${lines.join('\n')}\n`)
+      await output.flush(BOUND_MS)
+      closeSync(descriptor)
+      return readFileSync(join(directory, name), 'utf8').trim().split('\n')
+    }
+    assert.deepEqual(
+      await logged('journal'),
+      [6, 4, 2, 3].map((priority, at) => `<${priority}>${lines[at]}`)
+    )
+    assert.deepEqual(await logged('redirected', '1:1'), lines)
+  })
 
   it('J13: after a full disk it goes on, and says how many lines are missing', async function () {
     if (!existsSync('/dev/full')) return this.skip() // lacks: a device that is always full

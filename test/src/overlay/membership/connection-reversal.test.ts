@@ -30,6 +30,22 @@ describe('peers that cannot be dialled (SPEC O30)', () => {
     assert.deepEqual(seeks(), [])
   })
 
+  it('a peer whose dials failed only because the other one was down asks for no relay', () => {
+    for (const name of ['peerHub', 'peerOne', 'peerTwo']) fleet.add(name)
+    fleet.relay('peerHub')
+    fleet.join('peerOne', 'peerHub')
+    fleet.join('peerTwo', 'peerHub')
+    fleet.way('peerOne', 'peerTwo')
+    fleet.run(MINUTE_MS)
+    fleet.restart('peerTwo')
+    fleet.step('peerOne', { type: 'connect-failed', peer: 'peerTwo', reason: 'connection refused' })
+    const message = { kind: 'seek' as const, peer: 'peerOne', by: 'peerTwo', addresses: ['address of peerTwo'] }
+    fleet.step('peerOne', { type: 'message', from: 'peerHub', message })
+    fleet.run(MINUTE_MS)
+    assert.ok(fleet.connected('peerOne', 'peerTwo'))
+    assert.equal(fleet.annex('peerHub', 'peerOne')?.relays, undefined)
+  })
+
   it('a peer that announces no address connects from its side, without a relay', () => {
     fleet.add('peerHub')
     fleet.relay('peerHub')

@@ -4,7 +4,9 @@ import { readFileSync } from 'node:fs'
 import { stripTypeScriptTypes } from 'node:module'
 import type { Protocol } from './permit-model/model.ts'
 
-const SOURCE = readFileSync(new URL('../../../../src/overlay/rollout/permits.ts', import.meta.url), 'utf8')
+const FILE = new URL('../../../../src/overlay/rollout/permits.ts', import.meta.url)
+/** A module that is loaded from a string cannot resolve relative imports. */
+const SOURCE = readFileSync(FILE, 'utf8').replace(/(?<=from ')\.[^']+/g, (path) => new URL(path, FILE).href)
 
 /** The protocol with a defect: one text of its source replaced by another. */
 export async function defective(text: string, by: string): Promise<Protocol> {

@@ -1,0 +1,48 @@
+/**
+ * A batch of the core whose commit found the disk full, and the events that arrive until it is stored (SPEC D40). The core must not
+ * step meanwhile, because its state is ahead of the disk. Memory stays bounded however long the disk is full: gossip is dropped, since
+ * anti-entropy repeats it, and a report replaces the earlier report on the same subject. Completions of effects are all kept.
+ */
+import type { Batch } from '../../src/overlay/batch.ts'
+import type { AnnexFields } from '../../src/overlay/protocol/annex.ts'
+import type { Event } from '../../src/overlay/protocol/events.ts'
+
+const DROPPED: ReadonlySet<Event['type']> = new Set(['message', 'published', 'found', 'head-seen', 'unreached', 'wake'])
+const REPLACED: ReadonlySet<Event['type']> = new Set(['called', 'wanted', 'measured', 'load', 'readiness', 'addresses'])
+
+export class HeldBatch {
+  readonly batch: Batch
+  /** Peers whose messages were dropped. */
+  readonly ignored = new Set<string>()
+  readonly #events = new Map<unknown, Event>()
+  #annex: AnnexFields = {}
+
+  constructor(batch: Batch) {
+    this.batch = batch
+  }
+
+  keep(event: Event): void {
+    if (event.type === 'message') this.ignored.add(event.from)
+    if (DROPPED.has(event.type)) return
+    if (event.type === 'annex') {
+      this.#annex = { ...this.#annex, ...event.fields }
+      return
+    }
+    // The core never learns of a session that began and ended in the meantime.
+    if (event.type === 'disconnected' && this.#events.delete(`connected ${event.peer}`)) return
+    const key = subjectKey(event)
+    this.#events.delete(key)
+    this.#events.set(key, event)
+  }
+
+  /** The events for the core once the batch is stored, in their order. */
+  events(): Event[] {
+    return [...this.#events.values(), { type: 'annex', fields: this.#annex }, { type: 'wake' }]
+  }
+}
+
+function subjectKey(event: Event): unknown {
+  if (event.type === 'connected') return `connected ${event.peer}`
+  if (!REPLACED.has(event.type)) return event
+  return [event.type, 'object' in event && event.object, 'version' in event && event.version].join(' ')
+}
