@@ -61,6 +61,8 @@ const APPARMOR = '/proc/sys/kernel/apparmor_restrict_unprivileged_userns'
 
 /** Results by the path of bubblewrap, which each process tries once. */
 const trials = new Map<string, Promise<Sandbox>>()
+/** The paths of those that refuse `--cap-add`. A setuid bubblewrap refuses it to every user but root. */
+const withoutCapabilities = new Set<string>()
 
 /**
  * The confinement that a setting leads to on this host. Bubblewrap may be installed but forbidden, so this starts node in it once.
@@ -86,16 +88,25 @@ export function trySandbox(): Promise<Sandbox> {
   }
   const known = trials.get(file)
   if (known !== undefined) return known
-  const trial = tried(file)
+  const trial = tryWithAndWithoutPorts(file)
   trials.set(file, trial)
   // After an error it is still unknown whether bubblewrap works, so the next call tries again.
   trial.catch(() => trials.delete(file))
   return trial
 }
 
+/** A sandbox in which code cannot listen on low ports is much better than none. */
+async function tryWithAndWithoutPorts(file: string): Promise<Sandbox> {
+  const full = await tried(file, true)
+  if (full.bwrap !== null) return full
+  const reduced = await tried(file, false)
+  if (reduced.bwrap !== null) withoutCapabilities.add(file)
+  return reduced
+}
+
 /** @throws Error at a limit on processes or files, which must not lead to unconfined code */
-function tried(file: string): Promise<Sandbox> {
-  const flags = flagsOf({ readable: [], writable: [], network: false })
+function tried(file: string, addsCapabilities: boolean): Promise<Sandbox> {
+  const flags = flagsOf({ readable: [], writable: [], network: false }, addsCapabilities)
   return new Promise((resolve, reject) => {
     execFile(
       file,
@@ -138,18 +149,23 @@ export function commandLine(
   const node = [process.execPath, ...NODE_FLAGS, ...nodeFlags, main, ...args]
   if (bwrap === null) return { command: node[0]!, args: node.slice(1) }
   const { workDirectory, writable, network } = confinement
-  const flags = flagsOf({ ...confinement, writable: [...writable, workDirectory] })
+  const addsCapabilities = !withoutCapabilities.has(bwrap)
+  const flags = flagsOf({ ...confinement, writable: [...writable, workDirectory] }, addsCapabilities)
   if (network !== 'outside') return { command: bwrap, args: [...flags, '--chdir', workDirectory, '--', ...node] }
+  if (!addsCapabilities)
+    throw new Error(
+      `--allow outside-network needs nested sandboxes, which ${bwrap} refuses; install a bubblewrap that is not setuid, or give --allow network`
+    )
   const names = nameServerFlags(workDirectory)
   return { command: bwrap, args: [...OUTER_FLAGS, bwrap, ...flags, ...names, '--chdir', workDirectory, '--', ...node] }
 }
 
-function flagsOf({ readable, writable, network }: Reach): string[] {
+function flagsOf({ readable, writable, network }: Reach, addsCapabilities: boolean): string[] {
   const bind = (how: string, paths: string[]) =>
     [...new Set(paths)].filter((path) => existsSync(path)).flatMap((path) => [how, path, path])
   return [
     ...['--unshare-all', ...(network === false ? [] : ['--share-net']), '--die-with-parent'],
-    ...[...NO_CAPABILITIES, ...(network === false ? OWN_PORTS : [])],
+    ...[...NO_CAPABILITIES, ...(network === false && addsCapabilities ? OWN_PORTS : [])],
     ...['--proc', '/proc', '--dev', '/dev', '--tmpfs', '/tmp'],
     ...bind('--ro-bind', [
       ...SYSTEM,

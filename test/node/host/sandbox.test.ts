@@ -49,6 +49,19 @@ describe('host, sandbox', () => {
       await make('auto').probe(moduleOf('host/register'))
     })
 
+    it('H9 a setuid bubblewrap, which refuses --cap-add, still confines', async function () {
+      if (bwrap === null) return this.skip() // lacks: bubblewrap
+      const file = join(place.directory, 'setuid/bwrap')
+      mkdirSync(join(place.directory, 'setuid'))
+      const refusal = `case "$*" in *--cap-add*) echo 'bwrap: only root can use that' >&2; exit 1; esac`
+      writeFileSync(file, `#!/bin/sh\n${refusal}\nexec ${bwrap} "$@"`, { mode: 0o755 })
+      process.env['PATH'] = join(place.directory, 'setuid')
+      assert.deepEqual(await sandboxOf('auto'), { bwrap: file })
+      await make('bwrap').probe(moduleOf('host/register'))
+      const outside = { network: 'outside', workDirectory: place.directory } as const
+      assert.throws(() => commandLine(file, { ...outside, readable: [], writable: [] }, []), /not setuid/)
+    })
+
     it('H9 hindered by an older systemd unit: the fix is a newer one', async () => {
       const before = process.env['INVOCATION_ID']
       process.env['INVOCATION_ID'] = 'of a service'
