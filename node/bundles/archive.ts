@@ -5,7 +5,7 @@
 
 import { createHash } from 'node:crypto'
 import { createReadStream } from 'node:fs'
-import { mkdir, open, rename, rm, stat } from 'node:fs/promises'
+import { mkdir, open, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
@@ -14,6 +14,10 @@ import { isSystemError, onCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import { pathSchema } from '../../src/names.ts'
 import type { BundleTable } from '../../src/upgrade/manifest.ts'
+import { moveDurably } from '../files/directories.ts'
+import { syncOne } from '../files/file-sync.ts'
+import { removeTree } from '../files/removed-trees.ts'
+import { PARTIAL } from '../files/whole-file.ts'
 
 /** Far more files than bundles have. Bounds the work for a bundle that was made to be slow. */
 export const MAX_FILES = 4096
@@ -72,15 +76,6 @@ export async function createArchive(files: ReadonlyMap<string, Uint8Array>): Pro
 /** A header of the fixed form, for other archives that this project writes. */
 export function fixedHeader(name: string, size: number): Pick<Header, 'name' | 'size'> {
   return { ...FIXED, name, size }
-}
-
-async function syncDirectory(path: string): Promise<void> {
-  const handle = await open(path, 'r')
-  try {
-    await handle.sync()
-  } finally {
-    await handle.close()
-  }
 }
 
 /** @returns the sha-256 of the written bytes */
@@ -190,19 +185,18 @@ export async function unpackBundle(
 ): Promise<ReadonlyMap<string, WrittenFile>> {
   const existing = await stat(directory).catch(onCode(null, 'ENOENT'))
   if (existing?.isDirectory()) return new Map()
-  const partial = `${directory}.partial`
-  await rm(partial, { recursive: true, force: true })
+  const partial = directory + PARTIAL
+  await removeTree(partial)
   await mkdir(partial, { recursive: true })
   const bytes = typeof source === 'string' ? createReadStream(source) : source instanceof Uint8Array ? [source] : source
   let written: Written
   try {
     written = await extractInto(bytes, partial, table)
-    for (const one of written.directories) await syncDirectory(one)
+    for (const one of written.directories) await syncOne(one)
   } catch (error) {
-    await rm(partial, { recursive: true, force: true })
+    await removeTree(partial)
     throw error
   }
-  await rename(partial, directory)
-  await syncDirectory(dirname(directory))
+  moveDurably(partial, directory)
   return written.files
 }

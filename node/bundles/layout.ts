@@ -3,13 +3,15 @@
  * where each file lies in it and has all other bytes: headers and padding. So a large bundle needs no second copy on the disk.
  */
 
-import { closeSync, constants, openSync, readFileSync, readSync } from 'node:fs'
+import { constants, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { deflateRawSync, inflateRawSync } from 'node:zlib'
 import { z } from 'zod'
 import { errorCode, isSystemError } from '../../src/error-codes.ts'
 import { pathSchema } from '../../src/names.ts'
 import { MAX_BUNDLE_BYTES } from '../../src/upgrade/manifest.ts'
+import { readFully } from '../files/file-contents.ts'
+import { HeldFile, ITSELF } from '../files/held-directory.ts'
 import type { WrittenFile } from './archive.ts'
 import { layoutName } from './worker-messages.ts'
 
@@ -86,21 +88,6 @@ function partsOf(root: string, bundle: string): readonly Part[] {
   return parts
 }
 
-/** Fills `target` from a file. A program may have replaced it by a link, which is not followed, or by a pipe, which must not block. */
-function readFully(path: string, position: number, target: Uint8Array): boolean {
-  const descriptor = openSync(path, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK)
-  try {
-    for (let at = 0; at < target.byteLength; ) {
-      const count = readSync(descriptor, target, at, target.byteLength - at, position + at)
-      if (count === 0) return false
-      at += count
-    }
-    return true
-  } finally {
-    closeSync(descriptor)
-  }
-}
-
 /** What a changed tree leads to, as opposed to a failing disk. */
 const OF_CHANGES = new Set(['ENOENT', 'ENOTDIR', 'EISDIR', 'ELOOP', 'ENXIO', 'ESPIPE', 'EACCES'])
 
@@ -116,7 +103,11 @@ export function readUnpacked(root: string, bundle: string, offset: number, lengt
       if (begin >= end) continue
       const into = target.subarray(begin - offset, end - offset)
       if ('bytes' in part) into.set(part.bytes.subarray(begin - part.offset, end - part.offset))
-      else if (!readFully(join(root, bundle, part.path), begin - part.offset, into)) return null
+      else {
+        // A program may have replaced the file by a symlink or a FIFO.
+        using file = new HeldFile(join(root, bundle, part.path), constants.O_RDONLY | ITSELF)
+        if (readFully(file.descriptor, into, begin - part.offset) < into.length) return null
+      }
     }
     return target
   } catch (error) {

@@ -1,25 +1,17 @@
 /** Unpacks bundles atomically, with a record of their files (SPEC D9), and compares them with the record later (SPEC D10). */
-import { createHash } from 'node:crypto'
-import {
-  chmodSync,
-  closeSync,
-  existsSync,
-  lstatSync,
-  openSync,
-  readdirSync,
-  readFileSync,
-  readSync,
-  renameSync,
-  rmSync,
-  writeFileSync
-} from 'node:fs'
-import { join } from 'node:path'
+import { chmodSync, existsSync, lstatSync, readFileSync } from 'node:fs'
+import { join, relative } from 'node:path'
 import { z } from 'zod'
 import { Refusal } from '../../src/errors.ts'
 import { hashSchema, pathSchema } from '../../src/names.ts'
 import { type BundleTable, bundleSchema } from '../../src/upgrade/manifest.ts'
 import { pieceRange } from '../../src/upgrade/piece-lookup.ts'
-import { syncDirectory } from '../store/data-directory.ts'
+import { shownPath } from '../files/byte-paths.ts'
+import { move, moveDurably } from '../files/directories.ts'
+import { sha256OfFile } from '../files/file-contents.ts'
+import { walk } from '../files/held-directory.ts'
+import { removeTreeSync } from '../files/removed-trees.ts'
+import { writeAtomically } from '../files/whole-file.ts'
 import { unpackBundle } from './archive.ts'
 import { encodeLayout, readUnpacked } from './layout.ts'
 import { readPieceFile } from './piece-files.ts'
@@ -28,6 +20,7 @@ import {
   formerName,
   layoutName,
   type PieceSource,
+  PRIVATE_FILE,
   recordName,
   type UnpackRecord,
   type Work
@@ -38,25 +31,6 @@ const recordSchema: z.ZodType<UnpackRecord> = z.strictObject({
   table: bundleSchema,
   files: z.record(pathSchema, hashSchema)
 })
-
-/** Files are read into one buffer, since fresh memory costs more than the hash. */
-const READ_BYTES = 1024 * 1024
-let readBuffer: Uint8Array | undefined
-
-function sha256OfFile(path: string): string {
-  readBuffer ??= new Uint8Array(READ_BYTES)
-  const digest = createHash('sha256')
-  const descriptor = openSync(path, 'r')
-  try {
-    for (let count = -1; count !== 0; ) {
-      count = readSync(descriptor, readBuffer)
-      digest.update(readBuffer.subarray(0, count))
-    }
-  } finally {
-    closeSync(descriptor)
-  }
-  return digest.digest('hex')
-}
 
 /** Reads a part of a piece, unverified; null if it is missing. */
 export function readPiece(from: PieceSource, offset = 0, length?: number): Uint8Array | null {
@@ -90,27 +64,26 @@ export async function unpack({ root, table, pieces, withLayout }: Extract<Work, 
   const bundle = table.sha256
   const directory = join(root, bundle)
   const draft = directory + DRAFT
-  rmSync(draft, { recursive: true, force: true })
+  removeTreeSync(draft)
   const files = await unpackBundle(concatenated(pieces), draft, table)
   try {
     for (const path of files.keys()) chmodSync(join(draft, path), 0o444)
     const hashes = Object.fromEntries([...files].map(([path, { sha256 }]) => [path, sha256]))
     const record: UnpackRecord = { format: 1, table, files: hashes }
-    writeDurably(join(root, recordName(bundle)), JSON.stringify(record))
+    writeAtomically(join(root, recordName(bundle)), JSON.stringify(record), PRIVATE_FILE)
     if (withLayout) {
       const read = (offset: number, length: number): Uint8Array => readArchive(table, pieces, offset, length)
-      writeDurably(join(root, layoutName(bundle)), encodeLayout(files, table.length, read))
+      writeAtomically(join(root, layoutName(bundle)), encodeLayout(files, table.length, read), PRIVATE_FILE)
     }
     // The existing directory may have the only copy of some pieces, so it is deleted last.
     const former = join(root, formerName(bundle))
-    rmSync(former, { recursive: true, force: true })
-    if (existsSync(directory)) renameSync(directory, former)
-    renameSync(draft, directory)
-    syncDirectory(root)
-    rmSync(former, { recursive: true, force: true })
+    removeTreeSync(former)
+    if (existsSync(directory)) move(directory, former)
+    moveDurably(draft, directory)
+    removeTreeSync(former)
   } catch (error) {
     // It would take the last room of a full disk.
-    rmSync(draft, { recursive: true, force: true })
+    removeTreeSync(draft)
     throw error
   }
 }
@@ -120,7 +93,9 @@ export function inspect(root: string, bundle: string): string | null {
   const directory = join(root, bundle)
   const files = filesRecorded(root, bundle)
   if (files === null) return `the record of ${directory} is damaged`
-  const found = new Set(filesUnder(directory))
+  const found = new Set<string>()
+  for (const { path, status } of walk(directory))
+    if (!status.isDirectory()) found.add(relative(directory, shownPath(path)))
   for (const [path, sha256] of Object.entries(files)) {
     const file = join(directory, path)
     if (!found.delete(path)) return `${file} is missing`
@@ -141,25 +116,4 @@ function filesRecorded(root: string, bundle: string): Record<string, string> | n
     if (error instanceof SyntaxError || error instanceof z.ZodError) return null
     throw error
   }
-}
-
-function writeDurably(file: string, text: string): void {
-  const draft = file + DRAFT
-  try {
-    writeFileSync(draft, text, { mode: 0o600, flush: true })
-    renameSync(draft, file)
-  } catch (error) {
-    rmSync(draft, { force: true })
-    throw error
-  }
-}
-
-/** Sorted relative names of everything below a directory except directories. Links are not followed. */
-function filesUnder(directory: string, prefix = ''): string[] {
-  return readdirSync(directory, { withFileTypes: true })
-    .sort((a, b) => (a.name < b.name ? -1 : 1))
-    .flatMap((one) => {
-      const path = prefix + one.name
-      return one.isDirectory() ? filesUnder(join(directory, one.name), `${path}/`) : [path]
-    })
 }

@@ -3,8 +3,7 @@
  * bundle lies in it at one offset, so pieces are read in place, whatever its size.
  */
 
-import { type FileHandle, open, rename, rm } from 'node:fs/promises'
-import { dirname } from 'node:path'
+import { type FileHandle, open } from 'node:fs/promises'
 import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { extract as tarExtract, pack as tarPack } from 'tar-stream'
@@ -15,6 +14,7 @@ import { type Envelope, parseEntry } from '../../src/trust/signed-metadata.ts'
 import { MAX_BUNDLE_BYTES, MAX_ENTRY_BYTES, type Manifest } from '../../src/upgrade/manifest.ts'
 import { pieceRange } from '../../src/upgrade/piece-lookup.ts'
 import { PieceHasher } from '../../src/upgrade/piece-table.ts'
+import { Draft, PARTIAL } from '../files/whole-file.ts'
 import { ofFile, unreadable, unwritable } from '../os/system-errors.ts'
 import { fixedHeader } from './archive.ts'
 
@@ -189,28 +189,19 @@ export async function writeUpgradeFile(
   bundle: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
   bundleLength: number
 ): Promise<void> {
-  const partial = `${path}.partial`
-  const handle = await open(partial, 'w', 0o644).catch(unwritable(path))
   try {
+    using draft = new Draft(path)
     const archive = tarPack()
     const writing = pipeline(archive, async (source: AsyncIterable<Uint8Array>) => {
-      for await (const chunk of source) await handle.writeFile(chunk)
+      for await (const chunk of source) draft.write(chunk)
     })
     archive.entry(fixedHeader('entry.json', entry.length), Buffer.from(entry))
     const sink = archive.entry(fixedHeader('bundle.tar', bundleLength), () => archive.finalize())
     await Promise.all([writing, pipeline(Readable.from(bundle), sink)])
-    await handle.sync()
+    await draft.sync()
+    draft.publish()
   } catch (error) {
-    await handle.close()
-    await rm(partial, { force: true })
-    throw error
-  }
-  await handle.close()
-  await rename(partial, path).catch(unwritable(path))
-  const directory = await open(dirname(path), 'r')
-  try {
-    await directory.sync()
-  } finally {
-    await directory.close()
+    const { path: failed } = error as NodeJS.ErrnoException
+    throw failed === path + PARTIAL ? unwritable(path)(error) : error
   }
 }

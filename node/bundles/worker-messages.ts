@@ -56,3 +56,5 @@ export const layoutName = (bundle: string): string => `${bundle}.layout`
 export const formerName = (bundle: string): string => `${bundle}.former`
 /** Suffix of incomplete files, which are removed when the store is opened. */
 export const DRAFT = '.draft'
+/** How pieces and records are written. */
+export const PRIVATE_FILE = { mode: 0o600, suffix: DRAFT } as const

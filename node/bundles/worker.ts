@@ -3,17 +3,24 @@
  * block. Pieces that arrive together share one sync of their directory.
  */
 
-import { closeSync, fsync, fsyncSync, linkSync, openSync, renameSync, rmSync, writeSync } from 'node:fs'
+import { linkSync } from 'node:fs'
 import { dirname } from 'node:path'
-import { promisify } from 'node:util'
 import { parentPort, workerData } from 'node:worker_threads'
 import { isSystemError } from '../../src/error-codes.ts'
 import { type ErrorFields, encodeError } from '../../src/errors.ts'
 import { makeDirectories } from '../files/directories.ts'
+import { syncNow } from '../files/file-sync.ts'
+import { Draft, writeAtomically } from '../files/whole-file.ts'
 import { lacksSpace } from '../os/system-errors.ts'
-import { syncDirectory } from '../store/data-directory.ts'
 import { readPieceFile, sha256Of } from './piece-files.ts'
-import { type Answer, DRAFT, type PieceSource, type Request, type ThreadData, type Work } from './worker-messages.ts'
+import {
+  type Answer,
+  type PieceSource,
+  PRIVATE_FILE,
+  type Request,
+  type ThreadData,
+  type Work
+} from './worker-messages.ts'
 
 type Store = Extract<Work, { kind: 'store' }>
 
@@ -30,8 +37,8 @@ interface Waiting {
 }
 
 /** A piece that is written, but not durable yet. */
-interface Draft {
-  descriptor: number
+interface Written {
+  draft: Draft
   waiting: Waiting[]
 }
 
@@ -48,24 +55,6 @@ const fail = (id: number, thrown: unknown) => {
   const isFull = fields.family !== 'refusal' && lacksSpace(thrown)
   const error: ErrorFields = isFull ? { family: 'refusal', name: 'NoSpace', message: fields.message } : fields
   port.postMessage({ id, ok: false, error } satisfies Answer)
-}
-
-const sync = promisify(fsync)
-
-/** What is left of a file that could not be written would take the last room of a full disk. */
-const removeDraft = (file: string): void => rmSync(file + DRAFT, { force: true })
-
-/** @returns the descriptor of the draft of a file, which is not durable yet */
-const writeDraft = (file: string, bytes: Uint8Array): number => {
-  const descriptor = openSync(file + DRAFT, 'w', 0o600)
-  try {
-    for (let at = 0; at < bytes.byteLength; ) at += writeSync(descriptor, bytes, at)
-    return descriptor
-  } catch (error) {
-    closeSync(descriptor)
-    removeDraft(file)
-    throw error
-  }
 }
 
 /**
@@ -94,7 +83,7 @@ const storeAll = async () => {
  */
 const storeBatch = async (batch: readonly Waiting[]) => {
   const directories = new Set<string>()
-  const drafts = new Map<string, Draft>()
+  const drafts = new Map<string, Written>()
   for (const waiting of batch) {
     const { id, work } = waiting
     try {
@@ -103,7 +92,7 @@ const storeBatch = async (batch: readonly Waiting[]) => {
       else if (twin !== undefined) twin.waiting.push(waiting)
       else {
         makeDirectory(work.file, directories)
-        drafts.set(work.file, { descriptor: writeDraft(work.file, work.bytes), waiting: [waiting] })
+        drafts.set(work.file, { draft: new Draft(work.file, PRIVATE_FILE).write(work.bytes), waiting: [waiting] })
       }
     } catch (error) {
       fail(id, error)
@@ -112,22 +101,23 @@ const storeBatch = async (batch: readonly Waiting[]) => {
   const failAll = (failed: readonly Waiting[], error: unknown) => {
     for (const { id } of failed) fail(id, error)
   }
-  const settle = async ([file, { descriptor, waiting }]: [string, Draft]) => {
+  const settle = async (written: Written) => {
+    const { waiting } = written
     try {
-      await sync(descriptor).finally(() => closeSync(descriptor))
-      renameSync(file + DRAFT, file)
+      using draft = written.draft
+      await draft.sync()
+      draft.rename()
       return waiting
     } catch (error) {
-      removeDraft(file)
       failAll(waiting, error)
       return []
     }
   }
   // The written bytes are freed now. Left to the collector, they would make it run often.
   for (const { work } of batch) (work.bytes.buffer as ArrayBuffer).transfer(0)
-  const stored = (await Promise.all([...drafts].map(settle))).flat()
+  const stored = (await Promise.all([...drafts.values()].map(settle))).flat()
   try {
-    for (const directory of directories) syncDirectory(directory)
+    for (const directory of directories) syncNow(directory)
     for (const { id } of stored) succeed(id, true)
   } catch (error) {
     failAll(stored, error)
@@ -149,7 +139,7 @@ const reuse = async (pieces: Extract<Work, { kind: 'reuse' }>['pieces']): Promis
       if (bytes !== null) {
         makeDirectory(file, directories)
         if ('file' in from) linkOrCopy(from.file, file, bytes)
-        else copy(file, bytes)
+        else writeAtomically(file, bytes, PRIVATE_FILE)
       }
       reused.push(bytes !== null)
     } catch (error) {
@@ -158,7 +148,7 @@ const reuse = async (pieces: Extract<Work, { kind: 'reuse' }>['pieces']): Promis
       reused.push(false)
     }
   }
-  for (const directory of directories) syncDirectory(directory)
+  for (const directory of directories) syncNow(directory)
   return reused
 }
 
@@ -168,20 +158,7 @@ const linkOrCopy = (from: string, file: string, bytes: Uint8Array): void => {
     linkSync(from, file)
   } catch (error) {
     if ((error as NodeJS.ErrnoException).syscall !== 'link') throw error
-    copy(file, bytes)
-  }
-}
-
-const copy = (file: string, bytes: Uint8Array): void => {
-  const descriptor = writeDraft(file, bytes)
-  try {
-    fsyncSync(descriptor)
-    renameSync(file + DRAFT, file)
-  } catch (error) {
-    removeDraft(file)
-    throw error
-  } finally {
-    closeSync(descriptor)
+    writeAtomically(file, bytes, PRIVATE_FILE)
   }
 }
 

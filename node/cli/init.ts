@@ -1,6 +1,6 @@
 /** `upstart init` (SPEC C27): writes the sources of a first or next version, which pass `check` and `pack` as they are; `undo` (C37). */
 import { existsSync, statSync } from 'node:fs'
-import { chmod, mkdir, rm, writeFile } from 'node:fs/promises'
+import { chmod, mkdir, writeFile } from 'node:fs/promises'
 import { basename, dirname, join, relative, resolve } from 'node:path'
 import type { Command } from 'commander'
 import { didYouMean } from '../../src/did-you-mean.ts'
@@ -14,6 +14,7 @@ import type { ServiceData } from '../authoring/scaffold/running-service.ts'
 import type { Running, RunningProgram, Sources } from '../authoring/scaffold/scaffold.ts'
 import type { HostVariables } from '../authoring/scaffold/service-variables.ts'
 import { openUpgradeFile } from '../bundles/upgrade-file.ts'
+import { removeTree } from '../files/removed-trees.ts'
 import { unwritable } from '../os/system-errors.ts'
 import { type Answer, type Terminal, withAction } from './command-output.ts'
 import type { Connect } from './connection.ts'
@@ -495,7 +496,7 @@ async function writeService(
   const copying = hasFiles ? copyService(service, directory, upgrades) : Promise.resolve<string[]>([])
   const notes = await copying.catch(async (error: unknown) => {
     // Half of the files would be taken for all of them.
-    await rm(directory, { recursive: true, force: true })
+    await removeTree(directory)
     throw error
   })
   if (setup.isServer) await chmod(join(directory, READY_HOOK), 0o755)

@@ -62,48 +62,51 @@ export async function leaveWithExport(
   let known: Known | undefined
   const ports = (className: string, version: number) => portOf(known, className, version)
   const exporting = new Export({ data, to, ports, say })
-  let answer: Exported | undefined
+  const { draft } = exporting
+  // Ctrl-C removes the draft only while the peer still serves.
+  const copyAhead = () => withUnfinishedFile(draft.path, () => exporting.copyAhead())
   let order = ''
-  await withUnfinishedFile(`${to}.partial`, async () => {
-    try {
-      await exporting.drop()
-      const isOwned = isRunning(data)
-      if (!held.isAway && isOwned) {
-        if (!held.isLeaving) checkSigned(options, data)
-        known = await knownOf(connect, options, held)
-        await exporting.copyAhead()
-        if (!held.isLeaving) {
-          order = (await orderToLeave(connect, options, held.peer)).text
-          say(order.split('\n').slice(0, -1).join('\n'))
-        }
-        say('waits until the peer has left')
-        await untilLeft(data, reporter(connect, options, held, say))
-      } else if (!held.isAway) {
-        await exporting.copyAhead()
-        order = await leaveStopped(connect, options, held, data)
+  try {
+    const isOwned = isRunning(data)
+    if (!held.isAway && isOwned) {
+      if (!held.isLeaving) checkSigned(options, data)
+      known = await knownOf(connect, options, held)
+      await copyAhead()
+      if (!held.isLeaving) {
+        order = (await orderToLeave(connect, options, held.peer)).text
+        say(order.split('\n').slice(0, -1).join('\n'))
       }
-      await untilObjectsEnded(data)
-      answer = await exporting.complete()
-    } catch (cause) {
-      await exporting.drop()
-      const isFull = !(cause instanceof Refusal) && lacksSpace(cause)
-      // It may be a temporary file.
-      const { path = to } = cause as NodeJS.ErrnoException
-      const error = isFull
-        ? new Refusal('NoSpace', obstacle(cause), { fix: `free some space for ${path}`, cause })
-        : cause
-      throw (await readHeld(data)).isAway ? afterLeaving(error as Error, data) : error
+      say('waits until the peer has left')
+      await untilLeft(data, reporter(connect, options, held, say))
+    } else if (!held.isAway) {
+      await copyAhead()
+      order = await leaveStopped(connect, options, held, data)
     }
-  })
-  return answerOf(answer!, { held, to, data, known, order })
+    await untilObjectsEnded(data)
+    return answerOf(await exporting.complete(), { held, to, data, known, order })
+  } catch (cause) {
+    const isFull = !(cause instanceof Refusal) && lacksSpace(cause)
+    // It may be a temporary file.
+    const { path = to } = cause as NodeJS.ErrnoException
+    const error = isFull
+      ? new Refusal('NoSpace', obstacle(cause), { fix: `free some space for ${path}`, cause })
+      : cause
+    // The store is read from a temporary copy, for which a full disk may have no room. The draft is then kept.
+    const isAway = await readHeld(data).then(
+      (now) => now.isAway,
+      () => undefined
+    )
+    if (isAway === false) await draft.drop()
+    throw (isAway ?? held.isAway) ? afterLeaving(error as Error, data, draft.path) : error
+  }
 }
 
 /** Nothing serves on this host now, which the operator has to know. */
-function afterLeaving(error: Error, data: string): Refusal {
+function afterLeaving(error: Error, data: string, draft: string): Refusal {
   const [code, problem] = error instanceof Refusal ? [error.code, error.problem] : (['Usage', error.message] as const)
   const first = error instanceof Refusal && error.fix !== undefined ? error.fix : 'remove the cause'
   return new Refusal(code, `the peer has left and keeps its data, but nothing was exported: ${problem}`, {
-    fix: `${first}. The same command continues; "upstart return --data ${data}" lets the peer serve again`,
+    fix: `${first}. The same command continues with what is in ${draft}. Or let the peer serve again with "upstart return --data ${data}", and delete that directory`,
     cause: error
   })
 }

@@ -1,5 +1,4 @@
 /** `upstart pack` (SPEC C5, C29): makes an upgrade file of the sources in a directory. */
-import { rm } from 'node:fs/promises'
 import { basename, dirname } from 'node:path'
 import type { Command } from 'commander'
 import { attempt, Refusal } from '../../src/errors.ts'
@@ -10,6 +9,7 @@ import type { BuiltFile } from '../authoring/pack/build.ts'
 import type { FinishedUpgrade, Packed } from '../authoring/pack/pack.ts'
 import type { TypeReport } from '../authoring/types/type-errors.ts'
 import { readEntry } from '../bundles/upgrade-file.ts'
+import { removeFile } from '../files/removed-trees.ts'
 import { sayBytes, table } from '../os/text-layout.ts'
 import { chainEffort, checkRollback, checkSource, isFailing, RETIRED_OPTION, STRICT_OPTION } from './check.ts'
 import { type Answer, type Terminal, withAction } from './command-output.ts'
@@ -150,7 +150,7 @@ async function checkRollbackIn({ path, manifest, lack }: Packed, options: PackOp
   if (await hasRollback(path, paths[parents.findIndex(({ hash }) => hash === manifest.parent)])) return true
   // A class that is new has no earlier code to return to.
   if (!requireUndo || manifest.classes.every(({ from }) => from === null)) return false
-  await rm(path)
+  removeFile(path)
   const why = lack ?? 'it replaces another version, so its rollback has to be written in the directory "undo"'
   throw new Refusal('CheckFailed', `version ${manifest.version} has no rollback, so no file was written: ${why}`, {
     fix: 'to release it without one, leave out --require-undo'

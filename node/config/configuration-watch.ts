@@ -1,6 +1,7 @@
 /** Reads the configuration again when its file changes, for the settings that a running peer follows: its listeners for programs (SPEC J1). */
 import { stat } from 'node:fs/promises'
 import { Refusal } from '../../src/errors.ts'
+import { stampOf } from '../files/copied-files.ts'
 import { repeat } from '../os/repeating.ts'
 import type { Problem } from './setting-problems.ts'
 import type { Configuration } from './settings.ts'
@@ -43,8 +44,9 @@ export class ConfigurationWatch {
   async #poll(): Promise<void> {
     // While an editor replaces the file there is none, which is no failure to be reported by the peer.
     const found = await stat(this.#source.file).catch(() => undefined)
-    const state = `${found?.ino} ${found?.size} ${found?.mtimeMs}`
-    if (found === undefined || state === this.#seen) return
+    // A file that has only just changed has no stamp yet, and is read by a later poll.
+    const state = found && stampOf(found)
+    if (state === undefined || state === this.#seen) return
     // At first it is read as well: it may have changed while the peer started with what it read before.
     this.#seen = state
     try {

@@ -4,12 +4,14 @@
  * reads it if the peer cannot be reached.
  */
 
-import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
 import { unlessMissing } from '../../src/error-codes.ts'
 import type { Refusal } from '../../src/errors.ts'
 import type { Fault } from '../../src/overlay/protocol/annex.ts'
+import { removeFile } from '../files/removed-trees.ts'
+import { writeAtomically } from '../files/whole-file.ts'
 import { obstacle } from '../os/system-errors.ts'
 
 export interface SettingProblem {
@@ -119,9 +121,8 @@ export class SettingProblems {
 function write(directory: string, problems: readonly SettingProblem[], log: Logger): void {
   const file = join(directory, FILE)
   try {
-    if (problems.length === 0) return rmSync(file, { force: true })
-    writeFileSync(`${file}.new`, `${JSON.stringify({ problems }, null, 2)}\n`, { mode: 0o600 })
-    renameSync(`${file}.new`, file)
+    if (problems.length === 0) return removeFile(file)
+    writeAtomically(file, `${JSON.stringify({ problems }, null, 2)}\n`, { mode: 0o600, isDurable: false })
   } catch (error) {
     // Only doctor reads the file, so a full disk must not end the peer.
     log.warn({ reason: obstacle(error) }, `${file} cannot be written; "upstart doctor --data" may be outdated`)

@@ -2,10 +2,12 @@
  * `concerns.json` in the data directory (SPEC J15): the part of the status that `upstart doctor --data` needs to judge the objects of the
  * peer and its fleet. The command needs neither a port nor a ticket that way. The file names its writer, because it outlives a crash.
  */
-import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
 import { hasCode } from '../../src/error-codes.ts'
+import { removeFile } from '../files/removed-trees.ts'
+import { writeAtomically } from '../files/whole-file.ts'
 import type { ObjectStatus, Status } from '../operator/status.ts'
 import { obstacle } from '../os/system-errors.ts'
 import { startOf } from './server-report.ts'
@@ -63,13 +65,12 @@ export class ConcernsFile {
     this.#written = ''
     try {
       // Not synced: after a power cut the report is out of date in any case.
-      writeFileSync(`${this.#file}.new`, text, { mode: 0o600 })
+      writeAtomically(this.#file, text, { mode: 0o600, isDurable: false })
     } catch (error) {
       // An old report could say that all is well.
-      rmSync(this.#file, { force: true })
+      removeFile(this.#file)
       throw error
     }
-    renameSync(`${this.#file}.new`, this.#file)
     this.#written = text
   }
 }

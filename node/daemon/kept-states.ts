@@ -6,12 +6,11 @@
  * state for each object, the newest, until an operator deletes it.
  */
 import { existsSync, lstatSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
-import { cp, readdir, rename, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import type { Problem } from '../config/setting-problems.ts'
-import { makeDirectories } from '../files/directories.ts'
+import { makeDirectories, move } from '../files/directories.ts'
 import { syncOne } from '../files/file-sync.ts'
-import { removeTree } from '../files/state-files.ts'
+import { emptyDirectory, removeFile } from '../files/removed-trees.ts'
 import { filesOf, STORE_CHANGED } from '../sqlite/object-state.ts'
 
 const MARKER = '.exposed'
@@ -48,15 +47,17 @@ export class KeptStates {
       const parent = join(this.#directory, object)
       const name = `version-${Number(readFileSync(marker, 'utf8'))}-attempt-${attempt}`
       makeDirectories(parent)
-      if (isNeeded)
-        await cp(attemptDirectory, join(parent, name), { recursive: true, verbatimSymlinks: true, filter: isCopyable })
-      else await rename(attemptDirectory, join(parent, name))
+      if (isNeeded) {
+        // Few peers need the copier, so it is loaded only here.
+        const { mirror } = await import('../files/mirror.ts')
+        await mirror([{ from: attemptDirectory, to: join(parent, name) }], { owner: 'original' })
+      } else move(attemptDirectory, join(parent, name))
       for (const directory of [parent, this.#directory, dirname(this.#directory)]) await syncOne(directory)
-      for (const other of await readdir(parent)) if (other !== name) await removeTree(join(parent, other))
+      await emptyDirectory(parent, (other) => other === name)
       const { cause, fix } = describeKept(object, join(parent, name))
       this.#onKept(object, `${cause}; ${fix}`)
     }
-    await rm(marker)
+    removeFile(marker)
   }
 
   /** The kept states that an operator has not deleted yet. */
@@ -80,11 +81,6 @@ function describeKept(object: string, path: string): Pick<Problem, 'cause' | 'fi
     cause: `a failed version of ${object} ran with network access and changed its state, so it may have acknowledged writes that the running version lacks. That state is kept in ${path}`,
     fix: `recover those writes if clients connect to ${object} directly, then delete the state: rm -r ${quoted}`
   }
-}
-
-function isCopyable(path: string): boolean {
-  const status = lstatSync(path)
-  return status.isFile() || status.isDirectory() || status.isSymbolicLink()
 }
 
 /** Whether the object has written to its store or its files since the marker. Installing the files of its version does not count. */

@@ -14,8 +14,9 @@ import { findServer } from '../../src/upgrade/server.ts'
 import type { Schema } from '../../src/upgrade/version-schema.ts'
 import { spaceOf } from '../../src/versions/state-store.ts'
 import type { Encoded } from '../encoding/encoded-value.ts'
-import { makeDirectories } from '../files/directories.ts'
-import { INPUT, removeTree } from '../files/state-files.ts'
+import { makeDirectories, moveDirectory } from '../files/directories.ts'
+import { removeTree } from '../files/removed-trees.ts'
+import { INPUT } from '../files/state-files.ts'
 import { Interrupted } from '../host/hosted-process.ts'
 import { HOST_DEFAULTS } from '../host/options.ts'
 import {
@@ -281,7 +282,7 @@ export class ObjectSupervisor {
 
   /** The directory with the files of an object's attempt; what a service had is there. */
   filesOf(object: string, attempt: number): string {
-    return this.#files(object, attempt)
+    return filesOf(this.#directory(object, attempt), spaceOf('current', 0))
   }
 
   /** Whether commands for an object are under way. */
@@ -439,16 +440,15 @@ export class ObjectSupervisor {
     // The next attempt begins with the same data.
     if (adopted !== undefined) {
       await hosted.server?.ports.close()
-      const { copy, moveDirectory } = await this.#adoption(hosted.name)
-      moveDirectory(this.#files(hosted.name, attempt), copy)
+      moveDirectory(this.filesOf(hosted.name, attempt), await this.#findAdopted(hosted.name))
     }
     await removeTree(this.#directory(hosted.name, attempt))
   }
 
   /** The copied data of a service becomes that of the object (SPEC Z3). */
   async #adopt(object: string, attempt: number): Promise<void> {
-    const { copy, moveDirectory } = await this.#adoption(object)
-    if (moveDirectory(copy, this.#files(object, attempt))) return
+    const copy = await this.#findAdopted(object)
+    if (moveDirectory(copy, this.filesOf(object, attempt))) return
     throw new Error(`${copy} is missing; repeat the command: upstart adopt ${object}`)
   }
 
@@ -549,13 +549,10 @@ export class ObjectSupervisor {
     return await host.warmTransform(plan, (message, fields) => outward(object).log(message, fields))
   }
 
-  /** Where the copied data of a service lies. Few peers adopt one, so the others need not load what moves it. */
-  async #adoption(object: string) {
-    const { copyOf, moveDirectory } = await import('../relocation/adoption/adoption-directory.ts')
-    return { copy: copyOf(dirname(this.#init.directory), object), moveDirectory }
-  }
-  #files(object: string, attempt: number): string {
-    return filesOf(this.#directory(object, attempt), spaceOf('current', 0))
+  /** Where the copied data of a service lies. Few peers adopt a service, so the others need not load this. */
+  async #findAdopted(object: string): Promise<string> {
+    const { copyOf } = await import('../relocation/adoption/adoption-directory.ts')
+    return copyOf(dirname(this.#init.directory), object)
   }
 
   #directory(object: string, attempt: number): string {

@@ -10,13 +10,14 @@ import { ROLLBACK_MANIFEST } from '../bundles/rollback.ts'
 import type { ConfigurationSource } from '../config/configuration-watch.ts'
 import type { Check } from '../config/setting-problems.ts'
 import { type Configuration, isBeyondLoopback, type Sources } from '../config/settings.ts'
+import { syncNow } from '../files/file-sync.ts'
 import { ProcessHost } from '../host/process-host.ts'
 import { type Sandbox, sandboxOf } from '../host/sandbox.ts'
 import type { Host } from '../host-protocol/host.ts'
 import { loadPeerKey, type PeerKey } from '../keys/peer-key.ts'
 import type { Libp2pMetrics } from '../network/libp2p-metrics.ts'
 import { createNetwork, type Network } from '../network/network.ts'
-import { storeFile, syncDirectory } from '../store/data-directory.ts'
+import { storeFile } from '../store/data-directory.ts'
 import { openStore, type Store } from '../store/store.ts'
 import { Listening, ownAddress } from './default-listen-address.ts'
 import { InstalledRelease } from './installed-release.ts'
@@ -102,7 +103,7 @@ export async function openResources(options: PeerOptions, opened: CloseStack): P
   opened.push(() => bundles.close())
   await mkdir(join(data, 'objects'), { recursive: true })
   // The key and the new directories must have durable names before other data depends on them.
-  syncDirectory(data)
+  syncNow(data)
 
   const host = options.host ?? (await openProcessHost(options))
   opened.push(() => host.close())

@@ -2,14 +2,16 @@
  * How an operator returns a peer that has left its fleet (SPEC O12, C30): in its store while it is stopped, else by a file that asks
  * the running daemon.
  */
-import { closeSync, existsSync, fsyncSync, openSync, rmSync } from 'node:fs'
+import { existsSync } from 'node:fs'
 import { setTimeout as pause } from 'node:timers/promises'
 import { Refusal } from '../../src/errors.ts'
-import { AWAY, isAwayIn } from '../../src/overlay/rollout/departure.ts'
-import { asPeer } from '../relocation/adoption/adoption-directory.ts'
+import { AWAY } from '../../src/overlay/rollout/departure.ts'
+import { syncNow } from '../files/file-sync.ts'
+import { removeFile } from '../files/removed-trees.ts'
+import { writeAtomically } from '../files/whole-file.ts'
 import { checkUnchanged, removeMark } from '../relocation/export/export-files.ts'
-import { openStopped } from '../relocation/export/stopped-peer.ts'
-import { returnRequestFile, storeFile, syncDirectory } from '../store/data-directory.ts'
+import { changeStopped } from '../relocation/export/stopped-peer.ts'
+import { checkPeerExists, returnRequestFile } from '../store/data-directory.ts'
 
 const POLL_MS = 500
 /** The daemon answers within one poll and one commit. */
@@ -37,8 +39,8 @@ export function watchReturn(data: string, join: () => void): () => void {
 /** Removes a request that was carried out, or that reached a peer which had not left. */
 export function dropReturnRequest(data: string): void {
   if (!existsSync(returnRequestFile(data))) return
-  rmSync(returnRequestFile(data), { force: true })
-  syncDirectory(data)
+  removeFile(returnRequestFile(data))
+  syncNow(data)
 }
 
 /**
@@ -48,19 +50,11 @@ export function dropReturnRequest(data: string): void {
  * @throws Refusal Usage if the peer has not left
  */
 export async function returnPeer(data: string, isChecked = true): Promise<'joined' | 'stopped'> {
-  if (!existsSync(storeFile(data)))
-    throw new Refusal('Usage', `no peer was ever started in ${data}`, { fix: 'name the --data directory of the peer' })
+  checkPeerExists(data)
   if (isChecked) checkUnchanged(data)
-  const isStopped = asPeer(data, (at) => {
-    const store = openStopped(at)
-    if (store === undefined) return false
-    try {
-      if (!isAwayIn(store.read())) throw notAway(data)
-      store.commit({ put: [], delete: [AWAY] })
-      return true
-    } finally {
-      store.close()
-    }
+  const isStopped = changeStopped(data, ({ isAway }) => {
+    if (!isAway) throw notAway(data)
+    return { put: [], delete: [AWAY] }
   })
   if (!isStopped) await requestReturn(data)
   removeMark(data)
@@ -68,10 +62,7 @@ export async function returnPeer(data: string, isChecked = true): Promise<'joine
 }
 
 async function requestReturn(data: string): Promise<void> {
-  const descriptor = openSync(returnRequestFile(data), 'w', 0o600)
-  fsyncSync(descriptor)
-  closeSync(descriptor)
-  syncDirectory(data)
+  writeAtomically(returnRequestFile(data), '', { mode: 0o600 })
   const deadline = performance.now() + ANSWER_MS
   while (performance.now() < deadline) {
     if (!existsSync(returnRequestFile(data))) return

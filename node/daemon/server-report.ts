@@ -2,12 +2,13 @@
  * `servers.json` in the data directory (SPEC X18): the state of each server of the peer, for `upstart ready` and `upstart doctor` on its host.
  * These commands need neither a port nor a ticket that way. The file names the process that wrote it, because it outlives a crash.
  */
-import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
 import type { Peer } from '../../src/overlay/peer.ts'
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import { findServer } from '../../src/upgrade/server.ts'
+import { writeAtomically } from '../files/whole-file.ts'
 import { startTimeOf } from '../os/processes.ts'
 
 const FILE = 'servers.json'
@@ -75,8 +76,7 @@ export class ServerReportFile {
     const text = `${JSON.stringify(report)}\n`
     if (text === this.#written) return
     // Not synced: after a power cut the report is out of date in any case.
-    writeFileSync(`${this.#file}.new`, text, { mode: 0o600 })
-    renameSync(`${this.#file}.new`, this.#file)
+    writeAtomically(this.#file, text, { mode: 0o600, isDurable: false })
     this.#written = text
   }
 }

@@ -5,12 +5,13 @@
 
 import { join } from 'node:path'
 import { errorMessage } from '../../src/error-codes.ts'
-import { removeTree } from '../files/state-files.ts'
+import { moveDirectory } from '../files/directories.ts'
+import { removeTree } from '../files/removed-trees.ts'
 import { processesOf } from '../host/orphans.ts'
 import { markOfHost } from '../host/process-mark.ts'
 import type { ObjectProcess } from '../host-protocol/host.ts'
 import { openFilesBelow } from '../os/open-files.ts'
-import { copyOf, moveDirectory, trialCopyOf, trialOf } from '../relocation/adoption/adoption-directory.ts'
+import { copyOf, trialCopyOf, trialOf } from '../relocation/adoption/adoption-directory.ts'
 import type { Trial } from '../relocation/adoption/peer-requests.ts'
 
 export interface TrialInit {

@@ -2,11 +2,12 @@
  * One attempt of an object's upgrade, until its commit (SPEC D22, L6, H15): the process of the new version, and the new state with the
  * process that makes it. Both are prepared while the old object serves.
  */
-import { readdir, stat } from 'node:fs/promises'
+import { stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { Refusal, type RefusalName } from '../../src/errors.ts'
 import type { Value } from '../../src/versions/author-api.ts'
-import { checkRoom, checkSpace, removeTree } from '../files/state-files.ts'
+import { emptyDirectory } from '../files/removed-trees.ts'
+import { checkRoom, checkSpace } from '../files/state-files.ts'
 import type { NotStarted, ObjectProcess, TransformProcess } from '../host-protocol/host.ts'
 import { isAtLimit, lacksSpace } from '../os/system-errors.ts'
 import { STATE_FILE } from '../sqlite/object-state.ts'
@@ -243,7 +244,7 @@ export class UpgradeAttempt {
     this.#enter({ name: 'empty' })
     await endTransform(state)
     // The directory itself is open in the process of the new version.
-    for (const name of await readdir(this.#directory)) await removeTree(join(this.#directory, name))
+    await emptyDirectory(this.#directory)
     this.#init.progress(0)
   }
 

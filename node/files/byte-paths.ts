@@ -3,7 +3,6 @@
  * systems. In a byte path each character stands for one byte, so that paths are joined and compared like other texts.
  */
 import { isUtf8 } from 'node:buffer'
-import { readdirSync } from 'node:fs'
 
 /** The byte path of a path that a program or a person wrote. */
 export const bytePath = (text: string): string => Buffer.from(text).toString('latin1')
@@ -22,5 +21,6 @@ export const shownPath = (path: string): string =>
     })
     .join('/')
 
-/** The names in a directory. */
-export const namesIn = (path: string | Buffer): string[] => readdirSync(path, { encoding: 'latin1' })
+/** Whether a path is a directory or lies below it. Both paths must be normalized. */
+export const isWithin = (path: string, directory: string): boolean =>
+  directory === '/' || path === directory || path.startsWith(`${directory}/`)

@@ -1,9 +1,12 @@
 /**
- * What a file has beside its contents (SPEC H8): owner, mode, times, attributes of users (`user.*`) and access lists (ACL). All is read
- * and written through open files, so that nothing happens to another one that has taken the name.
+ * Copies the metadata of a file (SPEC H8): its owner, mode, times, `user.*` attributes and access control lists (ACLs). Everything is read
+ * and written through descriptors, so that nothing happens to another file that has taken the name.
  */
-import { fchmodSync, fchownSync, futimesSync, type Stats } from 'node:fs'
+import { fchmodSync, fchownSync, futimesSync, lutimesSync, type Stats } from 'node:fs'
+import { obstacle } from '../os/system-errors.ts'
+import { shownPath } from './byte-paths.ts'
 import { type FileCalls, fileCalls } from './file-calls.ts'
+import type { HeldFile } from './held-directory.ts'
 import type { Owner } from './owner-rights.ts'
 
 /** Other attributes belong to the system, which sets them by itself. */
@@ -16,8 +19,8 @@ const LEAST_MS = 0.002
 const SETUID = 0o6000
 
 /**
- * Root makes files and directories with the sticky bit and no rights of others, which nothing else has. So the next copy tells one that
- * was interrupted before it got its owner from one that is meant to be root's.
+ * Root creates files and directories with the sticky bit and without permissions for others, a combination that nothing else has. By this
+ * mark the next pass tells a copy that was interrupted before it got its owner from a file that is meant to belong to root.
  */
 export const UNFINISHED = 0o1000
 export const isUnfinished = ({ uid, mode }: Stats): boolean => uid === 0 && (mode & 0o1077) === UNFINISHED
@@ -40,8 +43,8 @@ export interface Wanted {
  * @returns whether anything was changed
  */
 export function copyAttributes(
-  original: number,
-  copy: number,
+  { descriptor: original }: HeldFile,
+  { descriptor: copy }: HeldFile,
   { status, owner, keepsSetuid }: Wanted,
   now: Stats,
   refused: (what: string, cause: unknown) => void
@@ -56,9 +59,10 @@ export function copyAttributes(
     }
   }
   const { uid, gid } = owner ?? now
-  // First, since it takes rights from the mode.
-  if (uid !== now.uid) attempt('the owner', () => fchownSync(copy, uid, now.gid))
-  if (gid !== now.gid) attempt('the group', () => fchownSync(copy, uid === now.uid ? now.uid : uid, gid))
+  // The owner comes first, because changing it clears the setuid bit. One call sets user and group, since the next pass keeps both as soon
+  // as the user is no longer root. The second call sets the group where the user is the same, or cannot be set.
+  if (uid !== now.uid) attempt('the owner', () => fchownSync(copy, uid, gid))
+  if (gid !== now.gid) attempt('the group', () => fchownSync(copy, -1, gid))
   const calls = fileCalls()
   if (calls !== undefined) copyUserAttributes(calls, original, copy, attempt)
   const mode = status.mode & (keepsSetuid || status.isDirectory() ? 0o7777 : ~SETUID & 0o7777)
@@ -86,5 +90,14 @@ function copyUserAttributes(
     if (!wanted.includes(name)) attempt(`the lack of ${name}`, () => calls.removeAttribute(copy, name))
 }
 
-/** Node takes a negative number for a mistake, and the text of one for a time before 1970. */
-export const secondsOf = (ms: number): number | string => (ms < 0 ? String(ms / 1000) : ms / 1000)
+/** Records something that a copy could not keep. Each kind is recorded once, since a file system that lacks it does so for all files. */
+export function noteUnkept(unkept: Map<string, string>, what: string, path: string, cause: unknown): void {
+  if (!unkept.has(what)) unkept.set(what, `${shownPath(path)}: not kept in the copy: ${what} (${obstacle(cause)})`)
+}
+
+/** Sets the times of an entry by its path, without following a symlink. */
+export const copyTimes = ({ atimeMs, mtimeMs }: Stats, path: string | Buffer): void =>
+  lutimesSync(path, secondsOf(atimeMs), secondsOf(mtimeMs))
+
+/** Node treats a negative number as a mistake, but accepts the same number as a string for a time before 1970. */
+const secondsOf = (ms: number): number | string => (ms < 0 ? String(ms / 1000) : ms / 1000)

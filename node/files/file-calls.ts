@@ -18,6 +18,8 @@ export interface FileCalls {
   /** The next byte from here that is not in a hole; undefined if none follows. */
   nextData(descriptor: number, at: number): number | undefined
   nextHole(descriptor: number, at: number): number
+  /** Makes an empty file share the blocks of another (a reflink). @throws if the file system cannot do that */
+  clone(source: number, target: number): void
   /** Makes durable what was written to the file system of an open file, by any program. @returns false where only single files can be synced */
   syncFileSystem(descriptor: number): Promise<boolean>
 }
@@ -26,6 +28,8 @@ export interface FileCalls {
 const MOST_BYTES = 65_536
 /** Arguments of `lseek`. */
 const [SEEK_DATA, SEEK_HOLE] = [3, 4]
+/** The request of `ioctl` for a reflink. */
+const FICLONE = 0x40049409
 const { ENODATA, ENOTSUP, ENXIO, EINVAL } = constants.errno
 
 /** Why there are no such calls. */
@@ -37,6 +41,7 @@ const FUNCTIONS = {
   fgetxattr: { return: 'int64', arguments: ['int32', 'buffer', 'buffer', 'int64'] },
   fsetxattr: { return: 'int32', arguments: ['int32', 'buffer', 'buffer', 'int64', 'int32'] },
   fremovexattr: { return: 'int32', arguments: ['int32', 'buffer'] },
+  ioctl: { return: 'int32', arguments: ['int32', 'int64', 'int32'] },
   lseek: { return: 'int64', arguments: ['int32', 'int64', 'int32'] }
 } as const
 type Name = keyof typeof FUNCTIONS
@@ -64,6 +69,8 @@ export function fileCalls(): FileCalls | undefined {
 }
 
 function load(): FileCalls | null {
+  // Node's permission model, under which `upstart check` runs migrations, forbids both ways.
+  if (process.permission !== undefined) return null
   const library = byKoffi() ?? byNode()
   return library === undefined ? null : callsOf(library)
 }
@@ -168,6 +175,7 @@ function callsOf({ call, errno: lastError, syncFileSystem }: Library): FileCalls
       const found = seek(file, at, SEEK_HOLE)
       return found < 0 && lastError() === EINVAL ? Number.POSITIVE_INFINITY : (checked('lseek', found) ?? at)
     },
+    clone: (source, target) => void checked('ioctl', call.ioctl(target, FICLONE, source)),
     syncFileSystem
   }
 }

@@ -1,24 +1,35 @@
 /**
- * Contents of files, part by part (SPEC H8). Holes are neither read nor written: a database may map a file that is a thousand times as
- * long as its data. Between two parts the process handles signals.
+ * Copies and compares the contents of files, part by part (SPEC H8). Holes are neither read nor written, because a database may map a file
+ * that is a thousand times as long as its data.
  */
-import { constants, copyFileSync, fdatasync, fstatSync, ftruncateSync, readSync, type Stats, writeSync } from 'node:fs'
-import { promisify } from 'node:util'
-import { yieldTurn } from '../os/event-loop.ts'
+import { createHash } from 'node:crypto'
+import {
+  constants,
+  copyFileSync,
+  fdatasyncSync,
+  fstatSync,
+  ftruncateSync,
+  readSync,
+  type Stats,
+  writeSync
+} from 'node:fs'
 import { fileCalls } from './file-calls.ts'
+import { HeldFile } from './held-directory.ts'
 import { allocatedBytes } from './state-files.ts'
 
 /** Parts begin and end at multiples of this. A smaller hole may be filled. */
 export const BLOCK_BYTES = 64 * 1024
 const CHUNK_BYTES = 16 * BLOCK_BYTES
 const ZEROS = Buffer.alloc(BLOCK_BYTES)
-/** Data is synced after so many bytes: a process that waits for its disk does not end before the disk has answered. */
+/** Data is synced after this many bytes, because a process cannot exit while it waits for a long sync. */
 const UNSYNCED_BYTES = 256 * 1024 * 1024
-/** The same beside an object, whose commits wait behind all that its disk was given. */
+/** The limit is lower while an object serves from the same disk, because its commits wait for all earlier writes. */
 const UNSYNCED_BESIDE_BYTES = CHUNK_BYTES
 
 const [ours, theirs] = [Buffer.allocUnsafe(CHUNK_BYTES), Buffer.allocUnsafe(CHUNK_BYTES)]
-const syncData = promisify(fdatasync)
+
+/** Long work that yields between its parts. A caller that has other duties, such as handling signals, attends to them at each yield. */
+export type Steps<Result = void> = Generator<void, Result>
 
 export interface Part {
   at: number
@@ -27,7 +38,7 @@ export interface Part {
 
 /** The parts in which any of the files has data, or all parts where the system does not tell. */
 export function* dataIn(files: readonly number[], length: number): Iterable<Part> {
-  // Asking takes longer than reading so little.
+  // For small files, reading everything is faster than asking the kernel where the holes are.
   const calls = length <= BLOCK_BYTES ? undefined : fileCalls()
   for (let at = 0; at < length; ) {
     let next: Part | undefined = calls === undefined ? { at, end: length } : undefined
@@ -44,15 +55,33 @@ export function* dataIn(files: readonly number[], length: number): Iterable<Part
   }
 }
 
-/** Reads as much of a part as there is. The bytes are valid until the next call. */
-export function readPart(file: number, { at, end }: Part, into = ours): Buffer {
+/** Reads until the buffer is full or the file ends. @returns the number of bytes that were read */
+export function readFully(file: number, into: Uint8Array, position: number): number {
   let done = 0
-  while (at + done < end) {
-    const read = readSync(file, into, done, end - at - done, at + done)
+  while (done < into.length) {
+    const read = readSync(file, into, done, into.length - done, position + done)
     if (read === 0) break
     done += read
   }
-  return into.subarray(0, done)
+  return done
+}
+
+/** Reads as much of a part as there is. The bytes are valid until the next call. */
+export const readPart = (file: number, { at, end }: Part, into = ours): Buffer =>
+  into.subarray(0, readFully(file, into.subarray(0, end - at), at))
+
+/** Divides a range of a file into parts that `readPart` can read. */
+export function* partsOf(length: number, offset = 0): Iterable<Part> {
+  const end = offset + length
+  for (let at = offset; at < end; at += CHUNK_BYTES) yield { at, end: Math.min(at + CHUNK_BYTES, end) }
+}
+
+/** Reads the file in parts, because the memory of a hosted process is limited. */
+export function sha256OfFile(path: string): string {
+  using file = new HeldFile(path)
+  const hash = createHash('sha256')
+  for (const part of partsOf(fstatSync(file.descriptor).size)) hash.update(readPart(file.descriptor, part))
+  return hash.digest('hex')
 }
 
 /** Blocks of zeros, which a file with holes need not have. */
@@ -65,11 +94,15 @@ export interface ContentsInit {
   onCopied?(bytes: number): void
 }
 
-/** Fills an empty file. Blocks are shared if the file system supports it. */
-export async function copyContents(source: number, target: number, init: ContentsInit = {}): Promise<void> {
+/**
+ * Fills an empty file, by a reflink if the file system supports that.
+ *
+ * @param mayTakeOwner whether the target may get the owner and the mode of the source on the way
+ */
+export function* copyContents(source: number, target: number, init: ContentsInit, mayTakeOwner: boolean): Steps {
   const status = fstatSync(source)
   const { size } = status
-  if (size > BLOCK_BYTES && isCloned(source, target)) return init.onCopied?.(allocatedBytes(status))
+  if (size > BLOCK_BYTES && isCloned(source, target, mayTakeOwner)) return init.onCopied?.(allocatedBytes(status))
   const hasHoles = allocatedBytes(status) < size
   const mostUnsynced =
     init.isBesideObject && fstatSync(target).dev === status.dev ? UNSYNCED_BESIDE_BYTES : UNSYNCED_BYTES
@@ -84,10 +117,10 @@ export async function copyContents(source: number, target: number, init: Content
     unsynced += bytes.length
     init.onCopied?.(bytes.length)
     if (unsynced >= mostUnsynced) {
-      await syncData(target)
+      fdatasyncSync(target)
       unsynced = 0
     }
-    await yieldTurn()
+    yield
   }
   // The end may be a hole, or room that the file has and never wrote to.
   if (fstatSync(target).size !== size) ftruncateSync(target, size)
@@ -102,33 +135,36 @@ const LEAST_REPLACED_BYTES = 8 * CHUNK_BYTES
 export const isReplacedFaster = (source: Stats, copy: Stats): boolean =>
   source.size >= LEAST_REPLACED_BYTES && sharing.get(`${source.dev} ${copy.dev}`) === true
 
-function isCloned(source: number, target: number): boolean {
-  if (process.platform !== 'linux') return false
+function isCloned(source: number, target: number, mayTakeOwner: boolean): boolean {
+  const calls = fileCalls()
+  if (process.platform !== 'linux' || (calls === undefined && !mayTakeOwner)) return false
   const devices = `${fstatSync(source).dev} ${fstatSync(target).dev}`
   if (sharing.get(devices) === false) return false
   try {
-    copyFileSync(`/proc/self/fd/${source}`, `/proc/self/fd/${target}`, constants.COPYFILE_FICLONE_FORCE)
+    // Node's function gives the target the owner and the mode of the source even if it fails, which erases the mark of an unfinished copy.
+    if (calls !== undefined) calls.clone(source, target)
+    else copyFileSync(`/proc/self/fd/${source}`, `/proc/self/fd/${target}`, constants.COPYFILE_FICLONE_FORCE)
     sharing.set(devices, true)
     return true
   } catch {
-    // The copy that follows fails for the same reason if it is another one.
+    // If the cause is not a lack of reflinks, the ordinary copy reports it.
     sharing.set(devices, false)
     return false
   }
 }
 
-export async function hasSameContents(file: number, other: number): Promise<boolean> {
+export function* hasSameContents(file: number, other: number): Steps<boolean> {
   const { size } = fstatSync(file)
   if (fstatSync(other).size !== size) return false
   for (const part of dataIn([file, other], size)) {
     if (!readPart(file, part).equals(readPart(other, part, theirs))) return false
-    await yieldTurn()
+    yield
   }
   return true
 }
 
 /** Makes a file of `before` bytes equal to one of `size` bytes. @returns the bytes of the parts that differed, and those by which it was too long */
-export async function copyDifferences(source: number, target: number, size: number, before: number): Promise<number> {
+export function* copyDifferences(source: number, target: number, size: number, before: number): Steps<number> {
   let changed = 0
   for (const part of dataIn([source, target], size)) {
     const wanted = readPart(source, part)
@@ -136,7 +172,7 @@ export async function copyDifferences(source: number, target: number, size: numb
       writeAll(target, wanted, part.at)
       changed += wanted.length
     }
-    await yieldTurn()
+    yield
   }
   if (before === size) return changed
   ftruncateSync(target, size)

@@ -1,9 +1,10 @@
 /** Makes files and directories durable: one by one, or by one system call with all else that their file system has yet to write. */
-import { closeSync, fsync, fsyncSync, lstatSync, statfsSync } from 'node:fs'
+import { fsync, fsyncSync, lstatSync, statfsSync } from 'node:fs'
+import { resolve } from 'node:path'
 import { promisify } from 'node:util'
 import { bytePath } from './byte-paths.ts'
 import { fileCalls } from './file-calls.ts'
-import { HeldDirectory, openReadable, withPlace } from './held-directory.ts'
+import { openReadable, walk, withPlace } from './held-directory.ts'
 
 /** ext4, XFS and btrfs, as `statfs` names them: one call syncs all of their files, and a file's times tell each of its changes. */
 export const LOCAL_SYSTEMS: ReadonlySet<number> = new Set([0xef53, 0x58465342, 0x9123683e])
@@ -20,12 +21,8 @@ const syncLater = promisify(fsync)
 export async function syncFileSystemOf(path: string | Buffer): Promise<boolean> {
   const calls = fileCalls()
   if (calls === undefined || !LOCAL_SYSTEMS.has(statfsSync(path).type)) return false
-  const descriptor = openReadable(path, true)
-  try {
-    return await calls.syncFileSystem(descriptor)
-  } finally {
-    closeSync(descriptor)
-  }
+  using file = openReadable(path, true)
+  return await calls.syncFileSystem(file.descriptor)
 }
 
 /** @param paths byte paths, each with its device. Those that are gone by now are left out */
@@ -44,40 +41,23 @@ export async function syncAll(paths: ReadonlyMap<string, number>): Promise<void>
 const isThere = (path: string): boolean =>
   withPlace(path, (place) => lstatSync(place, { throwIfNoEntry: false })) !== undefined
 
-/** Makes every file and directory below `directory` durable. @param except a name in it that need not be */
+/** Makes a directory and every file and directory below it durable. @param except a name in the directory that is left out */
 export async function syncTree(directory: string, except?: string): Promise<void> {
+  const skipped = except && bytePath(resolve(directory, except))
   const found = new Map<string, number>()
-  const add = (held: HeldDirectory, left?: string): void => {
-    try {
-      found.set(held.path, held.status.dev)
-      for (const name of held.names()) {
-        if (name === left) continue
-        const status = held.statusOf(name)!
-        if (status.isDirectory()) add(held.openChild(name))
-        else if (status.isFile()) found.set(held.pathOf(name), status.dev)
-      }
-    } finally {
-      held.close()
-    }
-  }
-  add(HeldDirectory.open(bytePath(directory), false), except)
+  for (const { path, status } of walk(directory, (one) => one === skipped))
+    if (status.isDirectory() || status.isFile()) found.set(path, status.dev)
   await syncAll(found)
 }
 
+/** Makes the contents of a file, or the names in a directory, durable. */
 export function syncNow(path: string | Buffer): void {
-  const descriptor = openReadable(path, true)
-  try {
-    fsyncSync(descriptor)
-  } finally {
-    closeSync(descriptor)
-  }
+  using file = openReadable(path, true)
+  fsyncSync(file.descriptor)
 }
 
+/** Does the same as `syncNow`, but does not block the event loop. */
 export async function syncOne(path: string | Buffer): Promise<void> {
-  const descriptor = openReadable(path, true)
-  try {
-    await syncLater(descriptor)
-  } finally {
-    closeSync(descriptor)
-  }
+  using file = openReadable(path, true)
+  await syncLater(file.descriptor)
 }

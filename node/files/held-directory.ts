@@ -1,11 +1,25 @@
 /**
- * A directory that is held open, and whose entries are reached through it. Its path may change meanwhile: another user who may write
- * above it could put a link there, and lead a program of root elsewhere. On Linux; other systems do not offer it, and look paths up.
+ * Directories and files that are held open, and a walk through a tree of them.
+ *
+ * Root often works in directories that another user can write to. That user could replace a directory by a symlink at any moment, and so
+ * lead root to other files. A held directory prevents this: its entries are reached through its descriptor, so later changes of its path
+ * have no effect. Only Linux offers that; other systems look up the path each time. All paths in this file are byte paths.
  */
 
-import { chmodSync, closeSync, constants, existsSync, lstatSync, openSync, type Stats, statSync } from 'node:fs'
+import {
+  chmodSync,
+  closeSync,
+  constants,
+  existsSync,
+  lstatSync,
+  openSync,
+  readdirSync,
+  type Stats,
+  statSync
+} from 'node:fs'
+import { resolve } from 'node:path'
 import { hasCode } from '../../src/error-codes.ts'
-import { namesIn, systemPath } from './byte-paths.ts'
+import { bytePath, systemPath } from './byte-paths.ts'
 
 const DESCRIPTORS = '/proc/self/fd'
 const canHold = process.platform === 'linux' && existsSync(DESCRIPTORS)
@@ -16,7 +30,13 @@ const LONGEST_PATH = 3000
 /** Node handles texts faster than buffers. */
 const isAscii = (path: string): boolean => !/[\x80-\xff]/.test(path)
 
-export class HeldDirectory {
+/** A name in a directory that is held open. */
+export interface Place {
+  directory: HeldDirectory
+  name: string
+}
+
+export class HeldDirectory implements Disposable {
   /** As a byte path, for messages. */
   readonly path: string
   readonly #descriptor: number | undefined
@@ -50,14 +70,14 @@ export class HeldDirectory {
     return this.path === '/' ? `/${name}` : `${this.path}/${name}`
   }
 
-  /** Where the system finds an entry, or the directory itself as `.`. */
+  /** The path to give to the system for an entry. The empty name stands for the directory itself. */
   at(name: string): string | Buffer {
     const path = this.#prefix + name
     return isAscii(path) ? path : systemPath(path)
   }
 
   names(): string[] {
-    return namesIn(this.at('.'))
+    return readdirSync(this.at('.'), { encoding: 'latin1' })
   }
 
   /** Of the entry itself, which may be a link; undefined if there is none. */
@@ -65,58 +85,94 @@ export class HeldDirectory {
     return lstatSync(this.at(name), { throwIfNoEntry: false })
   }
 
-  /** When it was first asked for. */
+  /** The status is read once, when it is first needed. */
   get status(): Stats {
-    this.#status ??= statSync(this.at('.'))
+    this.#status ??= statSync(this.at(''))
     return this.#status
   }
 
-  /** What its owner has closed to reading and writing cannot be searched either. Only for copies. */
+  /** Gives the owner full permissions, which a program may have removed. This is meant only for copies and for removal. */
   unlock(): void {
     chmodSync(this.at(''), 0o700)
   }
 
-  close(): void {
+  [Symbol.dispose](): void {
     if (this.#descriptor !== undefined) closeSync(this.#descriptor)
   }
 }
 
-/**
- * Uses an entry by its path, which may be longer than the system takes: then the way leads through directories that are held open.
- *
- * @param use returns before the place is of no more use
- */
-export function withPlace<Result>(path: string, use: (place: string | Buffer) => Result): Result {
-  if (path.length <= LONGEST_PATH) return use(systemPath(path))
-  const [first, rest] = cut(path)
-  return withRest(HeldDirectory.open(first), rest, use)
+export interface Entry extends Place {
+  /** The absolute path. */
+  path: string
+  status: Stats
 }
 
-function withRest<Result>(above: HeldDirectory, rest: string, use: (place: string | Buffer) => Result): Result {
-  try {
-    if (rest.length <= LONGEST_PATH) return use(above.at(rest))
-    const [next, last] = cut(rest)
-    return withRest(above.openChild(next), last, use)
-  } finally {
-    above.close()
+/**
+ * Yields the root and everything below it, sorted by name, without following symlinks below the root. A directory comes before its entries,
+ * and is yielded as the empty name in itself. Entries that vanish during the walk are left out.
+ *
+ * @param root an ordinary path, not a byte path
+ * @param isSkipped says whether to leave out a path and everything below it
+ */
+export function* walk(root: string, isSkipped?: (path: string) => boolean): Iterable<Entry> {
+  using directory = HeldDirectory.open(bytePath(resolve(root)))
+  yield* walkHeld(directory, isSkipped)
+}
+
+function* walkHeld(directory: HeldDirectory, isSkipped?: (path: string) => boolean): Iterable<Entry> {
+  yield { directory, name: '', path: directory.path, status: directory.status }
+  for (const name of directory.names().sort()) {
+    const path = directory.pathOf(name)
+    const status = isSkipped?.(path) === true ? undefined : directory.statusOf(name)
+    if (status === undefined) continue
+    if (status.isDirectory()) {
+      using child = directory.openChild(name)
+      yield* walkHeld(child, isSkipped)
+    } else yield { directory, name, path, status }
   }
 }
 
-function cut(path: string): [first: string, rest: string] {
-  const at = path.lastIndexOf('/', LONGEST_PATH)
-  return [path.slice(0, at), path.slice(at + 1)]
+/**
+ * Calls `use` with a short path for an entry whose own path may be longer than the system accepts. The short path leads through
+ * directories that are held open, so it is valid only until `use` returns.
+ */
+export function withPlace<Result>(
+  path: string,
+  use: (place: string | Buffer) => Result,
+  above?: HeldDirectory
+): Result {
+  if (path.length <= LONGEST_PATH) return use(above?.at(path) ?? systemPath(path))
+  const cut = path.lastIndexOf('/', LONGEST_PATH)
+  using directory = above?.openChild(path.slice(0, cut)) ?? HeldDirectory.open(path.slice(0, cut))
+  return withPlace(path.slice(cut + 1), use, directory)
 }
 
+/** An open file, which a `using` declaration closes. */
+export class HeldFile implements Disposable {
+  readonly descriptor: number
+
+  constructor(path: string | Buffer, flags: number | string = 'r', mode = 0o600) {
+    this.descriptor = openSync(path, flags, mode)
+  }
+
+  [Symbol.dispose](): void {
+    closeSync(this.descriptor)
+  }
+}
+
+/** With these flags `open` neither follows a symlink that has taken the name of a file, nor waits for the other end of a FIFO. */
+export const ITSELF = constants.O_NOFOLLOW | constants.O_NONBLOCK
+export const NEW_FILE = constants.O_WRONLY | constants.O_CREAT | constants.O_EXCL
+
 /**
- * Opens a file to read it, also one that a program has closed to its own user, as some make lock files with mode 0. Does not wait for the
- * other end of a FIFO.
+ * Opens a file for reading, even if its owner lacks the permission: some programs create lock files with mode 0.
  *
- * @param isFollowed whether the path may be a link
+ * @param isFollowed whether the path may be a symlink
  */
-export function openReadable(path: string | Buffer, isFollowed = false): number {
-  const flags = constants.O_RDONLY | constants.O_NONBLOCK | (isFollowed ? 0 : constants.O_NOFOLLOW)
+export function openReadable(path: string | Buffer, isFollowed = false): HeldFile {
+  const flags = constants.O_RDONLY | (isFollowed ? constants.O_NONBLOCK : ITSELF)
   try {
-    return openSync(path, flags)
+    return new HeldFile(path, flags)
   } catch (error) {
     const status = lstatSync(path, { throwIfNoEntry: false })
     const isOwn = status?.isFile() === true && status.uid === process.geteuid?.()
@@ -124,7 +180,7 @@ export function openReadable(path: string | Buffer, isFollowed = false): number 
     const mode = status.mode & 0o7777
     chmodSync(path, mode | 0o400)
     try {
-      return openSync(path, flags)
+      return new HeldFile(path, flags)
     } finally {
       chmodSync(path, mode)
     }

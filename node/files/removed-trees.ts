@@ -1,34 +1,39 @@
-/** Removes directories whole. A program may have closed some in them to writing (mode 0500), which stops its own user, too. */
+/** Removes files and directory trees. A program may have made some of its directories read-only (mode 0500), which stops its own user too. */
 
-import { lstatSync, type RmOptions, rmSync } from 'node:fs'
+import { lstatSync, readdirSync, rmSync } from 'node:fs'
+import { rm } from 'node:fs/promises'
+import { join } from 'node:path'
 import { hasCode } from '../../src/error-codes.ts'
-import { bytePath } from './byte-paths.ts'
-import { HeldDirectory } from './held-directory.ts'
+import { walk } from './held-directory.ts'
 
-/** Removes a file or a directory, if it exists. */
-export function removeTreeSync(path: string, retries: Pick<RmOptions, 'maxRetries' | 'retryDelay'> = {}): void {
-  const options = { recursive: true, force: true, ...retries }
+/** A process that has just been killed may still create files in the tree, which node reports as ENOTEMPTY. */
+const REMOVAL = { recursive: true, force: true, maxRetries: 20, retryDelay: 50 } as const
+
+/** Removes a file or a symlink, if it exists. */
+export const removeFile = (path: string | Buffer): void => rmSync(path, { force: true })
+
+/** Removes a file or a directory tree, if it exists. */
+export function removeTreeSync(path: string): void {
   try {
-    rmSync(path, options)
+    rmSync(path, REMOVAL)
   } catch (error) {
-    if (!isClosed(error) || !lstatSync(path).isDirectory()) throw error
-    makeWritable(path)
-    rmSync(path, options)
+    if (!hasCode(error, 'EACCES', 'EPERM') || !lstatSync(path).isDirectory()) throw error
+    for (const { directory, status } of walk(path)) if (status.isDirectory()) directory.unlock()
+    rmSync(path, REMOVAL)
   }
 }
 
-export const isClosed = (error: unknown): boolean => hasCode(error, 'EACCES', 'EPERM')
-
-/** Opens all directories of a tree to their owner. */
-export function makeWritable(path: string): void {
-  const open = (directory: HeldDirectory): void => {
-    try {
-      directory.unlock()
-      for (const name of directory.names())
-        if (directory.statusOf(name)?.isDirectory() === true) open(directory.openChild(name))
-    } finally {
-      directory.close()
-    }
+/** Does the same, but blocks the event loop only for trees that have read-only directories or very long paths. */
+export async function removeTree(path: string): Promise<void> {
+  try {
+    await rm(path, REMOVAL)
+  } catch (error) {
+    if (!hasCode(error, 'EACCES', 'EPERM', 'ENAMETOOLONG')) throw error
+    removeTreeSync(path)
   }
-  open(HeldDirectory.open(bytePath(path)))
+}
+
+/** Removes everything in a directory, except for the names that `isKept` accepts. */
+export async function emptyDirectory(directory: string, isKept?: (name: string) => boolean): Promise<void> {
+  for (const name of readdirSync(directory)) if (isKept?.(name) !== true) await removeTree(join(directory, name))
 }

@@ -1,13 +1,13 @@
-/** Directories of objects' state: removed and measured (SPEC H8). */
+/** The layout and the size of the directories that hold the state of objects (SPEC H8). */
 import { statfsSync } from 'node:fs'
-import { lstat, readdir, rm } from 'node:fs/promises'
+import { lstat, readdir } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
+import { onCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import { bytePath } from './byte-paths.ts'
 import { makeDirectories } from './directories.ts'
 import { syncOne } from './file-sync.ts'
 import { HeldDirectory } from './held-directory.ts'
-import { isClosed, makeWritable, removeTreeSync } from './removed-trees.ts'
 
 /** Unit of `blocks` in a file's status. */
 const UNIT_BYTES = 512
@@ -16,24 +16,6 @@ export const allocatedBytes = ({ blocks }: { blocks: number }): number => blocks
 
 /** The copy of the old state lies in the new directory, so that abandoning the attempt removes both. */
 export const INPUT = '.input'
-
-/** Removes a directory if it exists, including directories that an object's code made read-only. */
-export async function removeTree(directory: string): Promise<void> {
-  // Processes that are ending may still write to it, which node reports as ENOTEMPTY.
-  const options = { recursive: true, force: true, maxRetries: 5 }
-  const remove = (): Promise<void> =>
-    rm(directory, options).catch((error: NodeJS.ErrnoException) => {
-      if (error.code !== 'ENAMETOOLONG') throw error
-      removeTreeSync(directory, options)
-    })
-  try {
-    await remove()
-  } catch (error) {
-    if (!isClosed(error)) throw error
-    makeWritable(directory)
-    await remove()
-  }
-}
 
 /**
  * Makes the directory of an attempt, and that of its object, and makes both names durable. A process that died before it synced
@@ -65,11 +47,16 @@ export async function checkSpace(oldDirectory: string, newDirectory: string, res
   return size
 }
 
+/** The space that a user other than root can still fill on the file system of a path. */
+export function freeBytes(path: string): number {
+  const { bavail, bsize } = statfsSync(path)
+  return bavail * bsize
+}
+
 /** @throws Refusal NoSpace */
 export function checkRoom(directory: string, bytes: number, reserveBytes: number): void {
   const needed = bytes + reserveBytes
-  const { bavail, bsize } = statfsSync(directory)
-  const free = bavail * bsize
+  const free = freeBytes(directory)
   if (free >= needed) return
   throw new Refusal(
     'NoSpace',
@@ -83,40 +70,27 @@ export function checkRoom(directory: string, bytes: number, reserveBytes: number
  * Bytes that all files below a directory take on disk. An object that still serves may remove files meanwhile. What cannot be read is
  * left out: the copy that follows names it.
  */
-export async function sizeOf(directory: string, except?: string): Promise<number> {
+export async function sizeOf(tree: string, except?: string): Promise<number> {
   const seen = new Set<string>()
   const left = except === undefined ? undefined : bytePath(except)
-  const measure = async (below: HeldDirectory): Promise<number> => {
+  // This does not use `walk`, because the daemon calls it and must not wait for the disk.
+  const measure = async (open: () => HeldDirectory): Promise<number> => {
+    using directory = open()
     let size = 0
-    const names = await readdir(below.at('.'), { encoding: 'latin1' }).catch(unlessClosed([]))
-    for (const name of names) {
-      const status =
-        below.pathOf(name) === left ? undefined : await lstat(below.at(name)).catch(unlessClosed(undefined))
-      if (status?.isDirectory() === true) size += await measureChild(below, name)
+    for (const name of await readdir(directory.at('.'), { encoding: 'latin1' })) {
+      if (directory.pathOf(name) === left) continue
+      const status = await lstat(directory.at(name)).catch(onCode(undefined, ...UNREADABLE))
+      if (status?.isDirectory() === true)
+        size += await measure(() => directory.openChild(name)).catch(onCode(0, ...UNREADABLE))
       if (status?.isFile() !== true) continue
-      // A file with several names takes its room once.
+      // A file with several hard links takes its space only once.
       const id = `${status.dev} ${status.ino}`
       if (status.nlink === 1 || !seen.has(id)) size += allocatedBytes(status)
       if (status.nlink > 1) seen.add(id)
     }
     return size
   }
-  const measureChild = async (above: HeldDirectory, name: string): Promise<number> => {
-    let child: HeldDirectory
-    try {
-      child = above.openChild(name)
-    } catch (error) {
-      return unlessClosed(0)(error as NodeJS.ErrnoException)
-    }
-    return await measure(child).finally(() => child.close())
-  }
-  const whole = HeldDirectory.open(bytePath(directory), false)
-  return await measure(whole).finally(() => whole.close())
+  return await measure(() => HeldDirectory.open(bytePath(tree), false)).catch(onCode(0, ...UNREADABLE))
 }
 
-const unlessClosed =
-  <T>(instead: T) =>
-  (error: NodeJS.ErrnoException): T => {
-    if (error.code === 'ENOENT' || error.code === 'EACCES') return instead
-    throw error
-  }
+const UNREADABLE = ['ENOENT', 'EACCES']

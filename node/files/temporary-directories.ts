@@ -3,21 +3,17 @@
  * they may hold copies of users' data. Only SIGKILL leaves them.
  */
 import { mkdtempSync } from 'node:fs'
-import { rm } from 'node:fs/promises'
 import { constants } from 'node:os'
-import { isClosed, removeTreeSync } from './removed-trees.ts'
+import { removeTree, removeTreeSync } from './removed-trees.ts'
 
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const
 /** And files that are being written. */
 const directories = new Set<string>()
 const processes = new Set<() => void>()
 
-/** A process that has just been killed may still make files in a directory that is being removed. */
-const REMOVAL = { recursive: true, force: true, maxRetries: 20, retryDelay: 50 } as const
-
 function removeAll(): void {
   for (const kill of processes) kill()
-  for (const directory of directories) removeTreeSync(directory, REMOVAL)
+  for (const directory of directories) removeTreeSync(directory)
 }
 
 /** Set by a command that ends by itself when it is interrupted. */
@@ -63,7 +59,7 @@ export function makeTemporaryDirectory(prefix: string): TemporaryDirectory {
   const path = mkdtempSync(prefix)
   keep(directories, path)
   const remove = (): void => {
-    removeTreeSync(path, REMOVAL)
+    removeTreeSync(path)
     release(directories, path)
   }
   return { path, remove }
@@ -78,19 +74,16 @@ export async function withTemporaryDirectory<Result>(
   try {
     return await use(path)
   } finally {
-    await rm(path, REMOVAL).catch((error: unknown) => {
-      if (!isClosed(error)) throw error
-      removeTreeSync(path, REMOVAL)
-    })
+    await removeTree(path)
     release(directories, path)
   }
 }
 
-/** Removes a file that is not complete yet if this process ends before `write` does. */
-export async function withUnfinishedFile(path: string, write: () => Promise<void>): Promise<void> {
+/** Removes an incomplete file or directory if this process exits before `write` has finished. */
+export async function withUnfinishedFile<Result>(path: string, write: () => Promise<Result>): Promise<Result> {
   keep(directories, path)
   try {
-    await write()
+    return await write()
   } finally {
     release(directories, path)
   }

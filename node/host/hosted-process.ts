@@ -4,14 +4,14 @@
  */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { mkdtemp, rm } from 'node:fs/promises'
+import { mkdtemp } from 'node:fs/promises'
 import type { Socket } from 'node:net'
 import { join } from 'node:path'
 import type { Duplex, Readable } from 'node:stream'
 import { setTimeout as delay } from 'node:timers/promises'
 import { CallError, Refusal } from '../../src/errors.ts'
 import { makeDirectories } from '../files/directories.ts'
-import { removeTree } from '../files/state-files.ts'
+import { removeTree } from '../files/removed-trees.ts'
 import { within } from '../host-protocol/deadlines.ts'
 import { LOG_ARGUMENTS, NotStarted } from '../host-protocol/host.ts'
 import { type Handlers, IpcChannel, MAX_ERROR_LENGTH } from '../host-protocol/ipc.ts'
@@ -328,7 +328,7 @@ async function launch(
     if (isOutside) await connectNetwork(child)
     return { child, mark, before, isConfined: bwrap !== null }
   } catch (cause) {
-    await rm(workDirectory, { recursive: true, force: true })
+    await removeTree(workDirectory)
     if (cause instanceof Refusal) throw cause
     const { path = 'a hosted process' } = cause as NodeJS.ErrnoException
     throw new NotStarted(`${path} could not be started: ${obstacle(cause)}`, { cause })

@@ -5,7 +5,7 @@
  */
 
 import { constants, existsSync } from 'node:fs'
-import { open, readdir, rename, rm, writeFile } from 'node:fs/promises'
+import { open, readdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as delay, setImmediate } from 'node:timers/promises'
 import { z } from 'zod'
@@ -13,7 +13,8 @@ import { hasCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import { makeDirectories } from '../files/directories.ts'
 import { syncOne } from '../files/file-sync.ts'
-import { removeTree } from '../files/state-files.ts'
+import { removeTree } from '../files/removed-trees.ts'
+import { Draft } from '../files/whole-file.ts'
 import { openFilesBelow } from '../os/open-files.ts'
 import {
   bootId,
@@ -60,11 +61,13 @@ export class ProcessRecords {
     const file = join(this.#directory, `${pid}.json`)
     if (started !== null) {
       const record: ProcessRecord = { pid, started }
-      await writeFile(`${file}.new`, JSON.stringify(record), { flush: true })
-      await rename(`${file}.new`, file)
+      // The syncs do not block the daemon, whose other objects are serving.
+      using draft = new Draft(file).write(JSON.stringify(record))
+      await draft.sync()
+      draft.rename()
       await syncOne(this.#directory)
     }
-    return () => rm(file, { force: true })
+    return () => removeTree(file)
   }
 
   /** Leaders of the recorded process groups that still run. A program on the host of the peer may ask for them. */
@@ -86,7 +89,7 @@ export class ProcessRecords {
       const file = join(this.#directory, name)
       // The process of an incomplete record has not received a request yet, so it has no state open and ends with its pipe.
       if (name.endsWith('.json')) ended += await endOne(await recordOf(file))
-      await rm(file, { force: true })
+      await removeTree(file)
     }
     return ended
   }

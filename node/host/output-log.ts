@@ -3,12 +3,12 @@
  * replaces when it is full. Its lines are JSON, so that text of hosted code cannot imitate one. `upstart logs` reads them.
  */
 
-import { appendFile, type FileHandle, open, readdir, readFile, rename, stat } from 'node:fs/promises'
+import { appendFile, type FileHandle, open, readdir, readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
-import { hasCode } from '../../src/error-codes.ts'
+import { onCode } from '../../src/error-codes.ts'
 import type { Value } from '../../src/versions/author-api.ts'
-import { makeDirectories } from '../files/directories.ts'
+import { makeDirectories, move } from '../files/directories.ts'
 import { escaped } from '../os/control-characters.ts'
 import { obstacle } from '../os/system-errors.ts'
 
@@ -111,7 +111,7 @@ class OutputFile {
       this.#bytes = bytes
     }
     if (this.#bytes > 0 && this.#bytes + text.length > MAX_BYTES) {
-      await rename(this.#path, `${this.#path}${OLDER}`)
+      move(this.#path, `${this.#path}${OLDER}`)
       this.#bytes = 0
     }
     await appendFile(this.#path, text, { mode: 0o600 })
@@ -122,14 +122,8 @@ class OutputFile {
 const pathOf = (directory: string, object: string): string => join(directory, `${object}${ENDING}`)
 
 /** Undefined for a file or directory that does not exist. */
-async function ifThere<Found>(reading: Promise<Found>): Promise<Found | undefined> {
-  try {
-    return await reading
-  } catch (error) {
-    if (hasCode(error, 'ENOENT')) return undefined
-    throw error
-  }
-}
+const ifThere = <Found>(reading: Promise<Found>): Promise<Found | undefined> =>
+  reading.catch(onCode(undefined, 'ENOENT'))
 
 /** Names of the objects that have printed something. */
 export async function printingObjects(directory: string): Promise<string[]> {

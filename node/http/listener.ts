@@ -2,12 +2,12 @@
  * The port of a peer's HTTP server (SPEC W). The server itself is loaded with the first connection, so that a peer without
  * connections does not spend memory on it.
  */
-import { rm } from 'node:fs/promises'
 import { type AddressInfo, connect, createServer, type Server, type ServerOpts } from 'node:net'
 import type { Logger } from 'pino'
 import { hasCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import { isOwnHost, type Place } from '../config/http-address.ts'
+import { removeFile } from '../files/removed-trees.ts'
 import { obstacle } from '../os/system-errors.ts'
 import type { ObservedPeer } from './readiness.ts'
 import type { HttpServer, ServerLimits } from './server.ts'
@@ -127,7 +127,7 @@ async function removeStaleSocket(path: string): Promise<void> {
     })
     trial.once('error', (error: NodeJS.ErrnoException) => resolve(error.code === 'ECONNREFUSED'))
   })
-  if (isStale) await rm(path, { force: true })
+  if (isStale) removeFile(path)
 }
 
 export function urlOf(server: Server, place: Place): string {

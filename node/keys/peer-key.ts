@@ -1,15 +1,14 @@
 /** The identity of a peer (SPEC N1): an Ed25519 key in its data directory, readable by its owner only. */
 
 import { createHash, randomBytes } from 'node:crypto'
-import { chmod, link, open, readFile, rm, unlink } from 'node:fs/promises'
-import { dirname } from 'node:path'
+import { chmod, readFile } from 'node:fs/promises'
 import { privateKeyFromRaw } from '@libp2p/crypto/keys'
 import type { Ed25519PrivateKey } from '@libp2p/interface'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
-import { hasCode } from '../../src/error-codes.ts'
+import { onCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import { privateKeyFromSeed, rawPublicKey } from '../../src/trust/keys.ts'
-import { syncDirectory } from '../store/data-directory.ts'
+import { writeAtomically } from '../files/whole-file.ts'
 
 const SEED_BYTES = 32
 
@@ -44,26 +43,8 @@ export async function loadPeerKey(path: string, known?: string): Promise<PeerKey
     return key
   }
   const seed = randomBytes(SEED_BYTES)
-  // The key is written under another name first, so that a crash leaves no partial one.
-  const temporary = `${path}.${process.pid}.new`
-  // A crash may have left such a file, and containers reuse process ids.
-  await rm(temporary, { force: true })
-  const file = await open(temporary, 'wx', 0o600)
-  try {
-    await file.writeFile(`${seed.toString('hex')}\n`)
-    await file.sync()
-  } finally {
-    await file.close()
-  }
-  try {
-    await link(temporary, path)
-  } catch (error) {
-    if (!hasCode(error, 'EEXIST')) throw error
-  } finally {
-    await unlink(temporary)
-  }
-  // An operator may admit this peer before anything else is written to the directory.
-  syncDirectory(dirname(path))
+  // The write is durable, because an operator may admit this peer before anything else is written to the directory.
+  writeAtomically(path, `${seed.toString('hex')}\n`, { mode: 0o600, keepsExisting: true })
   // If two processes created a key at the same time, both use the one that was linked first.
   return createPeerKey((await readSeed(path)) ?? seed)
 }
@@ -91,13 +72,8 @@ function lost(path: string, what: string, known: string): Refusal {
 }
 
 async function readSeed(path: string): Promise<Uint8Array | undefined> {
-  let text: string
-  try {
-    text = await readFile(path, 'utf8')
-  } catch (error) {
-    if (hasCode(error, 'ENOENT')) return undefined
-    throw error
-  }
+  const text = await readFile(path, 'utf8').catch(onCode(undefined, 'ENOENT'))
+  if (text === undefined) return undefined
   const hex = text.trim()
   if (!/^[0-9a-f]{64}$/.test(hex)) {
     throw new Refusal('DamagedStore', `${path} is not a peer key: 64 hex digits are expected`, { fix: RESTORE })

@@ -2,9 +2,9 @@
  * Holds changes of an object's store on the disk while its copy is made and converted for the first time (SPEC H15). They cannot be
  * applied before that is done, and the object has little memory to list them. Only the last change of each entry is kept.
  */
-import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import type { DatabaseSync, StatementSync } from 'node:sqlite'
+import { removeFile } from '../files/removed-trees.ts'
 import type { StateChanges } from '../sqlite/object-state.ts'
 import { openDatabase } from '../sqlite/sqlite.ts'
 
@@ -66,6 +66,6 @@ export class ChangeSpool {
 
   remove(): void {
     this.#db.close()
-    rmSync(this.#file)
+    removeFile(this.#file)
   }
 }

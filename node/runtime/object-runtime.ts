@@ -4,7 +4,7 @@
  */
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
-import { existsSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, readdirSync, writeFileSync } from 'node:fs'
 import type { Socket } from 'node:net'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
@@ -29,7 +29,7 @@ import { encodeToScratch } from '../encoding/cbor.ts'
 import type { Encoded } from '../encoding/encoded-value.ts'
 import { makeDirectories } from '../files/directories.ts'
 import { syncNow } from '../files/file-sync.ts'
-import { removeTreeSync } from '../files/removed-trees.ts'
+import { removeFile, removeTreeSync } from '../files/removed-trees.ts'
 import { countdown, within } from '../host-protocol/deadlines.ts'
 import type { GuestPlan, LinkPlan, ObjectPlan, Started } from '../host-protocol/host.ts'
 import { InFlight } from '../host-protocol/in-flight.ts'
@@ -139,7 +139,7 @@ export class ObjectRuntime {
   serve(): void {
     if (this.#plan.isExposed === true) {
       this.state.watch = undefined
-      rmSync(join(this.#plan.attemptDirectory, STORE_CHANGED), { force: true })
+      removeFile(join(this.#plan.attemptDirectory, STORE_CHANGED))
     }
     this.#started.serve()
   }
@@ -149,7 +149,7 @@ export class ObjectRuntime {
     const { attemptDirectory } = this.#plan
     const marker = join(attemptDirectory, STORE_CHANGED)
     // After a crash at the commit the marker may have been copied with the state.
-    rmSync(marker, { force: true })
+    removeFile(marker)
     const onWrite = (): void => {
       writeFileSync(marker, '')
       syncNow(attemptDirectory)

@@ -4,11 +4,11 @@
  */
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
-import { rmSync } from 'node:fs'
 import { connect, createServer, type Server, type Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join, relative } from 'node:path'
 import type { Value } from '../../src/versions/author-api.ts'
+import { removeFile } from '../files/removed-trees.ts'
 import type { HttpRequest } from '../http1/message.ts'
 import { RequestConnection, type Respond } from '../http1/request-connection.ts'
 import { forward, type Step } from '../http1/tunnel.ts'
@@ -44,7 +44,7 @@ export class RequestService {
 
   close(): void {
     this.#server.close()
-    rmSync(this.#path, { force: true })
+    removeFile(this.#path)
   }
 
   #answer(request: HttpRequest, respond: Respond): Promise<unknown> {

@@ -1,6 +1,6 @@
 /**
- * The copy of an object's store that follows it while it serves (SPEC H15), as it is or converted: all of it once, then what has changed
- * since, as the process of the object tells it. The last changes come when the object has stopped.
+ * Keeps a copy of an object's store up to date while the object serves (SPEC H15), so that little work is left for the downtime. The store
+ * is copied once. The object's process then reports the entries that have changed, in rounds. The last round comes after it has stopped.
  */
 import { statSync } from 'node:fs'
 import { join } from 'node:path'
@@ -13,21 +13,26 @@ import type { TransformPlan } from '../host-protocol/host.ts'
 import { ObjectState, STATE_FILE, type StateChanges } from '../sqlite/object-state.ts'
 import { OBJECT, type TransformStores } from './transform-stores.ts'
 
-/** After so much work there is a pause of the same length, so that the object keeps its processor, ms. */
+/** After this much work the conversion pauses for the same time, so that the object gets its share of the CPU, ms. */
 const TURN_MS = 8
-/** Turns after which the output is synced. A commit of the object may have to wait for all that its file system has yet to write. */
+/** The output is synced after this many turns, because a commit of the object may have to wait for all unwritten data on its disk. */
 const TURNS_UNSYNCED = 4
 
 export interface Followed {
-  /** Entries that were converted again. */
+  /** The number of changed entries that this round has applied. */
   count: number
-  /** Entries that the object has changed as well. */
+  /** The number of changed entries that are left for later rounds. */
   left: number
 }
 
-/** It stays as it is until the object has stopped. */
+/**
+ * A copy that is not converted while the object serves, because there is no transform function (TF) or because the TF needs the whole state.
+ *
+ * Only `follow` writes to the copy. Between rounds the copy need not equal any one commit of the object. It equals the object's store once
+ * the object has stopped and no changes are left.
+ */
 export class CopiedAhead {
-  /** Those of a TF, which are opened ahead: to make a store and to open one takes half of the time of a short TF. */
+  /** The stores of the TF, if there is one. They are opened early, because that takes half of the time of a short TF. */
   readonly stores: TransformStores | undefined
   readonly #directory: string
   readonly #store: ObjectState
@@ -43,7 +48,7 @@ export class CopiedAhead {
     return { count: entries.length, left }
   }
 
-  /** Makes all changes so far durable, which would take its time when the object has stopped. */
+  /** Makes the changes so far durable, so that the sync during the downtime is short. */
   async settle(): Promise<void> {
     this.#store.settle()
     await syncOne(join(this.#directory, STATE_FILE))
@@ -59,13 +64,20 @@ export class CopiedAhead {
   }
 }
 
+/**
+ * A copy that is also converted while the object serves, by a TF that can convert single entries.
+ *
+ * `convert` runs once, before any `follow`. After each `follow` the new store is the conversion of the copy as it is then. That holds only
+ * while the same simulation objects exist and nobody has called `end`, which `isValid` checks. The caller has to discard an invalid result
+ * and convert the whole state. The work is done in short turns, so that this process still handles the daemon's requests.
+ */
 export class ConvertedAhead {
   readonly stores: TransformStores
   readonly #conversion: GradualConversion
   readonly #plan: TransformPlan
   readonly #progress: (fraction: number) => void
   readonly #reserveBytes: number
-  /** Which simulation objects there were when the conversion began. It reads their marks only once. */
+  /** Which simulation objects existed when the conversion began. The conversion reads that only once. */
   readonly #marks: string
   #isEnded = false
 
@@ -84,7 +96,7 @@ export class ConvertedAhead {
     this.#marks = this.#readMarks()
   }
 
-  /** Whether the result is that of a conversion of the state as it is now. */
+  /** Whether the new store is what a conversion of the whole copy would produce now. */
   get isValid(): boolean {
     return !this.#isEnded && this.#marks === this.#readMarks()
   }
@@ -103,9 +115,9 @@ export class ConvertedAhead {
   }
 
   /**
-   * Makes what was converted so far durable, which would take its time when the object has stopped.
+   * Makes the output so far durable, so that the sync during the downtime is short.
    *
-   * @returns bytes of the new store
+   * @returns the size of the new store in bytes
    * @throws Refusal NoSpace
    */
   async settle(): Promise<number> {
@@ -118,6 +130,7 @@ export class ConvertedAhead {
 
   async follow({ entries, left }: StateChanges): Promise<Followed> {
     const keys = entries.flatMap(([space, key]) => (space === OBJECT ? [key] : []))
+    // Which entry a key belongs to may depend on the stored value, so each key is noted before and after its change.
     for (const key of keys) this.#conversion.note(key)
     this.stores.old.follow(entries)
     for (const key of keys) this.#conversion.note(key)
@@ -125,12 +138,12 @@ export class ConvertedAhead {
     return { count: entries.length, left }
   }
 
-  /** The copy has all changes, those of files included. @throws what the TF would throw for them */
+  /** Is called when the copy has all changes, including those of files. @throws what the TF would throw for them */
   finish(): void {
     this.#conversion.finish?.()
   }
 
-  /** What runs stops soon, and the result is of no use. */
+  /** Makes a running conversion stop at its next pause, and invalidates the result. */
   end(): void {
     this.#isEnded = true
   }

@@ -8,9 +8,10 @@ import type {
   TransformContext,
   Value
 } from '../../src/versions/author-api.ts'
+import { HOST_COPIER, type WithCopier } from '../../src/versions/host-copier.ts'
 import { CHAIN_SPACE, QuarantineMarks, simulationSpace } from '../../src/versions/state-store.ts'
 import { makeDirectories } from '../files/directories.ts'
-import { copyTree } from '../files/mirror.ts'
+import { copyInto, copyTree } from '../files/mirror.ts'
 import type { TransformPlan } from '../host-protocol/host.ts'
 import { filesOf, ObjectState } from '../sqlite/object-state.ts'
 
@@ -83,10 +84,10 @@ export class TransformStores {
   }
 
   context(): TransformContext {
-    const { from, to, peer, group, newDirectory } = this.#plan
+    const { from, to, peer, group } = this.#plan
     const skipped: SkippedVersion[] = []
     for (const version of this.#plan.skipped) {
-      const past = linkState(this.fresh, newDirectory, simulationSpace(version))
+      const past = this.#linkState(this.fresh, simulationSpace(version))
       skipped.push({ version, future: this.#future(version), past })
     }
     let shown = -1
@@ -95,10 +96,10 @@ export class TransformStores {
       to,
       peer,
       group,
-      old: watched(linkState(this.old, this.#input, OBJECT), this),
+      old: watched(this.#linkState(this.old, OBJECT), this),
       future: this.#future(to),
-      new: linkState(this.fresh, newDirectory, OBJECT),
-      past: linkState(this.fresh, newDirectory, simulationSpace(from)),
+      new: this.#linkState(this.fresh, OBJECT),
+      past: this.#linkState(this.fresh, simulationSpace(from)),
       skipped,
       progress: (fraction) => {
         if (!(fraction >= 0 && fraction <= 1)) throw new RangeError(`progress is from 0 to 1, got ${fraction}`)
@@ -116,12 +117,18 @@ export class TransformStores {
     for (const version of [this.#plan.from, ...this.#plan.skipped]) marks.start(version)
   }
 
+  #linkState(state: ObjectState, space: string): WithCopier {
+    const directory = filesOf(state === this.old ? this.#input : this.#plan.newDirectory, space)
+    makeDirectories(directory)
+    return { directory, state: state.space(space), [HOST_COPIER]: copyInto }
+  }
+
   /** The state tells which future SOs were started, since the daemon may have died before it recorded a start itself. */
   #future(version: number): LinkState | null {
     const marks = new QuarantineMarks(this.old.space(CHAIN_SPACE))
     if (!marks.isStarted(version)) return null
     const reason = marks.quarantined(version)
-    if (reason === null) return linkState(this.old, this.#input, simulationSpace(version))
+    if (reason === null) return this.#linkState(this.old, simulationSpace(version))
     if (!this.#plan.futures.includes(version)) return null
     throw missedCalls(version, reason)
   }
@@ -133,14 +140,9 @@ export const missedCalls = (version: number, reason: string): Refusal =>
     `the future SO of version ${version} missed calls (${reason}); a retry that discards it is needed`
   )
 
-function linkState(state: ObjectState, directory: string, space: string): LinkState {
-  const files = filesOf(directory, space)
-  makeDirectories(files)
-  return { directory: files, state: state.space(space) }
-}
-
 /** Notes which entries the TF reads. What it looks up while it goes through a list is read for the current entry of that list. */
-function watched({ directory, state }: LinkState, reads: Pick<TransformStores, 'lastRead' | 'reading'>): LinkState {
+function watched(link: LinkState, reads: Pick<TransformStores, 'lastRead' | 'reading'>): LinkState {
+  const { state } = link
   let lists = 0
   function* entries(options?: Parameters<KeyValueStore['entries']>[0]): Iterable<[string, Value]> {
     const outer = lists === 0 ? null : reads.reading
@@ -161,5 +163,5 @@ function watched({ directory, state }: LinkState, reads: Pick<TransformStores, '
     if (lists === 0) reads.reading = String(key)
     return state.get(key)
   }
-  return { directory, state: { ...state, get, entries } }
+  return { ...link, state: { ...state, get, entries } }
 }

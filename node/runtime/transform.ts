@@ -3,20 +3,23 @@
  * state is never written to, so that an interrupted transform leaves incomplete files in the new directory only. Most is copied while
  * the old object still serves.
  */
-import { existsSync, readdirSync, realpathSync, renameSync, rmdirSync, rmSync, statSync } from 'node:fs'
-import { basename, dirname, join, relative } from 'node:path'
+import { existsSync, readdirSync, realpathSync, statSync } from 'node:fs'
+import { basename, dirname, join, relative, resolve } from 'node:path'
 import { Refusal } from '../../src/errors.ts'
 import type { TransformFunction, Value } from '../../src/versions/author-api.ts'
 import { namingEntry } from '../../src/versions/failed-entry.ts'
 import { CONVERT_GRADUALLY, type MakeConversion } from '../../src/versions/gradual-transform.ts'
 import { KEEPS_STATE } from '../../src/versions/kept-state.ts'
 import { CHAIN_SPACE, QuarantineMarks, simulationSpace } from '../../src/versions/state-store.ts'
+import { bytePath } from '../files/byte-paths.ts'
 import { CopiedFiles } from '../files/copied-files.ts'
+import { type Move, Pass } from '../files/copy-pass.ts'
 import { CopyProgress } from '../files/copy-progress.ts'
-import { makeDirectories } from '../files/directories.ts'
+import { makeDirectories, move } from '../files/directories.ts'
 import { syncNow, syncTree } from '../files/file-sync.ts'
-import { type Move, Pass, redirectLinks } from '../files/mirror.ts'
-import { checkRoom, checkSpace, INPUT, packagesIn, removeTree } from '../files/state-files.ts'
+import { redirectLinks } from '../files/mirror.ts'
+import { emptyDirectory, removeTree, removeTreeSync } from '../files/removed-trees.ts'
+import { checkRoom, checkSpace, INPUT, packagesIn } from '../files/state-files.ts'
 import type { TransformPlan } from '../host-protocol/host.ts'
 import { lacksSpace } from '../os/system-errors.ts'
 import { filesOf, ObjectState, STATE_FILE, type StateChanges } from '../sqlite/object-state.ts'
@@ -28,6 +31,14 @@ import { missedCalls, OBJECT, type TransformOutward, TransformStores } from './t
 /** Whether the old object still serves, or this is the last pass. */
 type Moment = 'beside' | 'last'
 
+/**
+ * Makes the state of one attempt from the old state, in the process of the transform function (TF).
+ *
+ * The old state is copied to `.input` in the new directory, and the TF sees only that copy. While the object serves, the copy is either
+ * compared again (`copyAhead`), or its store follows the object's changes (`copyApart`, `convertAhead` and `follow`). `run` is called once
+ * the object has stopped. It uses the earlier work where that is still valid, and otherwise does everything itself. The resulting state is
+ * the same on each of these paths, and it is durable when `run` resolves.
+ */
 export class Transform {
   readonly #plan: TransformPlan
   readonly #outward: TransformOutward
@@ -170,7 +181,7 @@ export class Transform {
    */
   #setInputAside(): void {
     const files = filesOf(this.#input, '')
-    if (existsSync(files)) renameSync(files, join(this.#input, 'used'))
+    if (existsSync(files)) move(files, join(this.#input, 'used'))
   }
 
   /** Makes the copy equal to the old state. */
@@ -216,8 +227,8 @@ export class Transform {
     stores.finish()
     stores.fresh.close()
     const [from, to] = [filesOf(this.#input, OBJECT), filesOf(newDirectory, OBJECT)]
-    rmSync(to, { recursive: true })
-    renameSync(from, to)
+    removeTreeSync(to)
+    move(from, to)
     await pass.sync({ from, to })
     for (const name of readdirSync(filesOf(newDirectory, '')))
       if (name !== OBJECT) await syncTree(filesOf(newDirectory, name))
@@ -230,8 +241,7 @@ export class Transform {
     stores.drop()
     this.#ahead = undefined
     this.#copied = undefined
-    const { newDirectory } = this.#plan
-    for (const name of readdirSync(newDirectory)) await removeTree(join(newDirectory, name))
+    await emptyDirectory(this.#plan.newDirectory)
   }
 
   /** @param isConverted whether the store is converted while the object serves */
@@ -264,11 +274,12 @@ export class Transform {
   #newPass(moment: Moment, to: string): Pass {
     const { oldDirectory } = this.#plan
     const moves = movesOf(oldDirectory, to)
+    const packages = bytePath(resolve(packagesIn(this.#input)))
     const { files, progress } = this.#copied!
     const pace = moment === 'last' ? { isLast: true } : { isBesideObject: true, onCopied: progress.onCopied }
     return new Pass({
       owner: 'original',
-      except: packagesIn(oldDirectory),
+      isLeftOut: (path) => path === packages,
       copied: files,
       moves,
       replacesFiles: true,
@@ -281,8 +292,8 @@ export class Transform {
     const { newDirectory, carried } = this.#plan
     // What the last upgrade has left of its own copy may not have been removed yet.
     await removeTree(join(this.#input, INPUT))
-    for (const name of readdirSync(this.#input)) renameSync(join(this.#input, name), join(newDirectory, name))
-    rmdirSync(this.#input)
+    for (const name of readdirSync(this.#input)) move(join(this.#input, name), join(newDirectory, name))
+    removeTreeSync(this.#input)
     const state = new ObjectState(newDirectory, { bulk: true })
     try {
       const marks = new QuarantineMarks(state.space(CHAIN_SPACE))
@@ -292,7 +303,7 @@ export class Transform {
       state.keepSpaces(new Set([CHAIN_SPACE, ...kept]))
       const files = filesOf(newDirectory, '')
       makeDirectories(files)
-      for (const name of readdirSync(files)) if (!kept.has(name)) await removeTree(join(files, name))
+      await emptyDirectory(files, (name) => kept.has(name))
     } finally {
       state.close()
     }

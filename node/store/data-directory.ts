@@ -3,27 +3,15 @@
  * and replaced as a whole by a backup (D35).
  */
 
-import {
-  closeSync,
-  existsSync,
-  fsyncSync,
-  linkSync,
-  mkdirSync,
-  openSync,
-  readdirSync,
-  readFileSync,
-  renameSync,
-  rmSync,
-  statSync,
-  writeFileSync
-} from 'node:fs'
+import { existsSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
-import { hasCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
-import { refuseLink } from '../files/directories.ts'
-import { removeTreeSync } from '../files/removed-trees.ts'
+import { move, moveDurably } from '../files/directories.ts'
+import { syncNow } from '../files/file-sync.ts'
+import { removeFile, removeTreeSync } from '../files/removed-trees.ts'
+import { Draft } from '../files/whole-file.ts'
 import { obstacle } from '../os/system-errors.ts'
-import { giveLockToOwner, openDatabase } from '../sqlite/sqlite.ts'
+import { openDatabase, tryLock } from '../sqlite/sqlite.ts'
 
 /** Format of the tables and values. Each change raises it, and earlier formats stay readable. */
 export const FORMAT = 1
@@ -49,17 +37,15 @@ export const storeFile = (directory: string): string => join(directory, STORE)
 export const restoreOrReplace = (directory: string): string =>
   `restore ${directory} from a backup; or, if other members of its group have the state, move it away and start a new peer`
 
-/** Makes the names in a directory durable, not the contents of its files. */
-export function syncDirectory(directory: string): void {
-  const descriptor = openSync(directory, 'r')
-  try {
-    fsyncSync(descriptor)
-  } finally {
-    closeSync(descriptor)
-  }
+/** @throws Refusal if the directory has no store, which commands for an existing peer would otherwise create */
+export function checkPeerExists(directory: string): void {
+  if (existsSync(storeFile(directory))) return
+  throw new Refusal('Usage', `no peer was ever started in ${directory}`, {
+    fix: 'name the --data directory of the peer'
+  })
 }
 
-/** Makes missing directories one by one, since node's recursive `mkdir` does not end in /proc, where nothing can be made. */
+/** Creates the directory and its missing parents, and makes their names durable. */
 function makeDirectory(directory: string): void {
   if (existsSync(directory)) return
   makeDirectory(dirname(directory))
@@ -73,7 +59,7 @@ function makeDirectory(directory: string): void {
       cause
     })
   }
-  syncDirectory(dirname(directory))
+  syncNow(dirname(directory))
 }
 
 /**
@@ -126,20 +112,11 @@ export const restoreDraft = (directory: string): string => join(directory, DRAFT
 /** Only one process at a time restores a directory. @returns how to end that @throws Refusal Locked */
 export function lockRestore(directory: string): () => void {
   const file = join(directory, RESTORING)
-  refuseLink(file)
-  const lock = openDatabase(file, { timeout: 0 })
-  try {
-    lock.exec('BEGIN EXCLUSIVE')
-  } catch (cause) {
-    lock.close()
-    throw new Refusal('Locked', `a backup is being restored to ${directory}`, {
-      fix: 'try again when that has ended',
-      cause
-    })
-  }
-  giveLockToOwner(file)
+  const lock = tryLock(file, statSync(directory), directory)
+  if (lock === undefined)
+    throw new Refusal('Locked', `a backup is being restored to ${directory}`, { fix: 'try again when that has ended' })
   return () => {
-    rmSync(file, { force: true })
+    removeFile(file)
     lock.close()
   }
 }
@@ -163,8 +140,7 @@ export function restoredText(directory: string): string | undefined {
 
 /** Puts the draft, which is complete and durable, in the place of the present data. What is interrupted goes on with the next start. */
 export function enterRestored(directory: string): void {
-  renameSync(restoreDraft(directory), join(directory, RESTORED))
-  syncDirectory(directory)
+  moveDurably(restoreDraft(directory), join(directory, RESTORED))
   replaceByRestored(directory)
 }
 
@@ -187,17 +163,16 @@ function replaceByRestored(directory: string): void {
   if (!existsSync(restored)) return
   if (!existsSync(swept)) {
     for (const name of PEER_FILES) removeTreeSync(join(directory, name))
-    syncDirectory(directory)
+    syncNow(directory)
     writeFileSync(swept, '', { flush: true, flag: 'wx' })
-    syncDirectory(restored)
+    syncNow(restored)
   }
-  for (const name of readdirSync(restored)) if (name !== SWEPT) renameSync(join(restored, name), join(directory, name))
-  syncDirectory(directory)
+  for (const name of readdirSync(restored)) if (name !== SWEPT) move(join(restored, name), join(directory, name))
+  syncNow(directory)
   // By one step, since an emptied copy without its mark would be taken for one that has yet to come.
   const done = join(directory, DONE)
   removeTreeSync(done)
-  renameSync(restored, done)
-  syncDirectory(directory)
+  moveDurably(restored, done)
   removeTreeSync(done)
 }
 
@@ -212,24 +187,15 @@ export function createDatabase(directory: string): void {
       fix: restoreOrReplace(directory)
     })
   }
-  const draft = `${file}.${process.pid}.new`
-  rmSync(draft, { force: true })
+  using draft = new Draft(file, { keepsExisting: true })
   try {
-    fillDraft(draft)
+    fillDraft(draft.path)
   } catch (error) {
     // Another process created the store first and removed this draft. It holds the lock.
     if (existsSync(file)) return
     throw error
   }
-  try {
-    // A link, unlike a rename, does not replace the store that another process may have made meanwhile.
-    linkSync(draft, file)
-  } catch (error) {
-    // Another process created the store first, and may have removed this draft.
-    if (!hasCode(error, 'EEXIST', 'ENOENT')) throw error
-  }
-  rmSync(draft, { force: true })
-  syncDirectory(directory)
+  draft.publish()
 }
 
 function fillDraft(draft: string): void {
@@ -248,7 +214,7 @@ function fillDraft(draft: string): void {
 export function recordOwner(directory: string): void {
   writeFileSync(join(directory, OWNER), `${process.pid}\n`, { mode: 0o600 })
   for (const name of readdirSync(directory)) {
-    if (name.startsWith(`${STORE}.`) && name.endsWith('.new')) rmSync(join(directory, name), { force: true })
+    if (name.startsWith(`${STORE}.`) && name.endsWith('.new')) removeFile(join(directory, name))
   }
 }
 

@@ -3,8 +3,11 @@
  * because the files that filled the disk are deleted only after that record is durable.
  */
 import { randomFillSync } from 'node:crypto'
-import { closeSync, fsyncSync, openSync, readSync, rmSync, statfsSync, statSync, writeSync } from 'node:fs'
+import { fsyncSync, readSync, statSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
+import { HeldFile } from '../files/held-directory.ts'
+import { removeFile } from '../files/removed-trees.ts'
+import { allocatedBytes, freeBytes } from '../files/state-files.ts'
 import { isAtLimit, lacksSpace } from '../os/system-errors.ts'
 
 /** Enough for dozens of commits, and for the previous version of an object to open its state again. */
@@ -12,8 +15,8 @@ const RESERVE_BYTES = 4 * 1024 * 1024
 /** Free space needed before the reserve is created again, so that it does not fill the disk itself. */
 const FREE_BYTES = 4 * RESERVE_BYTES
 const CHUNK_BYTES = 256 * 1024
-/** Unit of `blocks` in a file's status. */
-const BLOCK_BYTES = 512
+/** So much of an existing reserve is read, to see whether it is random. */
+const SAMPLE_BYTES = 512
 /** Shortest time between two checks of a disk that was full. */
 const RETRY_MS = 10_000
 
@@ -33,29 +36,26 @@ export class DiskReserve {
   restore(): void {
     if (this.#exists || performance.now() - this.#checkedAt < RETRY_MS) return
     this.#checkedAt = performance.now()
-    const { bavail, bsize } = statfsSync(this.#directory)
-    if (bavail * bsize < FREE_BYTES) return
-    let handle: number | undefined
+    if (freeBytes(this.#directory) < FREE_BYTES) return
     try {
-      handle = openSync(this.#file, 'w', 0o600)
+      using file = new HeldFile(this.#file, 'w')
       // Random, since file systems that compress or deduplicate would store other contents in no space.
       const chunk = new Uint8Array(CHUNK_BYTES)
-      for (let written = 0; written < RESERVE_BYTES; written += CHUNK_BYTES) writeSync(handle, randomFillSync(chunk))
-      fsyncSync(handle)
+      for (let written = 0; written < RESERVE_BYTES; written += CHUNK_BYTES)
+        writeSync(file.descriptor, randomFillSync(chunk))
+      fsyncSync(file.descriptor)
       this.#exists = true
     } catch (error) {
       // Another program took the space, or this process may open no more files. The commit before has succeeded, and a later one tries again.
+      removeFile(this.#file)
       if (!lacksSpace(error) && !isAtLimit(error)) throw error
-    } finally {
-      if (handle !== undefined) closeSync(handle)
-      if (!this.#exists) rmSync(this.#file, { force: true })
     }
   }
 
   /** Frees the reserve when the disk is full. @returns whether there was one */
   release(): boolean {
     if (!this.#exists) return false
-    rmSync(this.#file, { force: true })
+    removeFile(this.#file)
     this.#exists = false
     this.#checkedAt = performance.now()
     return true
@@ -65,13 +65,9 @@ export class DiskReserve {
 /** False for a file that is incomplete after a crash, was copied with holes, or was filled with one byte by an earlier release. */
 function occupiesSpace(file: string): boolean {
   const found = statSync(file, { throwIfNoEntry: false })
-  if (found === undefined || found.size < RESERVE_BYTES || found.blocks * BLOCK_BYTES < RESERVE_BYTES) return false
-  const start = new Uint8Array(BLOCK_BYTES)
-  const handle = openSync(file, 'r')
-  try {
-    readSync(handle, start)
-  } finally {
-    closeSync(handle)
-  }
+  if (found === undefined || found.size < RESERVE_BYTES || allocatedBytes(found) < RESERVE_BYTES) return false
+  const start = new Uint8Array(SAMPLE_BYTES)
+  using reserve = new HeldFile(file)
+  readSync(reserve.descriptor, start)
   return start.some((byte) => byte !== start[0])
 }

@@ -9,7 +9,14 @@ import { Refusal } from '../../src/errors.ts'
 import type { Persist } from '../../src/overlay/protocol/events.ts'
 import { decode, encode } from '../encoding/cbor.ts'
 import { lacksSpace, obstacle } from '../os/system-errors.ts'
-import { foundNoRoom, isDoubtful, openDatabase, SQLITE_INPUT_OUTPUT, sqliteCodeOf } from '../sqlite/sqlite.ts'
+import {
+  foundNoRoom,
+  isDoubtful,
+  openDatabase,
+  SQLITE_BUSY,
+  SQLITE_INPUT_OUTPUT,
+  sqliteCodeOf
+} from '../sqlite/sqlite.ts'
 import {
   createDatabase,
   FORMAT,
@@ -40,7 +47,6 @@ export interface Store {
 /** Keys are printable, so that errors and other tools can show them. */
 const KEY = /^[\x21-\x7e]{1,256}$/
 
-const BUSY = 5
 const READ_ONLY = 8
 /** Part of the result of `quick_check` for a page that could not be read. */
 const UNREAD = /error code=(\d+)/
@@ -260,7 +266,7 @@ class SqliteStore implements Store {
     } catch (error) {
       const code = sqliteCodeOf(error)
       if (code === undefined) throw error
-      if (code === BUSY) {
+      if (code === SQLITE_BUSY) {
         const text = `${this.#directory} is in use by ${ownerOf(this.#directory)}`
         throw new Refusal('Locked', text, { fix: 'stop it, or give this peer another directory', cause: error })
       }

@@ -38,8 +38,16 @@ const LEAST_SHARE = 0.5
 /** A check of so few histories ends before the optimizing compiler has paid for itself. */
 const FEW_HISTORIES = 200
 
-/** The permission model of node forbids these functions. The files of a check do not have to survive a crash. */
-async function skipSyncs(): Promise<void> {
+/**
+ * The permission model of node forbids these functions. Syncs are skipped, because the files of a check do not have to survive a crash.
+ * The copier's changes of modes and times are made by path instead, where the permission model checks them.
+ */
+async function replaceForbidden(): Promise<void> {
+  const pathOf = (file: number): Buffer => fs.readlinkSync(`/proc/self/fd/${file}`, 'buffer')
+  Object.assign(fs, {
+    fchmodSync: (file: number, mode: number) => fs.chmodSync(pathOf(file), mode),
+    futimesSync: (file: number, atime: number, mtime: number) => fs.utimesSync(pathOf(file), atime, mtime)
+  })
   const done = (_: number, callback: (error: null) => void) => process.nextTick(callback, null)
   Object.assign(fs, { fsync: done, fdatasync: done, fsyncSync: () => undefined, fdatasyncSync: () => undefined })
   const handle = await fs.promises.open(import.meta.filename)
@@ -52,7 +60,7 @@ async function run(work: ChainWork, send: (message: ChainMessage) => void): Prom
   const { plan, directory, seed, excluded } = work
   const watchdog = new Watchdog(directory, work.stuckMs)
   delete process.env['NODE_COMPILE_CACHE']
-  await skipSyncs()
+  await replaceForbidden()
   interceptChance()
   detachTimers()
   const code = new ChainCode(plan)

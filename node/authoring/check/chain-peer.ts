@@ -1,15 +1,15 @@
 /** A peer in memory that runs packed code with a fixed clock and seeded random numbers (SPEC Q39). */
 
 import { subscribe } from 'node:diagnostics_channel'
-import { cpSync, existsSync, mkdirSync, readdirSync, rmSync } from 'node:fs'
-import { join } from 'node:path'
 import { hasCode } from '../../../src/error-codes.ts'
 import { CallError } from '../../../src/errors.ts'
-import { MemoryNode, type NodeFiles } from '../../../src/spec/memory-stage.ts'
+import { MemoryNode } from '../../../src/spec/memory-stage.ts'
 import type { ChainCall, ChainPeer, Obstacle, PeerOptions, Response } from '../../../src/spec/paired-histories.ts'
 import { type CheckedCode, NeedsDirectory } from '../../../src/spec/stage.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
 import { textOf } from '../../../src/versions/execution.ts'
+import { removeTreeSync } from '../../files/removed-trees.ts'
+import { upgradeDirectories } from '../../files/upgrade-directories.ts'
 import { RESERVED } from '../../library/forms/side-rows.ts'
 import { type ChainCode, MigrationFailed } from './chain-code.ts'
 import { codeClock } from './code-clock.ts'
@@ -88,7 +88,7 @@ export class MemoryPeer implements ChainPeer {
       throw new CallError('Unavailable', 'no other object runs during this check')
     }
     const around = { defer: queueMicrotask, clock: codeClock, outside: { outward } }
-    const files = directory === undefined ? {} : { files: filesIn(directory) }
+    const files = directory === undefined ? {} : { files: upgradeDirectories(() => directory) }
     this.#node = new MemoryNode(ahead, { ...around, ...files }, { isTimed: true })
     return this.#node.begin()
   }
@@ -123,7 +123,7 @@ export class MemoryPeer implements ChainPeer {
     if (this.#isIdle) await this.#step('the stop of the object', 0, () => this.#node!.close())
     codeClock.release()
     watchdog.forget()
-    if (directory !== undefined) rmSync(directory, { recursive: true, force: true })
+    if (directory !== undefined) removeTreeSync(directory)
   }
 
   /** @param failure what an error of the code means. @default it is a response */
@@ -213,18 +213,4 @@ async function settled<Result>(step: Promise<Result>, hasFiles: boolean): Promis
   for (let waitedMs = 0; hasFiles && waitedMs < PATIENCE_MS && usesDisk(); waitedMs++)
     await pause((resume) => realTimeout(resume, 1))
   return await step
-}
-
-function filesIn(directory: string): NodeFiles {
-  const at = (upgrades: number, space: string): string => join(directory, String(upgrades), space)
-  return {
-    directory: (upgrades, space) => {
-      mkdirSync(at(upgrades, space), { recursive: true })
-      return at(upgrades, space)
-    },
-    carry: (upgrades, space, from = upgrades - 1) => {
-      if (existsSync(at(from, space))) cpSync(at(from, space), at(upgrades, space), { recursive: true })
-    },
-    has: (upgrades, space) => existsSync(at(upgrades, space)) && readdirSync(at(upgrades, space)).length > 0
-  }
 }

@@ -2,7 +2,6 @@
  * A peer under check with a real state directory (SPEC Q5), for code that keeps files. It uses the runtime of hosted
  * processes within this process, and is some thirty times slower than the stage in memory.
  */
-import { rmSync } from 'node:fs'
 import { access, constants, mkdtemp, readdir, readFile, statfs } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -16,6 +15,7 @@ import type { OtherClasses } from '../../../src/spec/specification.ts'
 import { type Hooks, RerunDiffers, type Stage, type Subject } from '../../../src/spec/stage.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
 import { simulationSpace } from '../../../src/versions/state-store.ts'
+import { removeTreeSync } from '../../files/removed-trees.ts'
 import type { TransformPlan } from '../../host-protocol/host.ts'
 import { ObjectRuntime, type RuntimeOutward } from '../../runtime/object-runtime.ts'
 import { Transform } from '../../runtime/transform.ts'
@@ -156,7 +156,7 @@ class DiskSubject implements Subject {
     this.#clock?.release()
     await this.#stop()
     // Asynchronous removal takes longer than most histories.
-    rmSync(this.#directory, { recursive: true, force: true })
+    removeTreeSync(this.#directory)
   }
 
   async #start(): Promise<void> {

@@ -4,13 +4,14 @@
  */
 
 import { createHash } from 'node:crypto'
-import { mkdir, readdir, readFile, rm, writeFile } from 'node:fs/promises'
+import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { errorCode, onCode } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { stepsOf } from '../../../src/spec/shorten.ts'
 import { FAILED_BEFORE, type Step } from '../../../src/spec/steps.ts'
 import { decode, encode } from '../../encoding/cbor.ts'
+import { removeFile } from '../../files/removed-trees.ts'
 import { type ClassReport, type KeptHistory, stepText } from './report.ts'
 
 const DIRECTORY = '.upstart-check'
@@ -59,7 +60,7 @@ export class KeptHistories {
       const { name, violation } = report.check?.passes.find((pass) => pass.violation !== null) ?? {}
       if (violation === undefined || violation === null) {
         for (const { id, className } of report.check === null ? [] : before)
-          if (className === report.becomes) await rm(join(this.#directory, id + SUFFIX), { force: true })
+          if (className === report.becomes) removeFile(join(this.#directory, id + SUFFIX))
         continue
       }
       const steps = encode(stepsOf(violation))

@@ -2,7 +2,7 @@
  * A peer under check with the processes that it has in a fleet (SPEC Q5): object and transform function run in processes of
  * their own, which histories kill with SIGKILL. It is slow, so it runs only a few histories.
  */
-import { mkdtemp, rm } from 'node:fs/promises'
+import { mkdtemp } from 'node:fs/promises'
 import { join } from 'node:path'
 import { answerOfOther } from '../../../src/spec/other-classes.ts'
 import type { OtherClasses } from '../../../src/spec/specification.ts'
@@ -10,6 +10,7 @@ import type { Stage, Subject } from '../../../src/spec/stage.ts'
 import { listNeeds } from '../../../src/upgrade/permissions.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
 import { Encoded } from '../../encoding/encoded-value.ts'
+import { removeTree } from '../../files/removed-trees.ts'
 import { ProcessHost } from '../../host/process-host.ts'
 import type { ObjectProcess, Outward } from '../../host-protocol/host.ts'
 import { isIdempotent, type LinkedCode, linksOf, withRetries } from './code.ts'
@@ -121,7 +122,7 @@ class ProcessSubject implements Subject {
 
   async close(): Promise<void> {
     await this.#process.stop(STOP_MS)
-    await rm(this.#directory, { recursive: true, force: true })
+    await removeTree(this.#directory)
   }
 
   async #start(): Promise<void> {

@@ -1,7 +1,8 @@
 /** A copy of real state for `upstart dev` (SPEC C34), as the version under development finds it after its upgrade. */
-import { rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
+import { move } from '../../files/directories.ts'
+import { removeTree } from '../../files/removed-trees.ts'
 import { pack } from '../pack/pack.ts'
 import { rehearse } from '../rehearse/rehearse.ts'
 import { readParents } from './past-links.ts'
@@ -33,8 +34,8 @@ export async function convertState(
   const upgrade = join(work, 'this.upgrade')
   await pack({ source, fleet, parents: earlier, files: parents, expiresMs: 0, out: upgrade })
   const leave = async (className: string, directory: string): Promise<void> => {
-    await rm(place(className), { recursive: true, force: true })
-    await rename(directory, place(className))
+    await removeTree(place(className))
+    move(directory, place(className))
   }
   let last = ''
   const progress = (step: string): void => {

@@ -41,6 +41,7 @@ const ownPackage = (own: Own): Plugin => ({
     onResolve({ filter: /^upstart-peer\/forms(\/linked)?$/ }, ({ path }) =>
       core(`../node/library/forms/${path.endsWith('linked') ? 'linked' : 'index'}${EXTENSION}`)
     )
+    onResolve({ filter: /^upstart-peer\/files$/ }, () => core(`../node/library/forms/copy-files${EXTENSION}`))
     onResolve({ filter: /^upstart-peer\/voting$/ }, () => core(`../node/library/replicated/voting${EXTENSION}`))
     onResolve({ filter: /^upstart-peer\/(object|transform|installation)$/, namespace: 'program' }, ({ path }) =>
       core(`../node/library/program/${basename(path)}${EXTENSION}`)

@@ -4,7 +4,7 @@
  * hosted processes like those of a peer.
  */
 import { existsSync } from 'node:fs'
-import { cp, mkdir, rm } from 'node:fs/promises'
+import { mkdir } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { deserialize } from 'node:v8'
@@ -22,6 +22,7 @@ import { openUpgradeFile, type UpgradeFile } from '../../bundles/upgrade-file.ts
 import { chainLinks, transformPlan } from '../../daemon/chain-plan.ts'
 import { Encoded } from '../../encoding/encoded-value.ts'
 import { copyTree } from '../../files/mirror.ts'
+import { removeTree } from '../../files/removed-trees.ts'
 import { checkSpace, sizeOf } from '../../files/state-files.ts'
 import { withProcesses, withTemporaryDirectory } from '../../files/temporary-directories.ts'
 import { HOST_DEFAULTS } from '../../host/options.ts'
@@ -119,7 +120,7 @@ async function rehearseIn(work: string, init: RehearsalInit, files: readonly Upg
   const observers = await readObservers(init)
   const found = await (init.state === undefined
     ? withoutState(upgrade!, parents, work)
-    : findState(init.state, upgrade!, parents, work))
+    : findState(init.state, upgrade!, parents))
   try {
     if (init.requests !== undefined) checkRequests(init.requests.sent, found, upgrade!)
     const results: Rehearsal[] = []
@@ -355,7 +356,7 @@ class ObjectRehearsal {
       const conversion = await host.warmTransform(plan, (message, fields) => this.#say(message, fields))
       await conversion.run(() => undefined)
       result.converted = resultIn(newDirectory)
-      await rm(newDirectory, { recursive: true, force: true })
+      await removeTree(newDirectory)
     }
     const plan = { ...common, ...tf, oldDirectory: copy, newDirectory: fresh }
     const transform = await host.warmTransform(plan, (message, fields) => this.#say(message, fields))
@@ -502,7 +503,7 @@ class ObjectRehearsal {
         throw new Error(
           `the code of an earlier version is missing (bundle ${sha256.slice(0, 16)}); give its upgrade file as --parent`
         )
-      await cp(known, directory, { recursive: true })
+      await copyTree(known, directory)
     }
     return directory
   }

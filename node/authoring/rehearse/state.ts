@@ -2,17 +2,18 @@
  * Finds the state for a rehearsal, and its version (SPEC Q20), in the data directory of a stopped peer or in the attempt
  * directory of one object. Neither is written to.
  */
-import { copyFile, mkdir, mkdtemp, readdir, stat } from 'node:fs/promises'
+import { existsSync } from 'node:fs'
+import { mkdir, mkdtemp } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import { Refusal } from '../../../src/errors.ts'
-import type { ObjectState } from '../../../src/overlay/protocol/lifecycle.ts'
-import { type Envelope, parseEntry, parseStatement } from '../../../src/trust/signed-metadata.ts'
+import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import { UpgradeLog } from '../../../src/upgrade/log.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { STATE_FILE } from '../../sqlite/object-state.ts'
+import { SQLITE_BUSY, sqliteCodeOf } from '../../sqlite/sqlite.ts'
 import { storeFile } from '../../store/data-directory.ts'
-import { openStore } from '../../store/store.ts'
+import { readStoredPeer } from '../../store/stored-peer.ts'
 
 const COPY = 'a copy of its data directory: upstart backup DIR --data DATA'
 
@@ -37,16 +38,6 @@ export interface FoundState {
   release(): void
 }
 
-const SQLITE_BUSY = 5
-const exists = (path: string): Promise<boolean> =>
-  stat(path).then(
-    () => true,
-    (error: NodeJS.ErrnoException) => {
-      if (error.code === 'ENOENT' || error.code === 'ENOTDIR') return false
-      throw error
-    }
-  )
-
 const whole = (envelope: Envelope<Manifest>) => ({
   ...envelope,
   version: envelope.content.version,
@@ -58,16 +49,15 @@ const whole = (envelope: Envelope<Manifest>) => ({
 export async function findState(
   given: string,
   upgrade: Envelope<Manifest>,
-  parents: readonly Envelope<Manifest>[],
-  workDirectory: string
+  parents: readonly Envelope<Manifest>[]
 ): Promise<FoundState> {
   const directory = resolve(given)
   if (upgrade.content.classes.every((one) => one.from === null))
     throw new Refusal('Usage', `version ${upgrade.content.version} has only new classes, which begin without state`, {
       fix: 'leave out --state'
     })
-  if (await exists(storeFile(directory))) return await ofPeer(directory, upgrade, parents, workDirectory)
-  if ((await exists(join(directory, STATE_FILE))) || (await exists(join(directory, 'files'))))
+  if (existsSync(storeFile(directory))) return await ofPeer(directory, upgrade, parents)
+  if (existsSync(join(directory, STATE_FILE)) || existsSync(join(directory, 'files')))
     return ofAttempt(directory, upgrade, parents)
   throw new Refusal(
     'Usage',
@@ -99,40 +89,26 @@ export async function withoutState(
   return { log, held, retired: null, bundles: null, release: () => undefined }
 }
 
-/** Reads a copy of the peer's store, since opening a store writes to it. */
 async function ofPeer(
   data: string,
   upgrade: Envelope<Manifest>,
-  parents: readonly Envelope<Manifest>[],
-  workDirectory: string
+  parents: readonly Envelope<Manifest>[]
 ): Promise<FoundState> {
+  // Closing any descriptor of a file releases the locks that this process has on it, so the store is copied before it is locked for good.
+  keepStopped(data)()
+  const stored = await readStoredPeer(data)
   const release = keepStopped(data)
   try {
-    const copy = await mkdtemp(join(workDirectory, 'store-'))
-    for (const name of await readdir(data))
-      if (/^peer\.sqlite(-journal)?$/.test(name)) await copyFile(join(data, name), join(copy, name))
-    const store = openStore(copy)
-    const snapshot = store.read()
-    store.close()
-    const entries = new Map(parents.map((one) => [one.hash, one]))
-    const states: ObjectState[] = []
-    const retired = new Set<string>()
-    for (const [key, value] of snapshot) {
-      if (key.startsWith('entry/')) {
-        const entry = parseEntry(value as Uint8Array)
-        entries.set(entry.hash, entry)
-      }
-      const statement = key.startsWith('statement/') ? parseStatement(value as Uint8Array).content : undefined
-      if (statement?.what === 'retire') retired.add(statement.target)
-      if (key.startsWith('object/')) states.push(value as ObjectState)
-    }
-    const fleet = String(snapshot.get('fleet') ?? upgrade.content.fleet)
-    const log = logOf(fleet, [...entries.values()], upgrade)
+    const entries = new Map([...parents, ...stored.entries].map((one) => [one.hash, one]))
+    const retired = new Set(
+      stored.statements.flatMap(({ content }) => (content.what === 'retire' ? [content.target] : []))
+    )
+    const log = logOf(stored.fleet || upgrade.content.fleet, [...entries.values()], upgrade)
     const wanted = lineagesOf(log, upgrade)
-    const held = states.flatMap(({ object, current, futures }) =>
-      current === null || !wanted.includes(object)
-        ? []
-        : [{ directory: join(data, 'objects', object, String(current.attempt)), object, ...current, futures }]
+    const held = stored.installed.flatMap(({ object, current, futures }) =>
+      wanted.includes(object)
+        ? [{ directory: join(data, 'objects', object, String(current.attempt)), object, ...current, futures }]
+        : []
     )
     if (held.length === 0)
       throw new Refusal('Usage', `${data} has no state of ${wanted.join(', ')}, which the upgrade changes`, {
@@ -233,7 +209,7 @@ function keepStopped(data: string): () => void {
     database.prepare('SELECT count(*) FROM sqlite_schema').get()
   } catch (cause) {
     database.close()
-    if (((cause as { errcode?: number }).errcode ?? 0) % 256 === SQLITE_BUSY)
+    if (sqliteCodeOf(cause) === SQLITE_BUSY)
       throw new Refusal('Locked', `${data}: the peer is running`, {
         fix: `stop it, or give ${COPY}`,
         cause

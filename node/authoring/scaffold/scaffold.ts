@@ -309,14 +309,14 @@ ${methods.map(([method, one]) => `  ${method}: ${declarationOf(one)}`).join(',\n
  */
 export default class ${name} extends adapterOf({ methods }, { forwards: ${literal(methods.map(([method]) => method))} })`
 
-export const TRANSFORM = `import { cpSync } from 'node:fs'
-import type { TransformContext } from 'upstart-peer'
+export const TRANSFORM = `import type { TransformContext } from 'upstart-peer'
+import { copyFiles } from 'upstart-peer/files'
 
 /** Converts the old state to the new one. It may be killed and run again from the start. If it throws, the peer keeps the old version. */
 export default function transform({ old, new: next }: TransformContext): void {
   for (const [key, value] of old.state.entries()) next.state.put(key, value)
-  // Needed only for objects that store files. Links stay as they are.
-  cpSync(old.directory, next.directory, { recursive: true, verbatimSymlinks: true })
+  // This is needed only for objects that store files.
+  copyFiles(old, next)
 }
 `
 

@@ -11,6 +11,7 @@ const ENTRY_POINTS = {
   '/http': 'node/library/program/http',
   '/replicated': 'node/library/replicated/index',
   '/forms': 'node/library/forms/index',
+  '/files': 'node/library/forms/copy-files',
   '/voting': 'node/library/replicated/voting',
   '/testing': 'node/testing/index',
   '/node': 'node/index'

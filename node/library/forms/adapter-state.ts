@@ -2,10 +2,12 @@
  * What hand-written future SOs have stored for their callers (SPEC U13, U14). These are acknowledged writes. Whether there are any is
  * decided on each peer, from the state itself, since the code of an SO does not show it.
  */
-import { existsSync, readdirSync, renameSync, rmSync } from 'node:fs'
+import { existsSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import type { KeyValueStore, LinkState, TransformContext, TransformFunction } from '../../../src/versions/author-api.ts'
 import { KEEPS_STATE } from '../../../src/versions/kept-state.ts'
+import { move } from '../../files/directories.ts'
+import { removeTreeSync } from '../../files/removed-trees.ts'
 
 /** In the own state of a derived future SO. With it hosts notice when the object was served without the SO, whose rows are then void. */
 export const MARK = 'form'
@@ -43,19 +45,19 @@ export function checkNothingStored({ to, future, skipped }: TransformContext): v
 }
 
 /** The files of a transform's input are a private copy, so they are moved. That keeps links, holes and permissions, and takes no time. */
-function move(from: LinkState, to: LinkState): void {
+function moveState(from: LinkState, to: LinkState): void {
   for (const [key, value] of from.state.entries()) to.state.put(key, value)
   if (!hasDirectory(from) || !existsSync(from.directory)) return
-  rmSync(to.directory, { recursive: true })
-  renameSync(from.directory, to.directory)
+  removeTreeSync(to.directory)
+  move(from.directory, to.directory)
 }
 
 /** The migration for peers that skip a version that was rolled back. They keep their state, and what the adapter of that version has stored. */
 export const handOver = (): TransformFunction =>
   Object.assign(
     ({ old, new: next, skipped }: TransformContext): void => {
-      move(old, next)
-      for (const { future, past } of skipped) if (future !== null) move(future, past)
+      moveState(old, next)
+      for (const { future, past } of skipped) if (future !== null) moveState(future, past)
     },
     { [KEEPS_STATE]: true }
   )
@@ -86,6 +88,6 @@ export function throughSkipped(
     const past = Object.create(between, { state: { value: DISCARDING } }) as LinkState
     await back({ ...context, from: version, old: between, past, skipped: [] })
     for (const [key] of between.state.entries()) between.state.delete(key)
-    for (const name of filesIn(between)) rmSync(join(between.directory, name), { recursive: true })
+    for (const name of filesIn(between)) removeTreeSync(join(between.directory, name))
   }
 }

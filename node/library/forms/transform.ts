@@ -2,14 +2,7 @@
  * Transform functions that follow from forms (SPEC V18). What callers of each version saw before the upgrade they see after it: values
  * that a form cannot recompute become side rows.
  */
-import { constants, cpSync } from 'node:fs'
-import type {
-  KeyValueStore,
-  LinkState,
-  TransformContext,
-  TransformFunction,
-  Value
-} from '../../../src/versions/author-api.ts'
+import type { KeyValueStore, TransformContext, TransformFunction, Value } from '../../../src/versions/author-api.ts'
 import { namingEntry } from '../../../src/versions/failed-entry.ts'
 import {
   CONVERT_GRADUALLY,
@@ -17,7 +10,8 @@ import {
   type MakeConversion
 } from '../../../src/versions/gradual-transform.ts'
 import { isSame } from '../conversions/same-value.ts'
-import { checkNothingStored, hasDirectory, MARK } from './adapter-state.ts'
+import { checkNothingStored, MARK } from './adapter-state.ts'
+import { copyFiles } from './copy-files.ts'
 import { Conversion, type StateForm } from './form.ts'
 import { StateView, StoredState } from './link-state.ts'
 import { type AnyClass, formOf, ownVersionsLike } from './linked-class.ts'
@@ -220,24 +214,14 @@ function transformWith(stepsOf: () => readonly Step[], isAlone: boolean): Transf
   const inParts: MakeConversion = (context) => new ConversionInParts(stepsOf(), context, isAlone)
   const transform = (context: TransformContext) => {
     for (const _ of inParts(context).convert());
-    copyFiles(context.old, context.new)
+    // A form says nothing about files, so they stay as they are.
+    const unkept = copyFiles(context.old, context.new)
+    if (unkept.length > 0) context.log('files of the state have lost something in the copy', { unkept })
   }
   return Object.assign(transform, { [CONVERT_GRADUALLY]: inParts })
 }
 
 export const transformBy = (steps: readonly Step[]): TransformFunction => transformWith(() => steps, true)
-
-/** A form says nothing about files, so they stay as they are. */
-function copyFiles(old: LinkState, next: LinkState): void {
-  if (!hasDirectory(old)) return
-  const options = {
-    recursive: true,
-    verbatimSymlinks: true,
-    preserveTimestamps: true,
-    mode: constants.COPYFILE_FICLONE
-  }
-  cpSync(old.directory, next.directory, options)
-}
 
 /** The step from the version before to a class with a form. */
 export const stepTo = (Newer: AnyClass): Step => ({ form: formOf(Newer), to: 'newer', again: ownVersionsLike(Newer) })

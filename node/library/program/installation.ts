@@ -2,26 +2,28 @@
  * The files of a program that travel as one archive (SPEC Y20, Y21): packages, and the directory of a service that stays as it is.
  * The archive is unpacked once for each state. This code is part of the bundle, so peers of earlier releases run it, too.
  */
-import { createHash } from 'node:crypto'
 import {
-  closeSync,
   constants,
   createReadStream,
   existsSync,
   lstatSync,
   mkdirSync,
-  openSync,
   readdirSync,
   readFileSync,
   readlinkSync,
-  readSync,
   symlinkSync,
-  writeSync
+  writeFileSync
 } from 'node:fs'
-import { copyFile, cp, link, lstat, mkdir, open, readdir, rename, rm, symlink, writeFile } from 'node:fs/promises'
+import { copyFile, cp, link, lstat, mkdir, readdir, symlink, writeFile } from 'node:fs/promises'
 import { dirname, join, relative } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { extract as tarExtract } from 'tar-stream'
+import { move } from '../../files/directories.ts'
+import { partsOf, readPart, sha256OfFile } from '../../files/file-contents.ts'
+import { syncOne } from '../../files/file-sync.ts'
+import { HeldFile } from '../../files/held-directory.ts'
+import { removeFile, removeTree } from '../../files/removed-trees.ts'
+import { writeAtomically } from '../../files/whole-file.ts'
 
 export interface PackedFiles {
   /** Path of the archive in the bundle. */
@@ -59,7 +61,6 @@ export const installerOf = (packed: PackedFiles, bundle: string): Installer => (
 export const RECORD = '.upstart-files.json'
 /** Files written in parallel. */
 const WIDTH = 16
-const CHUNK = Buffer.allocUnsafe(1024 * 1024)
 
 interface InstalledFiles {
   sha256: string
@@ -95,7 +96,7 @@ async function beginUnpacking(
   const [directory, complete] = [join(place, 'files'), join(place, 'complete')]
   if (existsSync(complete) && readFileSync(complete, 'latin1') === sha256)
     return { directory, synced: Promise.resolve() }
-  await rm(place, { recursive: true, force: true })
+  await removeTree(place)
   await mkdir(directory, { recursive: true })
   await unpack(bundle, archive, directory)
   return { directory, synced: syncFiles(directory).then(() => writeFile(complete, sha256)) }
@@ -117,14 +118,10 @@ async function unpack(bundle: string, archive: string, directory: string): Promi
     else if (type === 'symlink') symlinkSync(linkname!, path)
     else {
       // Calls that block take a third of the time, and the program does not run yet.
-      const descriptor = openSync(path, 'w', mode)
-      try {
-        for await (const chunk of entry as AsyncIterable<Uint8Array>) writeAll(descriptor, chunk)
-        const borrowed = (entry.header as { pax?: Record<string, string> | null }).pax?.[BORROWED]
-        if (borrowed !== undefined) copyRange(bundle, JSON.parse(borrowed), descriptor)
-      } finally {
-        closeSync(descriptor)
-      }
+      using file = new HeldFile(path, 'w', mode)
+      for await (const chunk of entry as AsyncIterable<Uint8Array>) writeFileSync(file.descriptor, chunk)
+      const borrowed = (entry.header as { pax?: Record<string, string> | null }).pax?.[BORROWED]
+      if (borrowed !== undefined) copyRange(bundle, JSON.parse(borrowed), file.descriptor)
     }
     entry.resume()
   }
@@ -132,32 +129,19 @@ async function unpack(bundle: string, archive: string, directory: string): Promi
 }
 
 function copyRange(bundle: string, [archive, offset, length]: [string, number, number], to: number): void {
-  const from = openSync(join(bundle, archive), 'r')
-  try {
-    for (let done = 0; done < length; ) {
-      const read = readSync(from, CHUNK, 0, Math.min(CHUNK.length, length - done), offset + done)
-      if (read === 0) throw new Error(`${archive} of the bundle is too short`)
-      writeAll(to, CHUNK.subarray(0, read))
-      done += read
-    }
-  } finally {
-    closeSync(from)
+  using from = new HeldFile(join(bundle, archive))
+  for (const part of partsOf(length, offset)) {
+    const bytes = readPart(from.descriptor, part)
+    if (bytes.length < part.end - part.at) throw new Error(`${archive} of the bundle is too short`)
+    writeFileSync(to, bytes)
   }
 }
 
-function writeAll(descriptor: number, bytes: Uint8Array): void {
-  for (let at = 0; at < bytes.length; ) at += writeSync(descriptor, bytes, at)
-}
-
+/** Unlike `syncTree`, this never blocks the event loop, because the program is starting at the same time. */
 async function syncFiles(directory: string): Promise<void> {
   const entries = await readdir(directory, { withFileTypes: true, recursive: true })
   const paths = entries.filter((one) => !one.isSymbolicLink()).map((one) => join(one.parentPath, one.name))
-  await inParallel([...paths, directory], syncFile)
-}
-
-async function syncFile(path: string): Promise<void> {
-  const handle = await open(path, 'r')
-  await handle.sync().finally(() => handle.close())
+  await inParallel([...paths, directory], syncOne)
 }
 
 async function inParallel<T>(items: readonly T[], run: (item: T) => Promise<void>): Promise<void> {
@@ -179,7 +163,7 @@ async function copyFiles(unpacked: string, { trees }: PackedFiles, directory: st
 async function linkTree(unpacked: string, tree: string, directory: string): Promise<void> {
   const path = join(directory, tree)
   await mkdir(dirname(path), { recursive: true })
-  await rm(path, { recursive: true, force: true })
+  await removeTree(path)
   await symlink(targetOf(unpacked, tree, directory), path)
 }
 
@@ -243,7 +227,7 @@ async function installService(unpacked: string, packed: PackedFiles, directory: 
   if (installedArchive(directory) !== packed.sha256) {
     const plan = planInstallation(unpacked, packed, directory)
     await replaceFiles(plan, unpacked, directory, copyDurably)
-    await writeRecord(directory, plan.record)
+    writeRecord(directory, plan.record)
   }
   for (const tree of packed.trees) await linkTree(unpacked, tree, directory)
 }
@@ -256,12 +240,12 @@ export async function installByLinks(
   directory: string
 ): Promise<void> {
   if (plan.replaced.length + plan.removed.length > 0)
-    await writeRecord(directory, { sha256: '', files: readInstalled(directory).files, pending: plan.record.files })
+    writeRecord(directory, { sha256: '', files: readInstalled(directory).files, pending: plan.record.files })
   await replaceFiles(plan, unpacked, directory, (from, to) => link(from, to).catch(() => copyDurably(from, to)))
   // The commit is behind, so the record must not become durable before the names that it describes.
   const changed = [...plan.directories, ...plan.replaced, ...plan.removed].map((path) => dirname(join(directory, path)))
-  await inParallel([...new Set(changed)], syncFile)
-  await writeRecord(directory, plan.record)
+  await inParallel([...new Set(changed)], syncOne)
+  writeRecord(directory, plan.record)
   for (const tree of trees) await linkTree(unpacked, tree, directory)
 }
 
@@ -270,7 +254,7 @@ type Place = (from: string, to: string) => Promise<void>
 async function replaceFiles(plan: Installation, unpacked: string, directory: string, place: Place): Promise<void> {
   for (const path of plan.directories) mkdirSync(join(directory, path), { recursive: true })
   await inParallel(plan.replaced, (path) => install(join(unpacked, path), join(directory, path), place))
-  for (const path of plan.removed) await rm(join(directory, path))
+  for (const path of plan.removed) removeFile(join(directory, path))
 }
 
 /** @param installed fingerprint of the file that the version before installed there */
@@ -304,25 +288,22 @@ function readInstalled(directory: string): InstalledFiles {
   return { sha256, files: { ...files, ...Object.fromEntries(placed) } }
 }
 
-async function writeRecord(directory: string, record: InstalledFiles): Promise<void> {
-  const draft = join(directory, `${RECORD}.new`)
-  await writeFile(draft, JSON.stringify(record), { flush: true })
-  await rename(draft, join(directory, RECORD))
-}
+const writeRecord = (directory: string, record: InstalledFiles): void =>
+  writeAtomically(join(directory, RECORD), JSON.stringify(record))
 
 /** Replaces a file at once, and only when its contents are durable. */
 async function install(from: string, to: string, place: Place): Promise<void> {
   const draft = `${to}.upstart-new`
-  await rm(draft, { force: true })
+  removeFile(draft)
   const status = await lstat(from)
   if (status.isSymbolicLink()) await symlink(readlinkSync(from), draft)
   else await place(from, draft)
-  await rename(draft, to)
+  move(draft, to)
 }
 
 async function copyDurably(from: string, to: string): Promise<void> {
   await copyFile(from, to, constants.COPYFILE_FICLONE)
-  await syncFile(to)
+  await syncOne(to)
 }
 
 /** Identifies the contents of a file or link, and whether it is executable; null if there is none. */
@@ -331,23 +312,8 @@ function fingerprint(path: string): string | null {
   if (status === undefined) return null
   if (status.isSymbolicLink()) return `link ${readlinkSync(path)}`
   if (!status.isFile()) return 'other'
-  const digest = digestOf(path)
+  const digest = sha256OfFile(path)
   return (status.mode & 0o100) === 0 ? digest : `executable ${digest}`
-}
-
-/** In parts: the memory of a hosted process is limited. */
-function digestOf(path: string): string {
-  const digest = createHash('sha256')
-  const descriptor = openSync(path, 'r')
-  try {
-    for (;;) {
-      const length = readSync(descriptor, CHUNK)
-      if (length === 0) return digest.digest('hex')
-      digest.update(CHUNK.subarray(0, length))
-    }
-  } finally {
-    closeSync(descriptor)
-  }
 }
 
 interface Found {

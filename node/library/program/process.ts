@@ -5,11 +5,12 @@
 import { type ChildProcess, execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
-import { chmod, cp, mkdtemp, rm } from 'node:fs/promises'
+import { chmod, cp, mkdtemp } from 'node:fs/promises'
 import { networkInterfaces, tmpdir } from 'node:os'
 import { delimiter, dirname, join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal } from '../../../src/errors.ts'
+import { removeTree } from '../../files/removed-trees.ts'
 import { NotStarted } from '../../host-protocol/host.ts'
 import { ASIDE, eachLine } from '../../host-protocol/log-throttle.ts'
 import { isAtLimit, lacksSpace } from '../../os/system-errors.ts'
@@ -103,7 +104,7 @@ export class ProgramProcess {
       await once(child, 'spawn')
       return new ProgramProcess(launch, directory, child, { cwd, env })
     } catch (cause) {
-      await rm(directory, { recursive: true, force: true })
+      await removeTree(directory)
       const text = `${name} could not be started: ${(cause as Error).message}`
       if (lacksSpace(cause)) throw new Refusal('NoSpace', text, { cause })
       throw isAtLimit(cause) ? new NotStarted(text, { cause }) : new Error(text, { cause })
@@ -140,7 +141,7 @@ export class ProgramProcess {
     this.isOver = true
     // Children of the program may keep its pipes open.
     await Promise.race([closed, delay(OUTPUT_MS, undefined, { ref: false })])
-    await rm(this.directory, { recursive: true, force: true })
+    await removeTree(this.directory)
     const killer = this.#isStopped ? null : killerOf(code, signal)
     return { code, killer, signal, how, reason: `${name} ${how}${lastLine() === '' ? '' : `: ${lastLine()}`}` }
   }

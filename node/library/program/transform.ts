@@ -1,10 +1,11 @@
 /** A transform function that is a program in any language (SPEC Y6). Its environment names the directories to read and to write. */
 
-import { readFile, rm, writeFile } from 'node:fs/promises'
+import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { onCode } from '../../../src/error-codes.ts'
 import type { TransformProgram } from '../../../src/upgrade/program.ts'
 import type { LinkState, TransformContext, TransformFunction, Value } from '../../../src/versions/author-api.ts'
+import { removeFile } from '../../files/removed-trees.ts'
 import { hostVariables } from './host-variables.ts'
 import type { Installer } from './installation.ts'
 import { fromJson, toJson } from './json-values.ts'
@@ -70,5 +71,5 @@ async function readEntries({ directory, state }: LinkState): Promise<void> {
   const file = join(directory, ENTRIES)
   const text = await readFile(file, 'utf8').catch(onCode('{}', 'ENOENT'))
   for (const [key, value] of Object.entries(fromJson(text) as Record<string, Value>)) state.put(key, value)
-  await rm(file, { force: true })
+  removeFile(file)
 }

@@ -1,5 +1,5 @@
 /** Checks of a data directory on its host, whether the peer runs or not (SPEC J4). */
-import { closeSync, existsSync, fsyncSync, openSync, rmSync, statSync, writeSync } from 'node:fs'
+import { closeSync, existsSync, fsyncSync, openSync, statSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import { Refusal } from '../../../src/errors.ts'
@@ -8,6 +8,7 @@ import { readConcerns } from '../../daemon/concerns-file.ts'
 import { KEPT_STATE } from '../../daemon/kept-states.ts'
 import { roomIn } from '../../daemon/own-annex.ts'
 import { fileCalls, MISSING_LIBRARY } from '../../files/file-calls.ts'
+import { removeFile } from '../../files/removed-trees.ts'
 import { trySandbox } from '../../host/sandbox.ts'
 import { obstacle } from '../../os/system-errors.ts'
 import { ownDirectory, ownerOf, storeFile } from '../../store/data-directory.ts'
@@ -147,7 +148,7 @@ function syncOf(data: string): Finding {
       'remove that obstacle first: a peer that cannot write stops'
     )
   } finally {
-    rmSync(probe, { force: true })
+    removeFile(probe)
   }
 }
 

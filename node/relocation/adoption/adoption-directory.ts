@@ -4,25 +4,13 @@
  * with the rights of that user.
  */
 
-import {
-  closeSync,
-  constants,
-  existsSync,
-  fchownSync,
-  fstatSync,
-  fsyncSync,
-  openSync,
-  readFileSync,
-  renameSync,
-  statSync,
-  writeFileSync
-} from 'node:fs'
+import { constants, fstatSync, readFileSync, statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { hasCode } from '../../../src/error-codes.ts'
+import { unlessMissing } from '../../../src/error-codes.ts'
 import { spaceOf } from '../../../src/versions/state-store.ts'
-import { makeDirectories } from '../../files/directories.ts'
-import { syncNow } from '../../files/file-sync.ts'
+import { HeldFile, ITSELF } from '../../files/held-directory.ts'
 import { canReach, withRightsOf } from '../../files/owner-rights.ts'
+import { writeAtomically } from '../../files/whole-file.ts'
 import { filesOf } from '../../sqlite/object-state.ts'
 
 export const directoryOf = (data: string, name: string): string => join(data, 'adoptions', name)
@@ -54,50 +42,18 @@ export function asPeer<T>(data: string, act: (data: string) => T): T {
 
 /** Writes the whole file or nothing. @param isDurable also when the power fails. @default true */
 export function writeJson(file: string, value: unknown, isDurable = true): void {
-  const draft = `${file}.new`
-  const { O_WRONLY, O_CREAT, O_TRUNC, O_NOFOLLOW } = constants
-  const descriptor = openSync(draft, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW, 0o600)
-  try {
-    // Of a peer that runs as root in the directory of another user.
-    const { uid, gid } = statSync(dirname(file))
-    if (process.geteuid?.() === 0) fchownSync(descriptor, uid, gid)
-    // The system may write a part only, which `writeSync` does not treat as an error.
-    writeFileSync(descriptor, `${JSON.stringify(value, null, 2)}\n`)
-    if (isDurable) fsyncSync(descriptor)
-  } finally {
-    closeSync(descriptor)
-  }
-  renameSync(draft, file)
-  if (isDurable) syncNow(dirname(file))
+  // The owner matters for a peer that runs as root in the directory of another user.
+  const owner = statSync(dirname(file))
+  writeAtomically(file, `${JSON.stringify(value, null, 2)}\n`, { mode: 0o600, owner, isDurable })
 }
 
 const MAX_JSON_BYTES = 2 ** 20
 
 /** Undefined if there is no such file. A FIFO in its place does not block the reader. */
 export function readJson<T>(file: string): T | undefined {
-  let descriptor: number
-  try {
-    descriptor = openSync(file, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK)
-  } catch (error) {
-    if (hasCode(error, 'ENOENT')) return undefined
-    throw error
-  }
-  try {
-    const status = fstatSync(descriptor)
-    if (!status.isFile() || status.size > MAX_JSON_BYTES)
-      throw new Error(`${file} was not written by upstart; delete it`)
-    return JSON.parse(readFileSync(descriptor, 'utf8')) as T
-  } finally {
-    closeSync(descriptor)
-  }
-}
-
-/** Moves a directory, durably. Returns false if it is not there, or its place is taken: another process has moved it. */
-export function moveDirectory(from: string, to: string): boolean {
-  if (!existsSync(from) || existsSync(to)) return false
-  makeDirectories(dirname(to))
-  renameSync(from, to)
-  syncNow(dirname(to))
-  syncNow(dirname(from))
-  return true
+  using opened = unlessMissing(() => new HeldFile(file, constants.O_RDONLY | ITSELF), undefined)
+  if (opened === undefined) return undefined
+  const status = fstatSync(opened.descriptor)
+  if (!status.isFile() || status.size > MAX_JSON_BYTES) throw new Error(`${file} was not written by upstart; delete it`)
+  return JSON.parse(readFileSync(opened.descriptor, 'utf8')) as T
 }

@@ -10,13 +10,15 @@ import { errorMessage } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { pinnedOf } from '../../config/http-address.ts'
 import { CopiedFiles } from '../../files/copied-files.ts'
-import { type CopyInit, type Mirrored, mirror, type Pair, type Source, withCompanions } from '../../files/mirror.ts'
+import type { CopyInit, Mirrored } from '../../files/copy-pass.ts'
+import { moveDirectory } from '../../files/directories.ts'
+import { catchUp, mirror, type Pair, type Source, withCompanions } from '../../files/mirror.ts'
 import type { Owner } from '../../files/owner-rights.ts'
 import { holdersOf, isPortTaken } from '../../os/listening-ports.ts'
 import { openFilesBelow } from '../../os/open-files.ts'
 import { isEnding } from '../../os/processes.ts'
 import { sayBytes } from '../../os/text-layout.ts'
-import { asPeer, copyOf, moveDirectory, trialCopyOf, withdrawnCopyOf } from './adoption-directory.ts'
+import { asPeer, copyOf, trialCopyOf, withdrawnCopyOf } from './adoption-directory.ts'
 import type { ClientHold } from './client-hold.ts'
 import { enterStep, type Journal, makeRecords, type Step } from './journal.ts'
 import { checkUntouched } from './old-server.ts'
@@ -24,8 +26,6 @@ import { openFileText, processesOfUnit, runCommand, untilStopped, userOfService 
 import { askPeer, type Request, type RequestedOrder, type View } from './peer-requests.ts'
 import { checkMounts, checkPort, checkSpace, existingOf } from './preconditions.ts'
 
-/** Passes over data that is still written to: each finds less to copy than the one before, until that ends. */
-const MAX_PASSES = 5
 /** Trial starts on data that is written to while it is copied, which may leave a copy that no program can read. */
 const MAX_TRIALS = 3
 /** Bound on the end of the service after the command that stops it, and on its start. */
@@ -400,15 +400,13 @@ export class ServiceAdoption {
   /** @returns the last pass, which shows how long the copy takes when nothing runs */
   async #copyAhead(copy: () => Promise<Mirrored>): Promise<Mirrored> {
     const { say } = this.#init
-    let last = await copy()
-    say(`copied ${sayBytes(last.bytes)} in ${timeText(last.ms)}`)
-    for (let passes = 1; passes < MAX_PASSES; passes++) {
+    const first = await copy()
+    say(`copied ${sayBytes(first.bytes)} in ${timeText(first.ms)}`)
+    const last = await catchUp(first, async () => {
       const next = await copy()
       say(`${sayBytes(next.changedBytes)} of it changed meanwhile, copied in ${timeText(next.ms)}`)
-      const isSettled = next.ms > last.ms * 0.7
-      last = next
-      if (isSettled) break
-    }
+      return next
+    })
     this.#bytes = last.bytes
     return last
   }

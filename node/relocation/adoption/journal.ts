@@ -12,11 +12,11 @@ import { join } from 'node:path'
 import type { DatabaseSync } from 'node:sqlite'
 import { hasCode } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
-import { makeDirectories, refuseLink } from '../../files/directories.ts'
+import { makeDirectories } from '../../files/directories.ts'
 import type { Source } from '../../files/mirror.ts'
-import { belongsToRoot, canReach, type Owner, withRightsOf } from '../../files/owner-rights.ts'
+import { belongsToRoot, type Owner } from '../../files/owner-rights.ts'
 import { obstacle } from '../../os/system-errors.ts'
-import { giveLockToOwner, openDatabase, sqliteCodeOf } from '../../sqlite/sqlite.ts'
+import { tryLock } from '../../sqlite/sqlite.ts'
 import { asPeer, directoryOf, readJson, writeJson } from './adoption-directory.ts'
 import type { Commands } from './old-service.ts'
 
@@ -66,7 +66,6 @@ interface Pointer {
 
 const FILE = 'journal.json'
 const RECORDS = '/var/lib/upstart-adoptions'
-const BUSY = 5
 
 /** The directory with the journal, and with the output of the commands that it names. */
 export function recordsOf(data: string, name: string): string {
@@ -142,25 +141,10 @@ export function lockAdoption(data: string, name: string): DatabaseSync {
       fix: `start one that has no state of it with --adopt ${name}`
     })
   }
-  const open = (): DatabaseSync => {
-    // The peer looks at it for an instant.
-    const lock = openDatabase(lockOf(data, name), { timeout: 500 })
-    try {
-      lock.exec('BEGIN EXCLUSIVE')
-      return lock
-    } catch (error) {
-      lock.close()
-      if (sqliteCodeOf(error) !== BUSY) throw error
-      throw new Refusal('Locked', `another "upstart adopt ${name}" is at work`, { fix: 'wait until it has ended' })
-    }
-  }
-  const owner = statSync(data)
-  if (canReach(owner, data)) return withRightsOf(owner, open)
-  // SQLite looks at all directories above, which only root can.
-  refuseLink(lockOf(data, name))
-  const lock = open()
-  giveLockToOwner(lockOf(data, name))
-  return lock
+  // The peer takes the lock for an instant, to see whether a command is at work.
+  const lock = tryLock(lockOf(data, name), statSync(data), data, 500)
+  if (lock !== undefined) return lock
+  throw new Refusal('Locked', `another "upstart adopt ${name}" is at work`, { fix: 'wait until it has ended' })
 }
 
 /** For a user who is not that of the peer. */
@@ -183,14 +167,7 @@ export function isInterrupted(data: string, name: string): boolean {
 
 /** Whether a command is at work, as the peer sees it. */
 export function isAtWork(data: string, name: string): boolean {
-  const lock = openDatabase(lockOf(data, name))
-  try {
-    lock.exec('BEGIN EXCLUSIVE')
-    return false
-  } catch (error) {
-    if (sqliteCodeOf(error) === BUSY) return true
-    throw error
-  } finally {
-    lock.close()
-  }
+  const lock = tryLock(lockOf(data, name), statSync(data), data)
+  lock?.close()
+  return lock === undefined
 }

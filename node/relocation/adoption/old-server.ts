@@ -2,9 +2,10 @@
  * What is special about the adoption of a server (SPEC X15). The server is never started on trial, and after its commit it cannot fail back.
  * So everything that can be learned from the old service's processes and sockets is checked before that service stops.
  */
-import { lstatSync, readdirSync, readFileSync, readlinkSync } from 'node:fs'
-import { join } from 'node:path'
+import { lstatSync, readFileSync, readlinkSync, type Stats } from 'node:fs'
 import { Refusal } from '../../../src/errors.ts'
+import { isWithin, shownPath } from '../../files/byte-paths.ts'
+import { walk } from '../../files/held-directory.ts'
 import { addressesOf, holdersOf, type ListeningAddress } from '../../os/listening-ports.ts'
 import { openFilesBelow } from '../../os/open-files.ts'
 import { processIds, unlessUnreadable } from '../../os/processes.ts'
@@ -85,7 +86,7 @@ function usersOf(paths: readonly string[]): number[] {
   if (process.platform !== 'linux') return []
   const runsThere = (pid: number): boolean => {
     const directory = unlessUnreadable(() => readlinkSync(`/proc/${pid}/cwd`)) ?? ''
-    return paths.some((path) => `${directory}/`.startsWith(`${path}/`)) && addressesOf([pid]).length > 0
+    return paths.some((path) => isWithin(directory, path)) && addressesOf([pid]).length > 0
   }
   return [...openFilesBelow(paths, true).map(({ pid }) => pid), ...processIds().filter(runsThere)]
 }
@@ -103,15 +104,12 @@ function residentMib(pid: number): number {
  * @throws Refusal
  */
 export function checkUntouched(name: string, paths: readonly string[], sinceMs: number): void {
+  // A new owner or mode changes only the ctime, and a file may have come with an mtime in the future.
+  const isWritten = (status: Stats): boolean => status.isFile() && Math.min(status.mtimeMs, status.ctimeMs) > sinceMs
   const findWritten = (path: string): string | undefined => {
     const status = lstatSync(path, { throwIfNoEntry: false })
-    // A new owner or mode changes only the ctime, and a file may have come with an mtime in the future.
-    if (status?.isDirectory() !== true)
-      return status?.isFile() === true && Math.min(status.mtimeMs, status.ctimeMs) > sinceMs ? path : undefined
-    for (const entry of readdirSync(path)) {
-      const written = findWritten(join(path, entry))
-      if (written !== undefined) return written
-    }
+    if (status?.isDirectory() !== true) return status !== undefined && isWritten(status) ? path : undefined
+    for (const entry of walk(path)) if (isWritten(entry.status)) return shownPath(entry.path)
     return undefined
   }
   const written = paths.map(findWritten).find((one) => one !== undefined)

@@ -3,12 +3,12 @@
  * key. Each request may come twice, after a crash of either.
  */
 import { randomUUID } from 'node:crypto'
-import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { Refusal, receivedRefusal } from '../../../src/errors.ts'
 import type { AdoptionOrder } from '../../../src/overlay/protocol/events.ts'
 import type { Adoption } from '../../../src/overlay/rollout/adoptions.ts'
+import { removeFile } from '../../files/removed-trees.ts'
 import { asPeer, directoryOf, readJson, writeJson } from './adoption-directory.ts'
 
 /**
@@ -128,7 +128,7 @@ export async function askPeer(
     if ('refusal' in answer) throw receivedRefusal('Usage', answer.refusal)
     return answer.view
   }
-  asPeer(data, (at) => rmSync(requestFile(at, name), { force: true }))
+  asPeer(data, (at) => removeFile(requestFile(at, name)))
   throw new Refusal('Unreachable', `the peer of ${data} does not answer`, { fix: 'start it, and repeat the command' })
 }
 

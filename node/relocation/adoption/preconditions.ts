@@ -1,11 +1,11 @@
 /** What would fail only after the service has stopped, and is found before (SPEC Z10). */
 import { execFile } from 'node:child_process'
-import { existsSync, readFileSync, statfsSync, statSync } from 'node:fs'
+import { existsSync, readFileSync, statSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { promisify } from 'node:util'
 import { Refusal } from '../../../src/errors.ts'
 import type { Pair } from '../../files/mirror.ts'
-import { allocatedBytes, sizeOf } from '../../files/state-files.ts'
+import { allocatedBytes, freeBytes, sizeOf } from '../../files/state-files.ts'
 import { HOST_DEFAULTS } from '../../host/options.ts'
 import { type Holder, holdersOf } from '../../os/listening-ports.ts'
 import { sayBytes } from '../../os/text-layout.ts'
@@ -22,10 +22,10 @@ export async function checkSpace(pairs: readonly Pair[]): Promise<void> {
     missing.set(place, (missing.get(place) ?? 0) + (await bytesOf(from)) - (await bytesOf(to)))
   }
   for (const [place, bytes] of missing) {
-    const { bavail, bsize } = statfsSync(place)
+    const free = freeBytes(place)
     const needed = bytes + HOST_DEFAULTS.reserveBytes
-    if (bytes <= 0 || bavail * bsize >= needed) continue
-    const text = `the copy needs ${sayBytes(needed)}, and ${sayBytes(bavail * bsize)} are free at ${place}`
+    if (bytes <= 0 || free >= needed) continue
+    const text = `the copy needs ${sayBytes(needed)}, and ${sayBytes(free)} are free at ${place}`
     throw new Refusal('NoSpace', text, { fix: 'free some space, and repeat the command' })
   }
 }
@@ -50,7 +50,7 @@ export function checkMounts(paths: readonly string[], table = '/etc/fstab'): voi
     if (device.startsWith('#') || !point.startsWith('/') || options.split(',').includes('noauto')) continue
     const path = paths.find((one) => one === point || one.startsWith(`${point}/`))
     if (path === undefined || mounted.has(point)) continue
-    throw new Refusal('Usage', `${path} is on a disk that is not mounted (${point} in ${table})`, {
+    throw new Refusal('DiskFailure', `${path} is on a disk that is not mounted (${point} in ${table})`, {
       fix: 'mount it, and repeat the command'
     })
   }

@@ -5,13 +5,14 @@
  */
 import { isUtf8 } from 'node:buffer'
 import { createHash } from 'node:crypto'
-import { closeSync, existsSync, fstatSync, readFileSync, type Stats, writeFileSync } from 'node:fs'
-import { join } from 'node:path'
+import { existsSync, fstatSync, readFileSync, type Stats, writeFileSync } from 'node:fs'
+import { join, resolve } from 'node:path'
 import { z } from 'zod'
 import { Refusal } from '../../../src/errors.ts'
+import { jsonIn } from '../../bundles/rollback.ts'
 import { bytePath, shownPath, systemPath } from '../../files/byte-paths.ts'
-import { BLOCK_BYTES, dataIn, isZero, readPart } from '../../files/file-contents.ts'
-import { HeldDirectory, openReadable, withPlace } from '../../files/held-directory.ts'
+import { BLOCK_BYTES, dataIn, isZero, partsOf, readPart } from '../../files/file-contents.ts'
+import { openReadable, walk, withPlace } from '../../files/held-directory.ts'
 import { allocatedBytes } from '../../files/state-files.ts'
 import { yieldTurn } from '../../os/event-loop.ts'
 import { unreadable } from '../../os/system-errors.ts'
@@ -68,7 +69,7 @@ export function readAbout(backup: string): About {
   } catch (error) {
     return unreadable(join(backup, ABOUT), 'name a directory that "upstart backup" wrote')(error)
   }
-  const parsed = aboutSchema.safeParse(jsonOf(text))
+  const parsed = aboutSchema.safeParse(jsonIn(text))
   if (!parsed.success)
     throw new Refusal('Malformed', `${join(backup, ABOUT)}: it is damaged, or of another program`, {
       fix: 'copy the backup again'
@@ -119,48 +120,30 @@ interface Entries {
 
 function entriesIn(backup: string): Entries {
   const found: Entries = { files: [], links: 0 }
-  const visit = (directory: HeldDirectory, below: string): void => {
-    try {
-      for (const name of directory.names().sort()) {
-        const [path, status] = [join(below, name), directory.statusOf(name)!]
-        if (below === '' && OWN_FILES.has(name)) continue
-        if (status.isDirectory()) visit(directory.openChild(name), path)
-        else if (status.isFile()) found.files.push({ path, status })
-        else if (status.isSymbolicLink()) found.links += 1
-      }
-    } finally {
-      directory.close()
-    }
+  const prefix = `${bytePath(resolve(backup))}/`
+  for (const { path, status } of walk(backup, (one) => OWN_FILES.has(one.slice(prefix.length)))) {
+    if (status.isFile()) found.files.push({ path: path.slice(prefix.length), status })
+    if (status.isSymbolicLink()) found.links += 1
   }
-  visit(HeldDirectory.open(bytePath(backup)), '')
   return found
 }
 
 /** @param isData each block of the file that is not all zeros with its position, and the length: not what holes it has */
 async function hashOf(directory: string, path: string, isData: boolean): Promise<string> {
   const hash = createHash('sha256')
-  const file = withPlace(join(bytePath(directory), path), openReadable)
-  try {
-    const { size } = fstatSync(file)
-    for (const part of isData ? dataIn([file], size) : partsOf(size)) {
-      const bytes = readPart(file, part)
-      if (!isData) hash.update(bytes)
-      for (let at = 0; isData && at < bytes.length; at += BLOCK_BYTES) {
-        const block = bytes.subarray(at, at + BLOCK_BYTES)
-        if (!isZero(block)) hash.update(`${part.at + at}\n`).update(block)
-      }
-      await yieldTurn()
+  using file = withPlace(join(bytePath(directory), path), openReadable)
+  const { size } = fstatSync(file.descriptor)
+  for (const part of isData ? dataIn([file.descriptor], size) : partsOf(size)) {
+    const bytes = readPart(file.descriptor, part)
+    if (!isData) hash.update(bytes)
+    for (let at = 0; isData && at < bytes.length; at += BLOCK_BYTES) {
+      const block = bytes.subarray(at, at + BLOCK_BYTES)
+      if (!isZero(block)) hash.update(`${part.at + at}\n`).update(block)
     }
-    if (isData) hash.update(`${size}\n`)
-  } finally {
-    closeSync(file)
+    await yieldTurn()
   }
+  if (isData) hash.update(`${size}\n`)
   return hash.digest('hex')
-}
-
-function* partsOf(size: number): Iterable<{ at: number; end: number }> {
-  const most = 16 * BLOCK_BYTES
-  for (let at = 0; at < size; at += most) yield { at, end: Math.min(at + most, size) }
 }
 
 /** As `sha256sum` writes it: a line whose name has a line break or a backslash begins with a backslash. */
@@ -183,13 +166,4 @@ function fieldsOf(line: string, list: string): [path: string, hash: string] {
     throw new Refusal('DamagedStore', `${list}: a line is damaged`, { fix: 'copy the backup again' })
   const plain = path.replace(/\\(.)/g, (_, one: string) => ({ n: '\n', r: '\r' })[one] ?? one)
   return [mark === '' ? path : plain, hash!]
-}
-
-function jsonOf(text: string): unknown {
-  try {
-    return JSON.parse(text)
-  } catch {
-    // The caller names the file.
-    return undefined
-  }
 }

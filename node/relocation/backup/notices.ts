@@ -1,11 +1,11 @@
 /** Tells the processes of a peer's objects that a backup copies their state, so that each leaves the file of its store as it is (SPEC D34). */
 
-import { closeSync, constants, rmSync } from 'node:fs'
+import { closeSync, openSync } from 'node:fs'
 import { join } from 'node:path'
 import { errorCode } from '../../../src/error-codes.ts'
 import { bytePath } from '../../files/byte-paths.ts'
-import { HeldDirectory } from '../../files/held-directory.ts'
-import { openEntry } from '../../files/mirror.ts'
+import { HeldDirectory, NEW_FILE } from '../../files/held-directory.ts'
+import { removeFile } from '../../files/removed-trees.ts'
 import { WORK_PREFIX } from '../../host/process-mark.ts'
 import { BACKUP_NOTICE, NOTICE_MS } from '../../sqlite/object-state.ts'
 
@@ -17,16 +17,14 @@ export function giveNotice(data: string): () => void {
   const write = (): void =>
     inEachProcess(data, (directory) => {
       // Hosted code may write to the directory, so root neither follows a link there nor writes to a file that it finds.
-      rmSync(directory.at(BACKUP_NOTICE), { force: true })
-      closeSync(
-        openEntry({ directory, name: BACKUP_NOTICE }, constants.O_WRONLY | constants.O_CREAT | constants.O_EXCL)
-      )
+      removeFile(directory.at(BACKUP_NOTICE))
+      closeSync(openSync(directory.at(BACKUP_NOTICE), NEW_FILE, 0o600))
     })
   write()
   const timer = setInterval(write, REPEAT_MS).unref()
   return () => {
     clearInterval(timer)
-    inEachProcess(data, (directory) => rmSync(directory.at(BACKUP_NOTICE), { force: true }))
+    inEachProcess(data, (directory) => removeFile(directory.at(BACKUP_NOTICE)))
   }
 }
 
@@ -41,13 +39,10 @@ function inEachProcess(data: string, use: (workDirectory: HeldDirectory) => void
 
 /** A process may have ended, and the disk may be full or read-only. Without a notice the pause is longer, and its length is reported. */
 function tryIn(open: () => HeldDirectory, use: (directory: HeldDirectory) => void): void {
-  let directory: HeldDirectory | undefined
   try {
-    directory = open()
+    using directory = open()
     use(directory)
   } catch (error) {
     if (errorCode(error) === undefined) throw error
-  } finally {
-    directory?.close()
   }
 }

@@ -1,20 +1,21 @@
 /** Puts a backup in the place of a peer's data (SPEC D35): verified, prepared beside it, and then in force at once or not at all. */
-import { existsSync, lchownSync, lstatSync, mkdirSync, readdirSync, rmSync, statSync } from 'node:fs'
+import { existsSync, lchownSync, lstatSync, mkdirSync, readdirSync, statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import { Refusal } from '../../../src/errors.ts'
 import { spaceOf } from '../../../src/versions/state-store.ts'
-import { bytePath } from '../../files/byte-paths.ts'
+import type { Move } from '../../files/copy-pass.ts'
+import { giveTree } from '../../files/directories.ts'
 import { syncNow, syncTree } from '../../files/file-sync.ts'
-import { HeldDirectory } from '../../files/held-directory.ts'
-import { type Move, mirror, type Pair } from '../../files/mirror.ts'
+import { mirror, type Pair } from '../../files/mirror.ts'
 import { canReach, type Owner, takeRightsOf } from '../../files/owner-rights.ts'
-import { removeTree } from '../../files/state-files.ts'
+import { removeTree } from '../../files/removed-trees.ts'
 import { withUnfinishedFile } from '../../files/temporary-directories.ts'
 import { endSurvivors } from '../../host/orphans.ts'
 import { distrustCopy, mergeCopies } from '../../library/replicated/restored-copies.ts'
 import { unwritable } from '../../os/system-errors.ts'
 import { ObjectState, STATE_FILE } from '../../sqlite/object-state.ts'
+import { SQLITE_BUSY, sqliteCodeOf } from '../../sqlite/sqlite.ts'
 import {
   enterRestored,
   lockRestore,
@@ -76,9 +77,8 @@ export async function restore(init: RestoreInit): Promise<Restored> {
     return lockRestore(data)
   })
   const draft = restoreDraft(data)
-  let restored: Restored | undefined
   try {
-    await withUnfinishedFile(draft, async () => {
+    return await withUnfinishedFile(draft, async () => {
       await asOwner(() => removeTree(draft))
       // Until it is complete, only root can reach what root writes: its files are opened by their paths.
       if (!isReached) mkdirSync(draft, { mode: 0o700 })
@@ -100,7 +100,7 @@ export async function restore(init: RestoreInit): Promise<Restored> {
         if (!isReached) giveTree(draft, owner)
         return enter(data, draft)
       })
-      restored = { about, owner: owner.uid, ...prepared }
+      return { about, owner: owner.uid, ...prepared }
     })
   } finally {
     await asOwner(async () => {
@@ -108,27 +108,9 @@ export async function restore(init: RestoreInit): Promise<Restored> {
       unlock()
     })
   }
-  return restored!
 }
 
 const ROOT: Owner = { uid: 0, gid: 0 }
-
-/** What root has written for the owner of the data. */
-function giveTree(tree: string, { uid, gid }: Owner): void {
-  const give = (directory: HeldDirectory): void => {
-    try {
-      for (const name of directory.names()) {
-        if (directory.statusOf(name)?.isDirectory() === true) give(directory.openChild(name))
-        lchownSync(directory.at(name), uid, gid)
-      }
-    } finally {
-      directory.close()
-    }
-  }
-  give(HeldDirectory.open(bytePath(tree)))
-  // Last, since it keeps others out of all that is in it.
-  lchownSync(tree, uid, gid)
-}
 
 /** The copy is whole: makes it the data of the peer. */
 async function enter(data: string, draft: string): Promise<void> {
@@ -214,8 +196,7 @@ function ownStore(data: string): () => void {
   try {
     database.exec('PRAGMA locking_mode = EXCLUSIVE; BEGIN EXCLUSIVE')
   } catch (cause) {
-    const isBusy = (((cause as { errcode?: number }).errcode ?? 0) & 0xff) === 5
-    if (isBusy) {
+    if (sqliteCodeOf(cause) === SQLITE_BUSY) {
       database.close()
       throw new Refusal('Locked', `the peer of ${data} is running`, {
         fix: 'stop it before its data is replaced',
@@ -295,7 +276,7 @@ async function mergeMember(directory: string, scratch: string): Promise<number> 
       merged = mergeCopies(own, other)
     })
   )
-  rmSync(scratch, { recursive: true, force: true })
+  await removeTree(scratch)
   return merged
 }
 

@@ -2,11 +2,12 @@
  * The key-value store of an object as lines of JSON, which other programs read (SPEC Z14): what its class has stored, and what only callers of
  * other versions see.
  */
-import { rmSync, writeFileSync } from 'node:fs'
+import { writeFileSync } from 'node:fs'
 import type { KeyValueStore, Value } from '../../../src/versions/author-api.ts'
 import { CHAIN_SPACE, QuarantineMarks, simulationSpace, spaceOf } from '../../../src/versions/state-store.ts'
+import { removeFile } from '../../files/removed-trees.ts'
 import { ownEntries, SideRows } from '../../library/forms/side-rows.ts'
-import { withAllDigits } from '../../library/program/json-values.ts'
+import { readableJson, withAllDigits } from '../../library/program/json-values.ts'
 import { groupsIn, isOfGroups, StateCells } from '../../library/replicated/state-cells.ts'
 import type { StoredEntry } from '../../library/replicated/values.ts'
 import { ObjectState } from '../../sqlite/object-state.ts'
@@ -92,23 +93,12 @@ function writeLines(file: string, lines: Iterable<Line>, isExpected = true): num
     writeFileSync(file, text, { flag: 'a', mode: 0o600 })
     text = ''
   }
-  rmSync(file, { force: true })
+  removeFile(file)
   for (const line of lines) {
-    text += `${textOf(line)}\n`
+    text += `${readableJson(line, withAllDigits)}\n`
     count += 1
     if (text.length >= BATCH) write()
   }
   if (text !== '' || (count === 0 && isExpected)) write()
   return count
 }
-
-/** Bytes are `{ base64 }`, as `upstart call --json` has them; dates are texts, and integers have all their digits. */
-const textOf = (line: Line): string =>
-  JSON.stringify(line, function (this: Record<string, unknown>, name, one) {
-    // A Buffer has made an object of itself before this function sees it.
-    const original = this[name]
-    if (original instanceof Uint8Array) return { base64: Buffer.from(original).toString('base64') }
-    if (typeof one === 'bigint') return withAllDigits(one)
-    if (typeof one === 'number') return Number.isFinite(one) ? withAllDigits(one) : String(one)
-    return one
-  })

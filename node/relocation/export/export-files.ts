@@ -1,8 +1,8 @@
 /** What an export says of itself, and what the peer remembers of it (SPEC Z12, Z15). */
-import { existsSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { z } from 'zod'
 import { Refusal } from '../../../src/errors.ts'
+import { removeFile } from '../../files/removed-trees.ts'
 import { lacksSpace, obstacle } from '../../os/system-errors.ts'
 import { asPeer, readJson, writeJson } from '../adoption/adoption-directory.ts'
 
@@ -74,10 +74,7 @@ export function mark(data: string, services: Mark): void {
 
 export const readMark = (data: string): Mark | undefined => asPeer(data, (at) => readJson<Mark>(join(at, MARK)))
 
-export const removeMark = (data: string): void =>
-  asPeer(data, (at) => {
-    if (existsSync(join(at, MARK))) rmSync(join(at, MARK))
-  })
+export const removeMark = (data: string): void => asPeer(data, (at) => removeFile(join(at, MARK)))
 
 /** @throws Refusal if the data of the peer is a mixture, since `return --from` was interrupted */
 export function checkWhole(data: string): void {

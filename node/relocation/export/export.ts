@@ -3,28 +3,17 @@
  * state of a class as files. Data is copied while the objects serve, and again once they have ended for good.
  */
 import { execFileSync } from 'node:child_process'
-import {
-  chmodSync,
-  existsSync,
-  lchownSync,
-  lstatSync,
-  mkdirSync,
-  readdirSync,
-  renameSync,
-  rmdirSync,
-  rmSync,
-  statSync,
-  writeFileSync
-} from 'node:fs'
-import { chmod, cp } from 'node:fs/promises'
+import { chmodSync, existsSync, lchownSync, mkdirSync, readdirSync, statSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { spaceOf } from '../../../src/versions/state-store.ts'
-import { CopiedFiles } from '../../files/copied-files.ts'
-import { syncNow, syncTree } from '../../files/file-sync.ts'
-import { type Mirrored, mirror, type Pair } from '../../files/mirror.ts'
+import type { Mirrored } from '../../files/copy-pass.ts'
+import { giveTree, move } from '../../files/directories.ts'
+import { syncTree } from '../../files/file-sync.ts'
+import { catchUp, copyTree, mirror, type Pair } from '../../files/mirror.ts'
 import type { Owner } from '../../files/owner-rights.ts'
-import { packagesIn, removeTree } from '../../files/state-files.ts'
+import { removeFile, removeTree, removeTreeSync } from '../../files/removed-trees.ts'
+import { packagesIn } from '../../files/state-files.ts'
 import { installerOf, RECORD } from '../../library/program/installation.ts'
 import type { PackedServer } from '../../runtime/server/server-runtime.ts'
 import { filesOf, STATE_FILE } from '../../sqlite/object-state.ts'
@@ -32,16 +21,12 @@ import { directoryOf } from '../adoption/adoption-directory.ts'
 import { readJournal } from '../adoption/journal.ts'
 import { checkSpace } from '../adoption/preconditions.ts'
 import { writeEntries } from './entry-files.ts'
+import { ExportDraft, STORES } from './export-draft.ts'
 import { type About, mark, writeAbout } from './export-files.ts'
 import { type HeldData, type HeldObject, readHeld } from './held-objects.ts'
 import { type PackedProgram, programIn, serverIn } from './packed-program.ts'
 import { missingFiles } from './server-files.ts'
 import { serverUnitOf, unitOf } from './service-unit.ts'
-
-/** Passes while the objects serve: each finds less to copy than the one before, until that ends. */
-const MAX_PASSES = 5
-/** Copies of stores and unpacked archives in the draft, which are removed when the export is complete. */
-const STORES = '.stores'
 
 export interface ExportInit {
   /** Data directory of the peer. */
@@ -82,42 +67,38 @@ interface Plan {
 }
 
 export class Export {
+  readonly draft: ExportDraft
   readonly #init: ExportInit
+  /** The path of the draft. */
   readonly #draft: string
-  #copied: CopiedFiles | undefined
-  /** What was copied last. */
-  #plans: readonly Plan[] = []
 
   constructor(init: ExportInit) {
     this.#init = init
-    this.#draft = `${init.to}.partial`
+    this.draft = new ExportDraft(init.data, init.to)
+    this.#draft = this.draft.path
   }
 
   /** Copies the data before the peer leaves, so that little is left, and nothing unforeseen, when its objects have ended. @throws Refusal */
   async copyAhead(): Promise<void> {
     const { data, say } = this.#init
-    await this.#begin()
-    const plans = this.#plansOf(await readHeld(data))
+    const held = await readHeld(data)
+    await this.draft.prepare(held, this.#init.ports)
+    const plans = this.#plansOf(held)
     await checkSpace(plans.flatMap(({ pairs }) => pairs.filter(({ from }) => existsSync(from))))
     say('copying before the peer leaves')
-    let last = await this.#copy(plans)
-    for (let pass = 1; pass < MAX_PASSES && last.changedBytes > 0; pass++) {
-      const { changedBytes } = last
-      last = await this.#copy(plans)
-      if (last.changedBytes >= changedBytes) break
-    }
+    await catchUp(await this.#copy(plans), () => this.#copy(plans))
     // Packages take long to copy, and do not change.
     for (const plan of plans) await this.#completeServer(plan)
+    this.draft.saveProgress()
   }
 
   /** The peer has left, and its objects have ended: completes the copy. @throws Refusal */
   async complete(): Promise<Exported> {
     const { data, to, say } = this.#init
-    await this.#begin()
     const held = await readHeld(data)
     checkAway(data, held, held)
+    await this.draft.prepare(held, this.#init.ports)
     const plans = this.#plansOf(held)
-    for (const before of this.#plans) if (!plans.some((one) => isSame(one, before))) await removeTree(before.directory)
     say('copying what has changed')
     const { leftOut, unkept } = await this.#copy(plans)
     const at = new Date().toISOString()
@@ -148,21 +129,8 @@ export class Export {
     const services = objects.flatMap(({ className, unit }) => (unit === null ? [] : [className]))
     const servers = held.objects.flatMap(({ className, isServer }) => (isServer ? [className] : []))
     mark(data, { format: 1, at, to, services, ...(servers.length === 0 ? {} : { servers }) })
-    renameSync(this.#draft, to)
-    syncNow(dirname(to))
+    this.draft.publish()
     return { objects, notes }
-  }
-
-  async drop(): Promise<void> {
-    await removeTree(this.#draft)
-  }
-
-  async #begin(): Promise<void> {
-    if (existsSync(this.#draft)) return
-    mkdirSync(this.#draft)
-    // The user of a service has to get through. What is in it keeps its own mode.
-    chmodSync(this.#draft, 0o755)
-    this.#copied = await CopiedFiles.in(this.#init.data)
   }
 
   #plansOf({ objects, isAway }: HeldData): Plan[] {
@@ -201,14 +169,13 @@ export class Export {
   }
 
   async #copy(plans: readonly Plan[]): Promise<Mirrored> {
-    this.#plans = plans
     const { data, to } = this.#init
     // Links into the state lead to where it will be.
     const moves = plans.flatMap(({ pairs: [state] }) => [
       { from: state!.from, to: state!.to.replace(this.#draft, () => to) }
     ])
     const pairs = plans.flatMap((one) => one.pairs)
-    return await mirror(pairs, { moves, keepsPackages: true, bases: [data, dirname(to)], copied: this.#copied })
+    return await mirror(pairs, { moves, keepsPackages: true, bases: [data, dirname(to)], copied: this.draft.copied })
   }
 
   async #completeServer({ held, server, directory, owner }: Plan): Promise<void> {
@@ -221,7 +188,7 @@ export class Export {
     const { object, className, version, attempt } = held
     const { recipe } = server!
     const home = join(this.#init.to, className)
-    rmSync(join(directory, RECORD), { force: true })
+    removeFile(join(directory, RECORD))
     const init = {
       name: className,
       version,
@@ -255,7 +222,7 @@ export class Export {
       return { className, version, unit: null, port: null, entries: written.entries }
     }
     const isService = program.program.directory !== undefined
-    if (isService) rmSync(join(directory, RECORD), { force: true })
+    if (isService) removeFile(join(directory, RECORD))
     else await installProgram(plan, program)
     const [home, place] = [directory, isService ? '' : 'state'].map((path) =>
       path.replace(this.#draft, () => this.#init.to)
@@ -265,7 +232,7 @@ export class Export {
       directory: isService ? home! : join(home!, 'program'),
       state: join(home!, place!),
       user: userOf(owner),
-      port: this.#init.ports(className, version)
+      port: this.draft.portOf(className, version)
     })
     writeFileSync(join(this.#draft, unit.file), unit.text)
     notes.push(...unit.notes)
@@ -279,42 +246,35 @@ export class Export {
     if (program === undefined) {
       mkdirSync(directory, { recursive: true })
       const files = join(directory, 'files')
-      if (existsSync(files) && readdirSync(files).length === 0) rmdirSync(files)
+      if (existsSync(files) && readdirSync(files).length === 0) removeTreeSync(files)
     }
     if (!existsSync(join(store, STATE_FILE))) return { entries: 0, others: 0, groups: [], file }
     const entries = program === undefined ? join(directory, 'entries.jsonl') : undefined
     const written = writeEntries(store, version, { entries, others: join(this.#draft, file) })
     // Exactly as the class has stored them, for another fleet.
-    if (program === undefined) renameSync(join(store, STATE_FILE), join(directory, STATE_FILE))
+    if (program === undefined) move(join(store, STATE_FILE), join(directory, STATE_FILE))
     return { ...written, file }
   }
 }
-
-const isSame = ({ held: a }: Plan, { held: b }: Plan): boolean =>
-  a.object === b.object && a.version === b.version && a.className === b.className
 
 /** The files of a program that runs beside its state, as they are when its peer starts it. */
 async function installProgram(
   { held: { bundle }, directory, owner }: Plan,
   { program, packed }: PackedProgram
 ): Promise<void> {
-  const place = join(directory, 'program')
-  await removeTree(place)
+  const [place, packages] = [join(directory, 'program'), join(directory, 'packages')]
+  // An earlier run may have given the directory to the program's user, who could put symlinks in the way of root.
+  if (owner !== undefined) lchownSync(directory, 0, 0)
+  for (const tree of [place, packages]) await removeTree(tree)
   mkdirSync(place)
   for (const file of program.files) {
-    await cp(join(bundle, file), join(place, file))
-    await chmod(join(place, file), 0o755)
+    await copyTree(join(bundle, file), join(place, file))
+    chmodSync(join(place, file), 0o755)
   }
-  if (packed !== undefined) await installerOf(packed, bundle).copyTo(place, join(directory, 'packages'))
+  if (packed !== undefined) await installerOf(packed, bundle).copyTo(place, packages)
   if (owner === undefined) return
-  for (const tree of [place, join(directory, 'packages')].filter(existsSync)) chownTree(tree, owner)
-  // Last: until now its user cannot get in, and put links into the way of root.
+  for (const tree of [place, packages].filter(existsSync)) giveTree(tree, owner)
   lchownSync(directory, owner.uid, owner.gid)
-}
-
-function chownTree(path: string, owner: Owner): void {
-  lchownSync(path, owner.uid, owner.gid)
-  if (lstatSync(path).isDirectory()) for (const name of readdirSync(path)) chownTree(join(path, name), owner)
 }
 
 /** @throws Refusal if its objects may have run since `before` */

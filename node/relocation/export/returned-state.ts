@@ -2,18 +2,18 @@
  * The ways back of an export (SPEC Z15). To its own peer: what its services have written since goes to the objects, which have all else. To a peer of
  * another fleet: its classes begin with the state of the old ones. The export stays as it is, so that an interrupted copy is repeated.
  */
-import { copyFileSync, existsSync, mkdirSync, readdirSync, readlinkSync, realpathSync } from 'node:fs'
+import { existsSync, mkdirSync, readdirSync, readlinkSync, realpathSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { spaceOf } from '../../../src/versions/state-store.ts'
-import { mirror, type Pair } from '../../files/mirror.ts'
+import { checkSources, copyInto, mirror, type Pair } from '../../files/mirror.ts'
 import { withTemporaryDirectory } from '../../files/temporary-directories.ts'
 import { ownEntries } from '../../library/forms/side-rows.ts'
 import { openFilesBelow } from '../../os/open-files.ts'
 import { processIds, unlessUnreadable } from '../../os/processes.ts'
 import { filesOf, ObjectState, STATE_FILE } from '../../sqlite/object-state.ts'
-import { storeFile } from '../../store/data-directory.ts'
+import { checkPeerExists } from '../../store/data-directory.ts'
 import { checkSpace } from '../adoption/preconditions.ts'
 import { groupsOf } from './entry-files.ts'
 import { type About, mark, readAbout, readMark } from './export-files.ts'
@@ -33,8 +33,7 @@ export interface ReturnInit {
 /** Afterwards the peer may return. @returns what was not taken over, and why @throws Refusal */
 export async function takeDataBack(init: ReturnInit): Promise<string[]> {
   const { data, from } = init
-  if (!existsSync(storeFile(data)))
-    throw new Refusal('Usage', `no peer was ever started in ${data}`, { fix: 'name the --data directory of the peer' })
+  checkPeerExists(data)
   const about = readAbout(from)
   const held = await readHeld(data)
   if (about.peer === held.peer) {
@@ -59,9 +58,7 @@ export async function takeDataBack(init: ReturnInit): Promise<string[]> {
 }
 
 async function copy({ data, from }: ReturnInit, { at }: About, pairs: readonly Pair[]): Promise<void> {
-  const missing = pairs.find((one) => one.isOptional !== true && !existsSync(one.from))
-  if (missing !== undefined)
-    throw new Refusal('Usage', `${missing.from} is missing, and nothing was copied`, { fix: 'is its disk mounted?' })
+  checkSources(pairs)
   await checkSpace(pairs.filter((one) => existsSync(one.from)))
   const known = { format: 1 as const, at, to: from, services: readMark(data)?.services ?? [] }
   mark(data, { ...known, isHalfReturned: true })
@@ -151,7 +148,7 @@ function otherPairs(
 function openCopy(directory: string, scratch: string): ObjectState {
   mkdirSync(scratch)
   for (const name of [STATE_FILE, `${STATE_FILE}-wal`])
-    if (existsSync(join(directory, name))) copyFileSync(join(directory, name), join(scratch, name))
+    copyInto(join(directory, name), join(scratch, name), { isFollowed: () => true, isGuarded: true })
   return new ObjectState(scratch, { bulk: true })
 }
 

@@ -4,44 +4,41 @@ import { statSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { hasCode } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
-import { AWAY, isAwayIn } from '../../../src/overlay/rollout/departure.ts'
+import type { Persist } from '../../../src/overlay/protocol/events.ts'
+import { AWAY } from '../../../src/overlay/rollout/departure.ts'
 import { openStore, type Store } from '../../store/store.ts'
+import { StoredPeer } from '../../store/stored-peer.ts'
 import { asPeer } from '../adoption/adoption-directory.ts'
 
-/** Takes a stopped peer out of its fleet, as if it had left. Returns false if a process owns the store. */
-export function takeOut(data: string): boolean {
+/**
+ * Opens the store of a stopped peer as its user, and commits the change that `decide` returns, if any.
+ *
+ * @returns false if the peer is running, and so owns its store
+ * @throws Refusal
+ */
+export function changeStopped(data: string, decide: (stored: StoredPeer) => Persist | undefined): boolean {
   return asPeer(data, (at) => {
-    const store = openStopped(at)
-    if (store === undefined) return false
+    checkReached(resolve(at))
+    let store: Store | undefined
     try {
-      const snapshot = store.read()
-      const { incarnation } = snapshot.get('peer') as { incarnation: number }
-      if (!isAwayIn(snapshot)) store.commit({ put: [[AWAY, incarnation]], delete: [] })
+      store = openStore(at)
+      const change = decide(new StoredPeer(store.read()))
+      if (change !== undefined) store.commit(change)
       return true
+    } catch (error) {
+      if (error instanceof Refusal && error.code === 'Locked') return false
+      throw error
     } finally {
-      store.close()
+      store?.close()
     }
   })
 }
 
-/** Whether a process of the peer runs. */
-export const isRunning = (data: string): boolean =>
-  asPeer(data, (at) => {
-    const store = openStopped(at)
-    store?.close()
-    return store === undefined
-  })
+/** Takes a stopped peer out of its fleet, as if it had left. Returns false if the peer is running. */
+export const takeOut = (data: string): boolean =>
+  changeStopped(data, ({ isAway, incarnation }) => (isAway ? undefined : { put: [[AWAY, incarnation]], delete: [] }))
 
-/** Undefined if a daemon owns the store. @throws Refusal */
-export function openStopped(data: string): Store | undefined {
-  checkReached(resolve(data))
-  try {
-    return openStore(data)
-  } catch (error) {
-    if (error instanceof Refusal && error.code === 'Locked') return undefined
-    throw error
-  }
-}
+export const isRunning = (data: string): boolean => !changeStopped(data, () => undefined)
 
 /** SQLite opens a store by its whole path, and above some volumes of containers only root can go through. */
 function checkReached(data: string): void {

@@ -5,9 +5,10 @@
  * that depends on their size. An installation that a crash has interrupted is planned again at the next start, with the same outcome.
  */
 import { existsSync, lstatSync, mkdirSync, readdirSync, symlinkSync } from 'node:fs'
-import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { PACKAGES, removeTree } from '../../files/state-files.ts'
+import { stampOf } from '../../files/copied-files.ts'
+import { emptyDirectory } from '../../files/removed-trees.ts'
+import { PACKAGES } from '../../files/state-files.ts'
 import {
   type Installation,
   installByLinks,
@@ -31,7 +32,7 @@ export interface StagedFiles {
 interface Staged {
   unpacked: string
   plan: Installation
-  status: string
+  status: string | undefined
 }
 
 const PLACE_DIGITS = 16
@@ -59,7 +60,13 @@ export class ServerFiles {
   /** Plans the installation, unless the last plan is still valid. */
   async #plan(packed: PackedFiles): Promise<Staged> {
     const last = this.#staged
-    if (last !== undefined && existsSync(last.unpacked) && last.status === this.#readStatus(last.plan)) return last
+    if (
+      last !== undefined &&
+      existsSync(last.unpacked) &&
+      last.status !== undefined &&
+      last.status === this.#readStatus(last.plan)
+    )
+      return last
     const installed = installedArchive(this.#directory)
     // Without a record, as after an export, the unpacked files may be hard links to files that the server has changed.
     await this.#removeStaged(installed === '' ? [] : [packed.sha256, installed])
@@ -89,13 +96,16 @@ export class ServerFiles {
     if (this.#staged !== undefined) await this.#removeStaged([this.#packed!.sha256], true)
   }
 
-  /** The previous version may have rewritten one of its files since the plan was made, such as its configuration. */
-  #readStatus({ replaced, removed }: Installation): string {
-    const statusAt = (path: string) => lstatSync(join(this.#directory, path), { bigint: true, throwIfNoEntry: false })
-    return [
-      installedArchive(this.#directory),
-      ...[...replaced, ...removed].map((path) => statusAt(path)?.ctimeNs)
-    ].join()
+  /**
+   * The previous version may have rewritten one of its files since the plan was made, such as its configuration.
+   * @returns undefined if a file has changed so recently that its times might not show the next change
+   */
+  #readStatus({ replaced, removed }: Installation): string | undefined {
+    const stamps = [...replaced, ...removed].map((path) => {
+      const status = lstatSync(join(this.#directory, path), { throwIfNoEntry: false })
+      return status === undefined ? 'missing' : stampOf(status)
+    })
+    return stamps.includes(undefined) ? undefined : [installedArchive(this.#directory), ...stamps].join()
   }
 
   #placeFor(sha256: string): string {
@@ -105,11 +115,9 @@ export class ServerFiles {
   /** @param includesPrograms whether to remove what an ordinary program has unpacked, which it needs for as long as it runs */
   async #removeStaged(except: readonly string[], includesPrograms = false): Promise<void> {
     const parent = `${this.#directory}${PACKAGES}`
-    for (const name of existsSync(parent) ? await readdir(parent) : []) {
-      const isStaged = name.length === PLACE_DIGITS
-      if (isStaged ? !except.some((one) => one.startsWith(name)) : includesPrograms)
-        await removeTree(join(parent, name))
-    }
+    const isKept = (name: string): boolean =>
+      name.length === PLACE_DIGITS ? except.some((one) => one.startsWith(name)) : !includesPrograms
+    if (existsSync(parent)) await emptyDirectory(parent, isKept)
   }
 }
 

@@ -22,6 +22,7 @@ const PURPOSES: Readonly<Record<string, string>> = {
   './http': 'The base class of simulation objects for services that answer HTTP ([how](programs.md)).',
   './replicated': 'The base class of objects whose state a group keeps ([how](group-state.md)).',
   './forms': 'How the state of a class differs from that of the version before ([how](classes.md#forms)).',
+  './files': 'The copier of peers, for migrations of objects that store files.',
   './voting': 'The parts of `Replicated`, for a class that stores its rows itself, as `examples/kv` does.',
   './testing': 'Objects and upgrades in memory, for tests with any test runner.',
   './node': 'For programs that run a peer inside them, or that call a fleet without being a peer of it.'

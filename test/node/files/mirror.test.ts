@@ -1,5 +1,6 @@
 /** SPEC Z4: a copy becomes equal to its source by content. */
 import assert from 'node:assert/strict'
+import { spawnSync } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import {
   chmodSync,
@@ -21,8 +22,10 @@ import {
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { CopiedFiles } from '../../../node/files/copied-files.ts'
+import { Pass } from '../../../node/files/copy-pass.ts'
+import { UNFINISHED } from '../../../node/files/file-attributes.ts'
 import { syncNow, syncTree } from '../../../node/files/file-sync.ts'
-import { mirror, Pass, withCompanions } from '../../../node/files/mirror.ts'
+import { catchUp, mirror, withCompanions } from '../../../node/files/mirror.ts'
 import { takeRightsOf } from '../../../node/files/owner-rights.ts'
 import { quotaDisk } from '../store/quota-disk.ts'
 
@@ -193,6 +196,26 @@ describe('Z4: mirror', () => {
       assert.deepEqual(owners(), Array(5).fill(1234))
     })
 
+    it('a large file of another user gets its owner although a reflink was tried before the interruption', async () => {
+      chownSync(join(from, 'notes/a'), 1001, 1001)
+      const module = JSON.stringify(join(import.meta.dirname, '../../../node/files/mirror.ts'))
+      const pairs = [{ from, to, owner: { uid: 1234, gid: 1234 } }]
+      // A process tries a reflink only until one has failed, so this needs a new process.
+      const code = `const { mirror } = await import(${module})
+        await mirror(${JSON.stringify(pairs)}, { onCopied: () => process.kill(process.pid, 'SIGKILL') })`
+      assert.equal(spawnSync(process.execPath, ['--input-type=module', '-e', code]).signal, 'SIGKILL')
+      await mirror(pairs)
+      assert.deepEqual(owners(), Array(5).fill(1234))
+    })
+
+    it('a directory above the copy gets its owner after an interruption, too', async () => {
+      chownSync(place, 1234, 1234)
+      mkdirSync(join(place, 'deep'), { mode: 0o700 | UNFINISHED })
+      await mirror([{ from, to }])
+      const { uid, mode } = statSync(join(place, 'deep'))
+      assert.deepEqual([uid, mode & 0o7777, ...owners()], [1234, 0o700, ...Array(5).fill(1234)])
+    })
+
     it('a file of root in the copy stays that of root', async () => {
       const pairs = [{ from, to, owner: { uid: 1234, gid: 1234 } }]
       await mirror(pairs)
@@ -226,12 +249,61 @@ describe('Z4: mirror', () => {
       assert.deepEqual([readFileSync(path, 'utf8'), statSync(path).mode & 0o777], ['of 12', 0])
   })
 
-  it('on the way back packages that are links here stay directories there', async () => {
-    await mirror([{ from, to }])
-    rmSync(join(to, 'notes'), { recursive: true })
-    symlinkSync('/nowhere', join(to, 'notes'))
-    await mirror([{ from: to, to: from }], true)
-    assert(statSync(join(from, 'notes')).isDirectory())
-    assert.equal(readFileSync(join(from, 'notes/b'), 'utf8'), 'b')
+  it('on the way back a symlink to packages leaves their directory, and any other symlink replaces one', async () => {
+    for (const name of ['packages', 'current', 'mounted']) {
+      mkdirSync(join(to, name), { recursive: true })
+      writeFileSync(join(to, name, 'file'), 'old')
+    }
+    symlinkSync('../object.packed/files/packages', join(from, 'packages'))
+    symlinkSync('notes', join(from, 'current'))
+    symlinkSync('/nowhere', join(from, 'mounted'))
+    const { links } = await mirror([{ from, to }], { keepsPackages: true })
+    assert.equal(readFileSync(join(to, 'packages/file'), 'utf8'), 'old')
+    assert.deepEqual([readlinkSync(join(to, 'current')), readlinkSync(join(to, 'mounted'))], ['notes', '/nowhere'])
+    assert.deepEqual(links, [join(from, 'mounted')])
+  })
+
+  it('H8: where times have whole seconds, a file of the current second is read again', () => {
+    const status = statSync(join(from, 'notes/b'))
+    const second = Math.ceil(Date.now() / 1000) * 1000
+    const isUnchanged = (source: number, copy: number, now: number): boolean => {
+      const { now: realNow } = Date
+      Date.now = () => now
+      try {
+        const copied = new CopiedFiles()
+        const [before, after] = [source, copy].map((ctimeMs) => ({ ...status, ctimeMs })) as [Stats, Stats]
+        copied.note('b', before)
+        copied.noteCopy('b', after)
+        return copied.isUnchanged('b', before, after)
+      } finally {
+        Date.now = realNow
+      }
+    }
+    assert.equal(isUnchanged(second, second - 5000, second + 900), false, 'the source may change in that second')
+    assert.equal(isUnchanged(second - 5000, second, second + 900), false, 'so may the copy')
+    assert.equal(isUnchanged(second, second, second + 1100), true)
+    assert.equal(isUnchanged(second + 0.5, second + 900.5, second + 901), true, 'finer times need no such wait')
+  })
+
+  it('H8: a file whose copy has failed does not count as copied', async () => {
+    const copied = new CopiedFiles()
+    const [source, copy] = [statSync(join(from, 'notes/a')), statSync(join(from, 'notes/b'))]
+    source.ctimeMs = 1.5
+    copied.note('a', source)
+    copied.noteCopy('a', copy)
+    assert.equal(copied.isUnchanged('a', source, copy), true)
+    source.ctimeMs = 2.5
+    copied.note('a', source)
+    assert.equal(copied.isUnchanged('a', source, copy), false)
+  })
+
+  it('the pre-copy loop ends when nothing has changed, when passes stop shrinking, or after five', async () => {
+    const first = await mirror([{ from, to }])
+    const count = async (...changes: number[]): Promise<number> => {
+      let passes = 0
+      await catchUp(first, async () => ({ ...first, changedBytes: changes[passes++]! }))
+      return passes
+    }
+    assert.deepEqual([await count(9, 0, 0), await count(9, 5, 5, 1), await count(9, 8, 7, 6, 5)], [2, 3, 4])
   })
 })

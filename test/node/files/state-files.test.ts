@@ -18,7 +18,8 @@ import {
 import { createServer } from 'node:net'
 import { join } from 'node:path'
 import { copyTree } from '../../../node/files/mirror.ts'
-import { packagesIn, removeTree, sizeOf } from '../../../node/files/state-files.ts'
+import { removeTree } from '../../../node/files/removed-trees.ts'
+import { packagesIn, sizeOf } from '../../../node/files/state-files.ts'
 import { InlineHost } from '../../harness/inline-host.ts'
 import { caller, links, Place, World } from '../host/fixture.ts'
 
@@ -76,7 +77,7 @@ describe('host: copies of state', () => {
       mkdirSync(directory, { recursive: true })
       writeFileSync(join(directory, 'file'), Buffer.alloc(100_000, 1))
     }
-    await copyTree(from, to, packages)
+    await copyTree(from, to, { isLeftOut: (path) => path === packagesIn(to) })
     assert.deepEqual(
       [existsSync(packagesIn(to)), existsSync(join(to, 'files/object/object.packed/file'))],
       [false, true]
@@ -110,7 +111,7 @@ describe('host: copies of state', () => {
     // Root may write anywhere: another user has to try.
     for (const path of [place.directory, from, join(from, 'below'), join(from, 'below/file')])
       spawnSync('chown', ['65534', path])
-    const module = JSON.stringify(join(import.meta.dirname, '../../../node/files/state-files.ts'))
+    const module = JSON.stringify(join(import.meta.dirname, '../../../node/files/removed-trees.ts'))
     const script = `const { removeTree } = await import(${module}); await removeTree(${JSON.stringify(from)})`
     const args = ['--input-type=module', '--eval', script]
     const { status, stderr } = spawnSync(process.execPath, args, { uid: 65534, encoding: 'utf8', cwd: '/' })

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
-import {
+import fs, {
   chmodSync,
   lstatSync,
   mkdtempSync,
@@ -12,9 +12,10 @@ import {
   writeFileSync
 } from 'node:fs'
 import { readFile } from 'node:fs/promises'
+import { syncBuiltinESMExports } from 'node:module'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { writeWhole } from '../../../node/files/whole-file.ts'
+import { writeAtomically, writeWhole } from '../../../node/files/whole-file.ts'
 
 describe('a file that is written whole', () => {
   let directory: string
@@ -34,6 +35,29 @@ describe('a file that is written whole', () => {
     assert.equal(statSync(file).mode & 0o777, 0o640)
     assert.ok(lstatSync(link).isSymbolicLink())
     assert.deepEqual(readdirSync(directory).sort(), ['file', 'link'])
+  })
+
+  it('syncs the contents before the rename, and the directory after it', async () => {
+    const { fsyncSync, renameSync } = fs
+    const calls: string[] = []
+    Object.assign(fs, {
+      fsyncSync: (file: number) => calls.push(fs.fstatSync(file).isDirectory() ? 'directory' : 'file'),
+      renameSync: (from: string, to: string) => calls.push('rename') && renameSync(from, to)
+    })
+    syncBuiltinESMExports()
+    try {
+      await writeWhole(join(directory, 'file'), text)
+    } finally {
+      Object.assign(fs, { fsyncSync, renameSync })
+      syncBuiltinESMExports()
+    }
+    assert.deepEqual(calls, ['file', 'rename', 'directory'])
+  })
+
+  it('keeps an existing file if it is told to, and leaves no draft', () => {
+    const file = join(directory, 'key')
+    for (const contents of ['first', 'second']) writeAtomically(file, contents, { keepsExisting: true })
+    assert.deepEqual([readFileSync(file, 'utf8'), readdirSync(directory)], ['first', ['key']])
   })
 
   it('replaces no pipe and no device', async () => {

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict'
 import {
   chmodSync,
   chownSync,
+  lstatSync,
   mkdirSync,
   mkdtempSync,
   readdirSync,
@@ -142,8 +143,9 @@ describe('Z6: the journal of an adoption', () => {
     it('a link in its directory does not lead root to other files', () => {
       const victim = join(data, 'of-root')
       writeFileSync(victim, 'kept')
-      symlinkSync(victim, `${file}.new`)
-      assert.throws(() => enterStep(data, 'Notes', plan, 'copying'))
+      symlinkSync(victim, `${file}.partial`)
+      enterStep(data, 'Notes', plan, 'copying')
+      assert.equal(lstatSync(file).isFile(), true)
       assert.equal(readFileSync(victim, 'utf8'), 'kept')
     })
   })

@@ -2,7 +2,17 @@
 import assert from 'node:assert/strict'
 import type { ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
-import { existsSync, globSync, renameSync, rmSync, statSync, symlinkSync } from 'node:fs'
+import {
+  existsSync,
+  globSync,
+  mkdirSync,
+  readdirSync,
+  renameSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync
+} from 'node:fs'
 import { createServer } from 'node:net'
 import { setTimeout as delay } from 'node:timers/promises'
 import { until } from '../../../harness/fleet.ts'
@@ -75,10 +85,22 @@ describe('upstart leave --export, of a service', function () {
     const writer = (async () => {
       for (let number = 0; !isOver; number++) await write(`book ${number}`).catch(() => delay(10))
     })()
-    const said = await shelf.upstart('leave --export out --data p --sign me').finally(() => {
-      isOver = true
-    })
+    // The peer's note of the export cannot be written, which is the last step but one.
+    mkdirSync(shelf.at('p/exported.json.partial'))
+    const failure = await shelf.upstart('leave --export out --data p --sign me').then(String, String)
+    isOver = true
     await writer
+    assert.match(failure, /has left and keeps its data, but nothing was exported.*continues with what is in/s)
+    const stampIn = (root: string) => {
+      const { ino, ctimeMs } = statSync(shelf.at(`${root}/Shelf/node_modules/shelf/package.json`))
+      return [ino, ctimeMs]
+    }
+    const copied = stampIn('out.partial')
+    rmSync(shelf.at('p/exported.json.partial'), { recursive: true })
+    writeFileSync(shelf.at('out.partial/Gone.service'), '')
+    const said = await shelf.upstart('leave --export out --data p --sign me')
+    assert.deepEqual(stampIn('out'), copied, 'the second run continues with the files of the first')
+    assert.deepEqual(readdirSync(shelf.at('out')).sort(), ['Shelf', 'export.json', 'shelf-exported.service'])
     assert.match(
       said,
       new RegExp(

@@ -1,0 +1,1 @@
+export * from '../../node/library/forms/copy-files.ts'

@@ -1,0 +1,47 @@
+/** `node/files` is the only code that copies, replaces or removes state on disk (docs/internals/architecture.md). */
+import assert from 'node:assert/strict'
+import { globSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
+
+const ROOT = join(import.meta.dirname, '../../..')
+
+/** The functions of node that copy, replace or remove files. A module that is imported as a whole has all of them. */
+const RESERVED = /^(cp|copyFile|rename|rm|rmdir|unlink|link|truncate)(Sync)?$|^default$/
+
+/** Files that use such functions on something other than state, each with the reason. */
+const EXCEPTIONS: Record<string, string> = {
+  'node/bundles/bundles.ts': 'It manages verified code, and may load nothing that blocks the event loop (D12).',
+  'node/bundles/worker.ts': 'It shares pieces of code between bundles by hard links.',
+  'node/library/program/installation.ts': 'It installs the code of a program from its archive.',
+  'node/library/program/process.ts': 'It copies the code of a program to a temporary directory.',
+  'node/authoring/check/chain-child.ts': 'It replaces the functions that the permission model forbids.',
+  'node/authoring/check/file-crash-points.ts': 'It intercepts the functions for the code under check.',
+  'node/authoring/scaffold/service-copy.ts': "It copies an author's sources.",
+  'node/cli/init-again.ts': "It copies an author's sources.",
+  'node/cli/init-next-server.ts': "It copies an author's sources.",
+  'node/cli/previous-sources.ts': "It copies an author's sources."
+}
+
+/** The names that a text imports from node's modules for files. Templates of generated code count too, since peers run that code. */
+function importedNames(text: string): string[] {
+  const imports = text.matchAll(/\bimport (?!type )([^'`]*?) from 'node:fs(?:\/promises)?'/g)
+  return [...imports].flatMap(([, clause]) => {
+    const names = [...(/\{(.*)\}/s.exec(clause!)?.[1] ?? '').matchAll(/(\w+)(?: as \w+)?/g)].map(([, name]) => name!)
+    return clause!.startsWith('{') ? names : ['default', ...names]
+  })
+}
+
+describe('the owner of state on disk', () => {
+  it('finds the functions in each form of import', () => {
+    const text = "import fs, { rm as remove } from 'node:fs'\nconst code = `import {\n cp } from 'node:fs/promises'`"
+    assert.deepEqual(importedNames(text), ['default', 'rm', 'cp'])
+  })
+
+  it('no other folder imports a function that copies, replaces or removes files', () => {
+    const files = globSync('node/**/*.ts', { cwd: ROOT }).filter((file) => !file.startsWith('node/files/'))
+    const users = files.filter((file) =>
+      importedNames(readFileSync(join(ROOT, file), 'utf8')).some((name) => RESERVED.test(name))
+    )
+    assert.deepEqual(users.sort(), Object.keys(EXCEPTIONS).sort())
+  })
+})
