@@ -22,7 +22,6 @@ export const MAX_LISTENERS = 32
 export const MAX_LOST = 8
 export const MAX_OLD_CALLS = 8
 export const MAX_OPERATOR_TICKETS = 8
-export const MAX_OPERATOR_TICKETS = 8
 const MAX_FAULT_FIELDS = 8
 /** The size of all reports in one annex, as JSON. Together with the addresses they must never make an annex too large to be accepted. */
 const MAX_REPORT_BYTES = 4 * 1024
@@ -84,10 +83,6 @@ const operatorTicketSchema = z.object({ peer: peerIdSchema, number: count, expir
 /** How far a server is with `upstart finish` (SPEC X9). `agreed`: it has durably given up the rollback. `done`: its hook has succeeded. */
 const finishStepSchema = z.object({ version: versionSchema, step: z.enum(['agreed', 'done']) })
 
-/** An operator's ticket that the peer has seen (SPEC A22). */
-const operatorTicketSchema = z.object({ peer: peerIdSchema, number: count, expires: count })
-
-export type OperatorTicket = Readonly<z.infer<typeof operatorTicketSchema>>
 export type FinishStep = Readonly<z.infer<typeof finishStepSchema>>
 export type ObjectHealth = Readonly<z.infer<typeof objectHealthSchema>>
 export type Fault = Readonly<z.infer<typeof faultSchema>>
@@ -121,7 +116,6 @@ const fields = {
     .catch(undefined),
   faults: z.array(faultSchema).max(MAX_FAULTS).optional().catch(undefined),
   listeners: z.array(listenerSchema).max(MAX_LISTENERS).optional().catch(undefined),
-  operators: z.array(operatorTicketSchema).max(MAX_OPERATOR_TICKETS).optional().catch(undefined),
   lost: z.array(lostPeerSchema).max(MAX_LOST).optional().catch(undefined),
   /** The peer raises this number to show that it runs, when another peer lists it as lost. */
   alive: count.optional().catch(undefined),
@@ -156,7 +150,6 @@ export interface AnnexFields extends TrafficFields {
   readonly health?: Readonly<Record<string, ObjectHealth>> | undefined
   readonly faults?: readonly Fault[] | undefined
   readonly listeners?: readonly ReportedListener[] | undefined
-  readonly operators?: readonly OperatorTicket[] | undefined
   readonly lost?: readonly LostPeer[] | undefined
   readonly oldCalls?: readonly OldCall[] | undefined
   readonly operators?: readonly OperatorTicket[] | undefined
@@ -204,8 +197,8 @@ export const isNews = (a: AnnexFields, b: AnnexFields): boolean =>
 
 /** Leaves out the reports that do not fit, the least important first, and withdraws the claim that they are complete. */
 function withinBounds(fields: AnnexFields): AnnexFields {
-  const { health, faults, listeners, operators, lost, operators } = fields
-  if ((health ?? faults ?? listeners ?? operators ?? lost ?? operators) === undefined) return fields
+  const { health, faults, listeners, lost, operators } = fields
+  if ((health ?? faults ?? listeners ?? lost ?? operators) === undefined) return fields
   let left = MAX_REPORT_BYTES
   let isComplete = true
   const fits = (one: unknown): boolean => {
@@ -226,7 +219,6 @@ function withinBounds(fields: AnnexFields): AnnexFields {
     ...kept,
     health: objects && Object.fromEntries(objects),
     listeners: fitting(listeners),
-    operators: fitting(operators),
     operators: fitting(operators),
     ...(isComplete || fields.reportsAll === undefined ? {} : { reportsAll: false })
   }
