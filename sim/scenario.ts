@@ -70,6 +70,14 @@ export type ScheduleCode = Readonly<Record<string, (context: ScheduleContext) =>
 
 export type PausedOf = NonNullable<Extract<StatementBody, { what: 'pause' }>['of']>
 
+export type UpgradeAction = Extract<Action, { what: 'upgrade' }>
+
+/** The schedule of an upgrade and those of its single lineages. */
+export const schedulesOf = ({ schedule, schedules }: UpgradeAction): Schedule[] => [
+  schedule,
+  ...Object.values(schedules ?? {})
+]
+
 /** An action of the operator, who retries it at another peer until one accepts it. Actions refer to others by their index. */
 export type Action = { atMs: number } & (
   | {

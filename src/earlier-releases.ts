@@ -21,7 +21,9 @@ export const PHRASES = {
   outOfMemory: (usedMib: number | string): string => `it used ${usedMib} MiB of memory`,
   noSuchVersion: 'has no version',
   adoptionFailed: 'the last try failed',
-  notAllowed: ', which this peer does not allow'
+  notAllowed: ', which this peer does not allow',
+  unreachable: 'cannot be reached',
+  noRecord: 'has sent no record'
 } as const
 
 const PATTERNS = {
@@ -32,6 +34,9 @@ const PATTERNS = {
   noSuchVersion: new RegExp(PHRASES.noSuchVersion),
   adoptionFailed: new RegExp(PHRASES.adoptionFailed),
   notAllowed: new RegExp(PHRASES.notAllowed),
+  // These two follow the name of a member in the reason why an upgrade waits. Earlier releases have another phrase for the second.
+  unreachable: new RegExp(`^${PHRASES.unreachable}`),
+  noRecord: new RegExp(`^(?:${PHRASES.noRecord}|has not been heard of)`),
   // A bundle that 779d497 packed writes this as its last line when its program is killed, and exits with code 1.
   programKiller: /(?<=^the program of the object ended: .*? was killed by )(?:SIGKILL|SIGTERM)\b/
 }

@@ -1,7 +1,9 @@
 /** Connections with peers of earlier releases (SPEC J3). They close a session if a message has a field or kind that they do not know. */
+
 import { randomBytes } from 'node:crypto'
 import { EARLIER_RELEASES } from '../../src/earlier-releases.ts'
 import { Inquiry } from '../../src/overlay/membership/duplicate-proof.ts'
+import type { Attestation, AttestationForm } from '../../src/overlay/protocol/attestation.ts'
 import type { Message } from '../../src/overlay/protocol/messages.ts'
 
 const OWN_VERSION = '1.2.0'

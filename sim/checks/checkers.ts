@@ -27,8 +27,6 @@ const PASSIVE: ReadonlySet<PhaseName> = new Set(['idle', 'fetching', 'waiting'])
 /** An upgrade begins with these. */
 const BEGINS: ReadonlySet<PhaseName> = new Set(['warming', 'draining'])
 
-export { rootKey }
-
 const NOTHING: ReadonlySet<string> = new Set()
 
 /** The durable phases to which one step may lead from another. */

@@ -1,4 +1,5 @@
 /** The runs that a command line asks for (SPEC M30): seeds, sweeps and comparisons. */
+
 import { basename, extname, resolve } from 'node:path'
 import { Refusal } from '../../src/errors.ts'
 import { unknownPeers } from '../../src/schedule/limits-of-schedules.ts'
@@ -6,6 +7,7 @@ import { combinedCondition, conditionsOf } from '../../src/schedule/schedule.ts'
 import { type Estimate, estimateOf } from '../runs/estimate.ts'
 import type { Task, Variant } from '../runs/outcome.ts'
 import type { Scenario } from '../scenario.ts'
+import { schedulesOf } from '../scenario.ts'
 import { compile } from '../scenario-file/compile.ts'
 import { fitting, type Loaded, loadScenario, scheduleIn } from '../scenario-file/files.ts'
 import type { PeerList } from '../scenario-file/inventory.ts'
@@ -110,7 +112,7 @@ export interface Plan {
 }
 
 const schedulesIn = (actions: Scenario['actions']) =>
-  actions.flatMap((one) => (one.what === 'upgrade' ? [one.schedule, ...Object.values(one.schedules ?? {})] : []))
+  actions.flatMap((one) => (one.what === 'upgrade' ? schedulesOf(one) : []))
 
 /** Schedules that name peers by a label which none of the simulated ones has (S47). */
 function labelNotes({ labels, places, regions, inventory, actions }: Scenario, columns: readonly string[]): string[] {

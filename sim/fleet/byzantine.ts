@@ -2,8 +2,10 @@
  * Hostile peers (SPEC M46): an attacker has the peer's own key, which signs its record and nothing else. Beside what the peer's code
  * sends, it forges, replays, offers pieces that it lacks, and contradicts itself, on the connections that the peer has.
  */
+
 import type { Message } from '../../src/overlay/protocol/messages.ts'
 import type { Generator } from '../../src/prng.ts'
+import { bytesOf } from '../machine/bytes.ts'
 import { hash64, peerName } from '../names.ts'
 import type { Fleet } from './fleet.ts'
 
@@ -45,7 +47,7 @@ export class ByzantinePeers {
     const random = this.#random
     const bundle = world.bundles.size > 0 ? random.pick([...world.bundles.keys()]) : hash64('no bundle')
     const index = random.below(12)
-    const forged = world.forgeBytes(300)
+    const forged = bytesOf(300)
     const delta = { kind: 'delta' as const, more: random.chance(0.5), entries: [], statements: [], records: [] }
     const received = this.#received.get(node)!
     if (random.chance(0.3) && received.length > 0) return random.pick(received)

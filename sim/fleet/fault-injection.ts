@@ -1,6 +1,8 @@
 /** How each fault of a scenario is done to a simulated fleet (SPEC M11). */
+
 import { rootKey } from '../../src/overlay/protocol/snapshot.ts'
 import { EventKind } from '../kernel/event-queue.ts'
+import { bytesOf } from '../machine/bytes.ts'
 import type { Machine } from '../machine/machine.ts'
 import { hash64, peerName } from '../names.ts'
 import { type Fault, immediateSchedule } from '../scenario.ts'
@@ -90,7 +92,7 @@ function forge(fleet: FaultyFleet, node: number, from: number): void {
   const machine = machines[node]!
   const sender = peerName(from)
   const forged = world.forgeEntry({ ...HOSTILE_ENTRY, lineages: scenario.lineages })
-  const bytes = () => world.forgeBytes(400)
+  const bytes = () => bytesOf(400)
   machine.step({ type: 'published', from: sender, topic: 'entry', bytes: forged.bytes })
   machine.step({ type: 'published', from: sender, topic: 'statement', bytes: bytes() })
   const delta = { kind: 'delta' as const, more: false, entries: [], statements: [], records: [] }

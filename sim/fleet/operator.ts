@@ -5,7 +5,7 @@
 
 import type { Effect } from '../../src/overlay/protocol/events.ts'
 import type { Generator } from '../../src/prng.ts'
-import type { Statement } from '../../src/statements/statement.ts'
+import type { Statement, StatementBody } from '../../src/statements/statement.ts'
 import type { Entry } from '../../src/upgrade/manifest.ts'
 import { finishTarget } from '../../src/upgrade/server.ts'
 import { listedPeer, membersOf } from '../inventory.ts'
@@ -15,7 +15,7 @@ import type { Machine } from '../machine/machine.ts'
 import { groupName, peerName } from '../names.ts'
 import { labelsOf, matches } from '../network/topology.ts'
 import { atVersion } from '../random/schedules.ts'
-import type { Action } from '../scenario.ts'
+import type { Action, UpgradeAction } from '../scenario.ts'
 import { spanOf } from '../span.ts'
 import type { Fleet } from './fleet.ts'
 
@@ -26,7 +26,8 @@ const RIVAL_MS = 60_000
 /** Request numbers are indexes of actions; those of rivals are added to this. */
 const RIVALS = 1_000_000
 
-type Upgrade = Extract<Action, { what: 'upgrade' }>
+/** A statement without the fields that all kinds share. */
+type Said<Body = StatementBody> = Body extends unknown ? Omit<Body, 'format' | 'fleet' | 'sequence' | 'note'> : never
 
 interface Progress {
   made: Entry | Statement | SimulatedRoot | undefined
@@ -117,7 +118,7 @@ export class Operator {
     if (isNewest && elsewhere.length > 0) this.#makeRival(this.#random.pick(elsewhere), action, progress)
   }
 
-  #isNamed({ index }: Machine, from: Upgrade['from']): boolean {
+  #isNamed({ index }: Machine, from: UpgradeAction['from']): boolean {
     const { scenario } = this.#fleet
     if (from === undefined) return true
     return typeof from === 'string'
@@ -126,7 +127,7 @@ export class Operator {
   }
 
   /** Another signer's upgrade, which is injected only once. */
-  #makeRival(machine: Machine, action: Upgrade, progress: Progress): void {
+  #makeRival(machine: Machine, action: UpgradeAction, progress: Progress): void {
     const { world, scenario } = this.#fleet
     const schedule = atVersion(action.schedule, world.entries.length)
     const rival = world.makeRival({ ...action, schedule, lineages: scenario.lineages, replaces: undefined })
@@ -210,8 +211,7 @@ export class Operator {
       const informed = up.filter((machine) => [...machine.durable.values()].includes(bytes))
       if (informed.length === 0) continue
       const machine = this.#random.pick(informed)
-      for (let index = 0; index < manifest.bundle.pieces.length; index++)
-        machine.storePiece(manifest.bundle.sha256, index)
+      this.#storeBundle(machine, { manifest })
       machine.step({ type: 'inject', request: -1, topic: 'entry', bytes })
     }
   }
@@ -225,8 +225,8 @@ export class Operator {
       const withheld = Object.keys(record?.objects ?? {}).flatMap((object) => machine.withheld(object))
       const target = world.entries[Math.min(...withheld) - 1]?.hash
       if (departed || target === undefined || up.length === 0) continue
-      const common = { format: 1 as const, fleet: world.fleet, sequence: ++this.#sequence, note: '' }
-      const { bytes } = world.makeStatement({ ...common, what: 'retry', target, peer: id, discardFuture: true })
+      this.#sequence += 1
+      const { bytes } = this.#state({ what: 'retry', target, peer: id, discardFuture: true })
       this.#random.pick(up).step({ type: 'inject', request: -1, topic: 'statement', bytes })
     }
   }
@@ -262,7 +262,7 @@ export class Operator {
   }
 
   /** The entries that an upgrade replaces: all since the one that its action names, and that one's rival if a peer stored it. */
-  #replacedBy({ replaces: index }: Upgrade): Entry[] | undefined {
+  #replacedBy({ replaces: index }: UpgradeAction): Entry[] | undefined {
     const { world, machines } = this.#fleet
     if (index === undefined) return undefined
     const { made, rival } = this.#progress[index]!
@@ -276,7 +276,6 @@ export class Operator {
   #make(action: Action): Entry | Statement | SimulatedRoot {
     const { world, scenario, kernel, machines, checkers } = this.#fleet
     if (!('equivocates' in action && action.equivocates)) this.#sequence += 1
-    const common = { format: 1 as const, fleet: world.fleet, sequence: this.#sequence, note: '' }
     const targetOf = (index: number) => (this.#progress[index]!.made as Entry).hash
     switch (action.what) {
       case 'upgrade':
@@ -286,64 +285,53 @@ export class Operator {
         for (const node of membersOf(scenario, action.group))
           if (!nodes.includes(node)) checkers.onLeftOut(machines[node]!)
         const members = nodes.map(peerName)
-        return world.makeStatement({
-          ...common,
-          what: 'roster',
-          group: groupName(action.group),
-          number: action.number,
-          members
-        })
+        return this.#state({ what: 'roster', group: groupName(action.group), number: action.number, members })
       }
       case 'abort':
       case 'approve':
       case 'hasten':
       case 'forget':
-        return world.makeStatement({ ...common, what: action.what, target: targetOf(action.upgrade) })
+        return this.#state({ what: action.what, target: targetOf(action.upgrade) })
       case 'finish':
-        return world.makeStatement({ ...common, what: 'approve', target: finishTarget(targetOf(action.upgrade)) })
+        return this.#state({ what: 'approve', target: finishTarget(targetOf(action.upgrade)) })
       case 'retry': {
         const { upgrade, peer, discardFuture } = action
         const said = { peer: peer === null ? null : peerName(peer), ...(discardFuture ? { discardFuture } : {}) }
-        return world.makeStatement({ ...common, what: 'retry', target: targetOf(upgrade), ...said })
+        return this.#state({ what: 'retry', target: targetOf(upgrade), ...said })
       }
       case 'exclude': {
         const { node, group, roster } = action
-        this.#fleet.checkers.onExcluded(this.#fleet.machines[node]!)
+        checkers.onExcluded(machines[node]!)
         this.#fleet.downtime.onGone(node)
-        return world.makeStatement({
-          ...common,
-          what: 'exclude',
-          peer: peerName(node),
-          group: groupName(group),
-          roster
-        })
+        return this.#state({ what: 'exclude', peer: peerName(node), group: groupName(group), roster })
       }
       case 'rotate':
         return world.makeRoot()
       case 'leave':
-        return world.makeStatement({ ...common, what: 'leave', peer: peerName(action.node) })
+        return this.#state({ what: 'leave', peer: peerName(action.node) })
       case 'revoke':
-        return world.makeStatement({ ...common, what: 'revoke', peer: peerName(action.node), upTo: 1 })
+        return this.#state({ what: 'revoke', peer: peerName(action.node), upTo: 1 })
       case 'retire': {
         const target = world.entries[action.version - 1]!.hash
-        return world.makeStatement({ ...common, what: 'retire', target, callers: false })
+        return this.#state({ what: 'retire', target, callers: false })
       }
       case 'pause': {
         const target = action.version === null ? null : world.entries[action.version - 1]!.hash
         const of = action.of === undefined ? {} : { of: action.of }
         const expires = scenario.startsAtMs + kernel.now + action.lastsMs
-        return world.makeStatement({ ...common, what: 'pause', target, ...of }, expires)
+        return this.#state({ what: 'pause', target, ...of }, expires)
       }
       case 'resume':
-        return world.makeStatement({
-          ...common,
-          what: 'resume',
-          lifts: (this.#progress[action.pause]!.made as Statement).hash
-        })
+        return this.#state({ what: 'resume', lifts: (this.#progress[action.pause]!.made as Statement).hash })
     }
   }
 
-  #makeUpgrade(action: Upgrade): Entry {
+  #state(said: Said, expires?: number): Statement {
+    const { world } = this.#fleet
+    return world.makeStatement({ format: 1, fleet: world.fleet, sequence: this.#sequence, note: '', ...said }, expires)
+  }
+
+  #makeUpgrade(action: UpgradeAction): Entry {
     const { world, scenario, measures } = this.#fleet
     const { broken, errors, slowdown, effort, schedule, ...request } = action
     const entry = world.makeEntry({
@@ -363,7 +351,7 @@ export class Operator {
   }
 
   /** The driver stores the bundle that comes with an entry before it passes the entry to the peer. */
-  #storeBundle(machine: Machine, entry: Entry): void {
+  #storeBundle(machine: Machine, entry: Pick<Entry, 'manifest'>): void {
     const { sha256, pieces } = entry.manifest.bundle
     for (let index = 0; index < pieces.length; index++) machine.storePiece(sha256, index)
   }

@@ -3,15 +3,11 @@
  * they go on. So a run without a duration is given up after a time in which no peer got any further: longer than anything that the
  * scenario makes peers wait for.
  */
-import {
-  type Condition,
-  childrenOf,
-  combinedCondition,
-  conditionsOf,
-  type Schedule
-} from '../../src/schedule/schedule.ts'
+
+import { type Condition, childrenOf, combinedCondition, conditionsOf } from '../../src/schedule/schedule.ts'
 import { windowAt } from '../../src/schedule/window.ts'
-import type { Action, Fault, Scenario } from '../scenario.ts'
+import type { Fault, Scenario } from '../scenario.ts'
+import { schedulesOf, type UpgradeAction } from '../scenario.ts'
 
 const HOUR_MS = 3_600_000
 const DAY_MS = 24 * HOUR_MS
@@ -25,11 +21,9 @@ const WINDOWS = 60
 /** A piece may wait for others on a line, and is requested again when a source goes. */
 const FETCHES = 10
 
-type Upgrade = Extract<Action, { what: 'upgrade' }>
-
 /** The longest time in which a fleet that goes on may show no progress, ms. */
 export function patienceMs(scenario: Scenario): number {
-  const upgrades = scenario.actions.filter((one): one is Upgrade => one.what === 'upgrade')
+  const upgrades = scenario.actions.filter((one): one is UpgradeAction => one.what === 'upgrade')
   const quietMs = upgrades.map((one) => scheduleMs(one, scenario) + installMs(one, scenario))
   return SLACK_MS + Math.max(0, ...quietMs) + longestOff(scenario)
 }
@@ -58,7 +52,7 @@ const lengthOf = (fault: Fault): number => ('downMs' in fault ? fault.downMs : '
 
 /** Bundle, transform and the other commands on the slowest peer. */
 function installMs(
-  { effort, pieces, pieceBytes = 0 }: Upgrade,
+  { effort, pieces, pieceBytes = 0 }: UpgradeAction,
   { bandwidth, faults, host, servers }: Scenario
 ): number {
   const slow = faults.reduce((most, one) => (one.what === 'slow' ? Math.max(most, one.factor) : most), 1)
@@ -68,10 +62,10 @@ function installMs(
   return (usual + own) * slow + (servers?.catchUpMs[1] ?? 0) + (FETCHES * pieces * pieceBytes) / slowest
 }
 
-function scheduleMs({ schedule, schedules, atMs }: Upgrade, { startsAtMs, calls }: Scenario): number {
-  const all = [schedule, ...Object.values(schedules ?? {})]
+function scheduleMs(upgrade: UpgradeAction, { startsAtMs, calls }: Scenario): number {
+  const since = startsAtMs + upgrade.atMs
   const changes = new Set(calls.overDay?.map(([, factor]) => factor)).size > 1
-  return Math.max(...all.map((one: Schedule) => conditionMs(combinedCondition(one), startsAtMs + atMs, changes)))
+  return Math.max(...schedulesOf(upgrade).map((one) => conditionMs(combinedCondition(one), since, changes)))
 }
 
 /** All times of a condition, one after another. @param changes whether the load changes over the day */

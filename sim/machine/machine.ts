@@ -29,6 +29,7 @@ import { type Clock, EventKind } from '../kernel/event-queue.ts'
 import type { Timers } from '../kernel/timers.ts'
 import type { Network } from '../network/network.ts'
 import type { Curve } from '../scenario.ts'
+import { bytesOf } from './bytes.ts'
 import type { HostClusters } from './cluster-interface.ts'
 import { Disk, detached, type Image, reusedOn, unpackedOn } from './disk.ts'
 import type { MachineObserver, MachineRule, ObservedMachine } from './observer.ts'
@@ -311,7 +312,7 @@ export class Machine implements ObservedMachine, HostContext {
     const piece = world.bundles.get(bundle)?.bytes[index]
     let lineMs = 0
     if (to !== undefined && piece !== undefined && this.disk.holds(bundle, index)) {
-      const bytes = this.corrupts ? world.forgeBytes(1) : piece
+      const bytes = this.corrupts ? bytesOf(1) : piece
       lineMs = network.send(this.index, to, { kind: 'piece', bundle, index, bytes }, 5 * this.slowFactor)
     } else if (to !== undefined) network.send(this.index, to, { kind: 'lack', bundle, index })
     kernel.after(lineMs, EventKind.completion, this.index, this.process, {

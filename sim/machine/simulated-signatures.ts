@@ -125,49 +125,6 @@ function underOf(bytes: Uint8Array): number {
   return signed instanceof OtherBytes ? signed.under : 0
 }
 
-/** Signs records and opens what others signed; one authority serves all peers. */
-class SimulatedAuthority implements Authority {
-  readonly #world: SigningWorld
-  readonly #sealed: (signed: SignedRecord) => void
-  readonly epochMs: number
-
-  constructor(world: SigningWorld, sealed: (signed: SignedRecord) => void, epochMs: number) {
-    this.#world = world
-    this.epochMs = epochMs
-    this.#sealed = sealed
-  }
-
-  get fleet(): string {
-    return this.#world.fleet
-  }
-  get logs(): SharedLogs {
-    return this.#world.logs
-  }
-  get statements(): StatementIndex {
-    return this.#world.known
-  }
-  get trust(): Trusted {
-    return this.#world.trust
-  }
-  openRecord(bytes: Uint8Array): SignedRecord {
-    return this.#world.open('record', bytes) as SignedRecord
-  }
-  sealRecord(record: PeerRecord): Uint8Array {
-    const signed = this.#world.seal(record)
-    this.#sealed(signed)
-    return signed.bytes
-  }
-  openAnnex(bytes: Uint8Array): SignedAnnex {
-    return this.#world.open('annex', bytes) as SignedAnnex
-  }
-  sealAnnex(annex: Annex): Uint8Array {
-    return this.#world.sealAnnex(annex)
-  }
-  hash53(text: string): number {
-    return hash53(text)
-  }
-}
-
 export class SigningWorld {
   readonly logs = new SharedLogs()
   /** Statements that any peer holds. */
@@ -211,36 +168,18 @@ export class SigningWorld {
     return this.made.all
   }
 
-  /** The next root, with new keys; it vouches for all that was made so far, except what is listed. */
-  makeRoot(but: readonly string[] = [], expires = Number.POSITIVE_INFINITY): SimulatedRoot {
-    const made = [...this.entries, ...this.rivals, ...this.statements].map((one) => one.hash)
-    const root = this.#root(
-      this.roots.length + 1,
-      hash64(`root ${this.fleet} ${this.roots.length + 1}`),
-      this.roots.at(-1)!.hash,
-      new Set(made.filter((hash) => !but.includes(hash))),
-      expires
-    )
+  /** The next root, with new keys. It vouches for all that was made so far. */
+  makeRoot(): SimulatedRoot {
+    const version = this.roots.length + 1
+    const made = new Set([...this.entries, ...this.rivals, ...this.statements].map((one) => one.hash))
+    const root = this.#root(version, hash64(`root ${this.fleet} ${version}`), this.roots.at(-1)!.hash, made)
     this.roots.push(root)
     return root
   }
 
-  /** Another root of the newest root's version, signed by the same keys. */
-  makeRivalRoot(): SimulatedRoot {
-    const { version, parent, vouches } = this.roots.at(-1)!
-    return this.#root(version, hash64(`rival root ${this.fleet} ${version}`), parent, vouches)
-  }
-
-  #root(
-    version: number,
-    hash: string,
-    parent: string,
-    vouches: ReadonlySet<string>,
-    expires = Number.POSITIVE_INFINITY
-  ): SimulatedRoot {
-    const bytes = bytesOf(4000)
-    const root = { version, hash, parent, vouches, expires, bytes }
-    this.#sign('root', bytes, root)
+  #root(version: number, hash: string, parent: string, vouches: ReadonlySet<string>): SimulatedRoot {
+    const root = { version, hash, parent, vouches, expires: Number.POSITIVE_INFINITY, bytes: bytesOf(4000) }
+    this.#sign('root', root.bytes, root)
     return root
   }
 
@@ -250,26 +189,16 @@ export class SigningWorld {
     return underOf(bytes) === roots.length || roots.some(({ vouches }) => vouches.has(hash))
   }
 
-  /** Signs an entry that a test has made. */
-  signed(entry: Omit<Entry, 'bytes'>): Entry {
-    const bytes = bytesOf(2000)
-    const made = { ...entry, bytes }
-    this.#sign('entry', bytes, made)
-    return made
-  }
-
   /** The next entry of the chain. */
   makeEntry(request: EntryRequest): Entry {
-    const parent = this.entries.at(-1)
-    const entry = this.#entryAfter(parent, (parent?.version ?? 0) + 1, request, '')
+    const entry = this.#entryAfter(this.entries.at(-1), request, '')
     this.entries.push(entry)
     return this.#release(entry, request)
   }
 
   /** Another entry on the parent of the chain's last: a fork. */
   makeRival(request: EntryRequest): Entry {
-    const last = this.entries.at(-1)!
-    const entry = this.#entryAfter(this.entries.at(-2), last.version, request, 'rival')
+    const entry = this.#entryAfter(this.entries.at(-2), request, 'rival')
     this.rivals.push(entry)
     return this.#release(entry, request)
   }
@@ -309,14 +238,12 @@ export class SigningWorld {
 
   /** A well-formed entry without a signature. */
   forgeEntry(request: EntryRequest): Entry {
-    const parent = this.entries.at(-1)
-    return this.#entryAfter(parent, (parent?.version ?? 0) + 1, request, 'forged')
+    return this.#entryAfter(this.entries.at(-1), request, 'forged')
   }
 
   /** An entry signed by the keys of the root before the newest, which an attacker has stolen. */
   stealEntry(request: EntryRequest): Entry {
-    const parent = this.entries.at(-1)
-    const entry = this.#entryAfter(parent, (parent?.version ?? 0) + 1, request, 'stolen')
+    const entry = this.#entryAfter(this.entries.at(-1), request, 'stolen')
     this.#sign('entry', entry.bytes, entry)
     const bytes = simulated(entry.bytes)
     if (bytes instanceof OtherBytes) bytes.under = this.roots.length - 1
@@ -342,11 +269,6 @@ export class SigningWorld {
     } catch (error) {
       return { type: 'schedule-answer', question, failure: (error as Error).message }
     }
-  }
-
-  /** Bytes without a signature. */
-  forgeBytes(length: number): Uint8Array {
-    return bytesOf(length)
   }
 
   /** The hash of a piece; undefined for other bytes. */
@@ -375,9 +297,27 @@ export class SigningWorld {
     return this.pieceBytes(bundle) * (this.bundles.get(bundle)?.pieces.length ?? 0)
   }
 
-  /** @param sealed called with every record that a peer signs */
+  /**
+   * Signs records and opens what others signed. One authority serves all peers.
+   * @param sealed called with every record that a peer signs
+   */
   authorityOf(sealed: (signed: SignedRecord) => void, epochMs = 0): Authority {
-    return new SimulatedAuthority(this, sealed, epochMs)
+    return {
+      fleet: this.fleet,
+      logs: this.logs,
+      statements: this.known,
+      trust: this.trust,
+      epochMs,
+      hash53,
+      openRecord: (bytes) => this.open('record', bytes) as SignedRecord,
+      sealRecord: (record) => {
+        const signed = this.seal(record)
+        sealed(signed)
+        return signed.bytes
+      },
+      openAnnex: (bytes) => this.open('annex', bytes) as SignedAnnex,
+      sealAnnex: (annex) => this.sealAnnex(annex)
+    }
   }
 
   seal(record: PeerRecord): SignedRecord {
@@ -461,7 +401,8 @@ export class SigningWorld {
     return Object.fromEntries(lineages.map((lineage) => [`${lineage}v${version}`, version]))
   }
 
-  #entryAfter(parent: Entry | undefined, version: number, request: EntryRequest, salt: string): Entry {
+  #entryAfter(parent: Entry | undefined, request: EntryRequest, salt: string): Entry {
+    const version = (parent?.version ?? 0) + 1
     const name = `${this.fleet}/${version}/${salt}`
     const made = { methods: {}, calls: {} }
     const simulation = (path: string) => ({ module: path, interface: made, intercepts: [] })

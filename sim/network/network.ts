@@ -198,8 +198,7 @@ export class Network implements GossipTransport {
     if (this.#connections.told(end) !== NEVER) return -1
     const other = this.#connections.otherAt(end)
     if (this.#connections.isOpen(id)) {
-      this.#connections.tell(end, CONNECTED)
-      this.#ready(end)
+      this.#tell(id, node)
       return other
     }
     this.#connections.tell(end, GONE)

@@ -2,11 +2,12 @@
  * Random statements and other events beside upgrades (SPEC M45, M46): forks, bad versions, exclusions, pauses, rotations, hostile peers,
  * tickets. Each part draws from a stream of its own, so that a change of one does not change the others.
  */
+
 import { Generator } from '../../src/prng.ts'
 import type { Condition, Schedule } from '../../src/schedule/schedule.ts'
 import { MILLION } from '../../src/schedule/schedule.ts'
 import { peerName } from '../names.ts'
-import { type Action, type Fault, immediateSchedule, type PausedOf } from '../scenario.ts'
+import { type Action, type Fault, immediateSchedule, type PausedOf, type UpgradeAction } from '../scenario.ts'
 import { REGIONS } from './schedules.ts'
 
 export interface Draft {
@@ -17,8 +18,6 @@ export interface Draft {
   actions: Action[]
   faults: Fault[]
 }
-
-type Upgrade = Extract<Action, { what: 'upgrade' }>
 
 export function drawStatements(draft: Draft): void {
   drawLastUpgrades(new Generator(draft.seed, 31), draft)
@@ -36,8 +35,8 @@ function drawRotations(random: Generator, { actions, untilMs }: Draft): void {
     actions.push({ atMs: random.between(1000, untilMs), what: 'rotate' })
 }
 
-const upgradesIn = (actions: readonly Action[]): Upgrade[] =>
-  actions.filter((one): one is Upgrade => one.what === 'upgrade' && one.schedule !== immediateSchedule)
+const upgradesIn = (actions: readonly Action[]): UpgradeAction[] =>
+  actions.filter((one): one is UpgradeAction => one.what === 'upgrade' && one.schedule !== immediateSchedule)
 
 /** The last upgrade but one may be forked, or bad; the last one then replaces it. */
 function drawLastUpgrades(random: Generator, { actions, untilMs }: Draft): void {

@@ -2,10 +2,9 @@
  * Parts of a scenario (SPEC M47): the same without some actions, some faults, or a group. What refers to a removed part is removed, too, so
  * that the rest is still a valid scenario.
  */
-import type { Condition } from '../../src/schedule/schedule.ts'
-import type { Action, Fault, Scenario } from '../scenario.ts'
 
-type Upgrade = Extract<Action, { what: 'upgrade' }>
+import type { Condition } from '../../src/schedule/schedule.ts'
+import type { Action, Fault, Scenario, UpgradeAction } from '../scenario.ts'
 
 /**
  * The scenario with these actions only, and without those that depend on a removed one. Each group keeps its first roster, without which it
@@ -82,7 +81,7 @@ function withReferences(action: Action, place: (index: number) => number): Actio
   if ('upgrade' in action) return { ...action, upgrade: place(action.upgrade) }
   if ('pause' in action) return { ...action, pause: place(action.pause) }
   if (action.what !== 'upgrade' || action.replaces === undefined) return action
-  const { replaces, ...rest }: Upgrade = action
+  const { replaces, ...rest }: UpgradeAction = action
   return place(replaces) < 0 ? rest : { ...rest, replaces: place(replaces) }
 }
 

@@ -2,15 +2,14 @@
  * Random scenarios with servers (SPEC M11). Each is the ordinary scenario of its seed, with all of its faults and statements, whose classes
  * are turned into servers. Seeds therefore keep their meaning for fleets without servers.
  */
+
 import { Generator } from '../../src/prng.ts'
 import { calmHost, calmNetwork, type Range, type ServerOptions } from '../environment.ts'
-import type { Action, Scenario, ServerVersion } from '../scenario.ts'
+import type { Action, Scenario, ServerVersion, UpgradeAction } from '../scenario.ts'
 import { withActions } from './parts.ts'
 import { drawScenario, type RandomScenario } from './scenario.ts'
 
-type Upgrade = Extract<Action, { what: 'upgrade' }>
-
-const isUpgrade = (action: Action): action is Upgrade => action.what === 'upgrade'
+const isUpgrade = (action: Action): action is UpgradeAction => action.what === 'upgrade'
 
 /** @param peers size of the fleet, which has whole groups only. @default random */
 export function drawServerScenario(seed: number, peers?: number): RandomScenario {
@@ -22,7 +21,7 @@ export function drawServerScenario(seed: number, peers?: number): RandomScenario
   const actions = [...base.actions]
   if (!actions.some((one) => isUpgrade(one) && one.replaces !== undefined) && random.chance(0.7))
     addReplacement(random, actions, actions.findLastIndex(isUpgrade))
-  const repair = actions.findLast((one) => isUpgrade(one) && one.replaces !== undefined) as Upgrade | undefined
+  const repair = actions.findLast((one) => isUpgrade(one) && one.replaces !== undefined) as UpgradeAction | undefined
   // An operator whose rollback is refused, or is bad itself, goes forward instead.
   if (repair !== undefined && random.chance(0.4))
     addReplacement(random, actions, random.pick([repair.replaces!, actions.indexOf(repair)]))

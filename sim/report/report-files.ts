@@ -97,39 +97,22 @@ const cell = (value: string | number): string => {
 export const csvOf = (rows: readonly (readonly (string | number)[])[]): string =>
   `${rows.map((row) => row.map(cell).join(',')).join('\n')}\n`
 
+const COUNTS = ['informed', 'fetched', 'upgraded', 'bytes', 'calls', 'failed', 'down', 'asked'] as const
+
 /** A line for every point of every run; one column for every version, phase and reason that occurs. */
 export function seriesOf(runs: readonly Run[]): string {
   const points = runs.flatMap(({ curves }) => curves.points)
   const all = (of: 'versions' | 'phases' | 'reasons') =>
     [...new Set(points.flatMap((point) => Object.keys(point[of])))].sort()
   const [versions, phases, reasons] = [all('versions'), all('phases'), all('reasons')]
-  const head = [
-    'variant',
-    'seed',
-    'atMs',
-    'informed',
-    'fetched',
-    'upgraded',
-    'bytes',
-    'calls',
-    'failed',
-    'down',
-    'asked'
-  ]
+  const head = ['variant', 'seed', 'atMs', ...COUNTS]
   const named = [...versions.map((one) => `version ${one}`), ...phases, ...reasons.map((one) => `waits: ${one}`)]
   const rows = runs.flatMap(({ outcome, curves }) =>
     curves.points.map((point) => [
       nameOf(outcome.variant),
       outcome.seed,
       Number(point.atMs.toFixed(3)),
-      point.informed,
-      point.fetched,
-      point.upgraded,
-      point.bytes,
-      point.calls,
-      point.failed,
-      point.down ?? Number.NaN,
-      point.asked ?? Number.NaN,
+      ...COUNTS.map((count) => point[count] ?? Number.NaN),
       ...versions.map((one) => point.versions[Number(one)] ?? 0),
       ...phases.map((one) => point.phases[one] ?? 0),
       ...reasons.map((one) => point.reasons[one] ?? 0)

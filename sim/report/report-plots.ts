@@ -26,11 +26,7 @@ const time = (ms: number): string => {
 
 /** Of each variant the run in the middle: the one that a sentence about it would mean. */
 export function middleRuns(runs: readonly Run[]): Run[] {
-  const variants = new Map<string, Run[]>()
-  for (const run of runs) {
-    const key = JSON.stringify(run.outcome.variant)
-    variants.set(key, [...(variants.get(key) ?? []), run])
-  }
+  const variants = Map.groupBy(runs, (run) => JSON.stringify(run.outcome.variant))
   const reached = ({ outcome }: Run) => outcome.upgraded.p99
   return [...variants.values()].map(
     (all) => all.toSorted((a, b) => reached(a) - reached(b))[Math.floor((all.length - 1) / 2)]!

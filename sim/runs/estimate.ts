@@ -2,6 +2,7 @@
  * Estimates time and memory of runs before they begin (SPEC M35), so that an operator with a huge fleet learns that a smaller one is enough.
  * The figures are fitted to runs on one machine, which the tests list; `pilot.ts` corrects them for another one.
  */
+
 import { totalmem } from 'node:os'
 import { Refusal } from '../../src/errors.ts'
 import { DEFAULT_LIMITS } from '../../src/overlay/protocol/peer-defaults.ts'
@@ -14,8 +15,8 @@ import {
   filtersOf
 } from '../../src/schedule/schedule.ts'
 import { MOST_SIMULATED } from '../fleet/clients.ts'
-import type { Scenario } from '../scenario.ts'
-import { expectedEndMs, presenceUntil, type UpgradeAction } from '../scenario-file/expected-duration.ts'
+import type { Scenario, UpgradeAction } from '../scenario.ts'
+import { expectedEndMs, presenceUntil } from '../scenario-file/expected-duration.ts'
 
 /** Events for each peer. */
 const EVENTS = {

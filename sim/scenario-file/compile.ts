@@ -1,4 +1,5 @@
 /** Makes the scenario of one run from a checked document (SPEC M28). Equal documents and seeds give equal scenarios. */
+
 import type { PeerLimits } from '../../src/overlay/protocol/peer-defaults.ts'
 import { deadline, defaultSchedule } from '../../src/schedule/dsl.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
@@ -17,7 +18,9 @@ import {
   EPOCH_MS,
   immediateSchedule,
   type Scenario,
-  scenario
+  scenario,
+  schedulesOf,
+  type UpgradeAction
 } from '../scenario.ts'
 import type { Enclosed, RealRehearsal, RealUpgrade } from './attachments.ts'
 import { strikes } from './faults.ts'
@@ -105,7 +108,7 @@ export function compile(document: Document, enclosed: Enclosed, seed: number): S
 
 /** Without requests a slow version would go unnoticed, and a schedule that requires calls would wait for ever. */
 function requestsOf({ requests }: Document, made: readonly UpgradeAction[]): Pick<Scenario, 'requests'> {
-  const schedules = made.flatMap((one) => [one.schedule, ...Object.values(one.schedules ?? {})])
+  const schedules = made.flatMap(schedulesOf)
   const areNeeded =
     made.some(({ slowdown }) => slowdown !== undefined) ||
     schedules.some(({ when }) => [...conditionsOf(when)].some((one) => 'minimumCalls' in one))
@@ -139,7 +142,7 @@ function callsOf({ calls, upgrades }: Document): CallOptions {
 
 /** Members of a group that may be down at once by any of the schedules; Infinity if one of them has no bound. */
 function mostDown(made: readonly UpgradeAction[]): number {
-  const schedules = made.flatMap((one) => [one.schedule, ...Object.values(one.schedules ?? {})])
+  const schedules = made.flatMap(schedulesOf)
   const bounds = schedules.map(({ constraints }) =>
     Math.min(...constraints.map((one) => (one.kind === 'rolling' ? one.unavailable : Number.POSITIVE_INFINITY)))
   )
@@ -166,8 +169,6 @@ function lineagesOf({ classes, upgrades, install }: Document, { upgrades: real }
 
 const mapValues = <A, B>(map: Record<string, A>, of: (value: A) => B): Record<string, B> =>
   Object.fromEntries(Object.entries(map).map(([key, value]) => [key, of(value)]))
-
-type UpgradeAction = Extract<Action, { what: 'upgrade' }>
 
 /** A scenario that says how version 1 comes is to show that; else the upgrades are the question, and the fleet runs already. */
 function startingOf({ start, install, servers }: Document): 'formed' | number {
@@ -225,7 +226,9 @@ function upgradeAction(
     atMs,
     what: 'upgrade',
     schedule: ended(own ?? real?.classes[0]?.schedule ?? usual),
-    ...(own === undefined && real !== undefined ? { schedules: mapValues(schedulesOf(real, lineages), ended) } : {}),
+    ...(own === undefined && real !== undefined
+      ? { schedules: mapValues(lineageSchedules(real, lineages), ended) }
+      : {}),
     ...(simulate === undefined ? {} : { simulate }),
     ...(enclosed.code === undefined ? {} : { code: mapValues(enclosed.code, functionOf) }),
     pieces,
@@ -242,7 +245,7 @@ function upgradeAction(
   }
 }
 
-const schedulesOf = ({ classes }: RealUpgrade, lineages: string[]): Record<string, Schedule> =>
+const lineageSchedules = ({ classes }: RealUpgrade, lineages: string[]): Record<string, Schedule> =>
   Object.fromEntries(lineages.map((lineage, index) => [lineage, classes[index]!.schedule]))
 
 function piecesOf(bundleBytes: number): { pieces: number; pieceBytes: number } {
@@ -456,8 +459,8 @@ function checkGroups({ groups }: Document, inventory: PeerList | undefined, made
   }
   const alone = inventory?.peers.findIndex(({ group }) => group === null) ?? -1
   if (size === 0 || alone < 0) return
-  for (const [index, { schedule, schedules }] of made.entries()) {
-    const all = [schedule, ...Object.values(schedules ?? {})]
+  for (const [index, upgrade] of made.entries()) {
+    const all = schedulesOf(upgrade)
     if (index === 0 || !all.some(({ constraints }) => constraints.some(({ kind }) => kind === 'rolling'))) continue
     const name = inventory!.peers[alone]!.name ?? `peer ${alone + 1}`
     const text = `${name} has no group, and version ${index + 1} upgrades one by one in groups, so it would wait for ever; give it a group of its own`

@@ -2,16 +2,16 @@
  * How long a scenario takes in virtual time, by its actions, faults and schedules (SPEC M35). For estimates, and rough: what others do may
  * hold an upgrade up for longer. When a run is given up is in `fleet/patience.ts`.
  */
+
 import { SETTLE_MS } from '../../src/schedule/peer-sample.ts'
 import { type Condition, combinedCondition } from '../../src/schedule/schedule.ts'
 import { windowAt } from '../../src/schedule/window.ts'
 import { OnlineSessions } from '../network/online-times.ts'
-import type { Action, Scenario } from '../scenario.ts'
+import type { Scenario } from '../scenario.ts'
+import { schedulesOf, type UpgradeAction } from '../scenario.ts'
 
 /** What never happens by itself needs no time: an operator does it, or the run ends. */
 const finite = (ms: number): number => (ms === Number.POSITIVE_INFINITY ? 0 : ms)
-
-export type UpgradeAction = Extract<Action, { what: 'upgrade' }>
 
 /** So many peers are looked at for the times of all. */
 const SAMPLED = 500
@@ -57,8 +57,6 @@ export function expectedEndMs(scenario: Scenario): number {
   // Peers that are off by then upgrade when they come back.
   return presenceUntil(scenario, lastMs + longestMs).allSeenMs
 }
-
-const schedulesOf = ({ schedule, schedules }: UpgradeAction) => [schedule, ...Object.values(schedules ?? {})]
 
 /** Until the last peer goes; members of a group then go one after another. */
 function longestOf(one: UpgradeAction, { startsAtMs, groupSize, unavailable }: Scenario): number {

@@ -2,6 +2,7 @@
  * Inventories (SPEC M64): what a planner has of a fleet, as a table of a spreadsheet or as the output of `upstart status --json`. Some
  * columns have a meaning, such as `group` or `up`; all others are labels.
  */
+
 import { z } from 'zod'
 import { nearest } from '../../src/did-you-mean.ts'
 import { Refusal } from '../../src/errors.ts'
@@ -10,6 +11,7 @@ import { parseDuration } from '../../src/schedule/duration.ts'
 import type { ListedPeer } from '../environment.ts'
 import { translated } from './foreign-columns.ts'
 import { type DecimalSign, decimalSignOf, parseNumber, parseRateUnit } from './inventory-cells.ts'
+import { simple } from './inventory-fleet.ts'
 import { show } from './quantities.ts'
 import { normalText, parseTable, type TableRow } from './table.ts'
 import {
@@ -78,8 +80,6 @@ export function parseInventory(name: string, bytes: Uint8Array): PeerList {
 }
 
 // ---- tables
-
-const simple = (text: string): string => text.toLowerCase().replaceAll(/[\s_-]/g, '')
 
 function ofTable(name: string, rows: TableRow[]): PeerList {
   const filled = ({ cells }: TableRow) => cells.filter((cell) => cell !== '')

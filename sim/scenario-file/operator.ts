@@ -1,13 +1,14 @@
 /** The operator's statements in a scenario file, as actions (SPEC M24). */
+
 import type { Condition } from '../../src/schedule/schedule.ts'
 import { groupOf, membersOf } from '../inventory.ts'
 import { peerName } from '../names.ts'
 import type { Action, PausedOf, Scenario } from '../scenario.ts'
+import { schedulesOf, type UpgradeAction } from '../scenario.ts'
 import type { Document } from './schema.ts'
 import { FieldError } from './yaml-parser.ts'
 
 type Written = Document['operator'][number]
-type Made = Extract<Action, { what: 'upgrade' }>
 
 /**
  * @param fleet the scenario without its actions
@@ -98,10 +99,10 @@ function heldBy({ node, where, class: of }: Extract<Written, { do: 'hold' }>): P
 }
 
 /** Without the approval that its schedule waits for, an upgrade would be stuck until the end of the run. @throws FieldError */
-export function checkApprovals({ operator }: Document, made: readonly Made[]): void {
-  made.forEach(({ schedule, schedules }, index) => {
+export function checkApprovals({ operator }: Document, made: readonly UpgradeAction[]): void {
+  made.forEach((upgrade, index) => {
     const version = index + 1
-    const awaits = [schedule, ...Object.values(schedules ?? {})].some(({ when }) => needsApproval(when))
+    const awaits = schedulesOf(upgrade).some(({ when }) => needsApproval(when))
     const isSaid = operator.some((one) => (one.do === 'approve' || one.do === 'hasten') && one.version === version)
     if (!awaits || isSaid) return
     const fix = `add it: operator: [{ at: 10m, do: approve, version: ${version} }]`

@@ -3,6 +3,7 @@
  * distinguish a member that is down from one that only others reach. Where earlier releases report no cause, the announced
  * addresses tell it.
  */
+import { findPhrase } from '../../../src/earlier-releases.ts'
 import { peersInReason } from '../../../src/format.ts'
 import { isBeyondLoopback } from '../../config/settings.ts'
 import { hostAndPort } from '../../network/dial-failure.ts'
@@ -56,18 +57,20 @@ function missing(statuses: readonly Status[], member: string): string[] {
     const isFellow = seen.group !== null && seen.group === peers.find((one) => one.self)?.group
     return seen.missed || (isFellow && !seen.left && (seen.addresses.length === 0 || seen.unreached != null))
   })
-  return [...new Set([...missers, ...waitingFor(statuses, member, 'cannot be reached')].map(({ peer }) => peer))]
+  return [...new Set([...missers, ...waitingFor(statuses, member, 'unreachable')].map(({ peer }) => peer))]
 }
 
-/** Peers whose upgrade waits for a member for one of these reasons. */
-const waitingFor = (statuses: readonly Status[], member: string, ...reasons: string[]): PeerStatus[] =>
+const clausesAbout = (member: string, reason: string): string[] => reason.split(`${reasonName(member)} `).slice(1)
+
+/** Peers whose upgrade waits for a member for this reason. */
+const waitingFor = (statuses: readonly Status[], member: string, reason: 'unreachable' | 'noRecord'): PeerStatus[] =>
   statuses
     .flatMap(({ peers }) => peers)
     .filter(({ objects }) =>
       Object.values(objects).some(
         (one) =>
           one.why?.peers.includes(member) &&
-          reasons.some((reason) => one.reason.includes(`${reasonName(member)} ${reason}`))
+          clausesAbout(member, one.reason).some((clause) => findPhrase(clause, reason))
       )
     )
 
@@ -136,16 +139,13 @@ function explainDown(
   return { cause, text, fix: `start it again; ${isCertain ? gone : others}` }
 }
 
-/** The reason for a member without a record, in this release and in earlier ones. */
-const UNKNOWN = ['has sent no record', 'has not been heard of']
-
 /** Members of a roster whose records no peer has. */
 function neverSeen(statuses: readonly Status[], known: ReadonlyMap<string, PeerStatus>): UnreachedMember[] {
   const awaited = statuses.flatMap(({ peers }) =>
     peers.flatMap(({ objects }) => Object.values(objects).flatMap((one) => one.why?.peers ?? []))
   )
   return [...new Set(awaited)].flatMap((peer) => {
-    const waiting = known.has(peer) ? [] : waitingFor(statuses, peer, ...UNKNOWN)
+    const waiting = known.has(peer) ? [] : waitingFor(statuses, peer, 'noRecord')
     if (waiting.length === 0) return []
     const fix = `start it, or sign a roster without it: upstart roster --group ${waiting[0]!.group}`
     const missedBy = [...new Set(waiting.map((one) => one.peer))]

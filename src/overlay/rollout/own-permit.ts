@@ -1,5 +1,6 @@
 /** The permit of one peer: the object that asks for it or holds it, and this peer's durable part in the permits of its group (SPEC P). */
 
+import { PHRASES } from '../../earlier-releases.ts'
 import type { View } from '../gossip/view.ts'
 import { describeDuplicates } from '../membership/duplicate-election.ts'
 import type { Membership } from '../membership/membership.ts'
@@ -281,9 +282,9 @@ function permitView(
     excluded: (peer, roster) => statements.excluded(group, peer, roster),
     down: (peer) => {
       const record = view.get(peer)
-      if (record === undefined) return 'has sent no record'
+      if (record === undefined) return PHRASES.noRecord
       if (hasLeft(record)) return 'has left'
-      if (!context.isConnected(peer)) return 'cannot be reached'
+      if (!context.isConnected(peer)) return PHRASES.unreachable
       const stopped = Object.values(record.objects).find((object) => !object.serving)
       return stopped === undefined ? undefined : `does not serve (${stopped.phase})`
     }
