@@ -25,8 +25,8 @@ export interface IpcChannelInit {
   longestTurnMs?: number
   /** Messages are written, all of a turn at once. */
   writes?(): void
-  /** The pipe is closed, or the other end broke the protocol. Called once, before pending requests fail. */
-  closed(reason: string): void
+  /** The pipe is closed, or the other end broke the protocol (`isBroken`). Called once, before pending requests fail. */
+  closed(reason: string, isBroken: boolean): void
   /** The error of a request that is pending when the channel closes. */
   lost(kind: string, sent: boolean, reason: string): Error
 }
@@ -77,7 +77,7 @@ export class IpcChannel {
         for (let frame = reader.next(); frame !== undefined; frame = reader.next())
           this.#receive(messageOf(frame), frame.byteLength)
       } catch (error) {
-        this.end(`the other end broke the protocol: ${(error as Error).message}`)
+        this.end(`the other end broke the protocol: ${(error as Error).message}`, true)
       }
     })
     stream.on('error', (error) => this.end(error.message))
@@ -172,11 +172,11 @@ export class IpcChannel {
   }
 
   /** Closes the pipe at once. Pending requests fail with `abandon`. */
-  end(reason: string): void {
+  end(reason: string, isBroken = false): void {
     if (this.#closed !== null) return
     this.#closed = reason
     this.#stream.destroy()
-    this.#init.closed(reason)
+    this.#init.closed(reason, isBroken)
   }
 
   /** Fails pending requests. Called when no answer can arrive any more. */

@@ -2,6 +2,7 @@
  * The daemon's side of one hosted process (SPEC H4, H5, H6): starts it with a clean environment and its own working directory, records
  * it, and watches its use of memory and processors.
  */
+
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdtemp } from 'node:fs/promises'
@@ -9,7 +10,8 @@ import type { Socket } from 'node:net'
 import { join } from 'node:path'
 import type { Duplex, Readable } from 'node:stream'
 import { setTimeout as delay } from 'node:timers/promises'
-import { CallError, Refusal } from '../../src/errors.ts'
+import { findPhrase, PHRASES } from '../../src/earlier-releases.ts'
+import { CallError, type Crash, Refusal } from '../../src/errors.ts'
 import { makeDirectories } from '../files/directories.ts'
 import { removeTree } from '../files/removed-trees.ts'
 import { within } from '../host-protocol/deadlines.ts'
@@ -55,8 +57,6 @@ const WATCH_MS = 500
 const RESTING_WATCH_MS = 2_000
 /** Exit code of bubblewrap → the signal that ended its child. */
 const SIGNAL_CODES: Record<number, NodeJS.Signals> = { 137: 'SIGKILL', 143: 'SIGTERM' }
-/** Last line of a hosted process whose program was killed, in bundles packed at commit 779d497. It exits with code 1. */
-const KILLED_PROGRAM = /^the program of the object ended: .*? was killed by (SIGKILL|SIGTERM)\b/
 const MIB = 1024 * 1024
 
 /** Another program killed the process, which is no fault of the hosted code. */
@@ -86,6 +86,7 @@ export class HostedProcess {
   neverRan = false
   /** It ended because its disk was full. */
   lackedSpace = false
+  crash: Crash = 'other'
   #reason: string | null = null
   #lastLine = ''
   #forget: () => Promise<void> = async () => undefined
@@ -128,7 +129,7 @@ export class HostedProcess {
       maxFrameBytes,
       maxQueuedBytes,
       writes: () => this.#lookOften(),
-      closed: (reason) => this.#closed(reason),
+      closed: (reason, isBroken) => this.#closed(reason, isBroken),
       lost: (kind, sent, reason) => lost(kind, sent, reason, this)
     })
     this.#process.on('message', (id, socket) => this.#onSocket(id, socket as Socket | undefined))
@@ -222,9 +223,9 @@ export class HostedProcess {
   }
 
   /** The pipe closes when the process ends. Waits for the exit, whose reason is more precise. */
-  #closed(reason: string): void {
+  #closed(reason: string, isBroken: boolean): void {
     void Promise.race([this.ended, delay(LAST_WORDS_MS, undefined, { ref: false })]).then(() => this.#end(reason))
-    if (reason.startsWith('the other end')) this.#end(reason)
+    if (isBroken) this.#end(reason)
   }
 
   async #watchEnd(workDirectory: string): Promise<string> {
@@ -235,7 +236,7 @@ export class HostedProcess {
     killGroup(this.pid)
     await this.#endAll()
     await Promise.race([closed, delay(LAST_WORDS_MS)])
-    const [, programKiller] = KILLED_PROGRAM.exec(code === 1 ? this.#lastLine : '') ?? []
+    const programKiller = code === 1 ? findPhrase(this.#lastLine, 'programKiller') : undefined
     const killer = signal ?? programKiller ?? (this.#confined ? SIGNAL_CODES[code ?? 0] : undefined)
     const exit = killer === undefined ? `it exited with code ${code}` : `it was killed by ${killer}`
     this.interrupted = this.#reason === null && (killer === 'SIGKILL' || killer === 'SIGTERM')
@@ -270,8 +271,9 @@ export class HostedProcess {
       const bytes = await resident.poll()
       isBlind = false
       watch(resident.isIdle && bytes < maxBytes / 2 ? RESTING_WATCH_MS : WATCH_MS)
-      if (bytes > maxBytes)
-        this.#end(`it used ${Math.round(bytes / MIB)} MiB of memory; ${Math.round(maxBytes / MIB)} are allowed`)
+      if (bytes <= maxBytes) return
+      if (this.#reason === null) this.crash = 'out-of-memory'
+      this.#end(`${PHRASES.outOfMemory(Math.round(bytes / MIB))}; ${Math.round(maxBytes / MIB)} are allowed`)
     }
     const blind = (error: unknown): void => {
       if (!isBlind) this.#log('its use of memory cannot be measured at present', { reason: obstacle(error) })
@@ -340,7 +342,7 @@ function lost(
   kind: string,
   sent: boolean,
   reason: string,
-  { interrupted, lackedSpace, neverRan }: HostedProcess
+  { interrupted, lackedSpace, neverRan, crash }: HostedProcess
 ): Error {
   if (kind !== 'call' && kind !== 'visit') {
     const text = `the hosted process ended: ${reason}`
@@ -348,6 +350,6 @@ function lost(
     if (neverRan) return new NotStarted(text)
     return interrupted ? new Interrupted(text) : new Error(text)
   }
-  if (sent) return new CallError('OutcomeUnknown', `the object's process ended during the call: ${reason}`)
+  if (sent) return new CallError('OutcomeUnknown', `${PHRASES.crashed}: ${reason}`, { crash })
   return new CallError('Unavailable', `the object's process ended: ${reason}`, { retryAfterMs: 500 })
 }

@@ -2,6 +2,7 @@
  * The bundles that a peer needs for itself (SPEC B1): of the versions it runs, those on its way to the newest, future SOs, and
  * SOs that it may host for its own calls.
  */
+import { PHRASES } from '../../earlier-releases.ts'
 import { formatTime } from '../../schedule/duration.ts'
 import type { UpgradeLog } from '../../upgrade/log.ts'
 import type { Entry } from '../../upgrade/manifest.ts'
@@ -108,12 +109,12 @@ export function refusedPermission(target: LineageVersion, allowed: readonly stri
   const { needs } = target.upgrade
   if (needs === undefined || allowed === undefined) return undefined
   if (findServer(target.upgrade) !== undefined && allowed.includes(OUTSIDE_NETWORK))
-    return `version ${target.version} is a server and needs the network of the host, which this peer does not allow; replace "${OUTSIDE_NETWORK}" with "${NETWORK}" in its --allow`
+    return `version ${target.version} is a server and needs the network of the host${PHRASES.notAllowed}; replace "${OUTSIDE_NETWORK}" with "${NETWORK}" in its --allow`
   const refused = missingPermissions(needs, allowed)
   if (refused.length === 0) return undefined
   const what = refused.map((one) => (one === NETWORK ? 'the network' : one)).join(', ')
   const flags = refused.map((one) => `--allow ${one}`).join(' ')
-  return `version ${target.version} needs ${what}, which this peer does not allow; add it to "allow" in its configuration file, or restart it with ${flags}`
+  return `version ${target.version} needs ${what}${PHRASES.notAllowed}; add it to "allow" in its configuration file, or restart it with ${flags}`
 }
 
 function callsOf(one: LineageVersion | undefined): { className: string; version: number }[] {
