@@ -61,6 +61,8 @@ export class BodyChunks {
       const read = await this.#next(size === 0 ? timeoutMs : CHUNK_WAIT_MS)
       if (read === undefined) break
       if (read === null) return this.#end(chunks, size)
+      // The source has waited in vain, and so has the reader.
+      if (read.length === 0 && size === 0) break
       if (end === 0) end = performance.now() + MAX_WAIT_MS
       const part = read.subarray(0, room)
       if (part.length < read.length) this.#rest = read.subarray(part.length)

@@ -122,13 +122,12 @@ function answeredBody(opened: Opened, method: string, id: string, call: Caller):
       const begin = first
       first = null
       if (begin !== null) return begin
-      while (!isOver) {
-        const piece = (await call({ step: 'read', id }, peer)) as unknown as BodyChunk
-        isOver = !piece.more
-        rest.trailers = piece.trailers
-        if (piece.body.length > 0) return piece.body
-      }
-      return null
+      if (isOver) return null
+      // One call for each read, even if it brings no data: an adapter may call its delegate only while its own reader's call runs.
+      const piece = (await call({ step: 'read', id }, peer)) as unknown as BodyChunk
+      isOver = !piece.more
+      rest.trailers = piece.trailers
+      return isOver && piece.body.length === 0 ? null : piece.body
     },
     cancel() {
       // A failure is reported by the call that reads.

@@ -31,6 +31,8 @@ export interface ProxyServerInit {
 
 /** Time in which the service must begin its answer, at least. */
 const MIN_CALL_MS = 300_000
+/** How long a cancellation is retried. The object drops an abandoned request by itself, and retries keep a closed peer running. */
+const CANCEL_MS = 5_000
 
 export class CalledService implements Service {
   readonly leavesOpen = true
@@ -83,9 +85,8 @@ export class CalledService implements Service {
       method: 'http',
       args: [step as unknown as Value],
       to: peer === null ? 'any' : { peer },
-      timeoutMs: Math.max(waitMs, MIN_CALL_MS),
       // The cancellation must reach the object after the client has disconnected.
-      ...(step.step === 'cancel' ? {} : { signal })
+      ...(step.step === 'cancel' ? { timeoutMs: CANCEL_MS } : { timeoutMs: Math.max(waitMs, MIN_CALL_MS), signal })
     })
   }
 }

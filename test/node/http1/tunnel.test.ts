@@ -3,7 +3,7 @@ import { mock } from 'node:test'
 import { setTimeout as delay } from 'node:timers/promises'
 import { type BodyChunk, BodyChunks } from '../../../node/http1/body-chunks.ts'
 import { MIN_PIECE_BYTES, waitingBytes } from '../../../node/http1/body-memory.ts'
-import { HttpTunnels } from '../../../node/http1/tunnel.ts'
+import { forward, HttpTunnels, type Step } from '../../../node/http1/tunnel.ts'
 import { answerOf, bodyOf } from '../../../node/library/program/http.ts'
 
 const [POST, NOTHING] = [{ method: 'POST', path: '/', headers: [] }, new Uint8Array()]
@@ -31,6 +31,19 @@ describe('raw HTTP by calls', () => {
     assert.ok(left > 0)
     // Its bytes would count in other tests.
     pieces.cancel(new Error('the test is over'))
+  })
+
+  it('Y10 an adapter reads a silent stream from its delegate only within the calls of its own reader', async () => {
+    let reads = 0
+    const delegate = async ({ step }: Step) => {
+      if (step === 'open') return { peer: 'me', status: 200, headers: [], body: NOTHING, more: true }
+      reads += 1
+      return reads < 3 ? { body: NOTHING, more: true } : { body: Buffer.from('late'), more: false }
+    }
+    const { body } = await forward({ method: 'GET', target: '/', headers: [], body: null }, delegate)
+    const pieces = new BodyChunks(body)
+    for (const [index, expected] of ['', '', 'late'].entries())
+      assert.deepEqual([textOf((await pieces.next(60_000)).body), reads], [expected, index + 1])
   })
 
   it('V13 a request that an object started anew does not know is no fault of who asks', async () => {
