@@ -239,7 +239,11 @@ describe('host, child process alone', () => {
     await host.close()
     host = make({ maxResidentBytes: 300 * 1024 * 1024 })
     const object = await serve()
-    await assert.rejects(caller(object)(1, 'hog'), { name: 'OutcomeUnknown', message: /MiB of memory/ })
+    await assert.rejects(caller(object)(1, 'hog'), {
+      name: 'OutcomeUnknown',
+      crash: 'out-of-memory',
+      message: /MiB of memory/
+    })
     assert.match(await object.ended, /MiB of memory; 300 are allowed/)
   })
 
