@@ -253,13 +253,9 @@ class LightClient implements Client {
       return await this.#ask((control) => this.#sendUpgrade(control, file, progress))
     // Most programs inject nothing.
     const { openUpgradeFile } = await import('./bundles/upgrade-file.ts')
-    const opened = await openUpgradeFile(file)
-    try {
-      await opened.verify()
-      return await this.#ask((control) => this.#sendUpgrade(control, opened, progress))
-    } finally {
-      await opened.close()
-    }
+    await using opened = await openUpgradeFile(file)
+    await opened.verify()
+    return await this.#ask((control) => this.#sendUpgrade(control, opened, progress))
   }
 
   async #sendUpgrade(

@@ -82,17 +82,13 @@ export function fixedHeader(name: string, size: number): Pick<Header, 'name' | '
 async function writeEntry(entry: AsyncIterable<Uint8Array>, path: string): Promise<string> {
   await mkdir(dirname(path), { recursive: true })
   const digest = createHash('sha256')
-  const handle = await open(path, 'wx', 0o644)
-  try {
-    for await (const chunk of entry) {
-      digest.update(chunk)
-      await handle.writeFile(chunk)
-    }
-    await handle.sync()
-    return digest.digest('hex')
-  } finally {
-    await handle.close()
+  await using handle = await open(path, 'wx', 0o644)
+  for await (const chunk of entry) {
+    digest.update(chunk)
+    await handle.writeFile(chunk)
   }
+  await handle.sync()
+  return digest.digest('hex')
 }
 
 /** Chunks of an archive. */
@@ -153,10 +149,6 @@ async function writeFiles(extract: Extract, directory: string, table: BundleTabl
   return { directories, files }
 }
 
-function isOfFileSystem(error: unknown): boolean {
-  return isSystemError(error)
-}
-
 /** Passes the archive to its reader. If one of them fails, the other fails as a consequence, and only the first error is reported. */
 async function extractInto(source: Chunks, directory: string, table: BundleTable): Promise<Written> {
   const extract = tarExtract()
@@ -165,7 +157,7 @@ async function extractInto(source: Chunks, directory: string, table: BundleTable
   const [written, fed] = await Promise.allSettled([writeFiles(extract, directory, table), feeding])
   if (written.status === 'fulfilled' && fed.status === 'fulfilled') return written.value
   const errors = [written, fed].flatMap((one) => (one.status === 'rejected' ? [one.reason as Error] : []))
-  const known = errors.find((error) => error instanceof Refusal || isOfFileSystem(error))
+  const known = errors.find((error) => error instanceof Refusal || isSystemError(error))
   if (known !== undefined) throw known
   const text = `bundle: not a readable archive (${errors[0]!.message})`
   throw new Refusal('Malformed', text, { fix: 'fetch or pack it again', cause: errors[0] })

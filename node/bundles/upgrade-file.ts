@@ -22,7 +22,7 @@ const BLOCK = 512
 const CHUNK_BYTES = 1024 * 1024
 const padded = (size: number): number => Math.ceil(size / BLOCK) * BLOCK
 
-export interface UpgradeFile {
+export interface UpgradeFile extends AsyncDisposable {
   readonly path: string
   /** Its form is checked, its signatures are not. */
   readonly envelope: Envelope<Manifest>
@@ -167,7 +167,8 @@ export async function openUpgradeFile(file: string | Uint8Array): Promise<Upgrad
           })
         }
       },
-      close: () => handle.close()
+      close: () => handle.close(),
+      [Symbol.asyncDispose]: () => handle.close()
     }
   } catch (error) {
     await handle.close()
@@ -177,8 +178,7 @@ export async function openUpgradeFile(file: string | Uint8Array): Promise<Upgrad
 
 /** The signed entry of an upgrade file. Its signatures are not verified. */
 export async function readEntry(path: string): Promise<Envelope<Manifest>> {
-  const file = await openUpgradeFile(path)
-  await file.close()
+  await using file = await openUpgradeFile(path)
   return file.envelope
 }
 

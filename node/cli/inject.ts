@@ -103,23 +103,19 @@ async function injectUpgrade(
   terminal: Terminal
 ): Promise<Answer> {
   const rootBytes = await readRoot(options.root)
-  const file = await openUpgradeFile(path)
-  try {
-    checkOffline(() => openEntry(openTrust(rootBytes), path, file))
-    await file.verify()
-    return await connected(connect, rootBytes, options.peer, async (connection) => {
-      const { version, hash } = openEntry(await connection.trust(), path, file)
-      const answer = await connection.injectUpgrade(file, (done, of) =>
-        terminal.progress?.(`sending version ${version}`, done / of)
-      )
-      const notes = [...describeServers(file.envelope.content), ...(await obstacleNotes(file, hash, connection))]
-      const noted = notes.map((text) => `\nnote: ${text}`).join('')
-      const json = { kind: 'entry', version, hash, answer, ...(notes.length === 0 ? {} : { notes }) }
-      return { json, text: `${answer}; entry ${hash}${noted}` }
-    })
-  } finally {
-    await file.close()
-  }
+  await using file = await openUpgradeFile(path)
+  checkOffline(() => openEntry(openTrust(rootBytes), path, file))
+  await file.verify()
+  return await connected(connect, rootBytes, options.peer, async (connection) => {
+    const { version, hash } = openEntry(await connection.trust(), path, file)
+    const answer = await connection.injectUpgrade(file, (done, of) =>
+      terminal.progress?.(`sending version ${version}`, done / of)
+    )
+    const notes = [...describeServers(file.envelope.content), ...(await obstacleNotes(file, hash, connection))]
+    const noted = notes.map((text) => `\nnote: ${text}`).join('')
+    const json = { kind: 'entry', version, hash, answer, ...(notes.length === 0 ? {} : { notes }) }
+    return { json, text: `${answer}; entry ${hash}${noted}` }
+  })
 }
 
 async function injectRoot(

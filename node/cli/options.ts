@@ -127,26 +127,18 @@ function signatureIn(output: Buffer): Uint8Array | undefined {
 
 /** Refuses a file of more than `limit` bytes without reading it. */
 export async function readBounded(path: string, limit: number, fix: string): Promise<Uint8Array> {
-  const handle = await open(path, 'r').catch(unreadable(path, fix))
-  try {
-    const { size } = await handle.stat()
-    if (size > limit) throw new Refusal('Oversize', `${path}: ${size} bytes, the limit is ${limit}`, { fix })
-    return new Uint8Array(await readFile(handle).catch(unreadable(path, fix)))
-  } finally {
-    await handle.close()
-  }
+  await using handle = await open(path, 'r').catch(unreadable(path, fix))
+  const { size } = await handle.stat()
+  if (size > limit) throw new Refusal('Oversize', `${path}: ${size} bytes, the limit is ${limit}`, { fix })
+  return new Uint8Array(await readFile(handle).catch(unreadable(path, fix)))
 }
 
 /** Whether the file is a statement, ticket or root: JSON begins with a brace, an upgrade file with the name `entry.json`. */
 export async function isDocument(path: string): Promise<boolean> {
   const failed = unreadable(path, 'give an upgrade file, a statement or a root.json')
-  const handle = await open(path, 'r').catch(failed)
-  try {
-    const { bytesRead, buffer } = await handle.read(Buffer.alloc(64), 0, 64, 0).catch(failed)
-    return buffer.toString('latin1', 0, bytesRead).trimStart().startsWith('{')
-  } finally {
-    await handle.close()
-  }
+  await using handle = await open(path, 'r').catch(failed)
+  const { bytesRead, buffer } = await handle.read(Buffer.alloc(64), 0, 64, 0).catch(failed)
+  return buffer.toString('latin1', 0, bytesRead).trimStart().startsWith('{')
 }
 
 export async function readRoot(path: string): Promise<Uint8Array> {

@@ -162,21 +162,17 @@ async function shippedCode(
   module: string,
   name?: string
 ): Promise<{ code: string; types: string | undefined }> {
-  const file = await openUpgradeFile(path)
-  try {
-    return await withTemporaryDirectory(join(tmpdir(), 'upstart-init-'), async (work) => {
-      await unpackBundle(file.bundle(), join(work, 'bundle'), file.envelope.content.bundle)
-      const code = await readFile(join(work, 'bundle', module), 'utf8')
-      // The next bundle gets this line again, and a source map of its own.
-      const { BANNER } = await import('../authoring/pack/build.ts')
-      const plain = code.replace(`${BANNER}\n`, '').replace(/^\/\/# sourceMappingURL=.*\n?/m, '')
-      if (name === undefined) return { code: plain, types: undefined }
-      const types = join(work, 'bundle', typesFile(name))
-      return { code: asAuthored(plain), types: existsSync(types) ? await readFile(types, 'utf8') : undefined }
-    })
-  } finally {
-    await file.close()
-  }
+  await using file = await openUpgradeFile(path)
+  return await withTemporaryDirectory(join(tmpdir(), 'upstart-init-'), async (work) => {
+    await unpackBundle(file.bundle(), join(work, 'bundle'), file.envelope.content.bundle)
+    const code = await readFile(join(work, 'bundle', module), 'utf8')
+    // The next bundle gets this line again, and a source map of its own.
+    const { BANNER } = await import('../authoring/pack/build.ts')
+    const plain = code.replace(`${BANNER}\n`, '').replace(/^\/\/# sourceMappingURL=.*\n?/m, '')
+    if (name === undefined) return { code: plain, types: undefined }
+    const types = join(work, 'bundle', typesFile(name))
+    return { code: asAuthored(plain), types: existsSync(types) ? await readFile(types, 'utf8') : undefined }
+  })
 }
 
 /** `pack` wraps each class, and takes one that extends such a wrapper for the class within it. So the next version extends that class. */

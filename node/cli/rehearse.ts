@@ -144,22 +144,18 @@ async function checkUnsigned(upgrade: string): Promise<void> {
 
 /** Writes the figures into the upgrade file, so that `status` can show them (SPEC Q26). @returns the new hash of the entry */
 async function record(upgrade: string, results: readonly Rehearsal[]): Promise<string> {
-  const file = await openUpgradeFile(upgrade)
-  try {
-    const { content, expires } = file.envelope
-    const rehearsed = results.map(({ object, transformMs, startMs, neededBytes, peakMemoryBytes }) => ({
-      object,
-      transformMs,
-      startMs,
-      neededBytes,
-      peakMemoryBytes
-    }))
-    const entry = signEntry({ ...content, rehearsed }, expires, [])
-    await writeUpgradeFile(upgrade, entry, file.bundle(), file.bundleLength)
-    return parseEntry(entry).hash
-  } finally {
-    await file.close()
-  }
+  await using file = await openUpgradeFile(upgrade)
+  const { content, expires } = file.envelope
+  const rehearsed = results.map(({ object, transformMs, startMs, neededBytes, peakMemoryBytes }) => ({
+    object,
+    transformMs,
+    startMs,
+    neededBytes,
+    peakMemoryBytes
+  }))
+  const entry = signEntry({ ...content, rehearsed }, expires, [])
+  await writeUpgradeFile(upgrade, entry, file.bundle(), file.bundleLength)
+  return parseEntry(entry).hash
 }
 
 export function rehearseCommands(program: Command, terminal: Terminal): void {

@@ -84,19 +84,15 @@ function checkEarlier(trust: Trust | null, kind: DocumentKind, bytes: Uint8Array
 }
 
 async function signUpgradeFile(path: string, signers: readonly Signer[], trust: Trust | null): Promise<Signed> {
-  const file = await openUpgradeFile(path)
-  try {
-    // The signature vouches for the bundle too, so the file must hold the one that the entry names.
-    await file.verify()
-    checkEarlier(trust, 'entry', file.envelope.bytes)
-    const entry = signers.reduce(addSignature, file.envelope.bytes)
-    const signed = countSignatures(trust, 'entry', entry)
-    await writeUpgradeFile(path, entry, file.bundle(), file.bundleLength)
-    const notes = describeServers(file.envelope.content)
-    return notes.length === 0 ? signed : { ...signed, notes }
-  } finally {
-    await file.close()
-  }
+  await using file = await openUpgradeFile(path)
+  // The signature vouches for the bundle too, so the file must hold the one that the entry names.
+  await file.verify()
+  checkEarlier(trust, 'entry', file.envelope.bytes)
+  const entry = signers.reduce(addSignature, file.envelope.bytes)
+  const signed = countSignatures(trust, 'entry', entry)
+  await writeUpgradeFile(path, entry, file.bundle(), file.bundleLength)
+  const notes = describeServers(file.envelope.content)
+  return notes.length === 0 ? signed : { ...signed, notes }
 }
 
 async function signRootFile(

@@ -148,24 +148,20 @@ async function send(
   manifest: Manifest,
   terminal: Terminal
 ): Promise<Answer> {
-  const file = await openUpgradeFile(path)
-  try {
-    const { hash, bytes } = file.envelope
-    const { version, classes } = manifest
-    const what = `version ${version} brings back the code before version ${version - 1} (${classes.map(({ to }) => to).join(', ')})`
-    const json = { path, version, hash, replaces: version - 1, classes: classes.map(({ from, to }) => ({ from, to })) }
-    const missing = lacksSignatures(trust, bytes)
-    if (missing !== undefined) {
-      const next = [`upstart sign ${path} --key KEYFILE`, `upstart inject ${path}`]
-      const lines = [`${path}: ${what}`, `not sent yet: ${missing}`, ...next.map((command) => `next: ${command}`)]
-      return { json: { ...json, injected: false, answer: null }, text: lines.join('\n') }
-    }
-    const answer = await connection.injectUpgrade(file, (done, of) =>
-      terminal.progress?.(`sending version ${version}`, done / of)
-    )
-    const lines = [`${what}: ${answer}; entry ${hash}`, `next: upstart wait ${version}`]
-    return { json: { ...json, injected: true, answer }, text: lines.join('\n') }
-  } finally {
-    await file.close()
+  await using file = await openUpgradeFile(path)
+  const { hash, bytes } = file.envelope
+  const { version, classes } = manifest
+  const what = `version ${version} brings back the code before version ${version - 1} (${classes.map(({ to }) => to).join(', ')})`
+  const json = { path, version, hash, replaces: version - 1, classes: classes.map(({ from, to }) => ({ from, to })) }
+  const missing = lacksSignatures(trust, bytes)
+  if (missing !== undefined) {
+    const next = [`upstart sign ${path} --key KEYFILE`, `upstart inject ${path}`]
+    const lines = [`${path}: ${what}`, `not sent yet: ${missing}`, ...next.map((command) => `next: ${command}`)]
+    return { json: { ...json, injected: false, answer: null }, text: lines.join('\n') }
   }
+  const answer = await connection.injectUpgrade(file, (done, of) =>
+    terminal.progress?.(`sending version ${version}`, done / of)
+  )
+  const lines = [`${what}: ${answer}; entry ${hash}`, `next: upstart wait ${version}`]
+  return { json: { ...json, injected: true, answer }, text: lines.join('\n') }
 }

@@ -27,7 +27,6 @@ export interface BundleEffectsInit {
   alarm(name: AlarmName, text: string): void
 }
 
-const reasonOf = (error: unknown): string => errorMessage(error)
 const isRefusal = (error: unknown, code: Refusal['code']): boolean => error instanceof Refusal && error.code === code
 
 export class BundleEffects {
@@ -99,7 +98,7 @@ export class BundleEffects {
       const isStored = await bundles.store(this.#table(bundle), index, bytes)
       post({ type: 'piece-stored', bundle, index, from, outcome: isStored ? 'stored' : 'wrong' })
     } catch (error) {
-      const reason = reasonOf(error)
+      const reason = errorMessage(error)
       log.error({ bundle, index, reason }, 'a piece could not be stored')
       alarm(error instanceof Refusal ? error.code : 'StoreFailed', reason)
       post({ type: 'piece-stored', bundle, index, from, outcome: 'failed', full: isRefusal(error, 'NoSpace') })
@@ -122,14 +121,14 @@ export class BundleEffects {
       post({ type: 'unpacked', bundle, ok: true, reason: '' })
     } catch (error) {
       if (isRefusal(error, 'WrongBundle')) this.#postWrong(bundle, error)
-      else post({ type: 'unpacked', bundle, ok: false, full: isRefusal(error, 'NoSpace'), reason: reasonOf(error) })
+      else post({ type: 'unpacked', bundle, ok: false, full: isRefusal(error, 'NoSpace'), reason: errorMessage(error) })
     }
   }
 
   /** Only the damaged pieces are fetched again. */
   #postWrong(bundle: string, error: unknown): void {
     const { bundles, post } = this.#init
-    const event = { type: 'unpacked', bundle, ok: false, wrong: true, reason: reasonOf(error) } as const
+    const event = { type: 'unpacked', bundle, ok: false, wrong: true, reason: errorMessage(error) } as const
     post({ ...event, pieces: bundles.has(bundle) })
   }
 
@@ -140,7 +139,7 @@ export class BundleEffects {
       await bundles.remove(bundle)
       log.info({ bundle }, 'a bundle that is no longer needed was removed')
     } catch (error) {
-      alarm('RemoveFailed', `bundle ${bundle.slice(0, 12)}: ${reasonOf(error)}`)
+      alarm('RemoveFailed', `bundle ${bundle.slice(0, 12)}: ${errorMessage(error)}`)
     }
   }
 

@@ -7,12 +7,12 @@
 import { createSocket } from 'node:dgram'
 import { lookup } from 'node:dns/promises'
 import { once } from 'node:events'
-import { createServer } from 'node:net'
 import type { Logger } from 'pino'
-import { hasCode } from '../../src/error-codes.ts'
+import { onCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import type { Problem } from '../config/setting-problems.ts'
 import { type Configuration, isBeyondLoopback } from '../config/settings.ts'
+import { within } from '../host-protocol/deadlines.ts'
 import { hostAddresses } from '../network/addresses.ts'
 import type { Store } from '../store/store.ts'
 
@@ -155,7 +155,12 @@ async function ownHosts(multiaddrs: readonly string[]): Promise<string[]> {
 
 async function ownHostTowards(multiaddr: string): Promise<string> {
   const [, kind = '', host = ''] = multiaddr.split('/')
-  const { address, family } = await within(lookup(host, { family: Number(/[46]$/.exec(kind)?.[0] ?? 0) }), LOOKUP_MS)
+  const late = () => new Error('the lookup of a name timed out')
+  const { address, family } = await within(
+    lookup(host, { family: Number(/[46]$/.exec(kind)?.[0] ?? 0) }),
+    LOOKUP_MS,
+    late
+  )
   const socket = createSocket(family === 6 ? 'udp6' : 'udp4')
   try {
     const connected = once(socket, 'connect')
@@ -165,13 +170,6 @@ async function ownHostTowards(multiaddr: string): Promise<string> {
   } finally {
     socket.close()
   }
-}
-
-function within<Result>(promise: Promise<Result>, boundMs: number): Promise<Result> {
-  const late = once(AbortSignal.timeout(boundMs), 'abort').then((): never => {
-    throw new Error('the lookup of a name timed out')
-  })
-  return Promise.race([promise, late])
 }
 
 /** The wanted port, or else one that is free on all of these addresses. */
@@ -191,16 +189,6 @@ async function isFree(hosts: readonly string[], port: number): Promise<boolean> 
 
 /** Binds a port for a moment. @returns the port, or null if another program uses it */
 async function bound(host: string, port: number): Promise<number | null> {
-  const server = createServer()
-  try {
-    const listening = once(server, 'listening')
-    server.listen({ host, port, exclusive: true })
-    await listening
-    return (server.address() as { port: number }).port
-  } catch (error) {
-    if (hasCode(error, 'EADDRINUSE')) return null
-    throw error
-  } finally {
-    if (server.listening) await new Promise((done) => server.close(done))
-  }
+  const found = await (await import('../os/listening-ports.ts')).probePort(port, host)
+  return typeof found === 'number' ? found : onCode(null, 'EADDRINUSE')(found)
 }

@@ -4,12 +4,12 @@
  */
 import { stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { Refusal, type RefusalName } from '../../src/errors.ts'
+import type { RefusalName } from '../../src/errors.ts'
 import type { Value } from '../../src/versions/author-api.ts'
 import { emptyDirectory } from '../files/removed-trees.ts'
 import { checkRoom, checkSpace } from '../files/state-files.ts'
 import type { NotStarted, ObjectProcess, TransformProcess } from '../host-protocol/host.ts'
-import { isAtLimit, lacksSpace } from '../os/system-errors.ts'
+import { isAtLimit, lacksSpace, namingFullDisk } from '../os/system-errors.ts'
 import { STATE_FILE } from '../sqlite/object-state.ts'
 import type { EarlyCopy, FollowedObject } from './early-copy.ts'
 import type { Running } from './object-service.ts'
@@ -262,10 +262,8 @@ export class UpgradeAttempt {
   async transform(from: OldState): Promise<void> {
     // The object has died instead of stopping.
     if (this.#state.name === 'following') this.#state.copy.end()
-    const transform = await this.#transformOf(from).catch((cause) => {
-      // No code of the TF has written anything yet.
-      throw lacksSpace(cause) ? new Refusal('NoSpace', (cause as Error).message, { cause }) : cause
-    })
+    // No code of the TF has written anything yet, so it is not at fault for a full disk.
+    const transform = await this.#transformOf(from).catch(namingFullDisk)
     this.#init.progress(0)
     await transform.run(this.#init.progress, this.#state.name === 'caught up')
     this.#enter({ name: 'transformed' })

@@ -9,7 +9,7 @@ import { open, readdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as delay, setImmediate } from 'node:timers/promises'
 import { z } from 'zod'
-import { hasCode } from '../../src/error-codes.ts'
+import { hasCode, onCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import { makeDirectories } from '../files/directories.ts'
 import { syncOne } from '../files/file-sync.ts'
@@ -72,10 +72,10 @@ export class ProcessRecords {
 
   /** Leaders of the recorded process groups that still run. A program on the host of the peer may ask for them. */
   async running(): Promise<number[]> {
-    const names = await readdir(this.#directory).catch(unlessMissing([]))
+    const names = await readdir(this.#directory).catch(onCode([], 'ENOENT'))
     const pids: number[] = []
     for (const name of names.filter((one) => one.endsWith('.json'))) {
-      const record = await recordOf(join(this.#directory, name)).catch(unlessMissing(null))
+      const record = await recordOf(join(this.#directory, name)).catch(onCode(null, 'ENOENT'))
       if (record !== null && (await isLeft(record))) pids.push(record.pid)
     }
     return pids
@@ -107,13 +107,6 @@ async function recordOf(file: string): Promise<FoundRecord> {
     throw new Refusal('DamagedStore', `${file} names no process`, { fix, cause })
   }
 }
-
-const unlessMissing =
-  <T>(instead: T) =>
-  (error: unknown): T => {
-    if (hasCode(error, 'ENOENT')) return instead
-    throw error
-  }
 
 async function endOne(record: FoundRecord): Promise<number> {
   const { pid } = record

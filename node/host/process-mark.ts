@@ -4,9 +4,9 @@
  * The one on file locks has no effect since Linux 2.4.25, so that its value is free to be the mark of a hosted process.
  */
 import { createHash, randomInt } from 'node:crypto'
-import { accessSync, constants, existsSync, readFileSync, statSync } from 'node:fs'
+import { accessSync, constants, existsSync, statSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import { unlessUnreadable } from '../os/processes.ts'
+import { readProcessFile, unlessUnreadable } from '../os/processes.ts'
 import type { CommandLine } from './sandbox.ts'
 
 /** Prefix of the names of working directories. */
@@ -64,8 +64,7 @@ export const START_FAILED: ReadonlySet<unknown> = new Set([126, 127])
 
 /** Undefined if the process is gone, or on a system without this limit. */
 function limitOf(pid: number): string | undefined {
-  const limits = unlessUnreadable(() => readFileSync(`/proc/${pid}/limits`, 'latin1')) ?? ''
-  return /^Max file locks +(\w+)/m.exec(limits)?.[1]
+  return /^Max file locks +(\w+)/m.exec(readProcessFile(pid, 'limits'))?.[1]
 }
 
 /** Whether the daemon that started a hosted process has given it a mark, as older releases do not. Linux only. */
@@ -75,7 +74,7 @@ export const isMarked = (pid: number): boolean => limitOf(pid) !== 'unlimited'
 export function hasMark(pid: number, { limit, directory }: ProcessMark): boolean {
   if (limit !== undefined && limitOf(pid)?.startsWith(limit) === true) return true
   // Without the limit: the peer is an object's, or ran a release that did not set it. Environments of other users cannot be read.
-  const environment = unlessUnreadable(() => readFileSync(`/proc/${pid}/environ`, 'utf8')) ?? ''
+  const environment = readProcessFile(pid, 'environ', 'utf8')
   const start = environment.indexOf(`=${directory}`)
   if (start < 0) return false
   const [rest] = /^[^/\0]*/.exec(environment.slice(start + 1 + directory.length))!

@@ -3,10 +3,9 @@
  * processor time is stopped by a signal until the allowance has caught up. Control groups would be finer, but a daemon without
  * root rights cannot create them.
  */
-import { readFileSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { setTimeout as delay } from 'node:timers/promises'
-import { askPs, familyOf, signal, statusOf, type TaskCounts, taskCounts, unlessGone } from '../os/processes.ts'
+import { askPs, familyOf, residentOf, signal, statusOf, type TaskCounts, taskCounts } from '../os/processes.ts'
 import { isAtLimit } from '../os/system-errors.ts'
 import { processesOf } from './orphans.ts'
 import type { ProcessMark } from './process-mark.ts'
@@ -100,11 +99,6 @@ export class MemoryUsage {
     this.#exact = { resident, bytes: parts.reduce((sum, part) => sum + part, 0), at: now }
     return this.#exact.bytes
   }
-}
-
-function residentOf(pid: number): number {
-  const status = unlessGone(() => readFileSync(`/proc/${pid}/status`, 'latin1')) ?? ''
-  return Number(/^VmRSS:\s+(\d+) kB$/m.exec(status)?.[1] ?? 0) * KIB
 }
 
 /** Resident memory, with the part of each shared page that falls to this process. By the thread pool, since it takes milliseconds. */

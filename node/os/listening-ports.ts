@@ -1,9 +1,9 @@
 /** On which ports of this host programs listen, and which do. A look at the system's table disturbs no client, unlike a trial to listen. */
-import { closeSync, existsSync, openSync, readdirSync, readFileSync, readlinkSync, readSync } from 'node:fs'
+import { closeSync, existsSync, openSync, readdirSync, readSync } from 'node:fs'
 import { createServer, isIPv4, SocketAddress } from 'node:net'
 import { endianness } from 'node:os'
-import { join } from 'node:path'
-import { processIds, unlessUnreadable } from './processes.ts'
+import { hasCode } from '../../src/error-codes.ts'
+import { nameOf, processIds, readProcessLink, unlessUnreadable } from './processes.ts'
 
 const TABLES = ['/proc/net/tcp', '/proc/net/tcp6']
 const LISTENING = '0A'
@@ -11,16 +11,20 @@ const LISTENING = '0A'
 const CONNECTED = ['01', '03']
 const CHUNK_BYTES = 16 * 1024
 
+/** Listens on a port for a moment. @param port 0 for any free port @returns the port, or the error of the system */
+export async function probePort(port: number, host?: string): Promise<number | Error> {
+  const server = createServer()
+  const found = await new Promise<number | Error>((resolve) => {
+    server.once('error', resolve)
+    server.listen({ host, port, exclusive: true }, () => resolve((server.address() as { port: number }).port))
+  })
+  if (server.listening) await new Promise((resolve) => server.close(resolve))
+  return found
+}
+
 /** Whether a program listens on this port, at any address of the host. */
 export async function isPortTaken(port: number): Promise<boolean> {
-  if (existsSync(TABLES[0]!)) return listenersOn(port).length > 0
-  const server = createServer()
-  const trial = Promise.withResolvers<boolean>()
-  server.once('error', ({ code }: NodeJS.ErrnoException) => trial.resolve(code === 'EADDRINUSE'))
-  server.listen({ port, exclusive: true }, () => trial.resolve(false))
-  const isTaken = await trial.promise
-  if (server.listening) await new Promise((resolve) => server.close(resolve))
-  return isTaken
+  return existsSync(TABLES[0]!) ? listenersOn(port).length > 0 : hasCode(await probePort(port), 'EADDRINUSE')
 }
 
 export interface Holder {
@@ -34,7 +38,7 @@ export function holdersOf(port: number): Holder[] {
   if (sockets.size === 0) return []
   return processIds()
     .filter((pid) => descriptorsOf(pid).some((target) => sockets.has(target)))
-    .map((pid) => ({ pid, name: unlessUnreadable(() => readFileSync(`/proc/${pid}/comm`, 'utf8').trim()) ?? '?' }))
+    .map((pid) => ({ pid, name: nameOf(pid) }))
 }
 
 export interface ListeningAddress {
@@ -74,9 +78,8 @@ export const formatAddress = ({ address, port }: ListeningAddress): string =>
 
 /** What the file descriptors of a process refer to. */
 function descriptorsOf(pid: number): string[] {
-  const directory = `/proc/${pid}/fd`
-  const names = unlessUnreadable(() => readdirSync(directory)) ?? []
-  return names.map((name) => unlessUnreadable(() => readlinkSync(join(directory, name))) ?? '')
+  const names = unlessUnreadable(() => readdirSync(`/proc/${pid}/fd`)) ?? []
+  return names.map((name) => readProcessLink(pid, `fd/${name}`))
 }
 
 /** The tables have addresses as hexadecimal words of four bytes, in the byte order of the host. */

@@ -2,8 +2,8 @@
  * Which processes have files below a directory open. A process in a container, or one that uses a bind mount, has other paths for the
  * same files, so that files are compared by device and by their path on it. Linux only; root sees the files of all users.
  */
-import { readdirSync, readFileSync, readlinkSync, realpathSync } from 'node:fs'
-import { processIds, unlessUnreadable } from './processes.ts'
+import { readdirSync, realpathSync } from 'node:fs'
+import { nameOf, processIds, readProcessFile, readProcessLink, unlessUnreadable } from './processes.ts'
 
 export interface OpenFile {
   pid: number
@@ -31,7 +31,7 @@ export function openFilesBelow(paths: readonly string[], onlyWriters = false): O
   if (process.platform !== 'linux') return []
   const mounts = new Map<string, Mount[]>()
   const mountsOf = (pid: number | 'self'): Mount[] => {
-    const namespace = unlessUnreadable(() => readlinkSync(`/proc/${pid}/ns/mnt`)) ?? ''
+    const namespace = readProcessLink(pid, 'ns/mnt')
     const known = mounts.get(namespace) ?? readMounts(pid)
     mounts.set(namespace, known)
     return known
@@ -78,26 +78,28 @@ function placeOf(path: string, mounts: readonly Mount[]): string {
 const isBelow = (path: string, directory: string): boolean =>
   directory === '/' || path === directory || path.startsWith(`${directory}/`)
 
+/** Tables of mounts write spaces and other special characters as octal escapes. */
+export const unescapeMountField = (field: string): string =>
+  field.replace(/\\([0-7]{3})/g, (_, octal) => String.fromCharCode(Number.parseInt(octal, 8)))
+
 function readMounts(pid: number | 'self'): Mount[] {
-  const text = unlessUnreadable(() => readFileSync(`/proc/${pid}/mountinfo`, BYTES)) ?? ''
-  const plain = (field: string): string =>
-    field.replace(/\\([0-7]{3})/g, (_, octal) => String.fromCharCode(Number.parseInt(octal, 8)))
+  const text = readProcessFile(pid, 'mountinfo')
   return text.split('\n').flatMap((line) => {
     const [, , device, root, point] = line.split(' ')
-    return point === undefined ? [] : [{ device: device!, root: plain(root!), point: plain(point) }]
+    return point === undefined
+      ? []
+      : [{ device: device!, root: unescapeMountField(root!), point: unescapeMountField(point) }]
   })
 }
 
 /** Open and mapped files of a process. */
 function* filesOf(pid: number): Iterable<{ file: string; isWritable(): boolean }> {
-  const linkOf = (name: string): string => unlessUnreadable(() => readlinkSync(`/proc/${pid}/${name}`, BYTES)) ?? ''
   for (const descriptor of unlessUnreadable(() => readdirSync(`/proc/${pid}/fd`)) ?? []) {
-    const file = linkOf(`fd/${descriptor}`)
+    const file = readProcessLink(pid, `fd/${descriptor}`, BYTES)
     if (file.startsWith('/')) yield { file, isWritable: () => isOpenForWriting(pid, descriptor) }
   }
-  const maps = unlessUnreadable(() => readFileSync(`/proc/${pid}/maps`, BYTES)) ?? ''
   const mapped = new Map<string, boolean>()
-  for (const line of maps.split('\n')) {
+  for (const line of readProcessFile(pid, 'maps').split('\n')) {
     const at = line.indexOf('/')
     if (at < 0) continue
     const file = line.slice(at)
@@ -108,10 +110,8 @@ function* filesOf(pid: number): Iterable<{ file: string; isWritable(): boolean }
 }
 
 function isOpenForWriting(pid: number, descriptor: string): boolean {
-  const text = unlessUnreadable(() => readFileSync(`/proc/${pid}/fdinfo/${descriptor}`, BYTES)) ?? ''
+  const text = readProcessFile(pid, `fdinfo/${descriptor}`)
   const flags = Number.parseInt(/^flags:\s+(\d+)/m.exec(text)?.[1] ?? '0', 8)
   // The lowest two bits: 0 only reads.
   return (flags & 3) !== 0
 }
-
-const nameOf = (pid: number): string => unlessUnreadable(() => readFileSync(`/proc/${pid}/comm`, 'utf8').trim()) ?? '?'

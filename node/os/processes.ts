@@ -1,9 +1,11 @@
 /** Processes of the host: which there are, which of them have ended, and signals to them. Most of it reads /proc of Linux. */
 
 import { execFile } from 'node:child_process'
-import { readdirSync, readFileSync } from 'node:fs'
+import { accessSync, constants, readdirSync, readFileSync, readlinkSync, statSync } from 'node:fs'
+import { delimiter, join } from 'node:path'
 import { promisify } from 'node:util'
-import { errorCode } from '../../src/error-codes.ts'
+import { errorCode, hasCode } from '../../src/error-codes.ts'
+import { isAtLimit } from './system-errors.ts'
 
 const run = promisify(execFile)
 
@@ -77,19 +79,50 @@ export async function startTimeOf(pid: number): Promise<string | null> {
 /** Differs after each start of the system. Linux only. */
 export const bootId = (): string => readFileSync('/proc/sys/kernel/random/boot_id', 'utf8').trim()
 
+/** A file of a process in /proc. It is empty if the process has exited, or if this user may not look into it. Linux only. */
+export const readProcessFile = (pid: number | 'self', name: string, encoding: BufferEncoding = 'latin1'): string =>
+  unlessUnreadable(() => readFileSync(`/proc/${pid}/${name}`, encoding)) ?? ''
+
+/** The same for the target of a symlink there, such as `cwd`. */
+export const readProcessLink = (pid: number | 'self', name: string, encoding: BufferEncoding = 'utf8'): string =>
+  unlessUnreadable(() => readlinkSync(`/proc/${pid}/${name}`, encoding)) ?? ''
+
+export const nameOf = (pid: number): string => readProcessFile(pid, 'comm', 'utf8').trim() || '?'
+
+/** The resident memory of a process in bytes, or 0 if it has exited. Linux only. */
+export const residentOf = (pid: number): number =>
+  1024 * Number(/^VmRSS:\s+(\d+) kB$/m.exec(readProcessFile(pid, 'status'))?.[1] ?? 0)
+
 /** The user that has started a process; null if it has ended. Linux only. */
 export function userOf(pid: number): number | null {
-  const [, user] = /^Uid:\s+(\d+)/m.exec(unlessGone(() => readFileSync(`/proc/${pid}/status`, 'latin1')) ?? '') ?? []
+  const [, user] = /^Uid:\s+(\d+)/m.exec(readProcessFile(pid, 'status')) ?? []
   return user === undefined ? null : Number(user)
 }
 
 /** To whom the files belong that a process makes; null if it has ended. Linux only. */
 export function creatorOf(pid: number): { uid: number; gid: number } | null {
-  const text = unlessGone(() => readFileSync(`/proc/${pid}/status`, 'latin1')) ?? ''
+  const text = readProcessFile(pid, 'status')
   // Real, effective and saved ones come first.
   const [uid, gid] = ['Uid', 'Gid'].map((name) => new RegExp(`^${name}:(?:\\s+\\d+){3}\\s+(\\d+)`, 'm').exec(text)?.[1])
   return uid === undefined ? null : { uid: Number(uid), gid: Number(gid) }
 }
+
+export function isExecutable(path: string): boolean {
+  try {
+    accessSync(path, constants.X_OK)
+    return statSync(path).isFile()
+  } catch (error) {
+    if (isAtLimit(error) || hasCode(error, 'EIO')) throw error
+    return false
+  }
+}
+
+/** The path of a program in a list of directories, or null if none of them has it. */
+export const findProgram = (name: string, directories = process.env['PATH'] ?? ''): string | null =>
+  directories
+    .split(delimiter)
+    .map((directory) => join(directory, name))
+    .find(isExecutable) ?? null
 
 /** For systems other than Linux. */
 export async function askPs(field: string, pid: number): Promise<string | null> {
@@ -135,10 +168,7 @@ export function unlessUnreadable<T>(read: () => T): T | null {
 }
 
 /** The mounts of a process that has ended, and is still listed, are an invalid argument (EINVAL). */
-function isGone(error: unknown): boolean {
-  const { code } = error as { code?: unknown }
-  return code === 'ENOENT' || code === 'ESRCH' || code === 'EINVAL'
-}
+const isGone = (error: unknown): boolean => hasCode(error, 'ENOENT', 'ESRCH', 'EINVAL')
 
 /** A moment, by the processes and threads that the system had started until then. */
 export interface TaskCounts {

@@ -2,7 +2,7 @@
 
 import { constants, homedir } from 'node:os'
 import { dirname } from 'node:path'
-import { errorCode, hasCode } from '../../src/error-codes.ts'
+import { errorCode, errorMessage, hasCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 
 const WORDS: Readonly<Record<string, string>> = {
@@ -63,6 +63,12 @@ export function blamingDisk(error: unknown): unknown {
   if (lacksSpace(cause)) return new Refusal('NoSpace', problem, { fix: 'free space on that disk and try again', cause })
   const fix = "mount the disk for writing, or see the system's log for its fault, and try again"
   return isDiskFailure(cause) ? new Refusal('DiskFailure', problem, { fix, cause }) : error
+}
+
+/** For `catch`: names a full disk `NoSpace`, so that the daemon does not blame the version that was running. */
+export function namingFullDisk(cause: unknown): never {
+  const isNamed = cause instanceof Refusal && cause.code === 'NoSpace'
+  throw lacksSpace(cause) && !isNamed ? new Refusal('NoSpace', errorMessage(cause), { cause }) : cause
 }
 
 /** For `catch`: refuses a file that cannot be read. */

@@ -21,7 +21,7 @@ import { redirectLinks } from '../files/mirror.ts'
 import { emptyDirectory, removeTree, removeTreeSync } from '../files/removed-trees.ts'
 import { checkRoom, checkSpace, INPUT, packagesIn } from '../files/state-files.ts'
 import type { TransformPlan } from '../host-protocol/host.ts'
-import { lacksSpace } from '../os/system-errors.ts'
+import { lacksSpace, namingFullDisk } from '../os/system-errors.ts'
 import { filesOf, ObjectState, STATE_FILE, type StateChanges } from '../sqlite/object-state.ts'
 import { ChangeSpool } from './change-spool.ts'
 import { importDefault } from './object-runtime.ts'
@@ -159,8 +159,9 @@ export class Transform {
     const unkept = ahead instanceof ConvertedAhead && hasStore ? await this.#completed(ahead) : undefined
     if (unkept !== undefined) return unkept
     const { newDirectory } = this.#plan
-    const pass = await this.#copyRest(reserveBytes, hasStore).catch(withoutBlame)
-    if (this.#code === null) await this.#continue(pass).catch(withoutBlame)
+    // A full disk fails the version only where its TF was writing.
+    const pass = await this.#copyRest(reserveBytes, hasStore).catch(namingFullDisk)
+    if (this.#code === null) await this.#continue(pass).catch(namingFullDisk)
     else {
       checkRoom(newDirectory, this.#copied!.bytes, reserveBytes)
       const opened = ahead instanceof CopiedAhead && hasStore ? ahead.stores : undefined
@@ -347,11 +348,6 @@ export class Transform {
       throw key === null ? error : namingEntry(error, key, 'after reading the entry')
     }
   }
-}
-
-/** A full disk fails the version only where its TF was writing. */
-function withoutBlame(cause: Error): never {
-  throw lacksSpace(cause) && !(cause instanceof Refusal) ? new Refusal('NoSpace', cause.message, { cause }) : cause
 }
 
 /**

@@ -13,7 +13,7 @@ import { type ChainStore, checkedKey, MAX_VALUE_BYTES } from '../../src/versions
 import { decodeStored, encodeStored } from '../encoding/value-codec.ts'
 import { makeDirectories } from '../files/directories.ts'
 import type { ChangedKeys } from './changed-keys.ts'
-import { foundNoRoom, openDatabase } from './sqlite.ts'
+import { foundNoRoom, openDatabase, SQLITE_BUSY } from './sqlite.ts'
 
 export const STATE_FILE = 'state.sqlite'
 /** An empty file next to the store. It says that the object has written to the store before its commit (SPEC L22). */
@@ -29,7 +29,6 @@ const PAGE_ROWS = 256
 const BULK_PAGE_ROWS = 32
 /** Writes of a transform between two commits, which bound SQLite's log file. The output is not read before it is complete. */
 const BULK_WRITES = 10_000
-const SQLITE_BUSY = 5
 /**
  * Pages of new files, bytes. An entry of 1 KB would take a page of SQLite's default, 4 KB, for itself: its tables without row numbers
  * keep at least four entries on a page, and move the rest of a longer one to pages of its own. Larger pages make small commits larger.
@@ -304,6 +303,11 @@ export class ObjectState implements ChainStore {
   /** Closes the store as a crash would: uncommitted writes are lost. */
   drop(): void {
     if (this.#db.isOpen) this.#db.close()
+  }
+
+  /** A `using` declaration drops the store, so writes are kept only if `close` was called before. */
+  [Symbol.dispose](): void {
+    this.drop()
   }
 
   /**

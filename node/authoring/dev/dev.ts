@@ -2,10 +2,8 @@
  * `upstart dev` (SPEC C34): the classes of an upgrade's directory on one peer without a fleet, for their author. The process, the runtime
  * and the way to call them are those of a peer. Whatever it opens is on the loopback.
  */
-import { once } from 'node:events'
 import { existsSync, type FSWatcher, mkdirSync, watch } from 'node:fs'
 import type { Server } from 'node:http'
-import { type AddressInfo, createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { pino } from 'pino'
@@ -22,6 +20,7 @@ import type { Gateway } from '../../http/gateway/gateway.ts'
 import { MemoryBudget } from '../../http/gateway/memory-budget.ts'
 import { openPort, urlOf } from '../../http/listener.ts'
 import { Replicated } from '../../library/replicated/replicated.ts'
+import { probePort } from '../../os/listening-ports.ts'
 import { type BuiltClass, buildClasses } from './built-classes.ts'
 import { PEER, RunningClass } from './running-class.ts'
 
@@ -68,13 +67,8 @@ const add = (port: number | undefined, at: number): number | undefined => (port 
 async function portFor(given: number | undefined, preferred: number): Promise<number> {
   if (given !== undefined) return given
   for (const port of [preferred, 0]) {
-    const server = createServer().listen(port, LOOPBACK)
-    const [outcome] = await Promise.allSettled([once(server, 'listening')])
-    if (outcome.status === 'rejected') continue
-    const { port: free } = server.address() as AddressInfo
-    server.close()
-    await once(server, 'close')
-    return free
+    const found = await probePort(port, LOOPBACK)
+    if (typeof found === 'number') return found
   }
   throw new Refusal('AddressInUse', `no port is free on ${LOOPBACK}`, { fix: 'end another program' })
 }

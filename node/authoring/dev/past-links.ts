@@ -67,10 +67,6 @@ export async function olderLinks(
 async function unpack({ path, envelope: { content } }: Parent, work: string): Promise<void> {
   const directory = join(work, content.bundle.sha256)
   if (existsSync(directory)) return
-  const file = await openUpgradeFile(path)
-  try {
-    await unpackBundle(file.bundle(), directory, content.bundle)
-  } finally {
-    await file.close()
-  }
+  await using file = await openUpgradeFile(path)
+  await unpackBundle(file.bundle(), directory, content.bundle)
 }

@@ -31,17 +31,13 @@ export function classesInForce(parents: readonly Envelope<Manifest>[]): Map<stri
 /** @param paths upgrade files @throws Refusal UnknownClass if none of them has the class */
 export async function formerCode({ upgrade, entry }: ClassInForce, paths: readonly string[]): Promise<BundledFiles> {
   for (const path of paths) {
-    const file = await openUpgradeFile(path)
-    try {
-      if (file.envelope.hash !== entry.hash) continue
-      return await withTemporaryDirectory(join(tmpdir(), 'upstart-former-'), async (directory) => {
-        const unpacked = join(directory, 'bundle')
-        await unpackBundle(file.bundle(), unpacked, entry.content.bundle)
-        return filesOf(upgrade.object, await allFiles(unpacked))
-      })
-    } finally {
-      await file.close()
-    }
+    await using file = await openUpgradeFile(path)
+    if (file.envelope.hash !== entry.hash) continue
+    return await withTemporaryDirectory(join(tmpdir(), 'upstart-former-'), async (directory) => {
+      const unpacked = join(directory, 'bundle')
+      await unpackBundle(file.bundle(), unpacked, entry.content.bundle)
+      return filesOf(upgrade.object, await allFiles(unpacked))
+    })
   }
   throw new Refusal(
     'UnknownClass',

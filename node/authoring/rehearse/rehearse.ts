@@ -184,17 +184,13 @@ async function rehearseBack(
   const init = { upgrade: envelope, bundle: files[0]!.bundle(), out, expiresMs: 0, signers: async () => [] }
   if ((await writeRollback(init)) === undefined)
     return { rollback: null, noRollback: 'it was packed without one, so "upstart undo" will be refused' }
-  const file = await openUpgradeFile(out)
-  try {
-    const log = logWith(found.log, file.envelope)
-    if (log === undefined)
-      return { rollback: null, noRollback: 'give the upgrade files of all versions as --parent to rehearse it, too' }
-    const left = { directory: state, object: held.object, version: envelope.content.version, futures: [] }
-    const back = { ...plan, work: join(work, 'back'), files: [file, ...files], found: { ...found, log }, held: left }
-    return { rollback: await new ObjectRehearsal(back, before).run(file.envelope), noRollback: null }
-  } finally {
-    await file.close()
-  }
+  await using file = await openUpgradeFile(out)
+  const log = logWith(found.log, file.envelope)
+  if (log === undefined)
+    return { rollback: null, noRollback: 'give the upgrade files of all versions as --parent to rehearse it, too' }
+  const left = { directory: state, object: held.object, version: envelope.content.version, futures: [] }
+  const back = { ...plan, work: join(work, 'back'), files: [file, ...files], found: { ...found, log }, held: left }
+  return { rollback: await new ObjectRehearsal(back, before).run(file.envelope), noRollback: null }
 }
 
 /** New class → the observers in its specification, each with small arguments. */

@@ -10,7 +10,7 @@ import { Refusal } from '../../../src/errors.ts'
 import type { Owner } from '../../files/owner-rights.ts'
 import { holdersOf } from '../../os/listening-ports.ts'
 import { type OpenFile, openFilesBelow } from '../../os/open-files.ts'
-import { creatorOf, processIds, unlessUnreadable } from '../../os/processes.ts'
+import { creatorOf, processIds, readProcessFile } from '../../os/processes.ts'
 
 /** Commands of a shell. `disable` keeps the service from starting by itself, and `enable` lifts that. */
 export interface Commands {
@@ -45,7 +45,7 @@ export const openFileText = ({ pid, name, file }: OpenFile): string => `process 
 
 /** The systemd unit to which a process belongs; undefined if it has ended, or belongs to none. */
 export function unitOf(pid: number): string | undefined {
-  const groups = unlessUnreadable(() => readFileSync(`/proc/${pid}/cgroup`, 'utf8')) ?? ''
+  const groups = readProcessFile(pid, 'cgroup', 'utf8')
   // With both versions of control groups mounted only one has a line with the unit.
   return /\/([^/\n]+\.service)(?:\/|$)/m.exec(groups)?.[1]
 }

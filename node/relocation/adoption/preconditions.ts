@@ -4,10 +4,12 @@ import { existsSync, readFileSync, statSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { promisify } from 'node:util'
 import { Refusal } from '../../../src/errors.ts'
+import { isWithin } from '../../files/byte-paths.ts'
 import type { Pair } from '../../files/mirror.ts'
 import { allocatedBytes, freeBytes, sizeOf } from '../../files/state-files.ts'
 import { HOST_DEFAULTS } from '../../host/options.ts'
 import { type Holder, holdersOf } from '../../os/listening-ports.ts'
+import { unescapeMountField } from '../../os/open-files.ts'
 import { sayBytes } from '../../os/text-layout.ts'
 import type { Journal } from './journal.ts'
 import { unitOf } from './old-service.ts'
@@ -38,17 +40,15 @@ export async function checkSpace(pairs: readonly Pair[]): Promise<void> {
  */
 export function checkMounts(paths: readonly string[], table = '/etc/fstab'): void {
   if (process.platform !== 'linux' || !existsSync(table)) return
-  const plain = (field = ''): string =>
-    field.replace(/\\([0-7]{3})/g, (_, octal) => String.fromCharCode(Number.parseInt(octal, 8)))
   const fieldsIn = (file: string): string[][] =>
     readFileSync(file, 'utf8')
       .split('\n')
       .map((line) => line.trim().split(/\s+/))
-  const mounted = new Set(fieldsIn('/proc/self/mountinfo').map((fields) => plain(fields[4])))
+  const mounted = new Set(fieldsIn('/proc/self/mountinfo').map((fields) => unescapeMountField(fields[4] ?? '')))
   for (const [device = '', place, , options = ''] of fieldsIn(table)) {
-    const point = plain(place)
+    const point = unescapeMountField(place ?? '')
     if (device.startsWith('#') || !point.startsWith('/') || options.split(',').includes('noauto')) continue
-    const path = paths.find((one) => one === point || one.startsWith(`${point}/`))
+    const path = paths.find((one) => point !== '/' && isWithin(one, point))
     if (path === undefined || mounted.has(point)) continue
     throw new Refusal('DiskFailure', `${path} is on a disk that is not mounted (${point} in ${table})`, {
       fix: 'mount it, and repeat the command'

@@ -1,10 +1,9 @@
 /** The program of a hosted process for a server (SPEC X2). It does what the daemon asks, and exits when its pipe to the daemon closes. */
 import { flushCompileCache } from 'node:module'
 import { Socket } from 'node:net'
-import { Refusal } from '../../../src/errors.ts'
 import type { HookName } from '../../../src/upgrade/server-recipe.ts'
 import { IpcChannel } from '../../host-protocol/ipc.ts'
-import { lacksSpace } from '../../os/system-errors.ts'
+import { namingFullDisk } from '../../os/system-errors.ts'
 import type { StagedFiles } from './server-files.ts'
 import { type ServerPlan, ServerRuntime } from './server-runtime.ts'
 
@@ -30,11 +29,11 @@ const conversation: IpcChannel = new IpcChannel(new Socket({ fd: PIPE, readable:
       flushCompileCache()
       return server.facts
     },
-    stage: () => server.stage().catch(blameDisk),
-    inspect: ([staged]: [StagedFiles | null]) => server.inspect(staged ?? undefined).catch(blameDisk),
-    install: () => server.install().catch(blameDisk),
+    stage: () => server.stage().catch(namingFullDisk),
+    inspect: ([staged]: [StagedFiles | null]) => server.inspect(staged ?? undefined).catch(namingFullDisk),
+    install: () => server.install().catch(namingFullDisk),
     launch: () => {
-      launched = server.launch().catch(blameDisk)
+      launched = server.launch().catch(namingFullDisk)
       return launched
     },
     run: ([name, timeoutMs]: [HookName, number]) => server.run(name, timeoutMs),
@@ -45,8 +44,3 @@ const conversation: IpcChannel = new IpcChannel(new Socket({ fd: PIPE, readable:
     }
   }
 })
-
-/** The daemon recognizes a full disk by the name of the error, and does not blame the version for it. */
-function blameDisk(error: Error): never {
-  throw lacksSpace(error) ? new Refusal('NoSpace', error.message, { cause: error }) : error
-}

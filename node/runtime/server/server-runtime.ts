@@ -4,7 +4,7 @@
  * The same class runs in two kinds of hosted process. The one that will run the server can write to the data, and runs no command of the
  * author before `launch`. An inspecting process can only read the data, and runs the hooks that come before the commit in a view of it.
  */
-import { accessSync, constants, existsSync, statSync } from 'node:fs'
+import { existsSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { delimiter, dirname, join, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
@@ -15,6 +15,7 @@ import { syncNow } from '../../files/file-sync.ts'
 import { hostVariables } from '../../library/program/host-variables.ts'
 import { type PackedFiles, unpackDurably } from '../../library/program/installation.ts'
 import { basicEnvironment, nameLoopback, PATH, ProgramProcess } from '../../library/program/process.ts'
+import { isExecutable } from '../../os/processes.ts'
 import { filesOf, ObjectState, STATE_FILE } from '../../sqlite/object-state.ts'
 import { commandWords, type HookResult, runHook } from './hook.ts'
 import { OutputTail } from './output-tail.ts'
@@ -198,14 +199,5 @@ export class ServerRuntime {
       UPSTART_GROUP: group ?? '',
       UPSTART_VERSION: String(version)
     }
-  }
-}
-
-function isExecutable(path: string): boolean {
-  try {
-    accessSync(path, constants.X_OK)
-    return statSync(path).isFile()
-  } catch {
-    return false
   }
 }
