@@ -6,7 +6,7 @@ import { CallError } from '../../src/errors.ts'
 import { MAX_VERSION, nameSchema } from '../../src/names.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
 import type { CallTarget, Value } from '../../src/versions/author-api.ts'
-import { findInexact, HALF_SURROGATE, InexactValue } from '../../src/versions/exact-values.ts'
+import { findInexact, HALF_SURROGATE, InexactValue, needsCare } from '../../src/versions/exact-values.ts'
 import { Encoded } from './encoded-value.ts'
 
 /** Which peers may serve a call. */
@@ -83,7 +83,7 @@ export function encodeArguments(
       )
   }
   // Programs of earlier releases pass instances of classes, whose fields are sent. A string would be damaged.
-  const found = findInexact(call.args)
+  const found = needsCare(call.args) ? findInexact(call.args) : undefined
   if (found?.what === HALF_SURROGATE)
     throw new CallError(
       'ApplicationError',

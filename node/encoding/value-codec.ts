@@ -8,8 +8,8 @@ import {
   CHANGED_VALUE,
   describeInexact,
   findInexact,
-  findInexactOrNegativeZero,
-  fixForInexact
+  fixForInexact,
+  needsCare
 } from '../../src/versions/exact-values.ts'
 import { check, decodeChecked, encodeToScratch, foundByteOrderMark } from './cbor.ts'
 
@@ -40,6 +40,9 @@ let warn: Log | undefined
 /** Each kind of change is logged once, so that a busy object does not fill the log. */
 const logged = new Set<string>()
 const MAX_LOGGED = 100
+/** The full search, which finds two more kinds of change, is made for the first values and then for one in so many. */
+const SEARCHED = 101
+let encoded = 0
 
 /** Makes this process log the values that the encoding changes. */
 export function logChangedValues(log: Log | undefined): void {
@@ -47,15 +50,17 @@ export function logChangedValues(log: Log | undefined): void {
   logged.clear()
 }
 
-function reportChange(value: unknown, key: string | undefined): void {
-  const found = findInexact(value)
-  if (warn === undefined || found === undefined) return
+/** @returns whether it has logged a change */
+function reportChange(value: unknown, key: string | undefined): boolean {
+  const found = warn && findInexact(value)
+  if (warn === undefined || found === undefined) return false
   const where = key === undefined ? 'call' : 'store'
   const kind = `${where} ${found.what}`
-  if (logged.has(kind) || logged.size >= MAX_LOGGED) return
+  if (logged.has(kind) || logged.size >= MAX_LOGGED) return false
   logged.add(kind)
   const fields = { where, found: describeInexact(found), fix: fixForInexact(found) }
   warn(CHANGED_VALUE, key === undefined ? fields : { ...fields, key })
+  return true
 }
 
 /**
@@ -65,11 +70,14 @@ function reportChange(value: unknown, key: string | undefined): void {
  * @throws Refusal Malformed for functions, Maps, cycles and other values that have no encoding
  */
 export function encodeValueToScratch(value: unknown, key?: string): Uint8Array {
-  if (findInexactOrNegativeZero(value) === undefined) return encodeToScratch(value)
-  // A value that is refused must not be reported as changed.
-  encodeToScratch(value)
-  reportChange(value, key)
-  return encodeToScratch(withNegativeZeros(value))
+  const isSpecial = needsCare(value)
+  // This comes first, since a value that is refused must not be reported as changed.
+  const bytes = encodeToScratch(value)
+  encoded += 1
+  if (!isSpecial && (warn === undefined || (encoded > SEARCHED && encoded % SEARCHED !== 0))) return bytes
+  // Logging overwrites the bytes.
+  const hasLogged = reportChange(value, key)
+  return isSpecial || hasLogged ? encodeToScratch(withNegativeZeros(value)) : bytes
 }
 
 export const encodeValue = (value: unknown): Uint8Array => Uint8Array.prototype.slice.call(encodeValueToScratch(value))

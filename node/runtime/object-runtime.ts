@@ -25,8 +25,8 @@ import {
   simulationSpace,
   spaceOf
 } from '../../src/versions/state-store.ts'
-import { encodeToScratch } from '../encoding/cbor.ts'
 import type { Encoded } from '../encoding/encoded-value.ts'
+import { encodeValueToScratch } from '../encoding/value-codec.ts'
 import { makeDirectories } from '../files/directories.ts'
 import { syncNow } from '../files/file-sync.ts'
 import { removeFile, removeTreeSync } from '../files/removed-trees.ts'
@@ -356,7 +356,7 @@ const MAX_ANSWER_BYTES = MAX_VALUE_BYTES - 1024
 
 /** Called before a mutator is committed: an answer that cannot be sent must fail the mutator. */
 function checkAnswer(answer: Value): void {
-  const { byteLength } = encodeToScratch(answer)
+  const { byteLength } = encodeValueToScratch(answer)
   if (byteLength > MAX_ANSWER_BYTES)
     throw new Refusal('Oversize', `an answer of ${byteLength} bytes; at most ${MAX_ANSWER_BYTES} can be sent`)
 }

@@ -23,12 +23,15 @@ const part = (what: string): InexactPart => ({ what, path: [] })
 /** @returns the first part that would be changed or refused, or undefined if the whole value is kept exactly */
 export const findInexact = (value: unknown): InexactPart | undefined => find(value, 0, false)
 
-/** The same search, which also reports -0. The encoder has to treat both specially, and walks each value only once. */
-export const findInexactOrNegativeZero = (value: unknown): InexactPart | undefined => find(value, 0, true)
+/**
+ * The search that the encoder makes for every value. It also finds -0. It does not look for symbols as names or for named fields of arrays,
+ * because these two tests take most of the time.
+ */
+export const needsCare = (value: unknown): boolean => find(value, 0, true) !== undefined
 
-function find(value: unknown, depth: number, reportsZero: boolean): InexactPart | undefined {
+function find(value: unknown, depth: number, isQuick: boolean): InexactPart | undefined {
   if (typeof value === 'string') return value.isWellFormed() ? undefined : part(HALF_SURROGATE)
-  if (typeof value === 'number') return reportsZero && Object.is(value, -0) ? part('-0') : undefined
+  if (typeof value === 'number') return isQuick && Object.is(value, -0) ? part('-0') : undefined
   if (typeof value === 'function' || typeof value === 'symbol') return part(`a ${typeof value}`)
   if (typeof value !== 'object' || value === null) return undefined
   const prototype = Object.getPrototypeOf(value)
@@ -37,7 +40,7 @@ function find(value: unknown, depth: number, reportsZero: boolean): InexactPart 
   if (kind === 'Date') return isExactTime((value as Date).getTime()) ? undefined : part('a date that is too far away')
   if (kind !== 'Object' && kind !== 'Array') return part(`an instance of ${kind}`)
   if (depth >= MAX_DEPTH) return part(`a value that contains itself or has more than ${MAX_DEPTH} levels`)
-  return Array.isArray(value) ? findInArray(value, depth, reportsZero) : findInObject(value, depth, reportsZero)
+  return Array.isArray(value) ? findInArray(value, depth, isQuick) : findInObject(value, depth, isQuick)
 }
 
 /** Dates are stored as seconds in a double, which loses a millisecond of some dates that are more than 130,000 years away. */
@@ -56,23 +59,24 @@ function classOf(value: object): string {
   return typeof name === 'string' && !isMistakable ? name : 'a class'
 }
 
-function findInArray(items: unknown[], depth: number, reportsZero: boolean): InexactPart | undefined {
+function findInArray(items: unknown[], depth: number, isQuick: boolean): InexactPart | undefined {
   for (let at = 0; at < items.length; at++) {
     const item = items[at]
-    const found = item === undefined && !(at in items) ? part('a hole of an array') : find(item, depth + 1, reportsZero)
+    const found = item === undefined && !(at in items) ? part('a hole of an array') : find(item, depth + 1, isQuick)
     if (found !== undefined) return within(String(at), found)
   }
   // The result of String.prototype.match has such fields.
-  return Object.values(items).length === items.length ? undefined : part('an array with named fields')
+  return isQuick || Object.values(items).length === items.length ? undefined : part('an array with named fields')
 }
 
-function findInObject(fields: object, depth: number, reportsZero: boolean): InexactPart | undefined {
+function findInObject(fields: object, depth: number, isQuick: boolean): InexactPart | undefined {
   for (const name in fields) {
     if (name === '__proto__') return part('a field named __proto__')
     if (!name.isWellFormed()) return part(HALF_SURROGATE)
-    const found = find((fields as Record<string, unknown>)[name], depth + 1, reportsZero)
+    const found = find((fields as Record<string, unknown>)[name], depth + 1, isQuick)
     if (found !== undefined) return within(name, found)
   }
+  if (isQuick) return undefined
   for (const symbol of Object.getOwnPropertySymbols(fields))
     if (Object.prototype.propertyIsEnumerable.call(fields, symbol)) return part('a field whose name is a symbol')
   return undefined

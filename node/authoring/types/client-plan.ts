@@ -69,13 +69,12 @@ export const gatewayCommand = (...plans: readonly Pick<ClientPlan, 'className' |
   )
 
 /**
- * The HTTP statuses of errors, by whether the peer has certainly not executed the call. Clients need them for the first two releases,
- * whose problem details do not say that.
+ * The HTTP statuses of errors, by whether the peer has certainly not executed the call. Clients need them because the first release
+ * and the errors of the gateway itself do not say that.
  */
 const STATUSES = {
   __NOT_EXECUTED__: {
     Malformed: 400,
-    Forbidden: 403,
     NoSuchMethod: 404,
     Disallowed: 409,
     Retired: 410,
@@ -84,6 +83,8 @@ const STATUSES = {
     Misplaced: 503
   },
   __MAYBE_EXECUTED__: {
+    // A proxy may use this title, too.
+    Forbidden: 403,
     PayloadTooLarge: 413,
     ApplicationError: 422,
     Cancelled: 499,

@@ -45,7 +45,7 @@ const TRANSIENT = ['Unavailable', 'OutcomeUnknown', 'DeadlineExceeded']
 const PAUSE_MS = 250
 
 function callerOf(url: string, className: string, { timeoutMs = 10_000, to, headers = {} }: ClientOptions) {
-  return async <Result>(method: string, args: readonly unknown[], traits: MethodTraits = {}): Promise<Result> => {
+  return async <Result,>(method: string, args: readonly unknown[], traits: MethodTraits = {}): Promise<Result> => {
     const address = [url.replace(/\/+$/, ''), 'call', className, method].join('/')
     const call = prepare(args, typeof to === 'function' ? to(method, args) : to, headers)
     const end = Date.now() + timeoutMs
@@ -166,6 +166,8 @@ function refuse(problem: string): never {
 const CODEC = String.raw`
 const HALF_OF_PAIR = /\p{Surrogate}/u
 const MAX_DEPTH = 64
+const TO_UTF8 = new TextEncoder()
+const FROM_UTF8 = new TextDecoder('utf-8', { ignoreBOM: true })
 
 /** Encodes arguments as CBOR (RFC 8949), and refuses those that would not arrive as they are. */
 class CborEncoder {
@@ -228,7 +230,7 @@ class CborEncoder {
 
   #string(text: string, path: string): void {
     if (HALF_OF_PAIR.test(text)) refuse(path + ' contains half of a surrogate pair')
-    const bytes = new TextEncoder().encode(text)
+    const bytes = TO_UTF8.encode(text)
     if (bytes.length > 64 && text.startsWith('\ufeff')) this.needs = 'a long string that begins with a byte order mark'
     this.#sized(3, bytes)
   }
@@ -265,7 +267,6 @@ class CborEncoder {
 
 /** Decodes the subset of CBOR that peers send. An integer of eight bytes is a bigint, and a large number is a float. */
 function decodeCbor(bytes: Uint8Array): unknown {
-  const strings = new TextDecoder('utf-8', { ignoreBOM: true })
   let at = 0
   const take = (length: number): Uint8Array => {
     if (length > bytes.length - at) throw new RangeError('the response ends too early')
@@ -283,7 +284,7 @@ function decodeCbor(bytes: Uint8Array): unknown {
     const count = short < 24 ? short : head.reduce((sum, byte) => sum * 256 + byte, 0)
     if (major < 2) return major === 0 ? count : -1 - count
     if (major === 2) return __BYTES__.from(take(count))
-    if (major === 3) return strings.decode(take(count))
+    if (major === 3) return FROM_UTF8.decode(take(count))
     if (major === 4) return Array.from({ length: count }, item)
     if (major === 5) return Object.fromEntries(Array.from({ length: count }, () => [item(), item()]))
     if (initial === 0xc1) return new Date(Math.round((item() as number) * 1000))

@@ -4,6 +4,8 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { logChangedValues } from '../../../node/encoding/value-codec.ts'
+import { CHANGED_VALUE } from '../../../src/versions/exact-values.ts'
+import { allAt, LiveFleet, until } from '../../harness/fleet.ts'
 import { releases } from '../../harness/frozen-release.ts'
 import { FAR, testFleet } from '../../src/upgrade/fleet.ts'
 import { writeSources } from '../authoring/pack/sets.ts'
@@ -90,6 +92,29 @@ describe('values that the store would change', function () {
       for (const version of [1, 3]) await assertAccepts(node, version)
       await node.close()
     })
+
+  it('H16: a peer logs one warning for such values of an earlier bundle', async () => {
+    const fleet = await LiveFleet.create()
+    try {
+      const { pack } = await releasedModule(directory, '0.1.0-a511d902', 'authoring/pack/pack.js')
+      const [out, signers] = [join(fleet.directory, 'v1.upgrade'), fleet.keys.release.slice(0, 2)]
+      await pack({ source: sources[0], fleet: fleet.keys.trust.fleet, parents: [], expiresMs: FAR, out, signers })
+      const { stderr } = await fleet.spawn('p0')
+      const client = await fleet.client()
+      await client.injectUpgrade(out)
+      await until('it serves', async () => allAt(await client.status(), 'Shop', 1, 1))
+      for (const method of ['instance', 'instance', 'half'])
+        await client.call({ class: 'Shop', version: 1, method, args: [] })
+      const warnings = () => stderr.filter((line) => line.includes(CHANGED_VALUE)).map((line) => JSON.parse(line))
+      await until('the second kind is logged', () => warnings().some(({ fields }) => fields.key === 'order/2'))
+      assert.deepEqual(
+        warnings().map(({ level }) => level),
+        [40, 40]
+      )
+    } finally {
+      await fleet.close()
+    }
+  })
 
   it('H16: a hand-written migration fails for them', async () => {
     const work = await writeSources(join(directory, 'by-hand'), {
