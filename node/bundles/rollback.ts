@@ -4,6 +4,7 @@
  */
 import { canonicalHash } from '../../src/canonical-json.ts'
 import { attempt, Refusal } from '../../src/errors.ts'
+import { withGuard } from '../../src/schedule/rollback-schedule.ts'
 import { type Manifest, manifestSchema } from '../../src/upgrade/manifest.ts'
 import { findServer } from '../../src/upgrade/server.ts'
 
@@ -34,8 +35,19 @@ export function completedRollback(text: string, { hash, content }: Hashed): Mani
       fix: 'write the next version by hand'
     })
   const { data } = known
-  return { ...data, parent: hash, replaces: (data.replaces ?? []).map((one) => (one === THIS_UPGRADE ? hash : one)) }
+  const replaces = (data.replaces ?? []).map((one) => (one === THIS_UPGRADE ? hash : one))
+  return guarded({ ...data, parent: hash, replaces })
 }
+
+/** Earlier releases packed rollbacks without a guard. */
+const guarded = (rollback: Manifest): Manifest => ({
+  ...rollback,
+  classes: rollback.classes.map((one) => ({ ...one, schedule: withGuard(one.schedule) }))
+})
+
+/** Whether an upgrade is this completed rollback. If an earlier release signed it, it lacks the guard. */
+export const isSameRollback = (rollback: Manifest, upgrade: Manifest): boolean =>
+  canonicalHash(rollback) === canonicalHash(guarded(upgrade))
 
 /**
  * Whether a version only corrects the code of the one that it replaced, and so inherits its rollback: its classes have the same state and
@@ -74,5 +86,5 @@ export function canRollBack(
   if (text == null) return text === null ? false : undefined
   const rollback = attempt(() => completedRollback(text, before))
   // A rollback has none of its own.
-  return !(rollback instanceof Refusal) && canonicalHash(rollback) !== canonicalHash(upgrade.content)
+  return !(rollback instanceof Refusal) && !isSameRollback(rollback, upgrade.content)
 }

@@ -9,7 +9,7 @@ import type { Signer } from '../../../src/trust/keys.ts'
 import { addSignature, type Envelope, signEntry } from '../../../src/trust/signed-metadata.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { unpackBundle } from '../../bundles/archive.ts'
-import { completedRollback, corrects, ROLLBACK_MANIFEST } from '../../bundles/rollback.ts'
+import { completedRollback, corrects, isSameRollback, ROLLBACK_MANIFEST } from '../../bundles/rollback.ts'
 import { openUpgradeFile, readEntry, type UpgradeFile, writeUpgradeFile } from '../../bundles/upgrade-file.ts'
 import { withTemporaryDirectory, withUnfinishedFile } from '../../files/temporary-directories.ts'
 import { loadRollback } from './stored-rollback.ts'
@@ -69,7 +69,7 @@ export async function isRollback({ content }: Envelope<Manifest>, before: Packed
   const found = await withTemporaryDirectory(join(tmpdir(), 'upstart-undo-'), (work) =>
     packedRollback(before, join(work, 'bundle'))
   )
-  return found !== undefined && canonicalHash(found.manifest) === canonicalHash(content)
+  return found !== undefined && isSameRollback(found.manifest, content)
 }
 
 /** The rollback of an upgrade: its own, or the one that it inherits. */
@@ -82,7 +82,7 @@ function findRollback({
     const own = await packedRollback({ upgrade, bundle }, join(work, 'bundle'))
     if (own !== undefined || replaced === undefined || !corrects(upgrade.content, replaced.upgrade.content)) return own
     const earlier = await packedRollback(replaced, join(work, 'replaced'))
-    if (earlier === undefined || canonicalHash(earlier.manifest) === canonicalHash(upgrade.content)) return undefined
+    if (earlier === undefined || isSameRollback(earlier.manifest, upgrade.content)) return undefined
     return inherited(earlier, replaced.upgrade, upgrade)
   })
 }

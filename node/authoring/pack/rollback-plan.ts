@@ -3,7 +3,7 @@
  * a rollback from the plan or checks a hand-written one against it, and `init --undo` writes sources for it.
  */
 import { Refusal } from '../../../src/errors.ts'
-import { placesOf, type Schedule } from '../../../src/schedule/schedule.ts'
+import { rollbackSchedule } from '../../../src/schedule/rollback-schedule.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { ClassUpgrade, Interface, Manifest } from '../../../src/upgrade/manifest.ts'
 import { findServer } from '../../../src/upgrade/server.ts'
@@ -87,30 +87,11 @@ export function finishRollback(
   const classes = rollback.classes.map((one) => {
     const came = content.classes.find(({ to }) => to === one.from)
     const own = { ...one.schedule, constraints: one.schedule.constraints.filter(({ kind }) => kind !== 'server') }
-    const { when, constraints } = withoutDelay(own, came?.schedule)
+    const { when, constraints } = rollbackSchedule(own, came?.schedule)
     return { ...one, schedule: { when, constraints: [...constraints, ...markRollback(one, content, parents)] } }
   })
   const replaces = rollback.replaces.map((one) => (one === hash ? THIS_UPGRADE : one))
   return { ...rollback, parent: THIS_UPGRADE, replaces, classes }
-}
-
-/**
- * A rollback is urgent: no canaries and no waiting times, but one member of a group at a time. It goes to the peers that the version
- * was for, and asks for permits where that did: else it would bring the class to all others, or wait for groups that do not exist.
- *
- * @param came the schedule of the version
- */
-function withoutDelay(schedule: Schedule, came: Schedule | undefined): Schedule {
-  const { when, constraints } = schedule
-  const isPlain =
-    (when.kind === 'immediately' || when.kind === 'where') && constraints.every(({ kind }) => kind === 'rolling')
-  if (isPlain) return schedule
-  const own = placesOf(when)
-  const rolls = came === undefined || came.constraints.some(({ kind }) => kind === 'rolling')
-  return {
-    when: own.kind === 'immediately' && came !== undefined ? placesOf(came.when) : own,
-    constraints: rolls ? [{ kind: 'rolling', by: 'group', unavailable: 1 }] : []
-  }
 }
 
 /**

@@ -58,12 +58,18 @@ export default defineUpgrade({ version: ${version}, description: 'sets', ${more}
       return found!.classes[0]!.schedule
     }
 
+    const guard = {
+      kind: 'guard',
+      failedPerMillion: 0,
+      unhealthyPerMillion: 0,
+      worse: { factorPercent: 200, differencePerMillion: 10_000, calls: 100 }
+    }
     const rolling = { kind: 'rolling', by: 'group', unavailable: 1 }
-    assert.deepEqual(await wayBackFrom(''), { when: { kind: 'immediately' }, constraints: [rolling] })
+    assert.deepEqual(await wayBackFrom(''), { when: { kind: 'immediately' }, constraints: [rolling, guard] })
     const some = "all(where({ role: 'sets' }), canary({ count: 1, soak: '1h' }))"
     assert.deepEqual(await wayBackFrom(`schedule: { when: ${some}, constraints: [] }`), {
       when: { kind: 'where', labels: { role: ['sets'] } },
-      constraints: []
+      constraints: [guard]
     })
   })
 })
