@@ -24,3 +24,6 @@ export const isFailureStatus = (status: number, failures?: readonly FailureStatu
   failures === undefined
     ? status >= 500 && status <= 599
     : failures.some((one) => one === status || one === (status >= 500 ? '5xx' : status >= 400 ? '4xx' : undefined))
+
+/** Property of an object with the statuses that its author counts as failures. */
+export const FAILURE_STATUSES = Symbol.for('upstart-peer.failure-statuses')

@@ -124,6 +124,14 @@ function concernLines(status: Status): string[] {
   return [...lines, ...(more > 0 ? [`… and ${more} more; --json lists them`] : []), ...gaps]
 }
 
+/** What the canaries of the newest version of each object have shown. */
+function canaryLines({ canaries = [], tally }: Status): string[] {
+  return tally.objects.flatMap(({ object, className }) => {
+    const newest = canaries.find((one) => one.object === object)
+    return newest === undefined ? [] : [`${className}: ${newest.text}`]
+  })
+}
+
 function headLines(status: Status, names: KeyNames): string[] {
   const { fleet, http, head, log, fork, leaving, ticket, pauses, guests, alarms } = status
   const newest = log.at(-1)
@@ -284,6 +292,7 @@ export function statusText(told: Status, columns = Number.POSITIVE_INFINITY, all
     cut(tallyText(status), columns),
     known,
     ...paces,
+    ...canaryLines(status).map((line) => wrapped(line, columns)),
     ...failedLines(status.peers.filter((one) => !isGone(one))).map((l) => cut(l, columns))
   ]
   sections.push(counts.filter((text) => text !== '').join('\n'))

@@ -3,7 +3,6 @@
  * object in windows of a few seconds, and the load when it crosses a threshold.
  */
 import { CallError } from '../../src/errors.ts'
-import { type FailureStatus, isFailureStatus } from '../../src/http-method.ts'
 import { CallWindow, WINDOW_MS } from '../../src/overlay/protocol/call-sample.ts'
 import type { Event } from '../../src/overlay/protocol/events.ts'
 import { staysQuiet } from '../../src/overlay/rollout/load-thresholds.ts'
@@ -50,7 +49,6 @@ export class CallMetrics {
   readonly #post: (event: MetricEvent) => void
   readonly #now: () => number
   readonly #objects = new Map<string, AttemptCalls>()
-  readonly #failureStatuses = new Map<string, readonly FailureStatus[] | undefined>()
   /** Calls in each of the last seconds, the current one last. */
   #seconds: number[] = []
   /** Threshold → whether the load was below it in the last event. */
@@ -60,16 +58,6 @@ export class CallMetrics {
   constructor({ post, now }: CallMetricsInit) {
     this.#post = post
     this.#now = now ?? (() => performance.now())
-  }
-
-  /** The process of an object has started, and names the HTTP statuses that are failures. Undefined stands for the default. */
-  setFailureStatuses(object: string, statuses: readonly FailureStatus[] | undefined): void {
-    this.#failureStatuses.set(object, statuses)
-  }
-
-  /** Whether a response with this status is a failed call of the version that the object runs. */
-  isFailure(object: string, status: number): boolean {
-    return isFailureStatus(status, this.#failureStatuses.get(object))
   }
 
   /** `error` is undefined if the call was answered. */

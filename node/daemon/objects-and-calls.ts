@@ -2,7 +2,7 @@
 
 import { join } from 'node:path'
 import type { Logger } from 'pino'
-import { HTTP_METHOD } from '../../src/http-method.ts'
+import { HTTP_METHOD, isFailureStatus } from '../../src/http-method.ts'
 import type { Event } from '../../src/overlay/protocol/events.ts'
 import { CHANGED_VALUE } from '../../src/versions/exact-values.ts'
 import { type Calls, createCalls } from '../calls/connections.ts'
@@ -62,12 +62,13 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
   }
   const metrics = new CallMetrics({ post: postHealth })
   upcalls.on('watchLoad', (thresholds) => metrics.watchLoad(thresholds))
-  const isFailure: IsFailure = (_, status) => status >= 500 && status <= 599
+  const isFailure: IsFailure = (object, status) =>
+    isFailureStatus(status, objects.serving(object)?.process.failureStatuses)
   const served = new ServedCalls({ metrics, isFailure, now: Date.now })
 
   const progress = new Map<string, number>()
   const counters = new LazyClassCounters(logs.objects)
-  const objects = createSupervisor(below, {
+  const objects: ObjectSupervisor = createSupervisor(below, {
     post: postHealth,
     progress: (object, fraction) => progress.set(object, fraction),
     served,

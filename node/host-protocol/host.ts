@@ -2,7 +2,9 @@
  * The interface between the daemon and the host, which runs the code of objects in processes (`process-host.ts`; SPEC H). Tests also
  * run it inside their own process; one contract suite tests both forms.
  */
+
 import type { Socket } from 'node:net'
+import type { FailureStatus } from '../../src/http-method.ts'
 import type { ScheduleFacts } from '../../src/schedule/custom-api.ts'
 import type { Interface } from '../../src/upgrade/manifest.ts'
 import type { Needs } from '../../src/upgrade/permissions.ts'
@@ -147,6 +149,8 @@ export interface ObjectProcess {
   remove(versions: number[]): Promise<void>
   /** Whether the object takes HTTP requests on connections. Known after `start`. */
   readonly acceptsConnections: boolean
+  /** The HTTP statuses that are failures, if the author has named any. Known after `start`. */
+  readonly failureStatuses?: readonly FailureStatus[] | undefined
   /**
    * Opens a connection for a client of `--proxy` at this version (SPEC Y8): to the program, or to the process of the object, whose
    * simulation objects translate.

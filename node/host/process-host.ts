@@ -3,6 +3,7 @@ import type { Socket } from 'node:net'
 import { dirname, join, resolve } from 'node:path'
 import { z } from 'zod'
 import { CallError } from '../../src/errors.ts'
+import type { FailureStatus } from '../../src/http-method.ts'
 import { HTTP_METHOD } from '../../src/http-method.ts'
 import { nameSchema, versionSchema } from '../../src/names.ts'
 import type { ScheduleFacts } from '../../src/schedule/custom-api.ts'
@@ -68,7 +69,14 @@ const outwardCallSchema = z.strictObject({
 
 const encodedSchema = z.custom<Encoded>((value) => value instanceof Encoded)
 
-const startedSchema = z.strictObject({ stale: z.array(versionSchema).max(1000), acceptsConnections: z.boolean() })
+const startedSchema = z.strictObject({
+  stale: z.array(versionSchema).max(1000),
+  acceptsConnections: z.boolean(),
+  failureStatuses: z
+    .array(z.union([z.int(), z.enum(['4xx', '5xx'])]))
+    .max(200)
+    .optional()
+})
 
 const followedSchema = z.strictObject({ count: z.int(), left: z.int() })
 
@@ -405,6 +413,7 @@ class ChildObject implements ObjectProcess {
   /** Ascending by version. */
   #links: LinkPlan[]
   #acceptsConnections = false
+  failureStatuses: readonly FailureStatus[] | undefined
   #serving = false
   #stopping = false
 
@@ -442,6 +451,7 @@ class ChildObject implements ObjectProcess {
   async start(): Promise<Started> {
     const answer = startedSchema.parse(await this.#ask(this.#settings.startTimeoutMs, 'start'))
     this.#acceptsConnections = answer.acceptsConnections
+    this.failureStatuses = answer.failureStatuses
     return { stale: answer.stale }
   }
 

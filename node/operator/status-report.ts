@@ -35,6 +35,7 @@ import type {
   Status,
   VersionUsage
 } from './status.ts'
+import { peerTraffic, trafficStatusOf } from './traffic-status.ts'
 import { findUnobserved } from './unobserved.ts'
 
 export interface StatusInit
@@ -96,6 +97,8 @@ function withNames(status: Status): Status {
   return {
     ...status,
     objects: inObjects(status.objects),
+    canaries: (status.canaries ?? []).map((one) => ({ ...one, text: named(one.text) })),
+    halts: (status.halts ?? []).map((one) => ({ ...one, text: named(one.text) })),
     peers: status.peers.map((one) => ({ ...one, objects: inObjects(one.objects) }))
   }
 }
@@ -139,6 +142,7 @@ function plainStatus(init: StatusInit): Status {
     fork: log.fork.map(({ version, hash }) => ({ version, hash })),
     pauses: pausesOf(peer),
     tally: init.tally,
+    ...trafficStatusOf(peer),
     locks: peer.locks.map(({ name, reason, until }) => ({ name, reason, until: new Date(until).toISOString() })),
     rosters: rostersOf(peer),
     objects,
@@ -304,6 +308,7 @@ function peerStatus(
     objects: self ? { ...own } : readableObjects(objects),
     health: { ...health },
     finish: { ...finish },
+    traffic: peerTraffic(peer, record),
     faults: (faults ?? []).map((fault) => ({ ...fault, fix: adviseOn(fault, record.peer).fix })),
     ...(reportsAll === undefined ? {} : { listeners: [...listeners], reportsAll })
   }

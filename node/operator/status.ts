@@ -8,6 +8,7 @@ import type { DialCause } from '../network/dial-failure.ts'
 import type { Relayed } from '../network/relay-server.ts'
 import type { Tally } from './rollout-timeline.ts'
 import type { ServedCount } from './served-counts.ts'
+import type { CanaryStatus, HaltStatus, TrafficReport, VersionTraffic } from './traffic-status.ts'
 
 /** Calls of other nodes and clients that this node answered, by the version called and by the versions that both ran. */
 export interface AnsweredCount {
@@ -100,6 +101,8 @@ export interface PeerStatus {
   reportsAll?: boolean
   /** Server → how far it is with `upstart finish`: `agreed` (it has given up the rollback) or `done`. Missing in earlier releases. */
   finish?: Record<string, FinishStep>
+  /** Object → its calls. An object has no entry if its peer does not report them. Missing in earlier releases. */
+  traffic?: Record<string, TrafficReport>
 }
 
 export interface Unreached {
@@ -349,6 +352,12 @@ export interface Status {
   unobserved?: Unobserved[]
   /** Object by object, how each version does on all known peers. Missing in earlier releases. */
   health?: LineageHealth[]
+  /** The calls of each object by the version that runs, the newest first. Missing in earlier releases. */
+  traffic?: VersionTraffic[]
+  /** How many calls the canaries of each version in use have served. Missing in earlier releases. */
+  canaries?: CanaryStatus[]
+  /** The guards that hold peers back. Missing in earlier releases. */
+  halts?: HaltStatus[]
   fleet: string
   peer: string
   /** What operators call this peer. Missing in earlier releases. */

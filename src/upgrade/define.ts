@@ -6,6 +6,7 @@ import { z } from 'zod'
 import { explain } from '../canonical-json.ts'
 import { didYouMean } from '../did-you-mean.ts'
 import { Refusal } from '../errors.ts'
+import type { FailureStatus } from '../http-method.ts'
 import { nameSchema, versionSchema } from '../names.ts'
 import { defaultSchedule, immediately } from '../schedule/dsl.ts'
 import { type Condition, MAX_CONSTRAINTS, type Schedule, scheduleSchema, whenSchema } from '../schedule/schedule.ts'
@@ -66,6 +67,8 @@ export interface ObjectCommand extends TransformCommand {
    * At most 3s; clients wait that much longer in an upgrade. @default it is stopped as soon as it is idle
    */
   writesWithin?: string
+  /** The HTTP statuses that count as failed calls in guards, the status and metrics, like ['5xx', 429]. @default ['5xx'] */
+  failureStatuses?: FailureStatus[]
 }
 
 /** A class that replaces one of version − 1; the key is the name of the old class. */

@@ -16,6 +16,11 @@ const MAX_LATE_MS = 3_000
 const LATE = "a time of at most 3s, like '1500ms'; a service that writes later has to do so at SIGTERM"
 const lateSchema = z.string(LATE).refine((text) => (parseDuration(text) ?? Infinity) <= MAX_LATE_MS, LATE)
 
+const STATUS = "a status from 400 to 599, or '4xx' or '5xx' for a hundred of them"
+const failureStatusesSchema = z
+  .array(z.union([z.int().min(400, STATUS).max(599, STATUS), z.enum(['4xx', '5xx'])], STATUS))
+  .max(200)
+
 export const objectProgramSchema = transformProgramSchema
   .extend({
     methods: z.record(nameSchema, z.union([z.enum(['observer', 'mutator']), methodSchema])).default({}),
@@ -25,8 +30,10 @@ export const objectProgramSchema = transformProgramSchema
     listen: z.union([z.enum(['socket', 'port']), z.int().min(1).max(MAX_PORT)], LISTEN).default('socket'),
     directory: filesSchema.element.optional(),
     early: z.boolean().optional(),
-    writesWithin: lateSchema.optional()
+    writesWithin: lateSchema.optional(),
+    failureStatuses: failureStatusesSchema.optional()
   })
+  .refine(({ http, failureStatuses }) => http || failureStatuses === undefined, '"failureStatuses" needs "http: true"')
   .refine(
     ({ methods }) => !Object.hasOwn(methods, HTTP_METHOD),
     `the method "${HTTP_METHOD}" is declared by "http: true"`

@@ -34,7 +34,7 @@ export function upgradeFile(
   classes: readonly string[],
   replaces: readonly number[] = []
 ): string {
-  const used = ['rolling', 'where'].filter((name) => classes.some((text) => text.includes(`${name}(`)))
+  const used = ['guard', 'rolling', 'where'].filter((name) => classes.some((text) => text.includes(`${name}(`)))
   return `import { ${['defineUpgrade', ...used].join(', ')} } from 'upstart-peer'
 
 export default defineUpgrade({
@@ -172,8 +172,11 @@ const DEFAULT_SCHEDULE =
 
 export function scheduleField({ hosts }: Permissions): string {
   if (hosts === undefined) return DEFAULT_SCHEDULE
-  const constraints = hosts.areGroups ? "rolling({ by: 'group', unavailable: 1 })" : ''
-  return `      schedule: { when: where(${literal(hosts.labels)}), constraints: [${constraints}] }`
+  const oneAtATime = hosts.areGroups ? "rolling({ by: 'group', unavailable: 1 }), " : ''
+  return `      schedule: {
+        when: where(${literal(hosts.labels)}),
+        constraints: [${oneAtATime}guard({ failedAbove: 0, unhealthyAbove: 0, worseThanBaseline: true })]
+      }`
 }
 
 export const permissionFields = ({ access, needs }: Permissions): string =>
@@ -203,7 +206,7 @@ ${permissionFields(permissions)}${scheduleField(permissions)}
 
 export function programUpgradeOf({ name, program, ways, ...permissions }: RunningProgram): string {
   const { command, files, exclude, environment, directory, methods, calls, health, http, listen } = program
-  const { early, writesWithin } = program
+  const { early, writesWithin, failureStatuses } = program
   const given = {
     command,
     ...(files.length === 0 ? {} : { files }),
@@ -216,7 +219,8 @@ export function programUpgradeOf({ name, program, ways, ...permissions }: Runnin
     ...(http ? { http } : {}),
     ...(listen === 'socket' ? {} : { listen }),
     ...(early === true ? { early } : {}),
-    ...(writesWithin === undefined ? {} : { writesWithin })
+    ...(writesWithin === undefined ? {} : { writesWithin }),
+    ...(failureStatuses === undefined ? {} : { failureStatuses })
   }
   const fields = Object.entries(given).map(([field, value]) => `        ${field}: ${literal(value)}`)
   return `    ${name}: {

@@ -90,6 +90,7 @@ export function writeNextServers(
 ): Sources {
   const imports = [
     'defineUpgrade',
+    ...(servers.some(({ hosts }) => hosts !== undefined) ? ['guard'] : []),
     ...(servers.some(({ hosts }) => hosts?.areGroups) ? ['rolling'] : []),
     ...(servers.some(({ hosts }) => hosts !== undefined) ? ['where'] : [])
   ]

@@ -8,7 +8,7 @@ import { join, relative } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { errorCode } from '../../../src/error-codes.ts'
 import { CallError, Refusal } from '../../../src/errors.ts'
-import { PROGRAM_ADDRESS, START_EARLY } from '../../../src/http-method.ts'
+import { FAILURE_STATUSES, PROGRAM_ADDRESS, START_EARLY } from '../../../src/http-method.ts'
 import { parseDuration } from '../../../src/schedule/duration.ts'
 import type { ObjectProgram } from '../../../src/upgrade/program.ts'
 import type { HostedObject, ObjectContext, Value } from '../../../src/versions/author-api.ts'
@@ -58,7 +58,8 @@ export function objectOf(
       await early.launch()
     }
     static methods = { ...program.methods, ...(program.http ? HTTP_METHODS : {}) }
-    static calls = program.calls
+    static calls = program.calls;
+    [FAILURE_STATUSES] = program.failureStatuses
     constructor(context: ObjectContext) {
       super(context, program, bundle, installer, early)
     }

@@ -4,7 +4,7 @@
  *
  * - the number of calls served has reached its next step, which happens a bounded number of times for each version;
  * - a guard or an operator would judge the object differently;
- * - the request rate or the latency has moved by half.
+ * - the request rate, the failure rate or the latency has moved.
  *
  * The last two are limited in rate. Steady traffic, or none, publishes nothing.
  */
@@ -13,12 +13,14 @@ import {
   DEFAULT_SLOWER,
   DEFAULT_WORSE,
   deviation,
+  exceedsLimits,
   type Figures,
   failsMore,
   failureRate,
   isConclusive,
   isSlower,
   LEAST_BASELINE_CALLS,
+  latencyLimitMs,
   MOST_WEIGHT,
   mostlyFails
 } from '../../schedule/traffic-comparison.ts'
@@ -43,6 +45,10 @@ const STEPS = [1, 16, 128, 1024, 8192]
 const AWAITED_GROWTH = 1.25
 /** A rate or a latency is published again when it has changed by this factor. */
 const MOVED = 1.5
+/** An alarm is withdrawn when it has been absent for this long. */
+const CALM_MS = 30_000
+/** A peer that waits for an upgrade takes longer. After a shared outage the canary would otherwise be the last to fail, and be blamed. */
+const CALM_BEHIND_MS = 2 * MINUTE_MS
 /** The share of failed calls from which on the record names an error. */
 const MANY_FAILED = 0.1
 
@@ -106,12 +112,14 @@ export class ObjectTraffic {
   readonly #owner: { readonly state: ObjectState }
   readonly #context: PeerContext
   readonly #judged: JudgedPeers
-  readonly #verdicts = new Budget(8, MINUTE_MS)
+  readonly #withdrawals = new Budget(8, 5 * MINUTE_MS)
   readonly #moves = new Budget(6, 10 * MINUTE_MS)
   #rate = new RequestRate()
   #history: TrafficHistory
   #stored = { served: 0, at: 0 }
   #published: TrafficReport | undefined
+  /** Since when published alarms have been absent from the figures, and whether the halting alarm is one of them. */
+  #calm: { since: number; isLifting: boolean } | undefined
   /** When to look at the figures again. Nothing changes them but a window, a commit and time. */
   #dueAt = 0
 
@@ -169,6 +177,7 @@ export class ObjectTraffic {
     const now = this.#context.time
     this.#history = emptyHistory(this.#owner.state.current?.entry ?? '')
     this.#rate = new RequestRate()
+    this.#calm = undefined
     this.#stored = { served: 0, at: now }
     this.#context.outbox.forget(TRAFFIC_KEYS + this.#owner.state.object)
     this.#publish(this.report(now), false)
@@ -220,31 +229,58 @@ export class ObjectTraffic {
     return this.#dueAt
   }
 
-  /** Returns when a change that the budget holds back can be published, ms. */
-  #consider(report: TrafficReport, now: number): number {
+  /** Returns when a change that is held back can be published, ms. */
+  #consider(measured: TrafficReport, now: number): number {
     const last = this.#published
     const demands = this.#demands
-    const [before, after] = [last === undefined ? 0 : alarmsOf(last, demands), alarmsOf(report, demands)]
+    if (last === undefined) {
+      this.#publish(
+        measured,
+        alarmsOf(measured, demands) !== 0 || this.#stepBetween(0, measured.served, demands) === 'awaited'
+      )
+      return NEVER
+    }
+    const heldUntil = this.#holdAlarms(last, measured, demands, now)
+    const report = heldUntil === undefined ? measured : withAlarmsOf(last, measured)
+    const nextAt = heldUntil ?? NEVER
     // A new alarm never waits. Its rate is bounded all the same, because it can only come again after it was withdrawn.
-    const isAlarm = (after & ~before) !== 0
-    const isVerdict = last !== undefined && (after !== before || hasShifted(last.recent, report.recent))
-    if (isAlarm || (isVerdict && this.#verdicts.availableAt <= now)) {
-      if (!isAlarm) this.#verdicts.spend(now)
+    if (alarmsOf(report, demands) !== alarmsOf(last, demands)) {
       this.#store(now)
       this.#publish(report, true)
-      return NEVER
+      return nextAt
     }
-    const step = this.#stepBetween(last?.served ?? 0, report.served, demands)
-    if (last === undefined || step !== undefined) {
-      this.#publish(report, step === 'awaited')
-      return NEVER
+    const step = this.#stepBetween(last.served, report.served, demands)
+    if (step === undefined) {
+      if (!hasMoved(last, report)) return nextAt
+      if (this.#moves.availableAt > now) return Math.min(nextAt, this.#moves.availableAt)
+      this.#moves.spend(now)
     }
-    if (isVerdict) return this.#verdicts.availableAt
-    if (!hasMoved(last, report)) return NEVER
-    if (this.#moves.availableAt > now) return this.#moves.availableAt
-    this.#moves.spend(now)
-    this.#publish(report, false)
-    return NEVER
+    this.#publish(report, step === 'awaited')
+    return nextAt
+  }
+
+  /**
+   * A halt that lifts for a moment lets every waiting peer go. So an alarm is withdrawn only after it has been absent for a while, and a
+   * halting alarm stays for as long as the figures exceed the limits, even if they are too few to raise it again.
+   * Returns until when the published alarms stay, ms; undefined if none has to be held.
+   */
+  #holdAlarms(last: TrafficReport, measured: TrafficReport, demands: Demands, now: number): number | undefined {
+    const isCalmer = (alarmsOf(last, demands) & ~alarmsOf(measured, demands)) !== 0
+    const isLifting = halts(last, demands) && !halts(measured, demands)
+    const isInDoubt = isLifting && isAboveLimits(measured, demands)
+    if (!isCalmer || isInDoubt) {
+      this.#calm = undefined
+      return isInDoubt ? NEVER : undefined
+    }
+    const since = this.#calm === undefined || (isLifting && !this.#calm.isLifting) ? now : this.#calm.since
+    this.#calm = { since, isLifting }
+    const calmAt = since + (this.#owner.state.phase.name === 'idle' ? CALM_MS : CALM_BEHIND_MS)
+    if (now >= calmAt && this.#withdrawals.availableAt <= now) {
+      this.#withdrawals.spend(now)
+      this.#calm = undefined
+      return undefined
+    }
+    return Math.max(calmAt, this.#withdrawals.availableAt)
   }
 
   /** `awaited`: other peers wait for the number, or an operator watches it. */
@@ -288,34 +324,54 @@ const countsOf = ({ calls, failed }: Figures) => ({ calls, failed })
 
 const manyFail = (recent: Figures): boolean => isConclusive(recent) && failureRate(recent) >= MANY_FAILED
 
+/** Whether a guard with these limits halts for the report of a single canary. */
+function halts({ recent, baseline }: TrafficReport, { worse, slower }: Demands): boolean {
+  if (baseline === undefined) return false
+  const areEnough = worse !== undefined && (recent.calls >= worse.calls || mostlyFails(recent))
+  return (
+    (areEnough && failsMore(recent, baseline, worse)) || (slower !== undefined && isSlower(recent, baseline, slower))
+  )
+}
+
+function isAboveLimits({ recent, baseline }: TrafficReport, { worse, slower }: Demands): boolean {
+  if (baseline === undefined) return false
+  const limitMs = slower === undefined || baseline.p99Ms === undefined ? NEVER : latencyLimitMs(baseline.p99Ms, slower)
+  return (worse !== undefined && exceedsLimits(recent, baseline, worse)) || (recent.p99Ms ?? 0) > limitMs
+}
+
 /** One bit for each finding that a guard or the status draws from a report. */
-function alarmsOf({ recent, usual, baseline }: TrafficReport, { worse = DEFAULT_WORSE, slower }: Demands): number {
-  const isWorse = baseline !== undefined && failsMore(recent, baseline, worse)
+function alarmsOf(report: TrafficReport, demands: Demands): number {
+  const { recent, usual, baseline } = report
   const findings = [
     manyFail(recent),
     mostlyFails(recent),
-    isWorse,
-    isWorse && recent.calls >= worse.calls,
-    baseline !== undefined && isSlower(recent, baseline, slower ?? DEFAULT_SLOWER),
+    halts(report, demands),
+    baseline !== undefined && failsMore(recent, baseline),
+    baseline !== undefined && isSlower(recent, baseline),
     usual !== undefined,
     usual !== undefined && failsMore(recent, usual)
   ]
   return findings.reduce((bits, isFound) => 2 * bits + Number(isFound), 0)
 }
 
-/** Whether the failure rate is another one now, by more than a percentage point and by more than chance. */
-const hasShifted = (a: Figures, b: Figures): boolean =>
-  Math.abs(failureRate(a) - failureRate(b)) > 0.01 && Math.abs(deviation(a, b)) > 5
+/** The newest report with the figures that raised the alarms of the last one, unless its own figures are more alarming. */
+function withAlarmsOf(last: TrafficReport, measured: TrafficReport): TrafficReport {
+  const isWorse = mostlyFails(measured.recent) && !mostlyFails(last.recent)
+  const usual = last.usual ?? measured.usual
+  return { ...measured, recent: isWorse ? measured.recent : last.recent, ...(usual === undefined ? {} : { usual }) }
+}
 
 function hasMoved(last: TrafficReport, next: TrafficReport): boolean {
-  const differ = (a = 0, b = 0): boolean => Math.max(a, b) > MOVED * Math.min(a, b)
+  const differ = (a = 0, b = 0, factor = MOVED): boolean => Math.max(a, b) > factor * Math.min(a, b)
   const [before, now] = [last.recent, next.recent]
   // After a change the first figures rest on few calls.
   const isFirmer = before.calls < MOST_WEIGHT && now.calls >= 8 * Math.max(1, before.calls)
   const isTimed = now.calls >= DEFAULT_SLOWER.calls
   return (
     isFirmer ||
-    differ(last.perSecond, next.perSecond) ||
+    (Math.abs(failureRate(before) - failureRate(now)) > 0.01 && Math.abs(deviation(before, now)) > 5) ||
+    // The rate of a quiet service rests on a few calls, and would move all the time.
+    differ(last.perSecond, next.perSecond, Math.min(last.perSecond, next.perSecond) < 1 ? 4 : MOVED) ||
     (isTimed && (differ(before.p50Ms, now.p50Ms) || differ(before.p99Ms, now.p99Ms)))
   )
 }

@@ -44,6 +44,8 @@ export interface TrafficHistory {
   readonly chunk: Period
   /** The calls since the last change. */
   readonly level: Period
+  /** The level is the chunk in which the change was seen. It may contain calls from before the change, so the next chunk replaces it. */
+  readonly isMixed: boolean
   readonly usual: Period
   /** The calls since the object began to do worse than usual. */
   readonly rise: Period
@@ -57,6 +59,7 @@ export const emptyHistory = (entry: string): TrafficHistory => ({
   fault: '',
   chunk: NONE,
   level: NONE,
+  isMixed: false,
   usual: NONE,
   rise: NONE
 })
@@ -71,19 +74,21 @@ function fade(period: Period, keptMs: number): Period {
 /** @param ms the time in which the calls of the window were made */
 export function addWindow(history: TrafficHistory, window: CallSample, ms: number, fault?: string): TrafficHistory {
   const chunk = add(history.chunk, { calls: window.calls, failed: window.failed, durations: window.durations, ms })
-  const next = { ...history, served: history.served + window.calls, fault: fault ?? history.fault, chunk }
+  const counted = { ...history, served: history.served + window.calls, fault: fault ?? history.fault, chunk }
   const isChange = differ(history.level, chunk)
   // The first calls form a level at once, so that a change soon after the start is seen, too.
-  if (!isChange && chunk.calls < Math.min(CHUNK_CALLS, history.level.calls)) return next
-  const level = isChange ? chunk : fade(add(history.level, chunk), RECENT_MS)
+  const fullCalls = history.isMixed ? CHUNK_CALLS : Math.min(CHUNK_CALLS, history.level.calls)
+  if (!isChange && chunk.calls < fullCalls) return counted
+  const next = { ...counted, chunk: NONE, isMixed: isChange }
+  const level = isChange || history.isMixed ? chunk : fade(add(history.level, chunk), RECENT_MS)
   const { usual, rise } = history
   if (!isWorse(level, usual)) {
     const noise = rise.ms <= BURST_MS ? add(rise, chunk) : chunk
-    return { ...next, chunk: NONE, level, usual: fade(add(usual, noise), USUAL_MS), rise: NONE }
+    return { ...next, level, usual: fade(add(usual, noise), USUAL_MS), rise: NONE }
   }
   const risen = add(rise, chunk)
   // What lasts for an hour is how the service does now. Otherwise it would halt every later roll-out.
-  return { ...next, chunk: NONE, level, ...(risen.ms > USUAL_MS ? { usual: risen, rise: NONE } : { rise: risen }) }
+  return { ...next, level, ...(risen.ms > USUAL_MS ? { usual: risen, rise: NONE } : { rise: risen }) }
 }
 
 /** Whether failure rates differ, in either direction, or the calls of one period are slower than those of the other. */

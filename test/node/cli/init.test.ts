@@ -118,7 +118,11 @@ describe('upstart init', function () {
     }
     assert.deepEqual(await allowed(), [])
     const written = await readFile(join(directory, 'bank/v2/upgrade.ts'), 'utf8')
-    assert.ok(written.includes(few), `it would come to every peer: ${written}`)
+    assert.ok(written.includes("when: where({ role: ['bank'] }),"), `it would come to every peer: ${written}`)
+    assert.ok(
+      written.includes("constraints: [rolling({ by: 'group', unavailable: 1 }), guard({ failedAbove: 0,"),
+      written
+    )
     await upgrade(2, (text) =>
       text
         .replace(/ +access: .*\n/, "      access: { put: { classes: ['Clerk', 'Guard'] } },\n")

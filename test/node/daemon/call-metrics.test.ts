@@ -3,6 +3,7 @@ import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { CallMetrics } from '../../../node/daemon/call-metrics.ts'
 import { CallError } from '../../../src/errors.ts'
+import { type FailureStatus, isFailureStatus } from '../../../src/http-method.ts'
 import type { Event } from '../../../src/overlay/protocol/events.ts'
 import { FIXTURES, LiveFleet, until } from '../../harness/fleet.ts'
 
@@ -59,16 +60,12 @@ describe('metrics of calls (SPEC S24, S25)', () => {
     ])
   })
 
-  it('S24: 5xx responses are failures, unless the running version names other statuses', () => {
-    const { measures } = measuring()
-    const failures = () => [200, 404, 429, 500, 503].filter((status) => measures.isFailure('A', status))
+  it('S24: 5xx responses are failures, unless the author names other statuses', () => {
+    const failures = (named?: FailureStatus[]) => [200, 404, 429, 500, 503].filter((one) => isFailureStatus(one, named))
     assert.deepEqual(failures(), [500, 503])
-    measures.setFailureStatuses('A', ['5xx', 429])
-    assert.deepEqual(failures(), [429, 500, 503])
-    measures.setFailureStatuses('A', ['4xx', 500])
-    assert.deepEqual(failures(), [404, 429, 500])
-    measures.setFailureStatuses('A', undefined)
-    assert.deepEqual(failures(), [500, 503])
+    assert.deepEqual(failures(['5xx', 429]), [429, 500, 503])
+    assert.deepEqual(failures(['4xx', 500]), [404, 429, 500])
+    assert.deepEqual(failures([]), [])
   })
 
   it('S25: the load is reported after ten seconds, and when it crosses a watched threshold', () => {

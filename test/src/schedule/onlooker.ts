@@ -10,6 +10,8 @@ type Seen = Candidate & { labels?: Record<string, string>; class?: string }
 export class Onlooker {
   lowest: Seen[] = []
   place = 0.9
+  /** The calls that each other peer has served. */
+  served = 0
   labels: Record<string, string> = {}
   classes = ['Thing']
   drawn = 0
@@ -63,7 +65,7 @@ export class Onlooker {
     }
     const facts: Facts = {
       approved: false,
-      served: () => 0,
+      served: () => this.served,
       others: () => others,
       now: 0,
       labels: this.labels,

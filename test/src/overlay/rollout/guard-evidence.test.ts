@@ -204,6 +204,8 @@ describe('calls before and after an upgrade (SPEC S23, S24)', () => {
     }
     assert.equal(reason(50), '')
     assert.equal(reason(100), 'calls fail: ApplicationError: A@1.put: no shelf')
+    reason(0)
+    peer.passes(30_000)
     assert.equal(reason(0), '')
   })
 
