@@ -77,7 +77,8 @@ const conversation = new IpcChannel(new Socket({ fd: PIPE, readable: true, writa
     },
     start: async () => {
       const started = await reported('start failed', runtime().start()).catch(withoutBlame)
-      return { ...started, acceptsConnections: runtime().acceptsConnections }
+      const { acceptsConnections, failureStatuses } = runtime()
+      return { ...started, acceptsConnections, ...(failureStatuses === undefined ? {} : { failureStatuses }) }
     },
     health: () => reported('health failed', runtime().health()).catch(withoutBlame),
     serve: () => runtime().serve(),

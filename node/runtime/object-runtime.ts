@@ -9,7 +9,13 @@ import type { Socket } from 'node:net'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { CallError, Refusal } from '../../src/errors.ts'
-import { HTTP_METHOD, PROGRAM_ADDRESS, START_EARLY } from '../../src/http-method.ts'
+import {
+  FAILURE_STATUSES,
+  type FailureStatus,
+  HTTP_METHOD,
+  PROGRAM_ADDRESS,
+  START_EARLY
+} from '../../src/http-method.ts'
 import { contextOf, type ScheduleContext, type ScheduleFacts } from '../../src/schedule/custom-api.ts'
 import type { GroupMember, HostedObject, SimulationContext, Value } from '../../src/versions/author-api.ts'
 import { type CallerSideLink, CallerSideLinks, type DelegateCall } from '../../src/versions/caller-side-links.ts'
@@ -201,6 +207,10 @@ export class ObjectRuntime {
       service.catch(() => this.#services.delete(version))
     }
     return service
+  }
+
+  get failureStatuses(): readonly FailureStatus[] | undefined {
+    return (this.#object as { [FAILURE_STATUSES]?: FailureStatus[] } | undefined)?.[FAILURE_STATUSES]
   }
 
   get #address(): ServiceAddress | undefined {

@@ -176,6 +176,10 @@ class InlineObject implements ObjectProcess {
     return this.#runtime.acceptsConnections
   }
 
+  get failureStatuses() {
+    return this.#runtime.failureStatuses
+  }
+
   connect(version: number): Promise<Socket> {
     return this.#runtime.connect(version)
   }
