@@ -17,6 +17,7 @@ import { CallerAuthorization, IncomingCalls } from './incoming-calls.ts'
 import { KeptStates } from './kept-states.ts'
 import type { Monitors } from './monitors.ts'
 import { ObjectSupervisor, type ObjectSupervisorInit } from './object-supervisor.ts'
+import { OldCalls } from './old-calls.ts'
 import type { Resources } from './resources.ts'
 import type { RunningCore } from './running-core.ts'
 import { type IsFailure, ServedCalls } from './served-calls.ts'
@@ -87,7 +88,7 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
   upcalls.on('run', (command) => objects.run(command))
 
   const authorization = new CallerAuthorization(core)
-  const called = (object: string, version: number): void => post({ type: 'called', object, version })
+  const called = reportCalls(below)
   const incomingCalls = new IncomingCalls({ peer: core, authorization, objects, changes, called, post })
   const serve: Serve = (call) => {
     const { refusal } = conflict
@@ -161,6 +162,16 @@ function isRollingOut(core: Below['core'], object: string): boolean {
 function warnRarely(log: Logger, object: string): (reason: string) => void {
   const warn = throttled((message) => log.warn({ object }, message))
   return (reason) => warn(reason, {})
+}
+
+/** @returns a function that tells the fleet that a version is in use */
+function reportCalls({ core, annex, snapshot, upcalls, post }: Below): (object: string, version: number) => void {
+  const oldCalls = new OldCalls({ core, annex, snapshot, post })
+  upcalls.on('settled', () => oldCalls.onSettled())
+  return (object, version) => {
+    post({ type: 'called', object, version })
+    oldCalls.onCalled(object, version)
+  }
 }
 
 function createPeerCalls({ network, core, post }: Below): Calls {
