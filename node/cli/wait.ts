@@ -8,8 +8,9 @@ import { Refusal } from '../../src/errors.ts'
 import { shortPeer } from '../../src/format.ts'
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
-import { isCatchingUp, isDown, isGone, namer, waitKindOf } from '../operator/peer-status.ts'
+import { isAboutCalls, isCatchingUp, isDown, isGone, namer, waitKindOf } from '../operator/peer-status.ts'
 import type { Concern, LoggedUpgrade, PeerStatus, Status } from '../operator/status.ts'
+import type { CanaryStatus, HaltStatus } from '../operator/traffic-status.ts'
 import { unobservedIn } from '../operator/unobserved.ts'
 import { endOf } from '../operator/upgrade-end.ts'
 import type { Answer, Terminal } from './command-output.ts'
@@ -36,7 +37,13 @@ interface Reading {
   /** Known peers that run it, and that are to run it. */
   done: number
   of: number
+  /** What the canaries of the version have served. */
+  canaries: CanaryStatus[]
+  /** Why a guard halts the version; null if none does. */
+  halt: HaltStatus | null
 }
+
+type Progress = Omit<Reading, 'canaries' | 'halt'>
 
 /**
  * An order that was given a moment ago (a retry, an approval, a resume) takes some seconds to reach the peer that it is for,
@@ -62,10 +69,13 @@ interface Hosted {
 /** One status, read for one upgrade. */
 export function readOutcome(status: Status, name: string): Reading {
   const reading = outcomeOf(status, name)
-  return { ...reading, text: namer(status.peers)(reading.text) }
+  const canaries = (status.canaries ?? []).filter(({ version }) => version === reading.version)
+  const halt = status.halts?.find(({ version }) => version === reading.version) ?? null
+  const text = [reading.text, ...canaries.map((one) => one.text)].join('; ')
+  return { ...reading, text: namer(status.peers)(text), canaries, halt }
 }
 
-function outcomeOf(status: Status, name: string): Reading {
+function outcomeOf(status: Status, name: string): Progress {
   const logged = status.log.find(({ version, hash }) => String(version) === name || hash === name)
   const reading = { version: logged?.version ?? null, hash: logged?.hash ?? null, done: 0, of: 0 }
   if (logged === undefined) {
@@ -91,7 +101,7 @@ function outcomeOf(status: Status, name: string): Reading {
   return { ...reading, outcome: 'aborted', text }
 }
 
-function progressOf(status: Status, { version, classes }: LoggedUpgrade): Omit<Reading, 'version' | 'hash'> {
+function progressOf(status: Status, { version, classes }: LoggedUpgrade): Omit<Progress, 'version' | 'hash'> {
   const objects = new Set(classes.map((one) => one.object))
   const present = status.peers.filter((peer) => !isGone(peer))
   // A peer that has not received a new class may still host it.
@@ -131,6 +141,15 @@ function progressOf(status: Status, { version, classes }: LoggedUpgrade): Omit<R
       'rolled back',
       `${share}; ${nameOf(one)} rolled back from version ${failure.version}: ${failure.reason}; ${more}`
     )
+  }
+  // A halt is known while the other peers still wait for the soak time, which may be hours.
+  const halt = status.halts?.find((one) => objects.has(one.object) && one.version <= version && isAboutCalls(one))
+  if (halt !== undefined) {
+    const concern = status.concerns?.find(
+      (one) => one.affectsClients && one.peers.some((peer) => halt.peers.includes(peer))
+    )
+    const fix = concern?.fix ?? 'see "upstart status"'
+    return answer('waits for you', `${share}; the roll-out of version ${halt.version} is halted: ${halt.text}; ${fix}`)
   }
   const [first] = behind
   const isStuck = behind.every((one) => needsPerson(one, behind))
@@ -227,8 +246,8 @@ export class Settling {
   }
 }
 
-const answerOf = (outcome: Outcome, { text, version, hash, done, of }: Reading): Answer => ({
-  json: { outcome, version, hash, done, of, reason: text },
+const answerOf = (outcome: Outcome, { text, version, hash, done, of, canaries, halt }: Reading): Answer => ({
+  json: { outcome, version, hash, done, of, reason: text, canaries, halt },
   text: outcome === 'done' ? text : `${outcome}: ${text}`,
   code: CODES[outcome]
 })

@@ -1,13 +1,21 @@
 /** How each version of each object does on all known peers, after its commit too (SPEC C41): from their records and annexes. */
 import type { ObjectHealth } from '../../src/overlay/protocol/annex.ts'
-import { gotWorse } from '../../src/overlay/protocol/version-status.ts'
+import type { TrafficReport } from '../../src/overlay/protocol/traffic-report.ts'
+import type { Slower } from '../../src/schedule/schedule.ts'
+import {
+  type CallCounts,
+  failsMore,
+  failureRate,
+  isConclusive,
+  isSlower
+} from '../../src/schedule/traffic-comparison.ts'
 import { explains, type HostProblem } from './host-problems.ts'
 import { isDown, isGone } from './peer-status.ts'
 import type { ObjectTally } from './rollout-timeline.ts'
 import type { Case, LineageHealth, Origin, PeerStatus, Symptom, VersionHealth } from './status.ts'
 
 /** What is wrong with an object on one peer, the worst first. */
-export const SYMPTOMS: readonly Symptom[] = ['down', 'crashing', 'worse', 'restarting', 'failing']
+export const SYMPTOMS: readonly Symptom[] = ['down', 'crashing', 'worse', 'restarting', 'failing', 'slow']
 
 const MAX_CASES = 8
 /** Restarts within a day from which on an object is not well: one or two may have any cause. */
@@ -15,9 +23,14 @@ export const MANY_RESTARTS = 3
 /** Percent of failed calls from which on an object is not well. */
 const MANY_FAILED = 10
 
+/** A guard can have a tighter limit. This one is wide, so that a busy host or a version that does more work is no fault. */
+const MUCH_SLOWER: Slower = { factorPercent: 300, differenceMs: 200, calls: 100 }
+/** A peer has shown that a version can handle calls once it has served this many. */
+const ENOUGH_CALLS = 100
+
 /** The worst that is known of an object; undefined if it is well. */
 export function caseOf(
-  { peer, health }: Pick<PeerStatus, 'peer' | 'health'>,
+  { peer, health, traffic }: Pick<PeerStatus, 'peer' | 'health' | 'traffic'>,
   object: string,
   record: PeerStatus['objects'][string]
 ): Case | undefined {
@@ -26,12 +39,14 @@ export function caseOf(
   // While it serves in between, the record has no reason.
   const why = reason !== '' ? reason : (known?.reason ?? '')
   const because = why === '' ? '' : `: ${why}`
-  // While it serves, the reason is how its calls fail.
-  const failures = reason === '' ? '' : `: ${reason}`
+  // While it serves, the reason is how its calls fail, unless it says what the next upgrade waits for.
+  const failures = reason === '' || record.why !== undefined ? '' : `: ${reason}`
   if (isDown(record) && reason !== '') return { peer, symptom: 'down', reason: `does not serve${because}` }
   if (crashes !== undefined) return { peer, symptom: 'crashing', reason: `crashed ${crashes} times in a row${because}` }
-  if (calls !== undefined && gotWorse(calls)) {
-    const [now, before] = [shareOf(calls.now), shareOf(calls.before)]
+  // Earlier releases report their calls only in the record, and only for a guard.
+  const { recent = calls?.now, baseline = calls?.before, usual } = traffic?.[object] ?? {}
+  if (recent !== undefined && baseline !== undefined && failsMore(recent, baseline)) {
+    const [now, before] = [shareOf(recent), shareOf(baseline)]
     return { peer, symptom: 'worse', reason: `${now} of its calls fail, before the upgrade ${before} did${failures}` }
   }
   const { restarts = 0, reason: last = '', failing = 0, recovered = false } = known ?? {}
@@ -39,8 +54,28 @@ export function caseOf(
     const why = last === '' ? '' : `, last: ${last}`
     return { peer, symptom: 'restarting', reason: `its process ended ${restarts} times within a day${why}` }
   }
-  if (failing >= MANY_FAILED) return { peer, symptom: 'failing', reason: `${failing} % of its calls fail${failures}` }
-  return undefined
+  if (recent !== undefined && usual !== undefined && failsMore(recent, usual))
+    return {
+      peer,
+      symptom: 'failing',
+      reason: `${shareOf(recent)} of its calls fail, usually ${shareOf(usual)} do${failures}`
+    }
+  const percent = traffic?.[object] === undefined ? failing : failingPercent(traffic[object].recent)
+  if (percent >= MANY_FAILED) return { peer, symptom: 'failing', reason: `${percent} % of its calls fail${failures}` }
+  return slownessOf(peer, traffic?.[object])
+}
+
+/** The percentage of failed calls, rounded down; 0 if there were too few calls to tell. */
+const failingPercent = (recent: CallCounts): number =>
+  isConclusive(recent) ? Math.floor(100 * failureRate(recent)) : 0
+
+function slownessOf(peer: string, report: TrafficReport | undefined): Case | undefined {
+  if (report === undefined) return undefined
+  const { recent, usual, baseline } = report
+  const faster = [usual, baseline].find((one) => one !== undefined && isSlower(recent, one, MUCH_SLOWER))
+  if (faster === undefined) return undefined
+  const then = faster === usual ? `usually it is ${faster.p99Ms} ms` : `before the upgrade it was ${faster.p99Ms} ms`
+  return { peer, symptom: 'slow', reason: `is slow: the p99 latency is ${recent.p99Ms} ms, and ${then}` }
 }
 
 export const healthOfVersion = (
@@ -102,14 +137,18 @@ function versionHealth(
   )
   const counted = running.flatMap(({ objects }) => objects[object]!.calls ?? [])
   const healthy = running.filter(({ peer }) => !cases.some((one) => one.peer === peer))
-  const unexplained = [...cases, ...failed.map(({ peer }) => ({ peer, symptom: 'down' as const }))].filter(
-    ({ peer }) => !isExplained(peer)
-  )
+  const affected: Affected[] = [
+    ...cases.map(({ peer, symptom }) => ({
+      peer: running.find((one) => one.peer === peer)!,
+      isAtStart: symptom === 'down'
+    })),
+    ...failed.map((peer) => ({ peer, isAtStart: true }))
+  ].filter(({ peer }) => !isExplained(peer.peer))
   return {
     version,
     run: running.length,
     unreachable: installed.length - running.length,
-    ...(cases.length + failed.length === 0 ? {} : { origin: originOf(unexplained, healthy, object) }),
+    ...(cases.length + failed.length === 0 ? {} : { origin: originOf(affected, healthy, object) }),
     well: running.length - cases.length,
     failed: failed.length,
     restarts: running.reduce((sum, { health }) => sum + (healthAt(health?.[object], version)?.restarts ?? 0), 0),
@@ -131,19 +170,23 @@ const rankOf = ({ symptom, isExplained }: Case): number =>
  * Where the fault most likely lies (SPEC C53). A healthy peer speaks for the version only if it did what the unhealthy peer fails at:
  * every healthy peer has started the version, but an idle peer says nothing about how the version handles calls.
  */
-function originOf(
-  unexplained: readonly Pick<Case, 'symptom'>[],
-  healthy: readonly PeerStatus[],
-  object: string
-): Origin {
-  const [only, another] = unexplained
-  if (only === undefined) return 'host'
-  if (another !== undefined || healthy.length === 0) return 'version'
-  const witnesses = only.symptom === 'down' ? healthy : healthy.filter((peer) => hasServedCalls(peer, object))
-  return witnesses.length > 0 ? 'host' : 'unclear'
+function originOf(affected: readonly Affected[], healthy: readonly PeerStatus[], object: string): Origin {
+  const [first, second] = affected
+  if (first === undefined) return 'host'
+  if (second === undefined && healthy.length > 0) {
+    const isBusy = ({ traffic }: PeerStatus): boolean => (traffic?.[object]?.served ?? 0) >= ENOUGH_CALLS
+    return first.isAtStart || healthy.some(isBusy) ? 'host' : 'unclear'
+  }
+  const workedBefore = ({ peer }: Affected): boolean => (peer.traffic?.[object]?.usual?.calls ?? 0) >= ENOUGH_CALLS
+  return affected.every(workedBefore) ? 'changed' : 'version'
 }
 
-const hasServedCalls = ({ objects }: PeerStatus, object: string): boolean => objects[object]!.calls !== undefined
+/** A peer on which a version is unhealthy or was rolled back, for a reason that its host does not report. */
+interface Affected {
+  peer: PeerStatus
+  /** Whether the version fails to start there. */
+  isAtStart: boolean
+}
 
 const meanOf = (shares: readonly number[]): number =>
   shares.length === 0 ? 0 : shares.reduce((sum, one) => sum + one, 0) / shares.length

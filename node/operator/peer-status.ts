@@ -5,6 +5,7 @@ import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
 import { withoutDeadline } from '../../src/schedule/verdict.ts'
 import type { PeerStatus, Status } from './status.ts'
+import type { HaltStatus } from './traffic-status.ts'
 
 /** Whether a peer is not expected to return: it left, or was excluded or ordered to leave and is not connected. */
 export const isGone = ({
@@ -25,6 +26,9 @@ export const isDown = (record: Pick<ObjectRecord, 'version' | 'phase' | 'serving
   const isInPlace = phase === 'idle' || (phase === 'waiting' && (why === undefined || why.kind === 'downgrade'))
   return isInPlace && version > 0 && !serving && !isCatchingUp(record)
 }
+
+/** Whether failed or slow calls halt a roll-out. The other causes of a halt show in the records of the peers that have them. */
+export const isAboutCalls = ({ cause }: HaltStatus): boolean => cause !== 'rolled-back' && cause !== 'unhealthy'
 
 /** The command that ends the wait for a peer that will not return: only members of a roster can be excluded from it. */
 export function exclusionOf(peer: string, rosters: Status['rosters']): string {

@@ -200,9 +200,10 @@ export interface RootStatus {
 
 /**
  * `down`: it does not serve, and no upgrade is under way. `crashing`: it crashed several times in a row. `worse`: more of its calls
- * fail than before the upgrade. `restarting`: its process ended several times within a day. `failing`: many of its calls fail.
+ * fail than before the upgrade. `restarting`: its process ended several times within a day. `failing`: many of its calls fail,
+ * or more than usually. `slow`: its p99 latency is several times what it was.
  */
-export type Symptom = 'down' | 'crashing' | 'worse' | 'restarting' | 'failing'
+export type Symptom = 'down' | 'crashing' | 'worse' | 'restarting' | 'failing' | 'slow'
 
 /** An object that has a fault on one peer. */
 export interface Case {
@@ -216,9 +217,10 @@ export interface Case {
 
 /**
  * Where the fault of a version most likely lies. `host`: the hosts report the cause, or only one peer has the fault while others do the
- * same work. `unclear`: only one peer has the fault, but the others are idle. `version`: all other cases.
+ * same work. `unclear`: only one peer has the fault, but the others are idle. `changed`: the version worked on all affected peers
+ * before. `version`: all other cases.
  */
-export type Origin = 'host' | 'unclear' | 'version'
+export type Origin = 'host' | 'unclear' | 'changed' | 'version'
 
 /** How one version does, after its commit too. */
 export interface VersionHealth {
@@ -286,6 +288,7 @@ export interface Concern {
   /**
    * What it is about. `version`: peers have a fault at the version that they run. `failed`: peers rolled back from a version. `peer`: peers cannot be
    * reached. `isolated`: the peer that was asked reaches no other one. `host`: faults that peers of later releases report of their hosts.
+   * `halt`: a guard halts a roll-out because calls fail or are slow.
    * `held`: peers wait for what only an operator can change, such as a label that no peer has.
    */
   kind: ConcernKind

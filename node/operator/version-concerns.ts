@@ -3,40 +3,50 @@
  * of the whole fleet does not repair one host, and it puts all other hosts through another upgrade.
  */
 import { formatCount } from '../../src/format.ts'
-import { SYMPTOMS } from './fleet-health.ts'
 import type { Found, Known } from './found-concern.ts'
 import { explains, type HostProblem } from './host-problems.ts'
-import { isGone, namesIn } from './peer-status.ts'
+import { isAboutCalls, isGone, namesIn } from './peer-status.ts'
 import { fixForHost, REPLACE_IT } from './remedies.ts'
-import type { LineageHealth, VersionHealth } from './status.ts'
+import type { Case, LineageHealth, Origin, Symptom, VersionHealth } from './status.ts'
+import type { HaltStatus } from './traffic-status.ts'
+
+/** Symptoms that are no failure by themselves: most calls may still succeed. */
+const MILD: ReadonlySet<Symptom> = new Set(['failing', 'slow'])
+/** Symptoms that something outside of the object can cause, such as a database that is down. */
+const OF_CALLS: ReadonlySet<Symptom> = new Set(['worse', 'failing', 'slow'])
 
 export const findVersionConcerns = (status: Known, problems: readonly HostProblem[]): Found[] =>
   status.health.flatMap((lineage) =>
     lineage.versions.flatMap((version) => [
       ...faultConcern(status, lineage, version),
+      ...haltConcern(status, lineage, version),
       ...rollbackConcern(status, lineage, version, problems)
     ])
   )
 
-/** Peers that run a version and are unhealthy. Where a problem of the host explains that, the concern about the host says so. */
-function faultConcern(status: Known, { object, className }: LineageHealth, health: VersionHealth): Found[] {
-  const cases = health.cases.filter(({ isExplained }) => isExplained !== true)
+/** Where a problem of the host explains a case, the concern about that host shows it. */
+const unexplained = ({ cases }: VersionHealth): Case[] => cases.filter(({ isExplained }) => isExplained !== true)
+
+const haltOf = ({ halts = [] }: Known, object: string, version: number): HaltStatus | undefined =>
+  halts.find((one) => one.object === object && one.version === version)
+
+/** Peers that run a version and are unhealthy. */
+function faultConcern(status: Known, lineage: LineageHealth, health: VersionHealth): Found[] {
+  const cases = unexplained(health)
   const [worst] = cases
   if (worst === undefined) return []
-  const { version, run, well, origin } = health
-  const sick = run - well
+  const { object, className } = lineage
+  const { version, run, well } = health
   const everywhere = run === 1 ? 'the one peer that runs it' : `all ${run} peers that run it`
-  const name = namesIn(status, [worst.peer])
-  const ofHost = `other peers run this version without the fault, so ${fixForHost(object, name)}`
-  const ofVersion = fixForFaulty(version, status)
-  const fixes = { host: ofHost, unclear: `${ofHost}; if the version is at fault: ${ofVersion}`, version: ofVersion }
+  const where = well === 0 ? everywhere : `${run - well} of the ${run} peers that run it`
+  const halted = haltOf(status, object, version) === undefined ? '' : ', and its roll-out is halted'
   return [
     {
       kind: 'version',
-      grade: SYMPTOMS.indexOf(worst.symptom) < SYMPTOMS.indexOf('failing') ? 'bad' : 'poor',
-      text: `${className} ${version} has a fault on ${sick === run ? everywhere : `${sick} of the ${run} peers that run it`}`,
-      cause: `${name} ${worst.reason}`,
-      fix: fixes[origin ?? 'version'],
+      grade: MILD.has(worst.symptom) ? 'poor' : 'bad',
+      text: `${className} ${version} has a fault on ${where}${halted}`,
+      cause: `${namesIn(status, [worst.peer])} ${worst.reason}`,
+      fix: chooseFix(status, lineage, health, worst.peer),
       peers: cases.map(({ peer }) => peer),
       object,
       version,
@@ -45,8 +55,62 @@ function faultConcern(status: Known, { object, className }: LineageHealth, healt
   ]
 }
 
+/** A guard halts a roll-out. That needs a concern of its own unless another concern has the same finding. */
+function haltConcern(status: Known, lineage: LineageHealth, health: VersionHealth): Found[] {
+  const { object, className } = lineage
+  const { version, cases } = health
+  const halt = haltOf(status, object, version)
+  if (halt === undefined || !isAboutCalls(halt) || (halt.blamesVersion && cases.length > 0)) return []
+  const text = `the roll-out of ${className} ${version} is halted`
+  const fix = chooseFix(status, lineage, health, halt.peers[0])
+  return [
+    {
+      kind: 'halt',
+      grade: 'bad',
+      text,
+      cause: halt.text,
+      fix,
+      peers: halt.peers,
+      object,
+      version,
+      affectsClients: true
+    }
+  ]
+}
+
+/** @param peer one on which the version does badly */
+function chooseFix(status: Known, lineage: LineageHealth, health: VersionHealth, peer: string | undefined): string {
+  const { object } = lineage
+  const { version, origin = 'version' } = health
+  const search = fixForHost(object, peer === undefined ? 'a peer that runs it' : namesIn(status, [peer]))
+  const rollback = fixForFaulty(version, status)
+  if (isShared(status, lineage, health))
+    return `another version suffers too, so check what both use, such as a database; ${search}`
+  const otherwise = `if the version is at fault: ${rollback}`
+  if (haltOf(status, object, version)?.cause === 'no-baseline') return `${search}; ${otherwise}`
+  const fixes: Record<Origin, string> = {
+    host: `other peers run this version without the fault, so ${search}`,
+    unclear: `only one peer has the fault, so ${search}; ${otherwise}`,
+    changed: `this version worked there before, so ${search}; ${otherwise}`,
+    version: rollback
+  }
+  return fixes[origin]
+}
+
+/** Whether calls go badly at this version and at another one. A guard that blames this version has already considered that. */
+function isShared(status: Known, { object, versions }: LineageHealth, health: VersionHealth): boolean {
+  const halt = haltOf(status, object, health.version)
+  if (halt !== undefined) return halt.cause === 'shared-errors' || halt.cause === 'shared-latency'
+  const suffers = (one: VersionHealth): boolean => unexplained(one).some(({ symptom }) => OF_CALLS.has(symptom))
+  // After a rollback the peers that still run the faulty version say nothing about the others.
+  const isInForce = ({ version }: VersionHealth): boolean =>
+    status.log.some((one) => one.version === version && !one.aborted)
+  const suffering = versions.filter((one) => suffers(one) && isInForce(one))
+  return suffering.length > 1 && suffering.includes(health)
+}
+
 /** What to do about a faulty version that has served: only a later version ends it. */
-export function fixForFaulty(version: number, { log }: Known): string {
+function fixForFaulty(version: number, { log }: Known): string {
   const faulty = log.find((one) => one.version === version)
   const successor = log.findLast(({ aborted, replaces }) => !aborted && replaces.includes(faulty?.hash ?? ''))
   if (successor !== undefined)

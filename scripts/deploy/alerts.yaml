@@ -21,14 +21,32 @@ groups:
           description: 'The last lines of its log have the reason. upstart doctor --data DIR checks disk, clock and settings of its host.'
 
       - alert: UpstartVersionUnwell
-        expr: max by (job, object, version) (sum without (symptom) (upstart_fleet_unwell)) > 0
+        expr: max by (job, object, version) (sum without (symptom) (upstart_fleet_unwell{symptom!="slow"})) > 0
         for: 2m
         labels: { severity: critical }
         annotations:
           summary: 'Version {{ $labels.version }} of {{ $labels.object }} has a fault on {{ $value }} peers'
           description: >-
-            upstart status shows the symptoms. If the version is faulty: upstart abort {{ $labels.version }} stops its roll-out, and
-            upstart undo or a new version replaces it.
+            It is down, crashes, or fails requests. upstart status names the peers, says whether a host or the version is the likely
+            cause, and shows the fix.
+
+      - alert: UpstartVersionSlow
+        expr: max by (job, object, version) (upstart_fleet_unwell{symptom="slow"}) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Version {{ $labels.version }} of {{ $labels.object }} is slow on {{ $value }} peers'
+          description: >-
+            The p99 latency is at least three times what it usually is, or what it was before the upgrade. upstart status names the
+            peers and shows the fix.
+
+      - alert: UpstartRolloutHalted
+        expr: max by (job) (upstart_concerns{kind="halt"}) > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: 'A guard has halted a roll-out, because calls fail or are slow'
+          description: 'upstart status says whether the old version suffers too, and shows the fix.'
 
       - alert: UpstartUpgradeFailed
         expr: max by (job) (upstart_concerns{kind="failed"}) > 0
@@ -65,9 +83,9 @@ groups:
           summary: 'A disk is full or almost full'
           description: 'upstart status names the host. Free space there; the peer then continues within a minute.'
 
-      # All other failures: two upgrades of one version, the root, a ticket, a clock, a setting.
+      # All other failures: two upgrades of one version, the root, a ticket, a clock, a listener, or another setting.
       - alert: UpstartFault
-        expr: max by (job, kind) (upstart_concerns{grade="bad", kind!~"version|failed|peer|isolated|disk"}) > 0
+        expr: max by (job, kind) (upstart_concerns{grade="bad", kind!~"version|failed|halt|peer|isolated|disk"}) > 0
         for: 5m
         labels: { severity: critical }
         annotations:
@@ -97,5 +115,5 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $value | humanizePercentage }} of the calls between peers at version {{ $labels.version }} of {{ $labels.class }} fail'
+          summary: '{{ $value | humanizePercentage }} of the calls at version {{ $labels.version }} of {{ $labels.class }} fail'
           description: 'docs/signals.md explains each outcome, and whether callers may retry. upstart logs {{ $labels.class }} shows stack traces.'

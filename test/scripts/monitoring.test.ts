@@ -100,6 +100,8 @@ describe('monitoring', function () {
       const other = (status: Status) => status.peers[1]!
       const faults: [alert: string, change: (status: Status) => void][] = [
         ['UpstartVersionUnwell', (status) => Object.assign(other(status).objects['IntSet']!, { crashes: 4 })],
+        ['UpstartVersionSlow', (status) => slow(other(status))],
+        ['UpstartRolloutHalted', (status) => halted(status)],
         ['UpstartUpgradeFailed', (status) => failed(other(status))],
         ['UpstartPeerUnreachable', (status) => Object.assign(other(status), { connected: false, missed: true })],
         ['UpstartDisk', (status) => faulty(other(status), 'disk')],
@@ -121,6 +123,16 @@ describe('monitoring', function () {
 
 function failed({ objects }: PeerStatus): void {
   Object.assign(objects['IntSet']!, { version: 1, failed: [{ version: 2, reason: 'no health' }] })
+}
+
+function slow(peer: PeerStatus): void {
+  const figures = (p99Ms: number) => ({ calls: 500, failed: 0, p99Ms, p99FloorMs: p99Ms })
+  peer.traffic = { IntSet: { version: 2, served: 1000, perSecond: 5, recent: figures(900), usual: figures(10) } }
+}
+
+function halted(status: Status): void {
+  const halt = { object: 'IntSet', version: 2, text: 'calls fail', peers: [], waiting: 1 }
+  status.halts = [{ ...halt, cause: 'shared-errors', blamesVersion: false }]
 }
 
 function faulty(peer: PeerStatus, kind: 'disk' | 'clock'): void {

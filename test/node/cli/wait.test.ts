@@ -107,6 +107,40 @@ describe('wait', () => {
     assert.equal(outcome(forked, 2), 'waits for you')
   })
 
+  it('C50: it is not done while clients of its objects suffer, but other concerns do not matter', () => {
+    const status = statusOf([{}, {}], {})
+    const concern = {
+      kind: 'setting',
+      grade: 'bad',
+      text: 'closed',
+      cause: null,
+      fix: 'open it',
+      version: null
+    } as const
+    const given = (object: string | null, affectsClients: boolean, peers = [MEMBERS[1]!]) =>
+      outcome({ ...status, concerns: [{ ...concern, object, affectsClients, peers }] })
+    assert.deepEqual([given('IntSet', true), given(null, true)], ['waits for you', 'waits for you'])
+    assert.deepEqual([given('Queue', true), given('IntSet', false), given(null, true, ['x'])], ['done', 'done', 'done'])
+    assert.equal(outcome(statusOf([{}, {}], waitsFor('allow'))), 'waits for you')
+  })
+
+  it('C35: a halt counts while the other peers still soak, and each outcome says what the canaries have served', () => {
+    const status = statusOf([{}, {}], waitsFor('canary', MEMBERS[0]!))
+    const about = { object: 'IntSet', version: 2, peers: [MEMBERS[0]!] }
+    status.canaries = [{ ...about, served: 0, unreported: 0, required: null, text: 'the canary has served 0 calls' }]
+    assert.match(readOutcome(status, '2').text, /; the canary has served 0 calls$/)
+    status.halts = [{ ...about, cause: 'errors', blamesVersion: true, text: 'calls fail', waiting: 1 }]
+    const { outcome: halted, halt } = readOutcome(status, '2')
+    assert.deepEqual([halted, halt?.cause], ['waits for you', 'errors'])
+    assert.equal(outcome(status, 1), 'done')
+  })
+
+  it('C51: a success names what the peer that was asked cannot know', () => {
+    const status = statusOf([{}, {}], {})
+    delete status.unobserved
+    assert.match(readOutcome(status, '2').text, /runs on 2 of 2 peers; .*earlier release/)
+  })
+
   it('C35: in a fleet larger than one peer knows the census must have found nobody behind', () => {
     const status = statusOf([{}, {}], {})
     status.tally.by = 'census'

@@ -1,0 +1,145 @@
+/** Whether the fix for a fault concerns one host or the version (SPEC C50 to C53), by the status of a peer that knows three peers. */
+import assert from 'node:assert/strict'
+import { concernsOf } from '../../../node/operator/concerns.ts'
+import { fleetFindings, objectFindings } from '../../../node/operator/doctor/object-checks.ts'
+import { adviseOn } from '../../../node/operator/fault-kinds.ts'
+import { healthOf } from '../../../node/operator/fleet-health.ts'
+import { hostProblemsOf } from '../../../node/operator/host-problems.ts'
+import type { Concern, PeerStatus, Status } from '../../../node/operator/status.ts'
+import { findUnobserved } from '../../../node/operator/unobserved.ts'
+import type { Fault } from '../../../src/overlay/protocol/annex.ts'
+import { FakeFleet } from '../cli/fake-fleet.ts'
+
+const THIRD = '12D3KooWJWoaqZhDaoEFshF7Rh1bpY9ohihFhzcW6d69Lr2NASuq'
+const [WELL, FAILING] = [0, 500].map((failed) => ({ calls: 500, failed }))
+const OF_FLEET = /upstart (undo|abort)/
+
+describe('a problem of one host, or of the version', () => {
+  let status: Status
+  let [asked, second, third] = [] as unknown as [PeerStatus, PeerStatus, PeerStatus]
+
+  const health = () => healthOf(status.peers, status.tally.objects, hostProblemsOf(status))
+  const concerns = (): Concern[] => concernsOf({ ...status, health: health() })
+  const fixes = (): string => {
+    const found = concerns()
+    assert.ok(found.length > 0)
+    return found.map(({ fix }) => fix).join('\n')
+  }
+  const change = (peer: PeerStatus, record: object) => Object.assign(peer.objects['IntSet']!, record)
+  const serve = (peer: PeerStatus, figures: object): void => {
+    const { version } = peer.objects['IntSet']!
+    peer.traffic = { IntSet: { version, served: 1000, perSecond: 5, recent: WELL!, ...figures } }
+  }
+  const report = (peer: PeerStatus, kind: string, fields: Fault['fields']): void => {
+    peer.faults = [{ kind, fields, grade: 'poor', text: 'it is so', fix: adviseOn({ kind, fields }, peer.peer).fix }]
+  }
+
+  beforeEach(() => {
+    status = new FakeFleet().status
+    status.pauses = []
+    status.peers.push({ ...structuredClone(status.peers[1]!), peer: THIRD })
+    ;[asked, second, third] = status.peers as [PeerStatus, PeerStatus, PeerStatus]
+    status.log.push({ ...status.log[0]!, version: 2, hash: 'b'.repeat(64), rollback: true })
+    for (const peer of status.peers) {
+      change(peer, { version: 2, target: 0, phase: 'idle', reason: '' })
+      peer.reportsAll = true
+    }
+  })
+
+  it('C53: one failing peer is a problem of its host only if another peer serves calls well', () => {
+    serve(second, { recent: FAILING })
+    assert.match(fixes(), /upstart logs IntSet.*; if the version is at fault: roll back: upstart undo$/)
+    serve(third, {})
+    assert.doesNotMatch(fixes(), OF_FLEET)
+    serve(asked, { recent: FAILING })
+    assert.equal(fixes(), 'roll back: upstart undo')
+  })
+
+  it('C53: a version that worked on the failing peers before is not the first suspect', () => {
+    for (const peer of status.peers) serve(peer, { recent: FAILING, usual: WELL })
+    assert.match(fixes(), /^this version worked there before/)
+  })
+
+  it('C53: no rollback is advised while the old version fails too, with a guard or without one', () => {
+    change(third, { version: 1 })
+    for (const peer of status.peers) serve(peer, { recent: FAILING })
+    assert.doesNotMatch(fixes(), /upstart (undo|abort|init)/)
+    const halt = { object: 'IntSet', version: 2, text: 'errors rose', peers: [second.peer], waiting: 1 }
+    status.halts = [{ ...halt, cause: 'shared-errors', blamesVersion: false }]
+    assert.doesNotMatch(fixes(), /upstart (undo|abort|init)/)
+    assert.ok(concerns().some(({ kind }) => kind === 'halt'))
+  })
+
+  it('C53: a cause that the hosts report is named, even if every peer fails', () => {
+    for (const peer of status.peers) {
+      change(peer, { serving: false, reason: 'ENOENT' })
+      report(peer, 'permission', { object: 'IntSet', need: '/etc/shop' })
+    }
+    const fault = { kind: 'permission', fields: { object: 'IntSet', need: '/etc/shop' } }
+    status.problems = [{ source: '--allow', value: '/etc/shop', grade: 'bad', cause: '', fix: '', since: '', fault }]
+    assert.doesNotMatch(fixes(), OF_FLEET)
+    const others = concerns().find(({ peers }) => peers.length === 2)!
+    assert.deepEqual([others.grade, others.affectsClients], ['bad', true])
+    assert.match(others.fix, /--allow \/etc\/shop/)
+  })
+
+  it('C53: a problem of another object explains nothing', () => {
+    for (const peer of status.peers) change(peer, { crashes: 3 })
+    report(second, 'file', { object: 'Queue', path: '/etc/queue' })
+    assert.equal(concerns()[0]!.peers.length, 3)
+    assert.match(fixes(), OF_FLEET)
+  })
+
+  it('C53: one peer that rolled back from a version that others run is told to retry', () => {
+    change(second, { version: 1, failed: [{ version: 2, reason: 'ENOENT' }] })
+    report(second, 'file', { object: 'IntSet', path: '/etc/shop' })
+    assert.match(concerns()[0]!.fix, /create \/etc\/shop .*; then: upstart retry 2 --node \w{8}$/)
+    assert.doesNotMatch(fixes(), OF_FLEET)
+  })
+
+  it('C50: no field that another peer wrote reaches a command unchecked', () => {
+    const general = adviseOn({ kind: 'of a later release' }, THIRD).fix
+    assert.equal(adviseOn({ kind: 'file', fields: { object: 'IntSet', path: '/a; reboot' } }, THIRD).fix, general)
+    assert.equal(adviseOn({ kind: 'constructor' }, THIRD).fix, general)
+  })
+
+  it('C41: a dead host does not count as running', () => {
+    third.missed = true
+    const { run, well, unreachable } = health()[0]!.versions[0]!
+    assert.deepEqual({ run, well, unreachable }, { run: 2, well: 2, unreachable: 1 })
+  })
+
+  it('C51: earlier releases, a large fleet and a roster member without a record are named as unknown', () => {
+    const gaps = () => findUnobserved(status).map(({ kind, peers }) => [kind, ...peers])
+    assert.deepEqual(gaps(), [])
+    delete second.reportsAll
+    third.reportsAll = false
+    status.rosters[0]!.members.push('never')
+    assert.deepEqual(gaps(), [
+      ['release', second.peer],
+      ['overflow', THIRD],
+      ['unseen', 'never']
+    ])
+    second.left = third.left = true
+    status.tally.by = 'census'
+    assert.deepEqual(gaps(), [['view']])
+    const findings = fleetFindings({ ...status, unobserved: findUnobserved(status) }, () => false)
+    assert.deepEqual(
+      findings.map(({ grade }) => grade),
+      ['poor']
+    )
+  })
+
+  it('J15: doctor reports an object that does not serve or has no listener', () => {
+    const graded = (more: object) => {
+      const object = { className: 'IntSet', version: 2, phase: 'idle', serving: true, reason: '', ...more } as const
+      return objectFindings({ peer: asked.peer, objects: { IntSet: object } }).map(({ grade }) => grade)
+    }
+    assert.deepEqual(graded({ entrance: 'listener' }), ['good'])
+    assert.deepEqual(graded({ entrance: 'none' }), ['bad'])
+    assert.deepEqual(graded({ serving: false, reason: 'it exited' }), ['bad'])
+    assert.deepEqual(graded({ serving: false, phase: 'waiting', why: { kind: 'window', peers: [] } }), ['bad'])
+    assert.deepEqual(graded({ serving: false, version: 0, phase: 'waiting' }), ['poor'])
+    assert.deepEqual(graded({ serving: false, version: 0, why: { kind: 'where', peers: [] } }), [])
+  })
+})
