@@ -50,7 +50,8 @@ const isExactTime = (ms: number): boolean => Object.is(Math.round((ms / 1000) * 
 function classOf(value: object): string {
   const prototype = Object.getPrototypeOf(value)
   const tag = Object.prototype.toString.call(value).slice(8, -1)
-  if (prototype === null) return tag
+  // The fake timers of test runners replace Date by a subclass.
+  if (prototype === null || prototype === Date.prototype) return tag
   const name: unknown = Object.hasOwn(prototype, 'constructor') ? prototype.constructor?.name : undefined
   if (name === 'Buffer' && tag === 'Uint8Array') return name
   const isBuiltIn = name === tag && (tag !== 'Object' || Object.getPrototypeOf(prototype) === null)

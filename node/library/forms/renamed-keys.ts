@@ -65,7 +65,7 @@ function* unnamed(
         yield [key, key, value]
         continue
       }
-      // There may be many of them. (A store in memory orders the last characters differently, so it may not jump.)
+      // There may be many of them. (The in-memory stores of earlier releases order the last characters differently.)
       next = (key.startsWith(named.source) ? named.source : named.target) + LAST
       if (next !== behind) break
       next = undefined

@@ -191,7 +191,7 @@ export class SideRows {
       const space = spaceIn(row[0].slice(RESERVED.length))
       const isNew = found.at(-1) !== space
       if (isNew) found.push(space)
-      // A store in memory may order the last characters differently.
+      // The in-memory stores of earlier releases order the last characters differently.
       after = isNew ? prefixOf(space) + LAST : row[0]
     }
   }

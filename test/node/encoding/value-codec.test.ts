@@ -66,6 +66,16 @@ describe('values in the store', () => {
     assert.equal(findInexact(runInNewContext('({ list: [new Date(1), new Uint8Array(1)] })')), undefined)
   })
 
+  it('H16: the dates of fake timers are dates', () => {
+    const RealDate = Date
+    globalThis.Date = class ClockDate extends RealDate {} as DateConstructor
+    try {
+      assert.equal(findInexact([new Date(1), new RealDate(1)]), undefined)
+    } finally {
+      globalThis.Date = RealDate
+    }
+  })
+
   it('H16, Q28: a value that is not found comes back equal, and both stores treat every value alike', () => {
     const [real, inMemory] = stores('values')
     fc.assert(
