@@ -82,7 +82,8 @@ export function addWindow(history: TrafficHistory, window: CallSample, ms: numbe
   const next = { ...counted, chunk: NONE, isMixed: isChange }
   const level = isChange || history.isMixed ? chunk : fade(add(history.level, chunk), RECENT_MS)
   const { usual, rise } = history
-  if (!isWorse(level, usual)) {
+  // The first calls after a change are too few to compare latencies. As usual calls they would raise the p99 and hide the rest.
+  if (!isChange && !isWorse(level, usual)) {
     const noise = rise.ms <= BURST_MS ? add(rise, chunk) : chunk
     return { ...next, level, usual: fade(add(usual, noise), USUAL_MS), rise: NONE }
   }

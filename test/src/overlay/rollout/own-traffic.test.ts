@@ -85,6 +85,14 @@ describe('the baseline of an object (SPEC S24)', () => {
     }
   })
 
+  it('S24: the first slow calls of a quiet service do not become its usual latency', () => {
+    const peer = new Served()
+    peer.answers(40, 25)
+    peer.answers(8, 25, 0, 1000)
+    const { recent, usual } = peer.report
+    assert.ok(recent.p99Ms! > 900 && usual!.p99Ms! < 11, JSON.stringify(peer.report))
+  })
+
   it('S24: errors that last for an hour become the usual rate', () => {
     const peer = new Served()
     peer.answers(60, 25)
