@@ -1,10 +1,12 @@
 /** Concerns about upgrades that continue only when an operator acts (SPEC C42): approvals, holds, pauses, aborts and hooks. */
+
 import { splitReason } from '../../src/errors.ts'
 import { formatCount } from '../../src/format.ts'
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import { endOfPause } from '../../src/statements/describe.ts'
+import { waitKindOf } from './earlier-releases.ts'
 import type { Found, Known } from './found-concern.ts'
-import { isGone, namesIn, waitKindOf } from './peer-status.ts'
+import { isGone, namesIn } from './peer-status.ts'
 import { fixForServer, REPLACE_IT } from './remedies.ts'
 import { endOf } from './upgrade-end.ts'
 

@@ -1,9 +1,9 @@
 /** What follows from the status of one peer: how texts name it (SPEC C40), and whether it is gone or down. */
-import { findPhrase } from '../../src/earlier-releases.ts'
+
 import { shortPeer } from '../../src/format.ts'
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
-import { withoutDeadline } from '../../src/schedule/verdict.ts'
+import { lastingReason } from './earlier-releases.ts'
 import type { PeerStatus, Status } from './status.ts'
 import type { HaltStatus } from './traffic-status.ts'
 
@@ -41,19 +41,6 @@ export function exclusionOf(peer: string, rosters: Status['rosters']): string {
 export const ROOM_FIX = 'free some: an upgrade needs space for a second copy of the state and for its bundle'
 export const CLOCK_FIX = 'synchronize the clock of its host (chrony, systemd-timesyncd)'
 
-/** What an object waits for. Earlier releases give no kind for a missing `--allow`, so only their sentence shows it (SPEC H11). */
-export const waitKindOf = ({ why, reason }: Pick<ObjectRecord, 'why' | 'reason'>): string | undefined =>
-  why?.kind ?? (findPhrase(reason, 'notAllowed') === undefined ? undefined : 'allow')
-
-/**
- * Earlier releases say what time was left when a reason arose, which is not repeated while that passes. And a failed canary stops the others
- * by their guards, whatever the deadline of the schedule is.
- */
-function lasting(reason: string): string {
-  const whole = reason.replace(/\banother \w+ of (\w+)/, 'for $1')
-  return / (rolled back|is unhealthy)(: |;)/.test(whole) ? withoutDeadline(whole) : whole
-}
-
 /** Adds to each moment that a reason names how long it is until then. Earlier releases say that themselves. */
 const withTimeLeft = (reason: string, now: number): string =>
   reason.replace(/\b\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ(?!, in )/g, (moment) => {
@@ -75,7 +62,7 @@ export function readableObjects(
         object,
         {
           ...record,
-          reason: withTimeLeft(lasting(reason.replace(`: ${prefix}`, ': ')), now),
+          reason: withTimeLeft(lastingReason(reason.replace(`: ${prefix}`, ': ')), now),
           failed: failed.map((one) => ({ ...one, reason: plain(one.reason) }))
         }
       ]
