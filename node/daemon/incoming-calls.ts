@@ -6,7 +6,7 @@ import { didYouMean } from '../../src/did-you-mean.ts'
 import { attempt, CallError, notExecuted, Refusal } from '../../src/errors.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
 import type { Event } from '../../src/overlay/protocol/events.ts'
-import type { Ticket } from '../../src/trust/ticket.ts'
+import { isLater, type Ticket } from '../../src/trust/ticket.ts'
 import { type CallerIdentity, describeCallers, mayCall } from '../../src/upgrade/access-control.ts'
 import { unknownClass } from '../calls/router.ts'
 import { type CallSignal, nameOf, type ReceivedCall } from '../encoding/call.ts'
@@ -240,8 +240,8 @@ const MAX_OPERATORS = 64
 /** Checks the tickets of callers and operators in a private fleet (SPEC A7, A8). In an open fleet every client is accepted. */
 export class CallerAuthorization {
   readonly #peer: Peer
-  /** Operator → the highest number of its accepted tickets, the last one to ask last. */
-  readonly #operators = new Map<string, number>()
+  /** Operator → the newest of its accepted tickets, the last one to ask last. */
+  readonly #operators = new Map<string, Ticket>()
 
   constructor(peer: Peer) {
     this.#peer = peer
@@ -269,11 +269,17 @@ export class CallerAuthorization {
 
   /** Operators that were accepted since the start. */
   operators(): { peer: string; ticket: number }[] {
-    return [...this.#operators].map(([peer, ticket]) => ({ peer, ticket }))
+    return [...this.#operators].map(([peer, { number }]) => ({ peer, ticket: number }))
   }
 
-  #noteOperator({ peer, number }: Ticket): void {
-    const newest = Math.max(number, this.#operators.get(peer) ?? 0)
+  operatorTickets(): Iterable<Ticket> {
+    return this.#operators.values()
+  }
+
+  #noteOperator(ticket: Ticket): void {
+    const { peer } = ticket
+    const known = this.#operators.get(peer) ?? ticket
+    const newest = isLater(ticket, known) ? ticket : known
     this.#operators.delete(peer)
     this.#operators.set(peer, newest)
     if (this.#operators.size > MAX_OPERATORS) this.#operators.delete(this.#operators.keys().next().value!)
@@ -293,6 +299,8 @@ export class CallerAuthorization {
       if (ticket.as === 'operator') this.#noteOperator(ticket)
       return ticket
     }
-    return new Refusal('NotAdmitted', `the ticket of ${from} has expired or was revoked`, { fix })
+    return new Refusal('NotAdmitted', `the ticket of ${from} has expired or was revoked`, {
+      fix: 'renew an expired one with "upstart renew", or write a new one with "upstart admit"'
+    })
   }
 }

@@ -23,6 +23,7 @@ import type { Resources } from './resources.ts'
 import type { RunningCore } from './running-core.ts'
 import { heldEntry } from './service-directory.ts'
 import { sourceOf } from './settings-monitor.ts'
+import type { TicketService } from './ticket-service.ts'
 
 type Below = Resources &
   RunningCore &
@@ -36,6 +37,8 @@ export class OperatorEndpoints {
   readonly #below: Below
   readonly #rollout = new RolloutProgress((peer) => this.#below.lostPeers.isUnreachable(peer))
   readonly #startedAt = performance.now()
+  /** Undefined in an open fleet, which does not load the code for tickets. */
+  #tickets: TicketService | undefined
   #page: DashboardPort | undefined
   #stopConcernsFile: (() => void) | undefined
 
@@ -58,6 +61,9 @@ export class OperatorEndpoints {
   /** @throws Refusal if the address of the page cannot be opened */
   async start(): Promise<void> {
     const { options, network, settings } = this.#below
+    if (this.#below.trust.isPrivate)
+      this.#tickets = new (await import('./ticket-service.ts')).TicketService(this.#below)
+    await this.#tickets?.start()
     await serveControl(network, this.#controlHandlers())
     const place = placeOf(options.http) ?? null
     if (place === null) return
@@ -81,6 +87,7 @@ export class OperatorEndpoints {
 
   /** Closes the page. The control protocol ends with the network. */
   async close(): Promise<void> {
+    this.#tickets?.close()
     this.#stopConcernsFile?.()
     await this.#page?.close()
   }
@@ -116,6 +123,7 @@ export class OperatorEndpoints {
       served: this.#below.served.counts(),
       guests: callerSideCalls.counts(),
       operators: authorization.operators(),
+      expiring: this.#tickets?.listExpiring() ?? [],
       unavailable: (object) => objects.unavailable(object),
       progress: (object) => progress.get(object) ?? 0
     })

@@ -205,7 +205,8 @@ export function ticketProblem(
   if (own === undefined) return undefined
   const fix = `write a new one to that path: upstart admit ${core.id}; the file is read again when it changes`
   const bad = (cause: string) => ({ grade: 'bad' as const, cause, fix })
-  if (now >= own.expires) return bad(`it expired at ${new Date(own.expires).toISOString()}`)
+  if (now >= own.expires)
+    return { ...bad(`it expired at ${new Date(own.expires).toISOString()}`), fix: `run "upstart renew", or ${fix}` }
   if (own.number <= core.statements.revokedUpTo(core.id)) return bad('it was revoked')
   if (!core.admission.isGood(own)) return bad('the newest root does not list the key that signed it')
   if (refusing !== undefined)

@@ -2,6 +2,7 @@
  * Replaces damaged entries, statements and roots in the store with those of other peers (SPEC D32), before the core starts, whose
  * decisions depend on them. They are signed, so any peer may send them.
  */
+import { dirname } from 'node:path'
 import type { Logger } from 'pino'
 import { attempt, Refusal } from '../../src/errors.ts'
 import { sliceOf } from '../../src/overlay/gossip/anti-entropy.ts'
@@ -13,7 +14,7 @@ import type { Head } from '../../src/upgrade/log.ts'
 import type { PeerKey } from '../keys/peer-key.ts'
 import { createNetwork, type Network } from '../network/network.ts'
 import type { Store } from '../store/store.ts'
-import { readTicket } from './own-ticket.ts'
+import { readNewestTicket } from './own-ticket.ts'
 import { PeerChanges } from './peer-changes.ts'
 
 /** Bound on the answer of one peer. A peer without the item does not answer. */
@@ -45,7 +46,7 @@ export async function repairStore(init: StoreRepairInit): Promise<void> {
     'entries, statements or roots in the store are damaged; they are fetched from other peers'
   )
   const kept = (store.read().get('contacts') ?? []) as readonly Contact[]
-  const ticket = init.ticket === null ? undefined : await readTicket(init.ticket)
+  const ticket = init.ticket === null ? undefined : await readNewestTicket(init.ticket, dirname(file))
   const network = await createNetwork({ key, listen: [], fleet: trust.fleet })
   const repair = new Repair(init, network, ticket)
   try {

@@ -9,6 +9,7 @@ import type { Found, Known } from './found-concern.ts'
 import { explains, type HostProblem, hostProblemsOf } from './host-problems.ts'
 import { exclusionOf, isGone, namesIn } from './peer-status.ts'
 import type { Concern, ConcernKind, Grade, PeerStatus } from './status.ts'
+import { findExpiringTickets } from './ticket-concerns.ts'
 import { findVersionConcerns } from './version-concerns.ts'
 
 const GRADES: readonly Grade[] = ['bad', 'poor', 'asks']
@@ -49,7 +50,7 @@ export function concernsOf(status: Known): Concern[] {
     ...forkOf(status),
     ...absencesOf(status),
     ...rootOf(status),
-    ...ticketOf(status),
+    ...findExpiringTickets(status),
     ...hostsOf(status, problems),
     ...findDecisions(status)
   ].map(concern)
@@ -142,18 +143,6 @@ function rootOf({ root, at, log }: Known): Found[] {
     found.push({ kind: 'ticket', grade: 'asks', text, cause: null, fix: `end it: upstart revoke ${holder}${next}` })
   }
   return found
-}
-
-/** Admission ends with the ticket: only before that can the peer itself tell it. */
-const TICKET_MS = 7 * 24 * 3_600_000
-
-function ticketOf({ ticket, at, peer }: Known): Found[] {
-  const leftMs = ticket === null ? Number.POSITIVE_INFINITY : Date.parse(ticket.expires) - Date.parse(at)
-  // One that is not good any more is among the settings.
-  if (ticket?.isGood !== true || leftMs <= 0 || leftMs >= TICKET_MS) return []
-  const text = `the ticket of the peer that was asked expires in ${formatDuration(leftMs)}`
-  const fix = `write a new one to its path: upstart admit ${peer}`
-  return [{ kind: 'ticket', grade: 'poor', text, cause: null, fix, peers: [peer] }]
 }
 
 /** Problems of hosts. A problem that makes an object fail is as bad as that failure, and names it. */

@@ -92,7 +92,16 @@ const NOTICE = 'restored.json'
 
 /** What a peer makes in its data directory. Other files there are its user's, and no restore touches them. */
 export const PEER_FILES: readonly string[] = [
-  ...['peer.sqlite', 'peer.sqlite-journal', 'peer.key', 'owner', 'ballast', 'return-requested', NOTICE],
+  ...[
+    'peer.sqlite',
+    'peer.sqlite-journal',
+    'peer.key',
+    'owner',
+    'ballast',
+    'return-requested',
+    'delivered.ticket',
+    NOTICE
+  ],
   ...['objects', 'bundles', 'adoptions', 'logs', 'compiled', 'host']
 ]
 

@@ -3,6 +3,7 @@
 import { once } from 'node:events'
 import { connect as dial } from 'node:net'
 import { shortPeer } from '../../../src/format.ts'
+import { TICKET_WARNING_MS } from '../../../src/trust/ticket.ts'
 import { isBeyondLoopback } from '../../config/settings.ts'
 import { ONLY_INWARD } from '../../daemon/default-listen-address.ts'
 import { obstacle } from '../../os/system-errors.ts'
@@ -156,7 +157,9 @@ function ticketOf({ ticket, at, peer }: Status): Finding | null {
   const mend = `write a new one: upstart admit ${peer}; the file is read again when it changes`
   if (!ticket.isGood) return bad('ticket', `ticket ${ticket.number} is no longer valid`, mend)
   const text = `ticket ${ticket.number} is valid until ${ticket.expires}`
-  return leftOf(ticket.expires, at) < 7 * DAY_MS ? poor('ticket', text, mend) : good('ticket', text)
+  return leftOf(ticket.expires, at) < TICKET_WARNING_MS
+    ? poor('ticket', text, 'renew it: upstart renew')
+    : good('ticket', text)
 }
 
 function confinementOf({ sandbox, unconfined }: Status): Finding {

@@ -4,7 +4,7 @@
  */
 import { attempt, Refusal } from '../../errors.ts'
 import { SmallMap } from '../../small-map.ts'
-import { checkTicket, type PeerClaims, type Ticket } from '../../trust/ticket.ts'
+import { checkTicket, isLater, type PeerClaims, TICKET_WARNING_MS, type Ticket } from '../../trust/ticket.ts'
 import type { Head } from '../../upgrade/log.ts'
 import type { Gossip } from '../gossip/gossip-components.ts'
 import type { Admission } from '../protocol/admission.ts'
@@ -18,8 +18,6 @@ export const STRANGERS_CREDIT = 64
 const REFILL_MS = 1_000
 /** Time between two checks for expired tickets. */
 const CHECK_MS = 60_000
-/** How long before the expiry of its own ticket a peer raises an alarm. */
-const WARN_MS = 7 * 24 * 3_600_000
 
 /** Messages that may be sent to a peer that has shown no ticket yet. */
 const TO_STRANGERS: ReadonlySet<Message['kind']> = new Set(['ticket', 'neighbour', 'want'])
@@ -135,6 +133,8 @@ export class TicketAdmission implements Admission {
       this.#context.outbox.send({ type: 'alarm', name: ticket.code, text: alarm })
       return
     }
+    // Tickets arrive both in the configured file and through the fleet, in any order.
+    if (this.isGood(this.#own) && !(this.isGood(ticket) && isLater(ticket, this.#own))) return
     this.#own = ticket
     this.#gossip.ownRecord.setTicket(text)
     for (const peer of this.#context.connected) this.onConnected(peer)
@@ -185,9 +185,9 @@ export class TicketAdmission implements Admission {
     const isInvalid = isRevoked || (now < expires && !this.isGood(this.#own))
     const cause = isRevoked ? 'was revoked' : 'is signed by a key of an earlier root'
     const state = isInvalid ? cause : `${now >= expires ? 'expired' : 'expires'} at ${until}`
-    if ((!isInvalid && now < expires - WARN_MS) || state === this.#warned) return
+    if ((!isInvalid && now < expires - TICKET_WARNING_MS) || state === this.#warned) return
     this.#warned = state
-    const text = `the ticket of this peer ${state}; without a valid one no peer serves it: renew it with "upstart admit ${peer}"`
+    const text = `the ticket of this peer ${state}; without a valid one no peer serves it: renew it with "upstart ${isInvalid ? `admit ${peer}` : 'renew'}"`
     this.#context.outbox.send({ type: 'alarm', name: 'NotAdmitted', text })
   }
 }

@@ -1,0 +1,28 @@
+import assert from 'node:assert/strict'
+import { OperatorTickets } from '../../../node/daemon/operator-tickets.ts'
+
+const DAY_MS = 86_400_000
+const old = { peer: 'ci', number: 1, expires: 2 * DAY_MS }
+const renewed = { peer: 'ci', number: 2, expires: 90 * DAY_MS }
+const isValid = () => true
+
+describe('the tickets of operators that a peer has seen', () => {
+  it('A22: a renewal that one peer has seen ends the announcements of all', () => {
+    const [a, b] = [new OperatorTickets([old]), new OperatorTickets([renewed])]
+    assert.deepEqual([a.update([], isValid, 0), b.update([], isValid, 0)], [[old], []])
+    assert.deepEqual(b.update([old], isValid, 0), [renewed])
+    assert.deepEqual(new OperatorTickets([]).mergeWith([old, renewed]), [renewed])
+    assert.deepEqual(a.update([renewed], isValid, 0), [])
+    assert.deepEqual(b.update([], isValid, 0), [])
+    assert.deepEqual(a.update([], isValid, 85 * DAY_MS), [renewed])
+  })
+
+  it('A22: an invalid ticket is forgotten, and an announcement alone is not passed on', () => {
+    const tickets = new OperatorTickets([old])
+    assert.deepEqual(
+      tickets.update([], () => false, 0),
+      []
+    )
+    assert.deepEqual([tickets.update([old], isValid, 0), tickets.all()], [[], []])
+  })
+})
