@@ -59,6 +59,7 @@ const LAYERS = {
     'node/authoring/rehearse',
     'node/authoring/dev',
     'node/testing',
+    'node/fleet',
     'node/cli'
   ],
   sim: [
@@ -157,7 +158,7 @@ describe('layers', () => {
 
   it('no files import each other in a circle', () => {
     const imported = new Map(
-      globSync('{src,node,sim}/**/*.{ts,tsx}', { cwd: ROOT }).map((file) => [file, imports(file)])
+      globSync('{src,node,sim,scripts/src}/**/*.{ts,tsx}', { cwd: ROOT }).map((file) => [file, imports(file)])
     )
     // Files that import nothing that is left go, until only circles and what imports them are left.
     for (let size = Number.POSITIVE_INFINITY; imported.size < size; ) {

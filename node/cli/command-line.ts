@@ -10,6 +10,8 @@ import { completionCommands } from './completion.ts'
 import type { Connect } from './connection.ts'
 import { doctorCommands } from './doctor.ts'
 import { finishCommand } from './finish-command.ts'
+import { fleetCommands } from './fleet-commands.ts'
+import { contextOption, FleetSelection, imposeFleet, type StepOptions } from './fleet-selection.ts'
 import { addHelp, HELP, LAST_CHAPTER } from './help.ts'
 import { initCommands } from './init.ts'
 import { injectCommands } from './inject.ts'
@@ -31,11 +33,14 @@ export interface ProgramInit {
   terminal?: Terminal
 }
 
-function createProgram({ connect: reach, release }: ProgramInit, terminal: Terminal, args: readonly string[]): Command {
+/** @param imposed the options of a command that runs as a step of another command */
+function createProgram(init: ProgramInit, terminal: Terminal, args: readonly string[], imposed?: StepOptions): Command {
+  const { release } = init
   const program = new Command('upstart')
     .description('write, sign and inject upgrades of a fleet, and watch the roll-out')
     .version(release)
     .option('--json', 'print the answer as one JSON object')
+    .addOption(contextOption())
     .addOption(
       new Option('--ticket <file>', 'ticket that admits you to a private fleet as an operator').env('UPSTART_TICKET')
     )
@@ -52,8 +57,21 @@ function createProgram({ connect: reach, release }: ProgramInit, terminal: Termi
     .exitOverride()
     // `run` prints the errors of commander in the form of all others.
     .configureOutput({ writeOut: (text) => terminal.out(text), writeErr: () => undefined })
-  program.hook('preAction', (_, command) => checkKeys(command.optsWithGlobals<KeyOptions>(), terminal))
+  const selection = new FleetSelection(program, terminal)
+  const reach: Connect = async (...where) => selection.followRoots(await init.connect(...where))
+  if (imposed === undefined) {
+    selection.attach()
+    program.hook('preAction', (_, command) => checkKeys(command.optsWithGlobals<KeyOptions>(), terminal))
+  } else imposeFleet(program, imposed)
   const connect: Connect = (root, peers) => reach(root, peers, credentialsOf(program.opts()))
+  fleetCommands(program, {
+    terminal,
+    connect: reach,
+    context: () => selection.context,
+    execute: async (words, options, output) => {
+      await createProgram(init, output, words, options).parseAsync(words, { from: 'user' })
+    }
+  })
   statusCommands(program, terminal, connect)
   doctorCommands(program, terminal, connect, release)
   callCommands(program, terminal, connect)

@@ -3,6 +3,7 @@
  * `--json`. `upstart help` and docs/commands.md are made from it and from the definitions of the commands.
  */
 import type { Command, HelpConfiguration } from 'commander'
+import { FLEET_ENTRIES } from './fleet-help.ts'
 
 export interface Entry {
   /** A few words, for the list of all commands. */
@@ -95,7 +96,9 @@ const LOOK: Record<string, Entry> = {
       hash,
       done: 'number of peers that run it',
       of: 'number of peers that are to run it',
-      reason: ''
+      reason: '',
+      canaries: 'what the canaries have served: `object`, `peers`, `served`, `required`, `text`',
+      halt: 'why a guard halts the version (`cause`, `blamesVersion`, `text`, `peers`), or null'
     }
   },
   doctor: {
@@ -182,6 +185,7 @@ const WRITE: Record<string, Entry> = {
       signatures,
       checked: 'extent of the short check against specifications, or null',
       chains,
+      rollback: 'whether `upstart undo` can roll the version back',
       hints: 'doubts of the short check',
       warnings: '',
       typeErrors: 'what the compiler of your project reports; null if types were not checked',
@@ -552,6 +556,7 @@ const COMMAND_LINE: Record<string, Entry> = {
 export const LAST_CHAPTER = 'The command line itself'
 
 export const CHAPTERS: Readonly<Record<string, Readonly<Record<string, Entry>>>> = {
+  'Set up a fleet and deploy to it': FLEET_ENTRIES,
   'Look at a fleet': LOOK,
   'Write an upgrade': WRITE,
   'Roll it out': ROLL_OUT,

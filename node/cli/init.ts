@@ -18,6 +18,7 @@ import { removeTree } from '../files/removed-trees.ts'
 import { unwritable } from '../os/system-errors.ts'
 import { type Answer, type Terminal, withAction } from './command-output.ts'
 import type { Connect } from './connection.ts'
+import { adviseDeploy } from './init-advice.ts'
 import { type History, historyOfFiles, historyOfFleet, type Replacement } from './init-history.ts'
 import type { DescribedServer } from './init-server.ts'
 import { isOfService, readService, type ServiceOptions, withServiceOptions } from './init-service.ts'
@@ -31,6 +32,8 @@ interface InitOptions extends ServiceOptions {
   undo?: boolean
   again?: number
   repack?: boolean
+  /** A context file describes the fleet. */
+  hasContext?: boolean
   client?: string
   replicated?: boolean
   server?: boolean
@@ -552,6 +555,25 @@ function checkOneTask(options: InitOptions): void {
     throw new Refusal('Usage', '--again writes all classes of a version', { fix: 'leave out --class' })
 }
 
+async function init(connect: Connect, service: string, options: InitOptions, terminal: Terminal): Promise<Answer> {
+  checkOneTask(options)
+  const { client } = options
+  if (client !== undefined)
+    return await (await import('./init-client.ts')).initClient(connect, { ...options, client }, terminal)
+  if (existsSync(join(service, 'upgrade.ts')))
+    throw new Refusal('Usage', `${service} is the directory of one version`, {
+      fix: `give the one above it, which holds all versions: ${join(service, '..')}`
+    })
+  if (options.server === true || isOfService(options)) return await writeRunning(connect, service, options, terminal)
+  const write = options.again !== undefined ? writeAgain : options.undo === true ? writeUndo : writeNext
+  if (options.running === true || (options.again !== undefined && options.parent === undefined))
+    return await write(service, await historyOfFleet(connect, service, options, terminal), options)
+  if (options.undo === true && options.parent === undefined)
+    throw new Refusal('Usage', '--undo needs the versions so far: give --running, or their upgrade files with --parent')
+  if (options.parent === undefined) return await writeFirst(connect, service, options, terminal)
+  return await write(service, await historyOfFiles(connect, options.parent, options), options)
+}
+
 export function initCommands(program: Command, terminal: Terminal, connect: Connect): void {
   withAction<UndoOptions>(
     withSigning(
@@ -603,26 +625,8 @@ export function initCommands(program: Command, terminal: Terminal, connect: Conn
     ),
     terminal,
     async (options, [service = '.']) => {
-      checkOneTask(options)
-      const { client } = options
-      if (client !== undefined)
-        return await (await import('./init-client.ts')).initClient(connect, { ...options, client }, terminal)
-      if (existsSync(join(service, 'upgrade.ts')))
-        throw new Refusal('Usage', `${service} is the directory of one version`, {
-          fix: `give the one above it, which holds all versions: ${join(service, '..')}`
-        })
-      if (options.server === true || isOfService(options))
-        return await writeRunning(connect, service, options, terminal)
-      const write = options.again !== undefined ? writeAgain : options.undo === true ? writeUndo : writeNext
-      if (options.running === true || (options.again !== undefined && options.parent === undefined))
-        return await write(service, await historyOfFleet(connect, service, options, terminal), options)
-      if (options.undo === true && options.parent === undefined)
-        throw new Refusal(
-          'Usage',
-          '--undo needs the versions so far: give --running, or their upgrade files with --parent'
-        )
-      if (options.parent === undefined) return await writeFirst(connect, service, options, terminal)
-      return await write(service, await historyOfFiles(connect, options.parent, options), options)
+      const answer = await init(connect, service, options, terminal)
+      return options.hasContext === true ? adviseDeploy(answer) : answer
     }
   )
 }

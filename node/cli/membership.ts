@@ -2,7 +2,7 @@
  * Who belongs to a fleet: `roster` and `exclude` for the members of a group (SPEC C7), `leave` (`leave.ts`), and the tickets of a
  * private fleet, `admit` and `revoke` (A2, A3, C20).
  */
-import { existsSync } from 'node:fs'
+import { statSync } from 'node:fs'
 import type { Command } from 'commander'
 import { explain } from '../../src/canonical-json.ts'
 import { Refusal } from '../../src/errors.ts'
@@ -225,7 +225,10 @@ async function admit(connect: Connect, name: string, options: AdmitOptions): Pro
 
 async function revoke(connect: Connect, name: string, options: StatementOptions): Promise<Answer> {
   const answer = await makeStatement(connect, options, async (status, { now }) => {
-    const peer = existsSync(name) ? await readPeerId(name) : await findPeer(name, status)
+    // A directory may be named after a peer, such as its data directory.
+    const peer = statSync(name, { throwIfNoEntry: false })?.isFile()
+      ? await readPeerId(name)
+      : await findPeer(name, status)
     // The clock of the host where a ticket was written may have been ahead.
     const newest = options.peer === undefined ? 0 : newestTicket(await status(), peer)
     return { what: 'revoke', peer, upTo: Math.max(Date.now(), now, newest) }

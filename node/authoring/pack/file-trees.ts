@@ -25,8 +25,8 @@ export interface FoundFile {
   tree: string | null
 }
 
-/** History of version control, which no program reads. */
-const HISTORY: ReadonlySet<string> = new Set(['.git', '.hg', '.svn'])
+/** The history of version control, which no program reads, and the private keys of `upstart fleet new`, which no peer may get. */
+const NEVER_PACKED: ReadonlySet<string> = new Set(['.git', '.hg', '.svn', '.upstart'])
 /** Links to programs of the system, which a Python environment has, stay links. */
 const SYSTEM = /^\/(usr|bin|sbin|lib|lib64)\//
 const PYTHON_ENVIRONMENT = 'pyvenv.cfg'
@@ -45,7 +45,7 @@ const isExcluded = (path: string, patterns: readonly string[]): boolean =>
 export async function findFiles(directory: string, root: string, exclude: readonly string[]): Promise<FoundFile[]> {
   const top = resolve(directory, root)
   const find = async (path: string, tree: string | null, within: readonly string[]): Promise<FoundFile[]> => {
-    if (path !== root && (HISTORY.has(basename(path)) || isExcluded(path, exclude))) return []
+    if (path !== root && (NEVER_PACKED.has(basename(path)) || isExcluded(path, exclude))) return []
     const full = join(directory, path)
     const link = await linkAt(full, top)
     if (link?.isKept === true) return [{ path, type: 'symlink', bytes: 0, mode: MODES, target: link.target, tree }]

@@ -11,7 +11,8 @@ import { dataElsewhere, dataOf, linkInCopy, type RunningService } from './runnin
 export const FILES = 'service'
 /** Files beside a database of SQLite, which belong to it. */
 const COMPANIONS = /-(wal|shm|journal)$/
-const HISTORY = /^\.(git|hg|svn)$/
+/** The history of version control, and the private keys of `upstart fleet new`. */
+const NEVER_COPIED = /^\.(git|hg|svn|upstart)$/
 /** A version, or its upgrade file. */
 const UPGRADE = /^v\d+(\.upgrade)?$/
 /** Of larger files only the name is looked at here. `pack` reads them whole. */
@@ -34,7 +35,7 @@ export async function copyService(service: RunningService, to: string, upgrades:
   const data = new Set(service.writes)
   const [left, inPackages, notes]: [string[], string[], string[]] = [[], [], []]
   const isLeftOut = async (path: string, entry: Dirent): Promise<boolean> => {
-    if (data.has(path.replace(COMPANIONS, '')) || HISTORY.test(entry.name)) return true
+    if (data.has(path.replace(COMPANIONS, '')) || NEVER_COPIED.test(entry.name)) return true
     if (dirname(path) === resolve(upgrades) && UPGRADE.test(entry.name)) return true
     const name = relative(directory, path)
     if (entry.name.includes(UNKNOWN)) {

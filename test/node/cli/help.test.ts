@@ -4,6 +4,7 @@ import { mkdtemp, readFile, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { programOf, run } from '../../../node/cli/command-line.ts'
+import { FLEET_ENTRIES } from '../../../node/cli/fleet-help.ts'
 import { commandsOf, ENTRIES } from '../../../node/cli/help.ts'
 import { openTrust } from '../../../src/trust/trust.ts'
 import { ADDRESS, FakeFleet, MEMBERS } from './fake-fleet.ts'
@@ -23,7 +24,8 @@ const ELSEWHERE = [
   'dev',
   'backup',
   'restore',
-  'undo'
+  'undo',
+  ...Object.keys(FLEET_ENTRIES)
 ]
 const RUNS: Readonly<Record<string, string>> = {
   keygen: 'me',

@@ -1,0 +1,345 @@
+/**
+ * `deploy` (SPEC C63): checks, packs, signs and injects the next version of a service, and waits for the outcome. It keeps no state of
+ * its own. A repeated command compares the sources with the upgrade file and with the fleet, and continues from there.
+ */
+import { existsSync } from 'node:fs'
+import { readdir, rename, rm } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { canonicalHash } from '../../src/canonical-json.ts'
+import { attempt, Refusal, toRefusal } from '../../src/errors.ts'
+import { exactDuration } from '../../src/schedule/duration.ts'
+import type { Envelope } from '../../src/trust/signed-metadata.ts'
+import type { Trust } from '../../src/trust/trust.ts'
+import type { Manifest } from '../../src/upgrade/manifest.ts'
+import { findUpgrade, readDefinition } from '../authoring/pack/author-modules.ts'
+import { openUpgradeFile } from '../bundles/upgrade-file.ts'
+import { quoteWords } from '../fleet/ssh.ts'
+import type { LoggedUpgrade, Status } from '../operator/status.ts'
+import { unreadable } from '../os/system-errors.ts'
+import type { Answer } from './command-output.ts'
+import { withPeer } from './connection.ts'
+import type { FleetOptions } from './fleet-selection.ts'
+import { fetchUpgrade } from './inject.ts'
+import { type Invocation, Steps } from './steps.ts'
+
+export interface DeployOptions extends FleetOptions {
+  for: number
+  strict: boolean
+  undo: boolean
+  undoOnFailure?: boolean
+}
+
+/** The exit codes are those of `wait`. */
+const [ROLLED_BACK, WAITS_FOR_YOU] = [3, 5]
+/** So many other peers are asked for a bundle that the first peer has deleted. */
+const MAX_ASKED = 8
+
+interface Sources {
+  /** The directory of all versions, which also holds their upgrade files. */
+  service: string
+  directory: string
+  version: number
+}
+
+/** The sources in a version's directory, or the newest ones in a service's directory. */
+async function findSources(path: string): Promise<Sources> {
+  const isVersion = (directory: string) => ['ts', 'js'].some((type) => existsSync(join(directory, `upgrade.${type}`)))
+  const describe = async (service: string, directory: string): Promise<Sources> => {
+    const { version } = await readDefinition(await findUpgrade(directory))
+    return { service, directory, version }
+  }
+  if (isVersion(path)) return await describe(join(path, '..'), path)
+  const fix = `write version 1 with "upstart init ${path}"`
+  const names = await readdir(path).catch(unreadable(path, fix))
+  const versions = names.filter((name) => /^v\d+$/.test(name) && isVersion(join(path, name)))
+  const newest = versions.sort((a, b) => Number(a.slice(1)) - Number(b.slice(1))).at(-1)
+  if (newest === undefined) throw new Refusal('Usage', `${path} contains no version, such as v1/upgrade.ts`, { fix })
+  return await describe(path, join(path, newest))
+}
+
+/** Undefined if the file is missing or damaged. */
+async function readEntry(path: string): Promise<Envelope<Manifest> | undefined> {
+  if (!existsSync(path)) return undefined
+  try {
+    const file = await openUpgradeFile(path)
+    await file.verify().finally(() => file.close())
+    return file.envelope
+  } catch (error) {
+    if (error instanceof Refusal) return undefined
+    throw error
+  }
+}
+
+/** Whether two manifests come from the same sources. The results of checks and rehearsals only inform those who sign. */
+function isSameUpgrade(a: Manifest, b: Manifest): boolean {
+  const hashOf = ({ checked: _, rehearsed: __, ...content }: Manifest) => canonicalHash(content)
+  return hashOf(a) === hashOf(b)
+}
+
+/** The advice of `pack` names its own flags, which `deploy` does not have. */
+function adviseDeployFlags(error: unknown): never {
+  if (!(error instanceof Refusal) || error.code !== 'CheckFailed') throw error
+  const fix =
+    'the flags of "upstart deploy" for this are --no-strict (callers may notice a change) and --no-undo (there is no rollback)'
+  throw new Refusal('CheckFailed', error.message.replace(/\.$/, ''), { fix, cause: error })
+}
+
+class Deployment {
+  readonly #steps: Steps
+  readonly #options: DeployOptions
+  readonly #sources: Sources
+  readonly #status: Status
+  readonly #trust: Trust
+  readonly #file: string
+
+  constructor(steps: Steps, options: DeployOptions, sources: Sources, fleet: { status: Status; trust: Trust }) {
+    this.#steps = steps
+    this.#options = options
+    this.#sources = sources
+    this.#status = fleet.status
+    this.#trust = fleet.trust
+    this.#file = this.#fileOf(sources.version)
+  }
+
+  async run(): Promise<Answer> {
+    const { version } = this.#sources
+    this.#checkOrder()
+    const injected = this.#status.log.find((one) => one.version === version)
+    if (injected !== undefined) {
+      await this.#compareWithFleet(injected)
+      return await this.#awaitOutcome()
+    }
+    await this.#pack()
+    const incomplete = await this.#sign()
+    if (incomplete !== undefined) return incomplete
+    await this.#steps.run(['inject', this.#file])
+    return await this.#awaitOutcome()
+  }
+
+  #fileOf(version: number): string {
+    return join(this.#sources.service, `v${version}.upgrade`)
+  }
+
+  #checkOrder(): void {
+    const { service, directory, version } = this.#sources
+    const { head, fork } = this.#status
+    if (fork.length > 0)
+      throw new Refusal('Fork', `two upgrades dispute version ${fork[0]!.version}`, {
+        fix: `replace both with "upstart pack --rival"; "upstart init ${service} --running" lists the steps`
+      })
+    if (version > head.version + 1)
+      throw new Refusal(
+        'StaleParent',
+        `${directory} is version ${version}, but the fleet needs version ${head.version + 1} next`,
+        {
+          fix: `run "upstart deploy ${join(service, `v${head.version + 1}`)}" first`
+        }
+      )
+  }
+
+  /** Fetches the earlier versions that are not here yet. @returns the flags that give them to `pack` */
+  async #fetchParents(): Promise<string[]> {
+    const parents = this.#status.log.filter(({ version }) => version < this.#sources.version)
+    const flags: string[] = []
+    for (const parent of parents) {
+      const failure = await this.#fetch(parent)
+      if (failure === undefined) flags.push('--parent', this.#fileOf(parent.version))
+      else if (parent === parents.at(-1)) throw failure
+      else this.#steps.say(`note: version ${parent.version} is left out, because ${failure.problem}`)
+    }
+    const retired = parents.findLast((one) => one.retired)
+    return retired === undefined ? flags : [...flags, '--retired', String(retired.version)]
+  }
+
+  /** @returns the refusal if no peer has the version */
+  async #fetch({ version, hash }: LoggedUpgrade): Promise<Refusal | undefined> {
+    const path = this.#fileOf(version)
+    if ((await readEntry(path))?.hash === hash) return undefined
+    if (existsSync(path)) {
+      this.#steps.say(`note: ${path} is not the fleet's version ${version}, so it is renamed to ${path}.unused`)
+      await rename(path, `${path}.unused`)
+    }
+    this.#steps.say(`> upstart fetch ${version} -o ${path}`)
+    const others = this.#status.peers.filter(
+      ({ self, missed, gone, addresses }) => !self && !missed && !gone && addresses.length > 0
+    )
+    const candidates = others
+      .slice(0, MAX_ASKED)
+      .map(({ peer, addresses }) => addresses.map((one) => withPeer(one, peer)))
+    let first: Refusal | undefined
+    for (const addresses of [this.#options.peer, ...candidates]) {
+      try {
+        await this.#steps.connected(addresses, (connection) =>
+          fetchUpgrade(connection, hash, path, this.#steps.terminal)
+        )
+        return undefined
+      } catch (error) {
+        if (!(error instanceof Refusal)) throw error
+        first ??= error
+      }
+    }
+    return new Refusal(first!.code, `version ${version} cannot be fetched from the fleet: ${first!.problem}`, {
+      fix: `copy its upgrade file to ${path}`
+    })
+  }
+
+  /** Success must never be reported for sources that the fleet does not run. */
+  async #compareWithFleet({ hash }: LoggedUpgrade): Promise<void> {
+    const { service, directory, version } = this.#sources
+    const { envelope } = await this.#steps.connected(this.#options.peer, (connection) => connection.upgrade(hash))
+    const draft = `${this.#file}.draft`
+    const flags = [...(await this.#fetchParents()), '--no-check', ...(this.#options.undo ? [] : ['--no-undo'])]
+    try {
+      await this.#steps.runSilently(['pack', directory, ...flags, '-o', draft])
+      if (isSameUpgrade((await readEntry(draft))!.content, envelope.content))
+        return this.#steps.say(`the fleet already has version ${version}, with the code of ${directory}`)
+    } finally {
+      await rm(draft, { force: true })
+    }
+    const problem = `the fleet already has a version ${version}, which differs from ${directory} or was packed with other flags or another release`
+    throw new Refusal('StaleParent', problem, {
+      fix: `put your changes into a new version (upstart init ${service} --running), or watch the existing one (upstart wait ${version})`
+    })
+  }
+
+  /** The sources are always checked again. An existing file with the same contents is kept, because others may have signed it. */
+  async #pack(): Promise<void> {
+    const { directory } = this.#sources
+    const { strict, undo } = this.#options
+    const flags = [
+      ...(await this.#fetchParents()),
+      ...(strict ? ['--strict'] : []),
+      undo ? '--require-undo' : '--no-undo'
+    ]
+    const draft = `${this.#file}.draft`
+    try {
+      this.#steps.say(`> upstart ${quoteWords(['pack', directory, ...flags, '-o', this.#file])}`)
+      const { text } = await this.#steps
+        .runSilently(['pack', directory, ...flags, '-o', draft])
+        .catch(adviseDeployFlags)
+      const lines = text.replaceAll(draft, this.#file).split('\n')
+      this.#steps.say(lines.flatMap((line) => (line.startsWith('next: ') ? [] : `  ${line}`)).join('\n'))
+      const packed = (await readEntry(draft))!.content
+      const existing = await readEntry(this.#file)
+      if (existing !== undefined && this.#isUsable(existing) && isSameUpgrade(existing.content, packed))
+        return this.#steps.say(`  ${this.#file} already has this code, so it is kept with its signatures`)
+      await rename(draft, this.#file)
+    } finally {
+      await rm(draft, { force: true })
+    }
+  }
+
+  #isUsable(entry: Envelope<Manifest>): boolean {
+    const count = attempt(() => this.#trust.signatures('targets', entry))
+    return !(count instanceof Refusal) && entry.expires > Date.now()
+  }
+
+  /** @returns the result of the command if signatures are still missing */
+  async #sign(): Promise<Answer | undefined> {
+    const count = async () => this.#trust.signatures('targets', (await readEntry(this.#file))!)
+    const { sign, signWith } = this.#options
+    const before = await count()
+    // The root file may be older than the fleet's root, so the signatures are counted here and not by `sign`.
+    if (before.present < before.threshold && (sign !== undefined || signWith !== undefined)) {
+      const keys = (sign ?? []).flatMap((key) => ['--key', key])
+      this.#steps.say(`> upstart ${quoteWords(['sign', this.#file, ...keys])}`)
+      await this.#steps.runSilently(['sign', this.#file], { root: undefined })
+    }
+    const { present, threshold } = await count()
+    if (present >= threshold) return undefined
+    const { version, directory } = this.#sources
+    const flags = [
+      ...(this.#options.strict ? [] : ['--no-strict']),
+      ...(this.#options.undo ? [] : ['--no-undo']),
+      ...(this.#options.undoOnFailure === true ? ['--undo-on-failure'] : [])
+    ]
+    const next = [`upstart sign ${this.#file} --key KEYFILE`, `upstart ${quoteWords(['deploy', directory, ...flags])}`]
+    const reason = `${this.#file} has ${present} of ${threshold} signatures, so it was not injected`
+    return {
+      json: { outcome: 'needs signatures', version, path: this.#file, reason, next },
+      text: [reason, ...next.map((command) => `next: ${command}`)].join('\n'),
+      code: WAITS_FOR_YOU
+    }
+  }
+
+  #wait(version: number): Promise<Answer> {
+    return this.#steps.runBriefly(['wait', String(version), '--for', exactDuration(this.#options.for)])
+  }
+
+  async #awaitOutcome(): Promise<Answer> {
+    const { version, service } = this.#sources
+    const waited = await this.#wait(version)
+    const { outcome, reason, halt } = waited.json as {
+      outcome: string
+      reason: string
+      halt?: { blamesVersion: boolean } | null
+    }
+    const json = { outcome, version, path: this.#file, reason, next: [] }
+    const { head } = this.#status
+    if (outcome === 'done' && head.version > version) {
+      const note = `note: the fleet already has version ${head.version}; begin the next one with "upstart init ${service} --running"`
+      return { json, text: `${waited.text}\n${note}` }
+    }
+    const isBlamed = outcome === 'rolled back' || (outcome === 'waits for you' && halt?.blamesVersion === true)
+    if (this.#options.undoOnFailure !== true || outcome === 'done') return { ...waited, json }
+    if (isBlamed) return await this.#undo(waited, json)
+    return {
+      ...waited,
+      json,
+      text: `${waited.text}\nnote: nothing was rolled back, because no halt blames version ${version}`
+    }
+  }
+
+  async #undo(failed: Answer, json: Answer['json']): Promise<Answer> {
+    const { version, service } = this.#sources
+    const notUndone = (why: string, next: string[]): Answer => ({
+      ...failed,
+      json: { ...json, next },
+      text: [failed.text, `version ${version} was not rolled back: ${why}`, ...next.map((one) => `next: ${one}`)].join(
+        '\n'
+      )
+    })
+    // `undo` acts on the newest version, which may be somebody else's by now.
+    const { head, health = [] } = await this.#steps.connected(this.#options.peer, (connection) => connection.status())
+    if (head.version !== version) return notUndone(`the fleet already has version ${head.version}`, [])
+    const origins = health.flatMap(({ versions }) =>
+      versions.flatMap((one) => (one.version === version ? (one.origin ?? []) : []))
+    )
+    if (origins.length > 0 && origins.every((origin) => origin === 'host'))
+      return notUndone('the fault is that of a host, not of the version', ['upstart status'])
+    this.#steps.say(`  ${failed.text}`)
+    const path = join(dirname(this.#file), `undo-${version}.upgrade`)
+    const undone = await this.#steps.runBriefly(['undo', '-o', path]).catch(toRefusal)
+    if (undone instanceof Refusal) return notUndone(undone.message, [])
+    if (undone.json['injected'] !== true)
+      return notUndone(`${path} needs more signatures`, [
+        `upstart sign ${path} --key KEYFILE`,
+        `upstart inject ${path}`
+      ])
+    const waited = await this.#wait(version + 1)
+    const isComplete = waited.json['outcome'] === 'done'
+    const state = isComplete
+      ? `version ${version} was rolled back`
+      : `the rollback of version ${version} is not complete`
+    const next = [isComplete ? `upstart init ${service} --again ${version}` : `upstart wait ${version + 1}`]
+    return {
+      json: { ...json, outcome: isComplete ? 'undone' : 'undoing', rollback: waited.json, next },
+      text: [failed.text, `${state}: ${waited.text}`, `next: ${next[0]}`].join('\n'),
+      code: isComplete ? ROLLED_BACK : WAITS_FOR_YOU
+    }
+  }
+}
+
+export async function deploy(invocation: Invocation, path: string, options: DeployOptions): Promise<Answer> {
+  if (options.undoOnFailure === true && !options.undo)
+    throw new Refusal('Usage', '--undo-on-failure needs the rollback that --no-undo leaves out', {
+      fix: 'give one of them'
+    })
+  const steps = new Steps(invocation, options)
+  const sources = await findSources(path)
+  const fleet = await steps.connected(options.peer, async (connection) => ({
+    status: await connection.status(),
+    trust: await connection.trust()
+  }))
+  return await new Deployment(steps, options, sources, fleet).run()
+}

@@ -1,0 +1,168 @@
+/** The commands that consist of other commands (SPEC C61): `fleet`, `host`, `deploy` and `renew`. Each loads its code when it runs. */
+import { type Command, Option } from 'commander'
+import { Refusal } from '../../src/errors.ts'
+import type { Architecture } from '../fleet/host-archive.ts'
+import { withAction } from './command-output.ts'
+import type { DeployOptions } from './deploy.ts'
+import type { NewFleetOptions } from './fleet-new.ts'
+import { CONTEXT_FILE } from './fleet-selection.ts'
+import type { AddOptions } from './host-add.ts'
+import type { RemoveOptions } from './host-remove.ts'
+import type { ReplaceOptions } from './host-replace.ts'
+import type { UpdateOptions } from './host-update.ts'
+import { collect, milliseconds, outOption, rootOption, wholeNumber, withFleet, withSigning } from './options.ts'
+import type { RenewOptions } from './renew.ts'
+import type { Invocation } from './steps.ts'
+
+const MINUTE_MS = 60_000
+
+const waitOption = (description: string, minutes: number): Option =>
+  new Option('--for <duration>', description).argParser(milliseconds).default(minutes * MINUTE_MS, `${minutes}m`)
+
+export function fleetCommands(program: Command, invocation: Invocation): void {
+  const { terminal } = invocation
+  const fleet = program
+    .command('fleet')
+    .summary('create a fleet, or stop a practice fleet')
+    .description('create a fleet, or stop a practice fleet')
+  withAction<NewFleetOptions>(
+    fleet
+      .command('new')
+      .description(
+        `create a private fleet in this directory: its keys, its root, your ticket, and the context file ${CONTEXT_FILE}`
+      )
+      .argument('<name>', 'name of the fleet, and of its first group')
+      .option(
+        '--local <n>',
+        'also start this many peers on this machine, to practise with; repeat it to start them again',
+        wholeNumber
+      ),
+    terminal,
+    async (options, [name]) => (await import('./fleet-new.ts')).createFleet(invocation, name!, options)
+  )
+  withAction(
+    fleet
+      .command('stop')
+      .description('stop the peers of a practice fleet, and keep their data')
+      .addOption(rootOption().hideHelp()),
+    terminal,
+    async () => {
+      const context = invocation.context()
+      if (context === undefined)
+        throw new Refusal('Usage', `no ${CONTEXT_FILE} describes the fleet, so nothing was stopped`, {
+          fix: 'run this in the directory of "upstart fleet new", without UPSTART_ROOT'
+        })
+      return await (await import('./fleet-new.ts')).stopPracticeFleet(context)
+    }
+  )
+  withAction<DeployOptions>(
+    withSigning(withFleet(program.command('deploy')))
+      .description(
+        'check, pack, sign and inject the next version of a service, and wait for the outcome. The exit codes are those of "upstart wait"; 5 also means that signatures are missing'
+      )
+      .argument('[directory]', 'directory of the service, whose newest version is deployed, or of one version', '.')
+      .option(
+        '--no-strict',
+        'also deploy a change that callers can notice and that upgrade.ts does not list under "changes"'
+      )
+      .option('--no-undo', 'deploy the version without a rollback')
+      .option('--undo-on-failure', 'roll the version back if the roll-out halts because of it')
+      .addOption(waitOption('wait at most this long for the outcome', 30)),
+    terminal,
+    async (options, [directory = '.']) => (await import('./deploy.ts')).deploy(invocation, directory, options)
+  )
+  withAction<RenewOptions>(
+    withSigning(withFleet(program.command('renew')))
+      .description('sign new tickets for all current members and for you, and deliver them through the fleet')
+      .option('--expires <time>', 'end of the new tickets: a duration or a time', '90d')
+      .option('--operator <file>', "also renew this operator's ticket, in its file (repeatable)", collect)
+      .option(
+        '--ssh <destination>',
+        'a host that the context file does not list, for a member that needs ssh (repeatable)',
+        collect
+      )
+      .option('--dry-run', 'only list the tickets that would be renewed'),
+    terminal,
+    async (options) => (await import('./renew.ts')).renew(invocation, options)
+  )
+  hostCommands(program, invocation)
+}
+
+function hostCommands(program: Command, invocation: Invocation): void {
+  const { terminal } = invocation
+  const host = program
+    .command('host')
+    .summary('manage hosts over ssh')
+    .description('install and manage the peers of hosts with systemd, over ssh')
+  const hostCommand = (name: string, description: string, minutes: number): Command =>
+    withFleet(host.command(name).description(description))
+      .addOption(waitOption('wait at most this long for each peer', minutes))
+      .option('--force', 'stop or restart a peer without waiting until it and the other members of its group serve')
+  const archive = () =>
+    new Option('--archive <file>', 'install this archive of "upstart host archive" instead of building one')
+  const withPlacement = (command: Command): Command =>
+    command
+      .addOption(archive())
+      .option(
+        '--address <address>',
+        'where peers and commands reach the host, like /ip4/203.0.113.7/tcp/4001 (default: where ssh does)'
+      )
+      .option(
+        '--set <flag=value>',
+        'write this flag of upstart-peer into the configuration, like label=zone=a (repeatable)',
+        collect
+      )
+  withAction<AddOptions>(
+    withPlacement(
+      withSigning(hostCommand('add', 'install, admit and start peers, sign the roster, and enable nightly backups', 2))
+    )
+      .argument('<destination...>', 'hosts as ssh names them; a user other than root needs sudo without a password')
+      .option('--group <group>', 'group of the new peers (default: the name of the fleet)'),
+    terminal,
+    async (options, destinations) => (await import('./host-add.ts')).addHosts(invocation, destinations, options)
+  )
+  withAction<RemoveOptions>(
+    withSigning(
+      hostCommand('remove', 'take a peer out of the fleet, revoke its ticket, and disable it; its data stays', 30)
+    )
+      .argument('<host>', 'name of the host')
+      .option('--failed', 'the peer will never serve again: exclude it without waiting for it to leave'),
+    terminal,
+    async (options, [name]) => (await import('./host-remove.ts')).removeHost(invocation, name!, options)
+  )
+  withAction<ReplaceOptions>(
+    withPlacement(
+      hostCommand('replace', 'move a peer with its id and its data to another host, or restore it from a backup', 30)
+    )
+      .argument('<host>', 'name of the old host')
+      .argument('<destination>', 'the new host, as ssh names it')
+      .option(
+        '--backup <dir>',
+        'restore this backup, given as DIR or DESTINATION:/DIR (default: stop the old peer and back it up)'
+      ),
+    terminal,
+    async (options, [name, destination]) =>
+      (await import('./host-replace.ts')).replaceHost(invocation, name!, destination!, options)
+  )
+  withAction<UpdateOptions>(
+    hostCommand('update', 'install this release of upstart-peer on one host after the other', 30)
+      .argument('[host...]', 'names of hosts (default: all)')
+      .addOption(archive()),
+    terminal,
+    async (options, names) => (await import('./host-update.ts')).updateHosts(invocation, names, options)
+  )
+  archiveCommand(host, invocation)
+}
+
+function archiveCommand(host: Command, invocation: Invocation): void {
+  const { terminal } = invocation
+  withAction<{ out: string; arch: Architecture }>(
+    host
+      .command('archive')
+      .description('build the archive for hosts: this release with node and exactly the packages of the lock file')
+      .addOption(new Option('--arch <cpu>', 'CPU architecture of the hosts').choices(['x64', 'arm64']).default('x64'))
+      .addOption(outOption('archive to write').default('upstart-peer.tar.gz')),
+    terminal,
+    async (options) => (await import('./host-setup.ts')).writeArchive(invocation, options)
+  )
+}

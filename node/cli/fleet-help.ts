@@ -1,0 +1,85 @@
+/** The manual entries of the commands in `fleet-commands.ts`. */
+export const FLEET_ENTRIES = {
+  'fleet new': {
+    summary: 'create a fleet in this directory',
+    examples: {
+      'fleet new shop': 'the keys, the root, your ticket and the context file',
+      'fleet new shop --local 3': 'the same, and three peers on this machine to practise with'
+    },
+    answer: { name: '', fleet: '', path: 'the context file', peers: 'their addresses', notes: '' }
+  },
+  'fleet stop': {
+    summary: 'stop a practice fleet',
+    examples: { 'fleet stop': 'the peers stop, and their data stays' },
+    answer: { name: '', stopped: 'names of the peers that were running' }
+  },
+  deploy: {
+    summary: 'release the next version of a service',
+    examples: {
+      'deploy shop': 'the newest version in the directory shop',
+      'deploy shop --undo-on-failure --for 2h': 'roll it back if the roll-out halts because of it'
+    },
+    answer: {
+      outcome: 'as for `upstart wait`, or `needs signatures`, `undone`, or `undoing` if the rollback is not complete',
+      version: '',
+      path: 'the upgrade file',
+      reason: '',
+      next: 'the commands to run next',
+      'rollback?': 'the result of `upstart wait` for the rollback'
+    }
+  },
+  renew: {
+    summary: 'renew all tickets',
+    examples: {
+      renew: 'those of all members, and your own',
+      'renew --operator ci.ticket': 'also the ticket of the pipeline',
+      'renew --dry-run': 'only list them'
+    },
+    answer: {
+      expires: '',
+      members: 'ids of the current members',
+      renewed: '`peer`, `name`, `number`, and `by` which way the ticket was delivered',
+      skipped: 'revoked and departed peers: `peer`, `name`, `reason`',
+      failed: 'members that did not confirm: `peer`, `name`, `reason`',
+      notes: ''
+    }
+  },
+  'host add': {
+    summary: 'install and start peers',
+    examples: {
+      'host add root@shop-1 root@shop-2 root@shop-3 --group shop': 'a group of three replicas',
+      'host add root@shop-1 --set http=0.0.0.0:7070': 'change a setting of a host that was added before'
+    },
+    answer: {
+      hosts: '`name`, `address`, `group`, `ssh`',
+      waiting: 'hosts that a replicated class keeps out of the roster for now; the exit code is then 5',
+      notes: ''
+    }
+  },
+  'host remove': {
+    summary: 'take a host out of the fleet',
+    examples: { 'host remove shop-3': 'a host that is running', 'host remove shop-3 --failed': 'a host that is lost' },
+    answer: { name: '', peer: '', notes: '' }
+  },
+  'host replace': {
+    summary: 'move a peer to another host',
+    examples: {
+      'host replace shop-3 root@shop-4': 'with everything that it has acknowledged',
+      'host replace shop-3 root@shop-4 --backup backups/shop-3/Monday': 'after the old host was lost'
+    },
+    answer: { host: '`name`, `address`, `group`, `ssh`', peer: '', notes: '' }
+  },
+  'host update': {
+    summary: 'install a release of upstart-peer',
+    examples: {
+      'host update': 'this release, on all hosts',
+      'host update shop-1 --archive next.tar.gz': 'another one, on one host'
+    },
+    answer: { hosts: '`name`, `release`, `restarted`', notes: '' }
+  },
+  'host archive': {
+    summary: 'build the archive for hosts',
+    examples: { 'host archive -o upstart-peer.tar.gz': 'for hosts or operators without internet access' },
+    answer: { path: '', sha256: '' }
+  }
+}

@@ -1,0 +1,181 @@
+/**
+ * Decides which fleet a command acts on (SPEC C60). A flag wins over a variable, and a variable wins over the context file. If a flag or
+ * a variable names the root of another fleet, nothing is taken from the context file, so that its keys never sign for that fleet.
+ */
+import { existsSync, statSync } from 'node:fs'
+import { dirname, join, relative, resolve } from 'node:path'
+import { type Command, Option } from 'commander'
+import { Refusal, toRefusal } from '../../src/errors.ts'
+import { shortHash } from '../../src/names.ts'
+import { encodeRoots } from '../../src/trust/trust.ts'
+import { writeWhole } from '../files/whole-file.ts'
+import type { FleetContext, SigningRole } from '../fleet/context-file.ts'
+import { printable, type Terminal } from './command-output.ts'
+import type { Connection } from './connection.ts'
+import { readTrust, type SigningOptions } from './options.ts'
+
+export const CONTEXT_FILE = 'upstart-fleet.yaml'
+
+/** The options that say which fleet is meant, and who acts on it. */
+export interface FleetOptions extends SigningOptions {
+  root: string
+  peer?: string[] | undefined
+  ticket?: string | undefined
+  identity?: string | undefined
+}
+
+export type StepOptions = { [Name in keyof FleetOptions]?: FleetOptions[Name] | undefined }
+
+/** Commands that sign with keys of the context file, in addition to all those that make a statement with the operator's keys. */
+const ROLES: Readonly<Record<string, SigningRole>> = {
+  deploy: 'release',
+  undo: 'release',
+  admit: 'admission',
+  revoke: 'admission',
+  renew: 'admission'
+}
+
+const hasOption = (command: Command, long: string): boolean => command.options.some((option) => option.long === long)
+/** The `--root` of `root new` lists key holders. It differs from the others in having no variable. */
+const takesRoot = (command: Command): boolean =>
+  command.options.some(({ long, envVar }) => long === '--root' && envVar !== undefined)
+const roleOf = (command: Command): SigningRole | undefined =>
+  ROLES[command.name()] ?? (hasOption(command, '--note') && hasOption(command, '--sign') ? 'operator' : undefined)
+const changesFleet = (command: Command): boolean =>
+  roleOf(command) !== undefined ||
+  ['inject', 'lock', 'unlock', 'rotate'].includes(command.name()) ||
+  command.parent?.name() === 'host'
+
+/** The nearest context file in the working directory or above it. */
+function findContextFile(): string | undefined {
+  for (let directory = resolve('.'); ; directory = dirname(directory)) {
+    const file = join(directory, CONTEXT_FILE)
+    if (existsSync(file)) return checkOwner(file)
+    if (directory === dirname(directory)) return undefined
+  }
+}
+
+/** Anyone can put a file into a shared directory such as /tmp, and the file decides which hosts receive signed commands. */
+function checkOwner(file: string): string {
+  const { uid } = statSync(file)
+  if (uid === 0 || uid === process.getuid?.()) return file
+  throw new Refusal('Usage', `${file} belongs to another user, so it is not used automatically`, {
+    fix: `use it with --context ${file}, or ignore it with --context none`
+  })
+}
+
+export const contextOption = (): Option =>
+  new Option('--context <file>', `context file of the fleet, or "none" (default: the nearest ${CONTEXT_FILE})`).env(
+    'UPSTART_CONTEXT'
+  )
+
+/** Fills in the options of a command from the context file, and names the fleet that the command changes. */
+export class FleetSelection {
+  readonly #program: Command
+  readonly #terminal: Terminal
+  #found: FleetContext | undefined
+  /** The context of the running command. It is undefined if there is none, or if the command is for another fleet. */
+  context: FleetContext | undefined
+
+  constructor(program: Command, terminal: Terminal) {
+    this.#program = program
+    this.#terminal = terminal
+  }
+
+  attach(): void {
+    // Commander checks required options before it runs `preAction`, so the root has to be set earlier than the rest.
+    this.#program.hook('preSubcommand', (_, command) => this.#offerRoot([command, ...command.commands]))
+    this.#program.hook('preAction', (_, command) => this.#complete(command))
+  }
+
+  async #offerRoot(commands: readonly Command[]): Promise<void> {
+    const takers = commands.filter(takesRoot)
+    if (takers.length === 0) return
+    const named = this.#program.getOptionValue('context') as string | undefined
+    const file = named === 'none' ? undefined : named || findContextFile()
+    if (file === undefined) return
+    // The YAML parser is loaded only where there is a file to read.
+    const { FleetContext } = await import('../fleet/context-file.ts')
+    this.#found = await FleetContext.read(file)
+    for (const command of takers) command.setOptionValueWithSource('root', this.#found.root, 'config')
+  }
+
+  async #complete(command: Command): Promise<void> {
+    const root = command.getOptionValue('root') as string | undefined
+    if (!takesRoot(command) || root === undefined) return
+    const found = this.#found
+    // Without a context file the fleet is named on terminals only, so that existing scripts see the output that they know.
+    const isNamed = changesFleet(command) && (found !== undefined || this.#terminal.columns?.() !== undefined)
+    if (found === undefined && !isNamed) return
+    const { fleet } = await readTrust(root)
+    const isOfContext =
+      found !== undefined &&
+      (root === found.root || (existsSync(found.root) && fleet === (await readTrust(found.root)).fleet))
+    if (isOfContext) this.#applyContext(command, found)
+    if (!isNamed) return
+    const other = found === undefined ? '' : `, not ${found.name} of ${relative('.', found.file)}`
+    const text = isOfContext
+      ? `fleet ${found.name} (${shortHash(fleet)})`
+      : `fleet ${shortHash(fleet)} of ${root}${other}`
+    this.#terminal.error(printable(this.#terminal, `${text}\n`))
+  }
+
+  /**
+   * Keeps the context's root file current, so that commands without a connection, such as `sign`, know the keys of a newer root.
+   * The client verifies each root against the one before it.
+   */
+  followRoots(connection: Connection): Connection {
+    const file = this.context?.root
+    if (file === undefined) return connection
+    const [readRoots, injectRoot] = [connection.trust.bind(connection), connection.injectRoot.bind(connection)]
+    connection.trust = async () => {
+      const trust = await readRoots()
+      const stored = await readTrust(file)
+      const isNewer = trust.fleet === stored.fleet && trust.root.version > stored.root.version
+      // A read-only checkout is no reason to fail, because this command already has the newer root.
+      const refusal = isNewer ? await writeWhole(file, encodeRoots(trust)).catch(toRefusal) : undefined
+      if (refusal !== undefined) this.#terminal.error(printable(this.#terminal, `note: ${refusal.problem}\n`))
+      return trust
+    }
+    connection.injectRoot = async (bytes) => {
+      const answer = await injectRoot(bytes)
+      await connection.trust()
+      return answer
+    }
+    return connection
+  }
+
+  #applyContext(command: Command, context: FleetContext): void {
+    this.context = context
+    command.setOptionValue('hasContext', true)
+    const given = command.optsWithGlobals<FleetOptions & { data?: string }>()
+    const fill = (target: Command, name: keyof FleetOptions, value: string | string[] | undefined): void => {
+      if (given[name] === undefined && value !== undefined && value.length > 0)
+        target.setOptionValueWithSource(name, value, 'config')
+    }
+    fill(this.#program, 'ticket', context.credentials.ticket)
+    fill(this.#program, 'identity', context.credentials.identity)
+    // A command with a data directory is about the peer of that directory, which need not be the first host.
+    if (given.data !== undefined) return
+    if (command.name() === 'leave' && command.args.length === 0 && given.peer === undefined)
+      throw new Refusal('Usage', 'no peer is named that should leave', { fix: 'give its name: upstart leave NAME' })
+    if (hasOption(command, '--peer')) fill(command, 'peer', context.addresses)
+    const role = roleOf(command)
+    if (role !== undefined && given.signWith === undefined) fill(command, 'sign', context.keysOf(role))
+  }
+}
+
+/** For a command that another command runs as a step: it gets exactly these options, whatever the variables say. */
+export function imposeFleet(program: Command, options: StepOptions): void {
+  program.hook('preSubcommand', (_, command) => {
+    for (const one of [command, ...command.commands].filter(takesRoot))
+      one.setOptionValueWithSource('root', options.root, 'cli')
+  })
+  program.hook('preAction', (_, command) => {
+    for (const name of ['ticket', 'identity'] as const) program.setOptionValue(name, options[name])
+    if (hasOption(command, '--peer')) command.setOptionValue('peer', options.peer?.length ? options.peer : undefined)
+    if (roleOf(command) === undefined && command.name() !== 'sign') return
+    command.setOptionValue(command.name() === 'sign' ? 'key' : 'sign', options.sign)
+    for (const name of ['signWith', 'as'] as const) command.setOptionValue(name, options[name])
+  })
+}

@@ -1,0 +1,288 @@
+/** The steps that `host add`, `host remove`, `host replace` and `host update` share (SPEC C64). */
+import { existsSync } from 'node:fs'
+import { isIP } from 'node:net'
+import { attempt, Refusal } from '../../src/errors.ts'
+import { peerNameSchema, shortHash } from '../../src/names.ts'
+import { parseTicket } from '../../src/trust/signed-metadata.ts'
+import { isLater } from '../../src/trust/ticket.ts'
+import { openTrust } from '../../src/trust/trust.ts'
+import { type FleetContext, type FleetHost, peerOfHost } from '../fleet/context-file.ts'
+import { type Architecture, buildHostArchive, checksumOf } from '../fleet/host-archive.ts'
+import { type HostState, RemoteHost } from '../fleet/remote-host.ts'
+import { isGone, nameOf } from '../operator/peer-status.ts'
+import type { Status } from '../operator/status.ts'
+import { unreadable } from '../os/system-errors.ts'
+import type { FleetOptions } from './fleet-selection.ts'
+import { readRoot, readTrust } from './options.ts'
+import { type Invocation, Steps } from './steps.ts'
+
+export interface HostOptions extends FleetOptions {
+  archive?: string
+  address?: string
+  set?: string[]
+  /** The bound of each wait, in ms. */
+  for: number
+}
+
+const PORT = 4001
+/** A peer joins through any one of its bootstrap addresses, so a few are enough. */
+const BOOTSTRAP_PEERS = 3
+const MACHINES: Readonly<Record<string, Architecture>> = { x86_64: 'x64', aarch64: 'arm64' }
+/** Phases in which an object is not on its way to another version. */
+const SETTLED_PHASES = new Set(['idle', 'waiting', 'fetching'])
+
+export class HostSetup {
+  readonly steps: Steps
+  readonly context: FleetContext
+  readonly options: HostOptions
+  readonly notes: string[] = []
+  /** Archive → its checksum, for the archives that this command has used. */
+  readonly #checksums = new Map<string, string>()
+
+  constructor(invocation: Invocation, options: HostOptions) {
+    const context = invocation.context()
+    if (context === undefined)
+      throw new Refusal(
+        'Usage',
+        `no context file describes the fleet of ${options.root}, so its hosts cannot be recorded`,
+        {
+          fix: 'run this in the directory of "upstart fleet new", or give --context FILE'
+        }
+      )
+    this.context = context
+    this.options = options
+    this.steps = new Steps(invocation, options)
+  }
+
+  say(host: Pick<FleetHost, 'name'>, step: string): void {
+    this.steps.say(`> ${host.name}: ${step}`)
+  }
+
+  /** The host that has this name or this ssh destination, among the current hosts first. */
+  findHost(text: string): FleetHost {
+    const { hosts, removedHosts, name } = this.context
+    const found = [...hosts, ...removedHosts].find((host) => host.name === text || host.ssh === text)
+    if (found === undefined)
+      throw new Refusal('Usage', `${text} is not a host of the fleet ${name}`, {
+        fix:
+          hosts.length === 0
+            ? 'add one with "upstart host add"'
+            : `its hosts are ${hosts.map((host) => host.name).join(', ')}`
+      })
+    if (found.ssh === undefined)
+      throw new Refusal('Usage', `${found.name} is a peer of a practice fleet, and has no host of its own`, {
+        fix: 'use "upstart leave" or "upstart fleet stop"'
+      })
+    return found
+  }
+
+  /** The addresses of the fleet's peers, except for those of one peer. */
+  addressesWithout(peer?: string): string[] {
+    const all = new Set([...(this.options.peer ?? []), ...this.context.addresses])
+    return [...all].filter((address) => peerOfHost({ address }) !== peer)
+  }
+
+  /** The name for the peer on a new host: that of `--set name=…`, or else the host's name in the ssh destination. */
+  nameFor(remote: RemoteHost): string {
+    const name = this.#setting('name') ?? remote.ssh.alias.replaceAll(':', '-').replace(/^-+/, '')
+    if (peerNameSchema.safeParse(name).success) return name
+    throw new Refusal('Usage', `${name} cannot be the name of a peer`, { fix: 'give another one with --set name=NAME' })
+  }
+
+  /** The address at which other peers and the commands reach a host, without the id of its peer. */
+  async addressFor(remote: RemoteHost, state: HostState): Promise<string> {
+    const { address } = this.options
+    if (address !== undefined && !/^\/(ip4|ip6|dns|dns4|dns6)\/[^/\s]+\/tcp\/\d+$/.test(address))
+      throw new Refusal('Usage', `--address ${address} is not an address`, {
+        fix: 'write it like /ip4/203.0.113.7/tcp/4001'
+      })
+    if (address !== undefined) return address
+    const host = await remote.ssh.resolveHost()
+    const listen = this.#setting('listen') ?? state.configuration?.listen?.[0] ?? ''
+    const port = /\/tcp\/([1-9]\d*)/.exec(listen)?.[1] ?? PORT
+    return `/${isIP(host) === 0 ? 'dns4' : `ip${isIP(host)}`}/${host}/tcp/${port}`
+  }
+
+  /** @throws Refusal unless a peer of this fleet can run on the host */
+  async inspect(remote: RemoteHost): Promise<HostState> {
+    const state = await remote.inspect()
+    const { destination } = remote.ssh
+    if (!state.hasSystemd)
+      throw new Refusal('Usage', `${destination} does not run systemd`, {
+        fix: 'see docs/deploying.md for other ways to run a peer'
+      })
+    const [{ fleet }, { root }] = [await readTrust(this.options.root), state]
+    const other = root === undefined ? undefined : attempt(() => openTrust(Buffer.from(root)))
+    if (state.hasStore && other !== undefined && !(other instanceof Refusal) && other.fleet !== fleet)
+      throw new Refusal(
+        'WrongFleet',
+        `${destination} has a peer of another fleet (${shortHash(other.fleet)}), and was not changed`,
+        {
+          fix: `stop that peer and move ${state.configuration!.data} away, or use another host`
+        }
+      )
+    return state
+  }
+
+  /**
+   * Installs the fleet's archive unless the host has it. Hosts that are added later get the archive that the first hosts got.
+   * @param isRebuilt whether the archive is built again from this release of upstart
+   * @returns whether anything was installed
+   */
+  async install(
+    host: Pick<FleetHost, 'name'>,
+    remote: RemoteHost,
+    state: HostState,
+    isRebuilt = false
+  ): Promise<boolean> {
+    const archive = this.options.archive ?? (await this.#provideArchive(remote, state, isRebuilt))
+    const fix = 'give the file that "upstart host archive" wrote'
+    const checksum = this.#checksums.get(archive) ?? (await checksumOf(archive).catch(unreadable(archive, fix)))
+    this.#checksums.set(archive, checksum)
+    if (state.checksum === checksum && state.configuration !== undefined) return false
+    this.say(host, `installing ${archive}`)
+    const { release, isUnconfined } = await remote.install(archive, checksum)
+    this.steps.say(`  ${release}`)
+    if (isUnconfined)
+      this.notes.push(
+        `bubblewrap could not be installed on ${host.name}, so it runs the code of upgrades without a sandbox; install it there, and restart the peer`
+      )
+    return true
+  }
+
+  async #provideArchive(remote: RemoteHost, { machine }: HostState, isRebuilt: boolean): Promise<string> {
+    const architecture = MACHINES[machine]
+    if (architecture === undefined)
+      throw new Refusal(
+        'Usage',
+        `${remote.ssh.destination} is a ${machine} machine, and the lock file has no node for it`,
+        {
+          fix: 'use an x86_64 or aarch64 host'
+        }
+      )
+    const out = this.context.pathOf(`upstart-peer-${architecture}.tar.gz`)
+    if (this.#checksums.has(out) || (existsSync(out) && !isRebuilt)) return out
+    await this.steps.runBriefly(['host', 'archive', '--arch', architecture, '-o', out])
+    return out
+  }
+
+  /** Writes the root, unless the host already has a root of this fleet. Peers learn later roots from each other. */
+  async provideRoot(remote: RemoteHost, { root, configuration }: HostState): Promise<void> {
+    const bytes = await readRoot(this.options.root)
+    const present = root === undefined ? undefined : attempt(() => openTrust(Buffer.from(root)))
+    if (present === undefined || present instanceof Refusal || present.fleet !== openTrust(bytes).fleet)
+      await remote.writeFile(configuration!.root, bytes)
+  }
+
+  /** The newest ticket on a host that is for its peer and for this fleet. */
+  async findTicket({ tickets, peer }: HostState) {
+    const { fleet } = await readTrust(this.options.root)
+    const own = tickets.flatMap((text) => {
+      const parsed = attempt(() => parseTicket(Buffer.from(text)))
+      if (parsed instanceof Refusal || parsed.content.fleet !== fleet || parsed.content.peer !== peer) return []
+      return [{ ...parsed.content, expires: parsed.expires, text }]
+    })
+    return own.sort((a, b) => (isLater(a, b) ? -1 : 1))[0]
+  }
+
+  /**
+   * Writes the configuration. The name, the group and the ticket's path are written only for a peer that is new on its host.
+   * @returns whether the configuration changed
+   */
+  async configure(host: FleetHost, remote: RemoteHost, state: HostState, isNew: boolean): Promise<boolean> {
+    const { addresses, removedHosts } = this.context
+    const { bootstrap = [], listen } = state.configuration ?? {}
+    const isStale = removedHosts.some(({ address }) => bootstrap.includes(address) && !addresses.includes(address))
+    const others = addresses.filter((address) => address !== host.address).slice(0, BOOTSTRAP_PEERS)
+    const { isPrivate } = await readTrust(this.options.root)
+    const own = host.address.replace(/\/p2p\/.*/, '')
+    const needsIp6 = own.startsWith('/ip6/') && !listen?.some((address) => address.startsWith('/ip6/'))
+    const defaults = [
+      ...(isNew ? [`name=${host.name}`, `group=${host.group}`] : []),
+      ...(isNew && isPrivate ? [`ticket=${state.ticketFile}`] : []),
+      ...(isNew && needsIp6 ? [`listen=/ip6/::/tcp/${PORT}`] : []),
+      ...(isNew || isStale ? others.map((address) => `bootstrap=${address}`) : []),
+      ...(this.options.address === undefined ? [] : [`announce=${own}`])
+    ]
+    const settings = [
+      ...defaults.filter((one) => this.#setting(one.split('=')[0]!) === undefined),
+      ...(this.options.set ?? [])
+    ]
+    if (settings.length === 0) return false
+    const isChanged = await remote.configure(settings.map((setting) => `--${setting}`))
+    if (isChanged) this.say(host, `configured ${[...new Set(settings.map((one) => one.split('=')[0]))].join(', ')}`)
+    return isChanged
+  }
+
+  #setting(name: string): string | undefined {
+    return this.options.set?.find((setting) => setting.startsWith(`${name}=`))?.slice(name.length + 1)
+  }
+
+  /** The status of exactly this host's peer, or the reason why it does not respond. */
+  statusOf(host: FleetHost): Promise<Status | Refusal> {
+    return this.steps.statusAt([host.address])
+  }
+
+  /** Waits until a peer has joined its fleet and, if `isServing`, until its objects serve. A server serves when it is ready. */
+  async awaitPeer(host: FleetHost, isServing: boolean): Promise<Status> {
+    let status: Status | Refusal | undefined
+    this.say(host, `waiting until the peer ${isServing ? 'serves' : 'has joined'}`)
+    const obstacle = await this.steps.waitUntilClear(this.options.for, async () => {
+      status = await this.statusOf(host)
+      if (status instanceof Refusal) return `${host.name} does not respond: ${status.problem}`
+      if (status.joined === false) return `${host.name} has not joined the fleet`
+      const [name, object] =
+        Object.entries(status.objects).find(([, { version, serving }]) => version > 0 && !serving) ?? []
+      return isServing && object !== undefined
+        ? `${name} does not serve on ${host.name}${object.reason === '' ? '' : `: ${object.reason}`}`
+        : undefined
+    })
+    if (obstacle === undefined) return status as Status
+    throw new Refusal('NotJoined', obstacle, {
+      fix: `check that TCP port ${/\/tcp\/(\d+)/.exec(host.address)?.[1]} is open from here and between the hosts, see "ssh ${host.ssh} journalctl -u upstart-peer", and run this command again`
+    })
+  }
+
+  /**
+   * Stopping a peer takes no permit from its group. So it first waits until all other members serve and none of them is upgrading.
+   * A peer that does not respond is already down, and stopping it takes nothing from its group.
+   */
+  async awaitGroup(host: FleetHost): Promise<void> {
+    const obstacle = await this.steps.waitUntilClear(this.options.for, async () => {
+      const status = await this.statusOf(host)
+      return status instanceof Refusal ? undefined : findUnsettledMember(status, host.group)
+    })
+    if (obstacle !== undefined)
+      throw new Refusal('StillNeeded', `${host.name} was not stopped, because ${obstacle}`, {
+        fix: 'see "upstart status" and run this command again, or give --force to go on regardless'
+      })
+  }
+
+  withNotes(lines: readonly string[]): string {
+    return [...lines, ...this.notes.map((note) => `note: ${note}`)].join('\n')
+  }
+}
+
+/** Why the peer of this status must not stop now, or undefined if it may. */
+export function findUnsettledMember({ peer: own, peers, rosters }: Status, group: string): string | undefined {
+  const { members = [], excluded = [] } = rosters.find((roster) => roster.group === group) ?? {}
+  for (const id of new Set([own, ...members.filter((member) => !excluded.includes(member))])) {
+    const member = peers.find(({ peer }) => peer === id)
+    if (member !== undefined && isGone(member)) continue
+    if (member === undefined || member.missed) return `${nameOf(member ?? { peer: id })} cannot be reached`
+    for (const [name, { version, serving, phase }] of Object.entries(member.objects)) {
+      if (!SETTLED_PHASES.has(phase)) return `${name} is being upgraded on ${nameOf(member)}`
+      if (id !== own && version > 0 && !serving) return `${name} does not serve on ${nameOf(member)}`
+    }
+  }
+  return undefined
+}
+
+export const remoteOf = ({ ssh }: FleetHost): RemoteHost => new RemoteHost(ssh!)
+
+export async function writeArchive(invocation: Invocation, { out, arch }: { out: string; arch: Architecture }) {
+  const steps = new Steps(invocation, { root: '' })
+  await buildHostArchive({ out, architecture: arch, say: (step) => steps.say(`  ${step}`) })
+  const sha256 = await checksumOf(out)
+  return { json: { path: out, sha256 }, text: `${out} written for linux-${arch}; SHA-256 ${sha256}` }
+}

@@ -1,0 +1,123 @@
+/** Runs other commands of `upstart` as the steps of a larger one (SPEC C61), and prints each step to stderr as a user would type it. */
+import { setTimeout as delay } from 'node:timers/promises'
+import { Refusal } from '../../src/errors.ts'
+import type { FleetContext, SigningRole } from '../fleet/context-file.ts'
+import { quoteWords } from '../fleet/ssh.ts'
+import type { Status } from '../operator/status.ts'
+import { type Answer, Exit, printable, type Terminal } from './command-output.ts'
+import { type Connect, type Connection, connected } from './connection.ts'
+import type { FleetOptions, StepOptions } from './fleet-selection.ts'
+import { readRoot, type SigningOptions } from './options.ts'
+
+/** What the commands that consist of steps need from the program. */
+export interface Invocation {
+  terminal: Terminal
+  connect: Connect
+  /** Runs a command line with these options. Throws what the command throws. */
+  execute(args: readonly string[], options: StepOptions, terminal: Terminal): Promise<void>
+  context(): FleetContext | undefined
+}
+
+const POLL_MS = 500
+
+export class Steps {
+  readonly #invocation: Invocation
+  readonly options: FleetOptions
+  #lastProgress = ''
+
+  constructor(invocation: Invocation, options: FleetOptions) {
+    this.#invocation = invocation
+    this.options = options
+  }
+
+  get terminal(): Terminal {
+    return this.#invocation.terminal
+  }
+
+  say(text: string): void {
+    this.terminal.progress?.('')
+    this.terminal.error(printable(this.terminal, `${text}\n`))
+  }
+
+  /** Shows progress on one line of a terminal. In a log it prints a line whenever more than a countdown has changed. */
+  report(text: string, share?: number): void {
+    if (this.terminal.columns?.() !== undefined) return this.terminal.progress?.(text, share)
+    const state = `${text.replaceAll(/\d+/g, '')} ${share}`
+    if (text !== '' && state !== this.#lastProgress) this.say(`  ${text}`)
+    this.#lastProgress = state
+  }
+
+  /** Runs a command and prints its result. A result with an exit code other than 0 is returned, not thrown. */
+  async run(args: readonly string[], options: StepOptions = {}): Promise<Answer> {
+    const answer = await this.runBriefly(args, options)
+    this.say(answer.text.replaceAll(/^/gm, '  '))
+    return answer
+  }
+
+  /** Prints the command but not its result, for commands whose advice on what to do next does not apply to a step. */
+  async runBriefly(args: readonly string[], options: StepOptions = {}): Promise<Answer> {
+    this.say(`> upstart ${quoteWords(args)}`)
+    return await this.runSilently(args, options)
+  }
+
+  async runSilently(args: readonly string[], options: StepOptions = {}): Promise<Answer> {
+    let answer: Answer | undefined
+    const terminal: Terminal = {
+      ...this.terminal,
+      ...(args[0] === 'wait' && { progress: (text, share) => this.report(text, share) }),
+      out: () => undefined,
+      onAnswer: (given) => {
+        answer = given
+      }
+    }
+    try {
+      await this.#invocation.execute(args, { ...this.options, ...options }, terminal)
+    } catch (error) {
+      if (!(error instanceof Exit) || answer === undefined) throw error
+    }
+    return answer!
+  }
+
+  /** The keys that sign for a role: those of the command line, or else those of the context file. @throws Refusal without any */
+  signingFor(role: SigningRole): SigningOptions {
+    if (this.options.sign !== undefined || this.options.signWith !== undefined) return this.options
+    const sign = this.#invocation.context()?.keysOf(role) ?? []
+    if (sign.length > 0) return { sign }
+    throw new Refusal('Unsigned', `this command needs a key of the ${role} role, and none is on this machine`, {
+      fix: `give --sign KEYFILE, or list the key under keys.${role} in the context file`
+    })
+  }
+
+  async connected<Result>(
+    peers: readonly string[] | undefined,
+    use: (connection: Connection) => Promise<Result>
+  ): Promise<Result> {
+    const { root, ticket, identity } = this.options
+    const credentials = ticket === undefined || identity === undefined ? undefined : { ticket, key: identity }
+    const connect: Connect = (bytes, addresses) => this.#invocation.connect(bytes, addresses, credentials)
+    return await connected(connect, await readRoot(root), peers, use)
+  }
+
+  /** The status of the first of these peers that responds, or the reason why none does. */
+  async statusAt(peers: readonly string[]): Promise<Status | Refusal> {
+    if (peers.length === 0) return new Refusal('Unreachable', 'no peer is known')
+    try {
+      return await this.connected(peers, (connection) => connection.status())
+    } catch (error) {
+      if (error instanceof Refusal && error.code === 'Unreachable') return error
+      throw error
+    }
+  }
+
+  /**
+   * Polls until `findObstacle` returns undefined.
+   * @returns the last obstacle if the time ran out, otherwise undefined
+   */
+  async waitUntilClear(boundMs: number, findObstacle: () => Promise<string | undefined>): Promise<string | undefined> {
+    for (const end = performance.now() + boundMs; ; await delay(POLL_MS)) {
+      const obstacle = await findObstacle()
+      if (obstacle === undefined || performance.now() >= end) return obstacle
+      this.report(obstacle)
+    }
+  }
+}

@@ -1,0 +1,94 @@
+/**
+ * One peer of a practice fleet (SPEC C62): a process on this machine that outlives the command that started it. The process is
+ * recorded with its start time, because the system reuses process ids.
+ */
+import { spawn } from 'node:child_process'
+import { closeSync, existsSync, openSync, readFileSync, rmSync } from 'node:fs'
+import { join, resolve } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
+import { Refusal } from '../../src/errors.ts'
+import { writeWhole } from '../files/whole-file.ts'
+import { bootId, signal, startTimeOf } from '../os/processes.ts'
+import { PACKAGE_DIRECTORY } from './package-directory.ts'
+
+const POLL_MS = 50
+const START_MS = 120_000
+/** A peer waits for its servers to stop, which their recipes may allow minutes for. */
+const STOP_MS = 330_000
+
+interface RecordedProcess {
+  pid: number
+  started: string | null
+}
+
+async function identify(pid: number): Promise<string | null> {
+  const started = await startTimeOf(pid)
+  return started === null || process.platform !== 'linux' ? started : `${bootId()} ${started}`
+}
+
+export class LocalPeer {
+  readonly data: string
+  readonly log: string
+  readonly ticket: string
+  /** The peer's stdout, whose first line has its addresses. */
+  readonly #output: string
+  readonly #record: string
+
+  /** @param data its data directory. Its other files are next to that directory. */
+  constructor(data: string) {
+    this.data = data
+    this.log = `${data}.log`
+    this.ticket = `${data}.ticket`
+    this.#output = `${data}.out`
+    this.#record = `${data}.process`
+  }
+
+  async isRunning(): Promise<boolean> {
+    return (await this.#findProcess()) !== undefined
+  }
+
+  /** Starts the peer on a free port of the loopback interface. */
+  async start(root: string, flags: readonly string[]): Promise<void> {
+    const files = ['--data', resolve(this.data), '--root', resolve(root), '--ticket', resolve(this.ticket)]
+    const program = join(PACKAGE_DIRECTORY, 'node/bin/upstart-peer.js')
+    // The user's variables may configure another peer.
+    const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith('UPSTART_')))
+    const outputs = [openSync(this.#output, 'w'), openSync(this.log, 'a')]
+    const args = [program, ...files, '--listen', '/ip4/127.0.0.1/tcp/0', ...flags]
+    const child = spawn(process.execPath, args, { env, detached: true, stdio: ['ignore', ...outputs] })
+    child.unref()
+    for (const descriptor of outputs) closeSync(descriptor)
+    const record: RecordedProcess = { pid: child.pid!, started: await identify(child.pid!) }
+    await writeWhole(this.#record, Buffer.from(JSON.stringify(record)))
+  }
+
+  /** Waits until the running peer has printed its address. */
+  async readAddress(): Promise<string> {
+    for (const end = performance.now() + START_MS; performance.now() < end; await delay(POLL_MS)) {
+      const [line, rest] = readFileSync(this.#output, 'utf8').split('\n')
+      if (rest !== undefined) return (JSON.parse(line!) as { addresses: string[] }).addresses[0]!
+      if (!(await this.isRunning())) break
+    }
+    const last = readFileSync(this.log, 'utf8').trim().split('\n').at(-1)
+    throw new Refusal('HostFailed', `the peer of ${this.data} did not start: ${last}`, { fix: `see ${this.log}` })
+  }
+
+  /** @returns whether the peer was running */
+  async stop(): Promise<boolean> {
+    const pid = await this.#findProcess()
+    if (pid !== undefined) signal(pid, 'SIGTERM')
+    for (const end = performance.now() + STOP_MS; await this.isRunning(); await delay(POLL_MS))
+      if (performance.now() > end)
+        throw new Refusal('HostFailed', `process ${pid}, the peer of ${this.data}, does not stop`, {
+          fix: `see ${this.log}`
+        })
+    rmSync(this.#record, { force: true })
+    return pid !== undefined
+  }
+
+  async #findProcess(): Promise<number | undefined> {
+    if (!existsSync(this.#record)) return undefined
+    const { pid, started } = JSON.parse(readFileSync(this.#record, 'utf8')) as RecordedProcess
+    return started !== null && started === (await identify(pid)) ? pid : undefined
+  }
+}

@@ -1,0 +1,86 @@
+/** `upstart deploy` on a real peer. The tests follow one service through its versions, so each depends on those before it. */
+import assert from 'node:assert/strict'
+import { existsSync } from 'node:fs'
+import { readFile, rm, writeFile } from 'node:fs/promises'
+import { ContextFleet } from './context-fleet.ts'
+
+describe('upstart deploy', function () {
+  this.timeout(600_000)
+  let fleet: ContextFleet
+  before(async () => {
+    fleet = await ContextFleet.create()
+    await fleet.start('a')
+    await fleet.upstart('roster --group shop')
+    await fleet.upstart('init shop --class Cart')
+  })
+  after(() => fleet.close())
+
+  const head = () => fleet.peers.get('a')!.status().head.version
+  /** @returns a function that restores the file */
+  async function edit(path: string, from: string | RegExp, to: string): Promise<() => Promise<void>> {
+    const before = await readFile(fleet.path(path), 'utf8')
+    assert.notEqual(before.replace(from, to), before)
+    await writeFile(fleet.path(path), before.replace(from, to))
+    return () => writeFile(fleet.path(path), before)
+  }
+
+  it('C63: it stops for a second signature, and continues with the file that was signed', async () => {
+    await fleet.upstart('keygen anna')
+    await fleet.upstart('root rotate --release 2:anna.pub,.upstart/release.pub --sign .upstart/root -o next.json')
+    await fleet.upstart('inject next.json')
+    const { outcome, next } = await fleet.upstart('deploy shop', 5)
+    assert.deepEqual([outcome, head()], ['needs signatures', 0])
+    await fleet.upstart(next[0].replace('upstart ', '').replace('KEYFILE', 'anna'))
+    assert.equal((await fleet.upstart(next[1].replace('upstart ', ''))).outcome, 'done')
+    await fleet.upstart('call Cart put ann apples --at 1')
+  })
+
+  it('C63: a repeated command succeeds, but not for sources that were changed since', async () => {
+    assert.equal((await fleet.upstart('deploy shop')).outcome, 'done')
+    const restore = await edit('shop/v1/cart.ts', /^}/m, '  extra() {}\n}')
+    assert.equal((await fleet.upstart('deploy shop', 1)).error.name, 'StaleParent')
+    await restore()
+  })
+
+  it('C63: it refuses a change that callers can notice', async () => {
+    await fleet.upstart('init shop --running')
+    const restore = await edit(
+      'shop/v2/cart.ts',
+      /^}/m,
+      "  override get(name: string) { return super.get(name) ?? 'none' }\n}"
+    )
+    assert.equal((await fleet.upstart('deploy shop', 1)).error.name, 'CheckFailed')
+    assert.deepEqual([head(), existsSync(fleet.path('shop/v2.upgrade'))], [1, false])
+    await restore()
+  })
+
+  it('C63: it refuses a version without a rollback', async () => {
+    const restore = await edit('shop/v2/upgrade.ts', 'version: 2,', 'version: 2, replaces: [1],')
+    const { error } = await fleet.upstart('deploy shop', 1)
+    assert.deepEqual([error.name, head()], ['CheckFailed', 1], error.message)
+    await restore()
+  })
+
+  it('C63: it fetches the parent, and rolls back a version that fails on the peer', async () => {
+    await rm(fleet.path('shop/v1.upgrade'))
+    // The checks never store this name, so the version fails only on the real state.
+    await edit(
+      'shop/v2/cart.ts',
+      /^}/m,
+      "  health() { if (this.get('ann') !== null) throw new Error('no shelves') }\n}"
+    )
+    const keys = '--sign anna --sign .upstart/release'
+    const { outcome, rollback } = await fleet.upstart(`deploy shop --undo-on-failure ${keys}`, 3)
+    assert.deepEqual([outcome, rollback.version], ['undone', 3])
+    assert.equal((await fleet.upstart('call Cart get ann --at 1')).result, 'apples')
+    assert.equal((await fleet.upstart(`deploy shop --undo-on-failure ${keys}`, 4)).outcome, 'aborted')
+    assert.equal(head(), 3)
+  })
+
+  it('C63: it deploys the corrected version after the rollback', async () => {
+    await fleet.upstart('init shop --again 2')
+    await edit('shop/v4/cart.ts', /^ {2}health.*\n/m, '')
+    assert.equal((await fleet.upstart('deploy shop --sign anna --sign .upstart/release')).version, 4)
+    assert.equal((await fleet.upstart('call Cart get ann --at 4')).result, 'apples')
+  })
+})
