@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
+import { existsSync } from 'node:fs'
 import { mkdir, mkdtemp, readFile, symlink, writeFile } from 'node:fs/promises'
 import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
@@ -65,6 +66,9 @@ export class Reader {
       process.kill(-child.pid!, 'SIGTERM')
       await once(child, 'exit')
     }
+    // A page that failed halfway has not stopped its practice fleet.
+    if (existsSync(join(this.directory, 'upstart-fleet.yaml')))
+      await shell('upstart fleet stop', this.directory, this.environment)
     removeDirectory(this.directory)
   }
 

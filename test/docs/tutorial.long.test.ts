@@ -14,7 +14,7 @@ describe(PAGE, function () {
   before(async () => {
     reader = await Reader.begin(PAGE, {
       awaited: /^upstart (status|call \w+ (get|has|authorOf))\b/,
-      ports: ['4101']
+      ports: []
     })
   })
   after(() => reader.close())

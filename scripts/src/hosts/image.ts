@@ -61,6 +61,13 @@ export async function makeImage(directory: string, say: (line: string) => void):
   return { layers: [node, debian], newer: [node, newer], bare: [debian], package: file }
 }
 
+/** Debian alone, for hosts that get everything else from the commands under test. */
+export async function makeBareImage(say: (line: string) => void): Promise<Image> {
+  await mkdir(CACHE, { recursive: true })
+  const bare = [await debianLayer('debian', say)]
+  return { layers: bare, newer: bare, bare, package: '' }
+}
+
 const debianLayer = (name: keyof typeof SUITES, say: (line: string) => void): Promise<string> =>
   layer(name, [SUITES[name], ...PACKAGES, ...TIMERS], async (target) => {
     say(`downloading Debian ${SUITES[name]}, once`)

@@ -13,15 +13,16 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import { hasCode } from '../../../src/error-codes.ts'
 import { makeFleetDirectory } from './archive.ts'
-import { makeImage } from './image.ts'
+import { makeBareImage, makeImage } from './image.ts'
 import { groupsOf } from './machine.ts'
 import { makeContainerImage } from './podman.ts'
 import { type Order, PLACES, type Place } from './site.ts'
 
-const USAGE = `scripts/hosts: Debian hosts with systemd upgrade under load, while one of them reboots
+const USAGE = `scripts/hosts: runs the manual's commands on Debian hosts with systemd, which it creates on this machine
 
-  --on PLACE   hosts (default);
-               production: docs/production.md and docs/deciding.md as they stand, from an archive to the way out;
+  --on PLACE   production (default): six commands lead from nothing to version 2 on three hosts; tickets are renewed, a
+               host is replaced and the release is updated under load; then the rest of docs/production.md runs;
+               hosts: they are installed by hand as docs/deploying.md says, and one reboots during an upgrade;
                incidents: three hosts, of which one gets its address late, one has no room for logs, one loses its
                disk, and one changes to an earlier release and back, while a stolen key is replaced;
                simulator: three hosts upgrade with faults, and so does a simulated fleet: order and times are compared;
@@ -46,7 +47,7 @@ const TOOLS_FOR: Readonly<Record<Place, Readonly<Record<string, string>>>> = {
   pods: { podman: 'podman containernetworking-plugins iptables', runc: 'runc', catatonit: 'catatonit' }
 }
 const EARLIER = join(import.meta.dirname, '../../../test/fixtures/releases/0.1.0-a584021c/package.tgz')
-const BOUND_MS = 1_500_000
+const BOUND_MS = 2_400_000
 /** What was killed may take a moment to go. */
 const [END_MS, LOOK_MS] = [10_000, 50]
 /** Its first process is a shell, which waits for what others leave behind. */
@@ -56,7 +57,7 @@ function readOptions(args: string[]): Omit<Order, 'image'> | null {
   const { values } = parseArgs({
     args,
     options: {
-      on: { type: 'string', default: 'hosts' },
+      on: { type: 'string', default: 'production' },
       peers: { type: 'string', default: '3' },
       keys: { type: 'string', default: '500' },
       json: { type: 'boolean', default: false },
@@ -120,11 +121,15 @@ async function main(options: Omit<Order, 'image'>): Promise<number> {
   checkMachine(options.on)
   const directory = await mkdtemp(join(tmpdir(), 'upstart-hosts-'))
   try {
-    const image = await makeImage(directory, say)
-    if (options.on !== 'containers' && options.on !== 'pods') {
+    const image = options.on === 'production' ? await makeBareImage(say) : await makeImage(directory, say)
+    if (options.on === 'incidents' || options.on === 'production') {
+      say('making the archive of an earlier release')
+      await makeFleetDirectory(join(directory, 'earlier'), EARLIER)
+    }
+    // In production, building the archive is part of what is tested.
+    if (!['production', 'containers', 'pods'].includes(options.on)) {
       say('making the archive')
       await makeFleetDirectory(directory, image.package)
-      if (options.on === 'incidents') await makeFleetDirectory(join(directory, 'earlier'), EARLIER)
     }
     if (options.on === 'containers' || options.on === 'pods') await makeContainerImage(directory, image, say)
     await writeFile(join(directory, 'order.json'), JSON.stringify({ ...options, image } satisfies Order))

@@ -1,63 +1,96 @@
 /**
- * `scripts/hosts --on production`: docs/production.md from its second step to its last, and then docs/deciding.md, typed by an operator who
- * reaches the hosts by ssh. These have nothing but Debian.
+ * The default run of `scripts/hosts`: an operator types the commands of docs/production.md and docs/deciding.md, and reaches the hosts
+ * by ssh. The hosts have nothing but Debian. From version 1 until the update of the release, a client records acknowledged writes.
  */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { chmod, mkdir, writeFile } from 'node:fs/promises'
 import { basename, delimiter, dirname, join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
+import { LedgerWriter } from './ledger-writer.ts'
 import { Machine, shell } from './machine.ts'
-import { BRIDGE, commandsUnder, type Order, sectionsOf } from './site.ts'
+import { BRIDGE, commandsUnder, type Order } from './site.ts'
 
-/** Of the page; the last one is added later. */
-const HOSTS = ['shop-1', 'shop-2', 'shop-3', 'shop-4']
-const BIN = join(import.meta.dirname, '../../../node_modules/.bin')
+/** The hosts of the page. The last two are used later than the others. */
+const HOSTS = ['shop-1', 'shop-2', 'shop-3', 'shop-4', 'shop-5']
+const ROOT = join(import.meta.dirname, '../../..')
+const MOST_COMMANDS = 6
+const WRITES_MS = 60_000
+const DATA = '/var/lib/upstart-peer/data'
 
-const heading = (title: string): string => `echo; echo '## ${title.replaceAll("'", '’')}'`
-/** The pages show no answers, and `upstart status` ends with 0 whatever it says. */
+const section = (title: string, values: Record<string, string> = {}): string[] =>
+  commandsUnder(title, values, 'production')
+/** The pages show no output, and `upstart status` exits with 0 whatever it says. */
 const prints = (command: string, text: string): string =>
   `said=$(${command}); echo "$said"; grep -qF '${text}' <<<"$said"`
+const refuses = (command: string, name: string): string => prints(`! ${command} --json`, `"name":"${name}"`)
 
-function productionScript(): string[] {
-  const [, ...steps] = sectionsOf('production').filter(({ commands }) => commands.length > 0)
-  return [
-    ...steps.flatMap(({ title, commands }) => [heading(title), ...commands]),
-    heading('what the page has made'),
-    prints('upstart status', 'nothing needs you: all 4 peers run version 2'),
-    prints('upstart history', 'by ops'),
-    prints('ansible-playbook -i shop-4, ansible/peers.yaml', 'changed=0'),
-    'ssh root@shop-1 du -sm /opt/upstart-peer/current/',
-    ...['shop-3', 'shop-4'].map((host) => `upstart call Cart put ann 'apples of ${host}' --at 1 --to ${host}`)
+/** What happens while the client writes, after version 2. */
+const maintenanceOf = (earlierArchive: string): Record<string, string[]> => ({
+  Keys: section('Keys'),
+  'Renew tickets, with one host on an earlier release': [
+    prints(`upstart host update shop-1 --archive ${earlierArchive}`, 'now runs release 0.1.0'),
+    ...section('Renew tickets').map((command) => prints(`${command} 2>&1`, 'which it received over ssh')),
+    `ssh root@shop-3 test -s ${DATA}/delivered.ticket`
+  ],
+  'Replace a host': [
+    ...section('Replace a host'),
+    ...section('Replace a host'),
+    "ssh root@shop-3 '! systemctl start upstart-peer && systemctl stop upstart-peer'"
+  ],
+  // The commit is part of the release, so this variable makes the command build and install a different one.
+  'Update upstart-peer': [
+    ...section('Update upstart-peer').map((command) => `UPSTART_COMMIT=00000000 ${command}`),
+    `test "$(upstart status --json | grep -o '"release":"[^"]*+00000000"' | wc -l)" -eq 4`,
+    prints('upstart host update --archive .upstart/upstart-peer-*.tar.gz', 'shop-2 already runs')
   ]
+})
+
+const AFTERWARDS: Record<string, () => string[]> = {
+  'Change settings, and monitor the fleet': () => [
+    ...section('Change settings, and monitor the fleet'),
+    'curl --fail --silent --show-error http://shop-4:7070/readyz'
+  ],
+  'The pipeline': () => section('The pipeline'),
+  'A lost disk': () => [
+    "upstart call Cart put ann 'apples of shop-4' --at 1 --to shop-4",
+    "ssh root@shop-4 'systemctl is-enabled upstart-peer-backup.timer && systemctl start upstart-peer-backup'",
+    "ssh root@shop-4 'tar -c -C /var/backups/upstart-peer/$(LC_ALL=C date +%A) .' | (mkdir saved && tar -x -C saved)",
+    "ssh root@shop-4 'systemctl stop upstart-peer && sh /opt/upstart-peer/install --remove && rm -r /var/lib/upstart-peer /etc/upstart-peer'",
+    refuses('upstart host replace shop-4 root@shop-4', 'Unreachable'),
+    'upstart host replace shop-4 root@shop-4 --backup saved',
+    prints('upstart call Cart get ann --at 1 --to shop-4', 'apples of shop-4')
+  ],
+  'Add and remove hosts': () => [
+    ...section('Add and remove hosts'),
+    ...section('Add and remove hosts'),
+    prints('upstart renew', '3 of 3 members'),
+    'upstart wait 3 --for 5m',
+    prints('upstart status', 'all 3 peers run version 3'),
+    "upstart call Cart put ann 'apples of shop-5' --at 1 --to shop-5"
+  ],
+  'The way out': () => [
+    ...commandsUnder('The way out', {}, 'deciding'),
+    prints('ssh root@shop-4 cat /srv/shop/Cart/entries.jsonl', 'apples of shop-4'),
+    "ssh root@shop-4 'test ! -e /opt/upstart-peer && ! systemctl cat upstart-peer 2>/dev/null'"
+  ],
+  'Lost root keys, with Ansible': newFleetScript
 }
 
-const wayOutScript = (): string[] => [
-  heading('The way out'),
-  ...commandsUnder('The way out', {}, 'deciding'),
-  prints('ssh root@shop-3 cat /srv/shop/Cart/entries.jsonl', 'apples of shop-3'),
-  "ssh root@shop-3 'test ! -e /opt/upstart-peer && ! systemctl cat upstart-peer 2>/dev/null'"
-]
-
-/** Between its two commands the page sends its reader through the other page again: here for one host. */
+/** Between its two commands the page sends its reader to the other page again, here for one host. */
 function newFleetScript(): string[] {
   const commands = commandsUnder('Lost root keys', {}, 'deciding')
   const second = commands.findLastIndex((one) => one.startsWith('ssh '))
+  const setup = section('With Ansible', { DEPLOY: join(ROOT, 'scripts/deploy'), HOST: 'shop-5' })
   return [
-    heading('Lost root keys'),
     ...commands.slice(0, second),
-    'mkdir ../next; cp -r install upstart-peer.tar.gz *.deb ansible shop ../next; cd ../next',
-    'unset UPSTART_PEER',
-    ...commandsUnder('2. Keys, and the root of the fleet', {}, 'production').filter(
-      (one) => one !== 'upstart root show'
-    ),
-    'ansible-playbook -i shop-4, ansible/peers.yaml',
-    'export UPSTART_PEER=$(head -n 1 peers)',
-    'cp shop/v1/upgrade.ts shop/v2',
-    'upstart pack shop/v2 --sign anna --sign ben -o v1.upgrade',
-    'upstart inject v1.upgrade',
-    'upstart wait 1 --for 5m',
+    'mkdir ../next; cp -r shop/v1 ../next; cd ../next',
+    // `host add` has already run this command.
+    ...setup.map((one) => one.replace('upstart host archive -o', 'cp ../shop/.upstart/upstart-peer-*.tar.gz')),
+    prints(setup.find((one) => one.startsWith('ansible-playbook'))!, 'changed=0'),
+    'upstart deploy v1',
     ...commands.slice(second),
-    prints('upstart call Cart get ann --at 1 --timeout 1m', 'apples of shop-4')
+    prints('upstart call Cart get ann --at 1 --timeout 1m', 'apples of shop-5')
   ]
 }
 
@@ -65,26 +98,63 @@ export class ProductionRun {
   readonly #directory: string
   readonly #say: (line: string) => void
   readonly #machines: readonly Machine[]
+  readonly #isJson: boolean
 
-  constructor(directory: string, { image }: Order, say: (line: string) => void) {
+  constructor(directory: string, { image, json }: Order, say: (line: string) => void) {
     this.#directory = directory
     this.#say = say
+    this.#isJson = json
     this.#machines = HOSTS.map((name, at) => {
       const own = { name, address: `203.0.113.${at + 1}/24`, directory: join(directory, name) }
       return new Machine({ ...own, layers: image.bare, network: BRIDGE, group: basename(directory) })
     })
   }
 
-  /** @returns whether every command of the page succeeded */
+  /** @returns whether no acknowledged write was lost @throws Error if a command fails */
   async run(): Promise<boolean> {
+    await this.bootHosts()
+    const first = section('Six commands')
+    if (first.length > MOST_COMMANDS) throw new Error(`the page needs ${first.length} commands for version 2`)
+    const serving = first.findIndex((command) => command.startsWith('upstart deploy')) + 1
+    await this.#type('From nothing to version 1', first.slice(0, serving))
+    const writer = await LedgerWriter.start(join(this.#directory, 'shop/upstart-fleet.yaml'))
+    const phases = {
+      'Version 2': [...first.slice(serving), prints('upstart status', 'all 3 peers run version 2')],
+      ...maintenanceOf(join(this.#directory, 'earlier/fleet/upstart-peer.tar.gz'))
+    }
+    await this.#awaitWrites(writer)
+    for (const [title, commands] of Object.entries(phases)) {
+      await this.#type(title, commands)
+      await this.#awaitWrites(writer)
+    }
+    const { acknowledged, failed, lost } = await writer.finish(2)
+    const verdict = [
+      `${first.length} commands led from nothing to version 2 on three hosts`,
+      `${lost.length} of ${acknowledged} acknowledged writes were lost; ${failed} other writes failed while their peer was down`
+    ]
+    this.#say(`\n${verdict.join('\n')}`)
+    if (lost.length > 0) throw new Error(`lost writes: ${lost.slice(0, 20).join(', ')}`)
+    for (const [title, commands] of Object.entries(AFTERWARDS)) await this.#type(title, commands())
+    this.#say(`\neverything held\n${verdict.join('\n')}`)
+    if (this.#isJson)
+      this.#say(
+        JSON.stringify({ held: true, on: 'production', commands: first.length, acknowledged, failed, lostWrites: 0 })
+      )
+    return true
+  }
+
+  async bootHosts(): Promise<void> {
     this.#say(`${HOSTS.length} hosts boot`)
-    await Promise.all(this.#machines.map((one) => one.boot()))
+    for (const machine of this.#machines) await machine.boot()
     await this.#connect()
-    // Hosts without these two, and without a way to download them.
-    await Promise.all(this.#machines.map((one) => one.run('dpkg --purge bubblewrap libatomic1')))
-    const held = (await this.#type([...productionScript(), ...wayOutScript(), ...newFleetScript()])) === 0
-    this.#say(held ? 'everything held' : 'NOT everything held: the last command above failed')
-    return held
+    await mkdir(join(this.#directory, 'shop'))
+  }
+
+  /** Without this, a client that can no longer reach a peer would have nothing to lose there. */
+  async #awaitWrites(writer: LedgerWriter): Promise<void> {
+    const before = writer.acknowledged
+    for (const end = performance.now() + WRITES_MS; writer.leastSince(before) === 0; await delay(100))
+      if (performance.now() > end) throw new Error('a peer acknowledges no more writes')
   }
 
   async logs(): Promise<string> {
@@ -120,21 +190,29 @@ export class ProductionRun {
     )
   }
 
-  /** One shell for the whole page: later steps use variables of earlier ones. */
-  async #type(script: readonly string[]): Promise<number | null> {
-    const path = [join(this.#directory, 'bin'), BIN, dirname(process.execPath), process.env['PATH']].join(delimiter)
+  /** @throws Error at the first command that fails */
+  async #type(title: string, script: readonly string[]): Promise<void> {
+    this.#say(`\n## ${title}`)
+    const path = [
+      join(this.#directory, 'bin'),
+      join(ROOT, 'node_modules/.bin'),
+      dirname(process.execPath),
+      process.env['PATH']
+    ].join(delimiter)
     const env = {
       ...process.env,
       PATH: path,
       LC_ALL: 'C.UTF-8',
+      // npm takes the locked packages from its cache, which building the earlier release's archive has filled.
+      npm_config_offline: 'true',
       ANSIBLE_SSH_EXECUTABLE: join(this.#directory, 'bin/ssh')
     }
     const child = spawn('bash', ['-e', '-o', 'pipefail', '-v', '-c', script.join('\n')], {
-      cwd: join(this.#directory, 'fleet'),
+      cwd: join(this.#directory, 'shop'),
       env,
       stdio: ['ignore', 'inherit', 'inherit']
     })
     const [code] = (await once(child, 'exit')) as [number | null]
-    return code
+    if (code !== 0) throw new Error(`NOT everything held: the last command under "${title}" failed`)
   }
 }

@@ -1,5 +1,7 @@
-# The directory with the archive, root.json, the key `ops`, the tickets, and the list `peers`.
+# The directory with the archive, root.json, the admission key, the tickets, and the list `peers`.
 fleet: "{{ playbook_dir }}/.."
+# The name of the admission key's file in that directory.
+key: ops
 # Debian's packages there, for hosts without a network.
 packages: "{{ query('fileglob', fleet + '/*.deb') | map('basename') | list }}"
 # The group of the hosts, and further options of upstart-peer.

@@ -41,7 +41,7 @@
 - name: admit it
   ansible.builtin.shell: >-
     mkdir -p tickets && grep -qs {{ id.stdout }} tickets/{{ inventory_hostname }}
-    || upstart admit {{ id.stdout }} --root root.json --sign ops -o tickets/{{ inventory_hostname }}
+    || upstart admit {{ id.stdout }} --root root.json --sign {{ key | quote }} -o tickets/{{ inventory_hostname }}
   args:
     chdir: "{{ fleet }}"
   register: admitted

@@ -1,0 +1,40 @@
+/** The README's first fleet runs as it is shown, and a stopped practice fleet comes back with its data. */
+import assert from 'node:assert/strict'
+import { readFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { blocksOf, commandsOf, shell } from './pages.ts'
+import { Reader } from './reader.ts'
+
+describe('README.md', function () {
+  this.timeout(600_000)
+  let reader: Reader
+  before(async () => {
+    reader = await Reader.begin('README.md', { awaited: /^upstart call \w+ get\b/, ports: [] })
+  })
+  after(() => reader.close())
+
+  it('it and the tutorial need no export, no background job and no peer id', async () => {
+    for (const page of ['README.md', 'docs/tutorial.md']) {
+      const text = await readFile(join(import.meta.dirname, '../..', page), 'utf8')
+      assert.doesNotMatch(text, /^(\$| {3}) (export |.* &$|.*(peer-id|\/p2p\/))/m, page)
+      assert.ok(
+        blocksOf(text)
+          .filter(({ language }) => language === 'sh')
+          .flatMap(commandsOf).length > 5,
+        page
+      )
+    }
+  })
+
+  it('C62: its commands print what it shows, and the fleet starts again with its data', async () => {
+    await reader.follow()
+    const run = (command: string) => shell(command, reader.directory, reader.environment)
+    assert.equal((await run('upstart status')).code, 1)
+    const started = await run('upstart fleet new shop --local 3')
+    assert.equal(started.code, 0, started.text)
+    assert.deepEqual(await run('upstart call Cart get ann --at 2 --to shop-1 --timeout 1m'), {
+      code: 0,
+      text: 'apples\n'
+    })
+  })
+})
