@@ -410,6 +410,8 @@ describe('upstart', function () {
       ['a\u0007b', 'a\u0007b', 'a\ufffdb\n'],
       [new Uint8Array([255, 0]), new Uint8Array([255, 0]), '{\n  "base64": "/wA="\n}\n'],
       [[1541815603606036481n], '[\n  1541815603606036481\n]\n', '[\n  "1541815603606036481"\n]\n'],
+      [[Buffer.of(255)], '[\n  {\n    "base64": "/w=="\n  }\n]\n', '[\n  {\n    "base64": "/w=="\n  }\n]\n'],
+      [[Number.NaN, -0], '[\n  "NaN",\n  -0.0\n]\n', '[\n  "NaN",\n  0\n]\n'],
       [undefined, '', 'done\n']
     ]
     for (const [value, ...expected] of answers)
