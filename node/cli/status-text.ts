@@ -8,27 +8,21 @@ import { causeOf } from '../config/setting-problems.ts'
 import { type KeyNames, NO_NAMES, signersText } from '../keys/key-names.ts'
 import { isGone, nameOf } from '../operator/peer-status.ts'
 import type { ObjectTally, Tally } from '../operator/rollout-timeline.ts'
+import { byUrgency, lacksRollback } from '../operator/service-summary.ts'
 import type { LoggedUpgrade, PauseStatus, PeerStatus, Status } from '../operator/status.ts'
 import { unobservedIn } from '../operator/unobserved.ts'
-import { bar, cut, inOneLine, table, wrapped } from '../os/text-layout.ts'
+import { bar, inOneLine, wrapped, wrappedTable } from '../os/text-layout.ts'
 import { retirementText } from './retirement-warnings.ts'
+import { rolloutSections } from './rollout-text.ts'
 
-/** A fleet with more peers than this lists only those that are still upgrading or failed. */
-const MAX_PEERS = 40
+/** A longer table of peers is hard to scan, so its idle rows are folded. */
+const MAX_UNFOLDED = 8
+const MAX_FOLDED_NAMES = 6
+/** The last cell of a row whose object serves, and has nothing to do or to report. */
+const IDLE = 'idle'
 const MAX_FAILED = 10
 const MAX_RELAYED = 8
 const MAX_CONCERNS = 8
-
-const hasFailed = (objects: PeerStatus['objects']): boolean =>
-  Object.values(objects).some((one) => one.failed.some((failure) => failure.version > one.version))
-
-/** At the newest version, and idle. */
-function isUpToDate(peer: PeerStatus): boolean {
-  const { self, missed, objects } = peer
-  if (isGone(peer)) return true
-  if (self || missed || hasFailed(objects)) return false
-  return Object.values(objects).every((one) => one.phase === 'idle' && one.serving && one.reason === '')
-}
 
 function unreachedText({ missed, unreached }: PeerStatus): string {
   if (!missed) return ''
@@ -44,7 +38,7 @@ function rowsOf(peer: PeerStatus, { objects: own, health = [] }: Status): string
   }
   const objects = Object.entries(peer.objects).sort(([a], [b]) => a.localeCompare(b))
   if (objects.length === 0) return [[name, peer.group ?? '-', `${peer.head.version}`, '-', '-', '-', '']]
-  return objects.map(([object, { version, lowest, highest, phase, target, reason, failed }]) => {
+  return objects.map(([object, { version, lowest, highest, phase, target, reason, failed, serving }]) => {
     // Failures at versions that the object has passed or skipped no longer matter.
     const last = failed.filter((one) => one.version > version).at(-1)
     const state = reason !== '' ? reason : last === undefined ? '' : `failed at ${last.version}: ${last.reason}`
@@ -54,7 +48,8 @@ function rowsOf(peer: PeerStatus, { objects: own, health = [] }: Status): string
     const done = share === 0 ? '' : `${bar(share)} ${Math.floor(100 * share)} %`
     const known = health.find((one) => one.object === object)?.versions.find((one) => one.version === version)
     const unwell = known?.cases.find((one) => one.peer === peer.peer)?.reason ?? ''
-    const why = [unreachedText(peer), done, unwell === '' ? state : `fault: ${unwell}`]
+    const down = phase === IDLE && !serving && state === '' ? 'it does not serve' : state
+    const why = [unreachedText(peer), done, unwell === '' ? down : `fault: ${unwell}`]
       .filter((text) => text !== '')
       .join('; ')
     const served = lowest === highest ? `${lowest}` : `${lowest}–${highest}`
@@ -139,7 +134,7 @@ function headLines(status: Status, names: KeyNames): string[] {
     `fleet ${shortHash(fleet)}…  asked ${nameOf(status)}${http ? `  its page ${http}` : ''}`,
     newest === undefined
       ? 'no upgrade yet'
-      : `version ${head.version}: ${newest.description.split('\n')[0]} (${newest.classes.map((one) => one.name).join(', ')})`
+      : `version ${head.version}: ${newest.description.split('\n')[0]} (${newest.classes.map((one) => one.name).join(', ')})${lacksRollback(status) ? '; it has no rollback' : ''}`
   ]
   lines.push(...rootLines(status))
   // Newer releases list this among `problems`.
@@ -230,8 +225,8 @@ const rehearsedLines = ({ version, rehearsed }: LoggedUpgrade): string[] =>
   })
 const mebibytes = (bytes: number): string => `${Math.ceil(bytes / 1024 / 1024)} MiB`
 
-function tallyText({ tally }: Status): string {
-  const rows = tally.objects.flatMap(({ object, versions }) =>
+function tallyText({ tally, concerns }: Status, columns: number): string {
+  const rows = byUrgency(tally.objects, concerns).flatMap(({ object, versions }) =>
     versions.map(({ version, run, unreachable, simulate, failed, phases }) => {
       const upgrading = Object.entries(phases).map(([phase, count]) => `${count} ${phase}`)
       const running = unreachable === undefined ? `${run}` : `${run} (${unreachable} more unreachable)`
@@ -239,7 +234,7 @@ function tallyText({ tally }: Status): string {
     })
   )
   if (rows.length === 0) return ''
-  return table([['OBJECT', 'VERSION', 'RUN', 'SIMULATE', 'FAILED', 'UPGRADING'], ...rows])
+  return wrappedTable([['OBJECT', 'VERSION', 'RUN', 'SIMULATE', 'FAILED', 'UPGRADING'], ...rows], columns)
 }
 
 function paceText({ object, perMinute, leftMs }: ObjectTally): string | undefined {
@@ -270,37 +265,53 @@ function failedLines(peers: readonly PeerStatus[]): string[] {
   return more > 0 ? [...failed.slice(0, MAX_FAILED), `… and ${more} more failed; --all lists them`] : failed
 }
 
-/** @param all also list the peers of a large fleet that are up to date */
-export function statusText(told: Status, columns = Number.POSITIVE_INFINITY, all = false, names = NO_NAMES): string {
-  const status = inOneLine(told)
-  const { tally } = status
+/** One line for all idle peers that run the same version of an object. */
+function foldedLines(idle: readonly string[][]): string[] {
+  return [...Map.groupBy(idle, ([, , , object, version]) => `${object} ${version}`)].map(([running, rows]) => {
+    const names = rows.slice(0, MAX_FOLDED_NAMES).map(([name]) => name)
+    const more = rows.length > names.length ? ` and ${rows.length - names.length} more` : ''
+    return `${running} is idle on ${formatCount(rows.length, 'peer')}: ${names.join(', ')}${more}`
+  })
+}
+
+function peersText(status: Status, columns: number, all: boolean): string {
   const sorted = status.peers.toSorted(
     (a, b) =>
       (a.group ?? '').localeCompare(b.group ?? '') ||
       (a.name ?? '').localeCompare(b.name ?? '', 'en', { numeric: true }) ||
       a.peer.localeCompare(b.peer)
   )
-  const shown = all || sorted.length <= MAX_PEERS ? sorted : sorted.filter((one) => !isUpToDate(one))
-  const omitted = sorted.length - shown.length
+  const rows = sorted.flatMap((peer) => rowsOf(peer, status))
+  const isFolded = (row: string[]): boolean => !all && rows.length > MAX_UNFOLDED && row.at(-1) === IDLE
+  const [shown, folded] = [rows.filter((row) => !isFolded(row)), foldedLines(rows.filter(isFolded))]
+  const head = ['PEER', 'GROUP', 'LOG', 'OBJECT', 'VERSION', 'SERVES', 'PHASE']
+  return [
+    ...(shown.length === 0 ? [] : [wrappedTable([head, ...shown], columns)]),
+    ...folded.map((line) => wrapped(line, columns)),
+    ...(folded.length === 0 ? [] : ['--all lists every row'])
+  ].join('\n')
+}
+
+/** @param all do not fold the rows of idle objects */
+export function statusText(told: Status, columns = Number.POSITIVE_INFINITY, all = false, names = NO_NAMES): string {
+  const status = inOneLine(told)
+  const { tally } = status
   const paragraph = (lines: string[]): string => lines.map((line) => wrapped(line, columns)).join('\n')
-  const sections = [concernLines(status), headLines(status, names)].filter((lines) => lines.length > 0).map(paragraph)
-  // What does not work may hold the roll-out up, whatever its pace was.
+  // A problem may hold the roll-out up, whatever its pace was.
   const isSound = status.concerns?.some(({ grade }) => grade === 'bad') !== true
   const paces = (isSound ? tally.objects : []).map(paceText).filter((line) => line !== undefined)
-  const known = wrapped(knownText(tally), columns)
   const counts = [
-    cut(tallyText(status), columns),
-    known,
+    knownText(tally),
     ...paces,
-    ...canaryLines(status).map((line) => wrapped(line, columns)),
-    ...failedLines(status.peers.filter((one) => !isGone(one))).map((l) => cut(l, columns))
+    ...canaryLines(status),
+    ...failedLines(status.peers.filter((one) => !isGone(one)))
   ]
-  sections.push(counts.filter((text) => text !== '').join('\n'))
-  const rows = table([
-    ['PEER', 'GROUP', 'LOG', 'OBJECT', 'VERSION', 'SERVES', 'PHASE'],
-    ...shown.flatMap((peer) => rowsOf(peer, status))
-  ])
-  sections.push(cut(rows, columns))
-  if (omitted > 0) sections.push(`and ${omitted} that are up to date; --all lists them`)
-  return sections.join('\n\n')
+  const sections = [
+    paragraph(concernLines(status)),
+    ...rolloutSections(status, columns),
+    paragraph(headLines(status, names)),
+    `${tallyText(status, columns)}\n${paragraph(counts)}`.trimStart(),
+    peersText(status, columns, all)
+  ]
+  return sections.filter((text) => text !== '').join('\n\n')
 }

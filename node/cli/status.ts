@@ -129,10 +129,7 @@ export function statusCommands(program: Command, terminal: Terminal, connect: Co
         .description('show how far each peer has upgraded, and why peers wait; for an exit code use "upstart wait"')
     )
       .option('-w, --watch', 'repeat until interrupted')
-      .option(
-        '-a, --all',
-        'list all peers; without it, a fleet of more than 40 lists only those still upgrading or failing'
-      )
+      .option('-a, --all', 'list every object of every peer; without it, a long table folds its idle rows')
       .addOption(
         new Option('--interval <time>', 'time between two requests of --watch')
           .argParser(milliseconds)

@@ -5,7 +5,6 @@ import { sendProblem } from '../http1/problem.ts'
 import { historyOf } from '../operator/history.ts'
 import type { Status } from '../operator/status.ts'
 import type { ObservedPeer } from './readiness.ts'
-import { rolloutSteps } from './rollout-steps.ts'
 
 const MAX_SUBSCRIBERS = 32
 /** Making the status takes at most 1/50 of a processor, however large the fleet is. */
@@ -98,8 +97,8 @@ export class Events {
     this.#timer = setTimeout(() => this.#publish(), Math.max(this.#intervalMs, PAUSE_FACTOR * tookMs)).unref()
   }
 
-  #schedule(status: Pick<Status, 'tally' | 'log' | 'peers'>): string {
-    return event('schedule', rolloutSteps(this.#peer.core, status))
+  #schedule(status: Pick<Status, 'rollouts'>): string {
+    return event('schedule', status.rollouts ?? [])
   }
 
   /** Events for what has changed; empty if nothing has. */

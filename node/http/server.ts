@@ -11,7 +11,6 @@ import type { Metrics } from './metrics.ts'
 import { type PageFile, pageFiles } from './page-files.ts'
 import { type ObservedPeer, unreadiness } from './readiness.ts'
 import { limitConnections } from './request-origin.ts'
-import { rolloutSteps } from './rollout-steps.ts'
 import { Events } from './server-sent-events.ts'
 import { uploadHandler } from './upload.ts'
 
@@ -95,7 +94,7 @@ function addRoutes(app: FastifyInstance, peer: ObservedPeer): void {
   get('/api/status', () => peer.status())
   get('/api/history', () => historyOf(core))
   get('/api/matrix', () => matrices(core.log))
-  get('/api/schedule', () => rolloutSteps(core, peer.status()))
+  get('/api/schedule', () => peer.status().rollouts ?? [])
   get('/api/events', (request, reply) => events.add(request.raw, reply.hijack().raw))
   route(app, 'POST', '/api/inject', async ({ raw }) => ({ accepted: await upload(raw) }))
   get('/metrics', async (_, reply) => {

@@ -1,7 +1,8 @@
 /** The state of the fleet in one sentence (SPEC C42): the worst concern, or the progress of the newest upgrade. */
+
 import { formatCount } from '../../src/format.ts'
 import { isCatchingUp, isGone, namesIn } from './peer-status.ts'
-import type { ObjectTally } from './rollout-timeline.ts'
+import { byUrgency } from './service-summary.ts'
 import type { Concern, Headline, Status } from './status.ts'
 
 /** Phases in which an object is on its way, rather than waits. */
@@ -19,7 +20,7 @@ export function headlineOf(status: Omit<Status, 'concerns' | 'headline'>, [worst
   const hosted = tally.objects
     .filter((one) => one.peers > 0)
     .map((one) => ({ ...one, versions: one.versions.filter(({ version }) => signed.has(version)) }))
-  const [behind] = hosted.sort((a, b) => shareOf(a) - shareOf(b))
+  const [behind] = byUrgency(hosted)
   const newest = behind?.versions[0]
   if (behind === undefined || newest === undefined) {
     const text = status.log.length === 0 ? 'no upgrade yet' : 'no known peer hosts a class of the upgrades'
@@ -48,5 +49,3 @@ export function headlineOf(status: Omit<Status, 'concerns' | 'headline'>, [worst
   const waiting = records.find(({ phase, reason }) => phase === 'waiting' && reason !== '')
   return { ...calm, state: 'waiting', text, cause: waiting?.reason ?? null }
 }
-
-const shareOf = ({ versions, peers }: ObjectTally): number => (versions[0]?.run ?? 0) / Math.max(1, peers)

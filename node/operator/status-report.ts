@@ -1,4 +1,5 @@
 /** The status of a peer (SPEC C8), derived from its core and its driver. */
+
 import { attempt, Refusal } from '../../src/errors.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
 import type { TrustedRoot } from '../../src/overlay/protocol/events.ts'
@@ -23,6 +24,7 @@ import { signedIn } from './history.ts'
 import { hostProblemsOf } from './host-problems.ts'
 import { lastCallAt } from './last-calls.ts'
 import { namer, readableObjects } from './peer-status.ts'
+import { rolloutSteps } from './rollout-steps.ts'
 import { quantileMs, type ServedCount } from './served-counts.ts'
 import { forbidRollback } from './server-rollback.ts'
 import type {
@@ -79,7 +81,15 @@ export function statusOf(init: StatusInit): Status {
   const status = withNames(applyUndoRules(plainStatus(init)))
   const health = healthOf(status.peers, status.tally.objects, hostProblemsOf(status))
   const concerns = concernsOf({ ...status, health })
-  return { headline: headlineOf(status, concerns), concerns, unobserved: findUnobserved(status), health, ...status }
+  const rollouts = rolloutSteps(init.peer, status)
+  return {
+    headline: headlineOf(status, concerns),
+    concerns,
+    rollouts,
+    unobserved: findUnobserved(status),
+    health,
+    ...status
+  }
 }
 
 /** A rollback that was packed is of no use once the members of a cluster would refuse it. */

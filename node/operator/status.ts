@@ -322,6 +322,27 @@ export interface Unobserved {
   peers: string[]
 }
 
+/** One step of a schedule: a set of peers, their soak, or another condition. */
+export interface RolloutStep {
+  text: string
+  /** `halted`: the roll-out does not continue by itself. */
+  state: 'done' | 'now' | 'halted' | 'next'
+  /** The peers that the step is about, as far as they are known, and those of them that run the version; null: it is about none. */
+  peers: { known: number; run: number } | null
+  /** Why a peer waits at this step, in its own words; empty if none does. */
+  reason: string
+  /** When the next step is due, ISO 8601; null unless this is the current step and it ends at a known time. */
+  dueAt: string | null
+}
+
+/** The steps of an upgrade that is under way. */
+export interface RolloutSteps {
+  object: string
+  className: string
+  version: number
+  steps: RolloutStep[]
+}
+
 /** The state of the fleet in one sentence. */
 export interface Headline {
   /**
@@ -349,6 +370,8 @@ export interface ExpiringTicket {
 export interface Status {
   /** The worst thing known of the fleet, or how far its newest upgrade is. Missing in earlier releases. */
   headline?: Headline
+  /** The steps of each upgrade that is under way. Missing in earlier releases. */
+  rollouts?: RolloutSteps[]
   /** All that needs an operator, the worst first. Missing in earlier releases. */
   concerns?: Concern[]
   /** What `concerns` may lack. The fleet is known to be healthy only if both lists are empty. Missing in earlier releases. */

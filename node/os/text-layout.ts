@@ -13,6 +13,23 @@ export function table(rows: readonly (readonly string[])[]): string {
     .join('\n')
 }
 
+/** A last column that is narrower than this moves below its row. */
+const NARROWEST_COLUMN = 32
+
+/** A table whose last column continues on further lines, so that nothing of it is cut off. */
+export function wrappedTable(rows: readonly (readonly string[])[], columns: number): string {
+  const starts = table(rows.map((row) => [...row.slice(0, -1), '|'])).split('\n')
+  return rows
+    .map((row, at) => {
+      const [start, last] = [starts[at]!.slice(0, -1), row.at(-1)!]
+      const room = columns - start.length
+      if (last.length <= room || last === '') return `${start}${last}`.trimEnd()
+      if (room < NARROWEST_COLUMN) return `${start.trimEnd()}\n${wrapped(`    ${last}`, columns)}`
+      return start + wrapped(last, room).replaceAll('\n', `\n${' '.repeat(start.length)}`)
+    })
+    .join('\n')
+}
+
 /** Lines cut at the edge: wrapped ones would tear a table. */
 export const cut = (text: string, columns: number): string =>
   text
@@ -91,16 +108,16 @@ export function bar(share: number): string {
 
 /** What lines of answers mean, by how they read: colours only repeat what the words say. The first that fits counts. */
 const COLOURS: readonly [pattern: RegExp, colour: Parameters<typeof styleText>[0]][] = [
-  [/^[A-Z]+( {2,}[A-Z][A-Z ]*)+$/, 'bold'],
+  [/^[A-Z]+( {2,}[A-Z][A-Z\d ]*)+$|: steps to version \d+$/, 'bold'],
   [
-    /^upstart: |^wrong: |^BAD |^violates |^FORK |^ROOT .* EXPIRED|^alarm |^does not work: |^failed: |FAILED|went back|rolled back|: failed at /,
+    /^upstart: |^wrong: |^BAD |^violates |^FORK |^ROOT .* EXPIRED|^alarm |^does not work: |^failed: |^ {2}halted |FAILED|went back|rolled back|: failed at /,
     'red'
   ],
   [
     /^look |^asks |^paused: |^lock |^note: |^it leaves|^it has not joined|^its ticket|^to correct: | {2}(waiting: |waits |paused by )/,
     'yellow'
   ],
-  [/ {2}(warming|draining|transforming|proving|activating|returning)(:|$)/, 'cyan'],
+  [/ {2}(warming|draining|transforming|proving|activating|returning)(:|$)|^ {2}now /, 'cyan'],
   [/^ok: |^nothing needs you|^nothing wrong |^next: /, 'green']
 ]
 

@@ -179,7 +179,7 @@ function constraintText(constraint: Constraint): string {
       return `${unavailable} of each group at a time${alive}`
     }
     case 'guard':
-      return 'none while it goes badly elsewhere'
+      return 'a guard halts them if the version does badly'
     case 'notWhile':
       return `not while: ${conditionText(constraint.condition, [])}`
     case 'server':

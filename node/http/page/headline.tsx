@@ -1,8 +1,10 @@
 /** The state of the fleet in one sentence, a bar for each object, and all that needs an operator. */
+
 import { meaningOf } from '../../../src/overlay/protocol/alarms.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { describePauseScope, endOfPause } from '../../../src/statements/describe.ts'
 import type { ObjectTally } from '../../operator/rollout-timeline.ts'
+import { byUrgency, lacksRollback } from '../../operator/service-summary.ts'
 import type { Alarm, Concern, Status } from '../../operator/status.ts'
 import { colourOf } from './colours.ts'
 import { Ago, Fix, sentence } from './parts.tsx'
@@ -12,26 +14,27 @@ const DECISION = 'asks'
 
 /** The worst thing known, or how far the newest upgrade is: as the status says it first (SPEC C42). */
 export function Headline({ status }: { status: Status }) {
-  const { tally, log, concerns = [], unobserved = [] } = status
+  const { tally, log, concerns = [] } = status
   const { text, cause, leftMs } = headlineOf(status)
   const newest = log.at(-1)
   const left = leftMs === null ? [] : [`about ${formatDuration(leftMs)} left at this pace`]
-  const details = [...(cause === null ? [] : [cause]), ...left, ...unobserved.map((one) => one.text)]
+  const details = [...(cause === null ? [] : [cause]), ...left]
   return (
     <section class="headline" aria-labelledby="verdict">
       <div aria-live="polite">
         <h1 id="verdict">{sentence(text)}</h1>
         <p class="detail">
-          <span class={concerns.length === 0 ? 'calm' : 'wrong'}>{needOf(concerns, unobserved.length === 0)}</span>
+          <Verdict status={status} />
           {details.length > 0 && ` · ${details.join(' · ')}`}
         </p>
       </div>
-      {tally.objects.map((object) => (
+      {byUrgency(tally.objects, concerns).map((object) => (
         <Bar key={object.object} object={object} />
       ))}
       {newest !== undefined && (
         <p class="quiet">
           Version {newest.version}: {newest.description.split('\n')[0]}
+          {lacksRollback(status) && ' · it has no rollback'}
           {tally.by === 'census' && ` · counts by the census of the fleet, ± 5 %`}
           {tally.by === 'sample' && ` · counts of the ${peers(tally.known)} known here`}
         </p>
@@ -43,10 +46,11 @@ export function Headline({ status }: { status: Status }) {
 /** The page comes with its peer, whose status has a headline. */
 export const headlineOf = ({ headline }: Status): NonNullable<Status['headline']> => headline!
 
-function needOf(concerns: readonly Concern[], seesAll: boolean): string {
+/** "Nothing needs you" is said only if every peer has reported on itself. */
+function Verdict({ status: { concerns = [], unobserved = [] } }: { status: Status }) {
   const count = concerns.length
-  if (count === 0) return seesAll ? 'Nothing needs you' : 'No problem is known'
-  return count === 1 ? '1 thing needs you' : `${count} things need you`
+  if (count > 0) return <span class="wrong">{count === 1 ? '1 thing needs you' : `${count} things need you`}</span>
+  return unobserved.length === 0 ? <span class="calm">Nothing needs you</span> : <span>No problem is known</span>
 }
 
 /** Shares of the versions of one object. */
@@ -61,6 +65,7 @@ function Bar({ object: { object, peers: all, versions } }: { object: ObjectTally
         {running.map(({ version, run }) => (
           <span key={version} style={{ flexGrow: run, background: colourOf(version) }} />
         ))}
+        {unreachable > 0 && <span class="unreachable" style={{ flexGrow: unreachable }} />}
         {empty > 0 && <span style={{ flexGrow: empty, background: colourOf(0) }} />}
       </div>
       <ul class="legend" aria-label={`${object} by version`}>
@@ -73,6 +78,7 @@ function Bar({ object: { object, peers: all, versions } }: { object: ObjectTally
         ))}
         {unreachable > 0 && (
           <li>
+            <i class="unreachable" />
             unreachable: <b>{unreachable.toLocaleString('en')}</b>
           </li>
         )}
@@ -125,7 +131,21 @@ export function Concerns({ concerns = [] }: Pick<Status, 'concerns'>) {
   )
 }
 
-function ConcernList({ id, title, concerns }: { id: string; title: string; concerns: readonly Concern[] }) {
+/** The parts of the fleet whose problems this peer cannot know. */
+export function Unobserved({ status }: { status: Status }) {
+  const gaps = (status.unobserved ?? []).map(({ text, fix }) => ({ text, fix, cause: null }))
+  return <ConcernList id="unobserved" title="Not known here" concerns={gaps} />
+}
+
+function ConcernList({
+  id,
+  title,
+  concerns
+}: {
+  id: string
+  title: string
+  concerns: readonly Pick<Concern, 'text' | 'cause' | 'fix'>[]
+}) {
   if (concerns.length === 0) return null
   return (
     <section class={`card ${id}`} aria-labelledby={id}>

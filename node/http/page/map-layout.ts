@@ -20,6 +20,8 @@ export interface Places {
   spots: Spot[]
   /** Of each spot. */
   radius: number
+  /** The room for the name below each spot, in pixels; 0 if the spots are too close for names. */
+  nameWidth: number
   /** Whether the fields are large enough for the names of the groups. */
   hasTitles: boolean
 }
@@ -27,11 +29,18 @@ export interface Places {
 export interface Member {
   key: string
   group: string
+  name?: string
 }
 
 const TITLE_PX = 20
-const MAX_CELL_PX = 60
+const MAX_CELL_PX = 110
+const MAX_RADIUS_PX = 22
+/** A smaller cell has no room for a name below its spot. */
+const MIN_NAMED_PX = 48
 const MIN_TITLED_PX = 56
+
+const byName = (a: Member, b: Member): number =>
+  (a.name ?? '').localeCompare(b.name ?? '', 'en', { numeric: true }) || (a.key < b.key ? -1 : 1)
 
 /** The same members always get the same positions, in whatever order they are given. */
 export function placesOf(members: readonly Member[], width: number, height: number): Places {
@@ -39,7 +48,7 @@ export function placesOf(members: readonly Member[], width: number, height: numb
   const root = hierarchy<{ name: string; keys: string[]; children?: { name: string; keys: string[] }[] }>({
     name: '',
     keys: [],
-    children: groups.map(([name, some]) => ({ name, keys: some.map((one) => one.key).sort() }))
+    children: groups.map(([name, some]) => ({ name, keys: some.toSorted(byName).map((one) => one.key) }))
   }).sum(({ keys }) => keys.length)
   const tiles = treemap<typeof root.data>()
     .size([width, height])
@@ -54,6 +63,7 @@ export function placesOf(members: readonly Member[], width: number, height: numb
     height: Math.max(1, y1 - y0 - 8 - (hasTitles ? TITLE_PX : 0))
   })
   const cell = Math.min(MAX_CELL_PX, ...fields.map((one) => cellOf(one.data.keys.length, roomOf(one))))
+  const hasNames = cell >= MIN_NAMED_PX
   const spots = fields.flatMap((one) => spotsIn(one.data.keys, roomOf(one), cell))
   return {
     fields: fields.map(({ x0, x1, y0, y1, data }) => ({
@@ -64,7 +74,8 @@ export function placesOf(members: readonly Member[], width: number, height: numb
       height: y1 - y0
     })),
     spots,
-    radius: cell * 0.36,
+    radius: Math.min(MAX_RADIUS_PX, cell * (hasNames ? 0.22 : 0.36)),
+    nameWidth: hasNames ? cell - 6 : 0,
     hasTitles
   }
 }

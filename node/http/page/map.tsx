@@ -1,5 +1,7 @@
 /** A map of the peers in their groups, coloured by version, with lines to the neighbours of this peer. The table has the same data as text. */
+
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks'
+import { shortPeer } from '../../../src/format.ts'
 import { nameOf } from '../../operator/peer-status.ts'
 import { painted, useTheme, useWidth } from './colours.ts'
 import { type Places, placesOf, type Spot } from './map-layout.ts'
@@ -23,7 +25,7 @@ export function FleetMap({ rows, neighbours, all }: MapProps) {
   useTheme()
   const [pointed, point] = useState<Spot | undefined>(undefined)
   const living = rows.filter((row) => row.standing !== 'left')
-  const members = living.map(({ key, peer }) => ({ key, group: peer.group ?? '' }))
+  const members = living.map(({ key, peer }) => ({ key, group: peer.group ?? '', name: peer.name ?? '' }))
   // Positions depend only on the members, so no peer moves during an upgrade.
   const membersKey = JSON.stringify(members)
   const places = useMemo(() => placesOf(members, Math.max(1, width), HEIGHT_PX), [membersKey, width])
@@ -35,10 +37,15 @@ export function FleetMap({ rows, neighbours, all }: MapProps) {
 
   const groups = new Set(living.map((row) => row.peer.group)).size
   const known = living.length
+  const lost = living.filter((one) => one.peer.missed).length
   const summary = `${all > known ? `${known.toLocaleString('en')} of about ${peers(all)}` : peers(known)} in ${groups} group${groups === 1 ? '' : 's'}`
   const row = now.get(pointed?.key ?? '')
   return (
-    <Card id="map" title="Map" note={`${summary}; lines lead to neighbours`}>
+    <Card
+      id="map"
+      title="Map"
+      note={`${summary}; lines lead to neighbours${lost === 0 ? '' : `; ✕ marks ${peers(lost)} that cannot be reached`}`}
+    >
       <div ref={place} class="map">
         <canvas
           ref={canvas}
@@ -89,7 +96,10 @@ function paint(canvas: HTMLCanvasElement, { places, now, neighbours, width }: Pa
   paintLinks(brush, places, now, neighbours)
   for (const one of places.spots) {
     const row = now.get(one.key)
-    if (row !== undefined) paintPeer(brush, one, places.radius, row)
+    if (row === undefined) continue
+    if (row.peer.missed) paintUnreachable(brush, one, places.radius)
+    else paintPeer(brush, one, places.radius, row)
+    if (places.nameWidth > 0) paintName(brush, one, places, row)
   }
 }
 
@@ -126,6 +136,34 @@ function paintLinks(
     brush.quadraticCurveTo(self.x + acrossX / 2 + acrossY * 0.15, self.y + acrossY / 2 - acrossX * 0.15, one.x, one.y)
     brush.stroke()
   }
+}
+
+function paintName(
+  brush: CanvasRenderingContext2D,
+  { x, y }: Spot,
+  { radius, nameWidth }: Places,
+  { peer }: Row
+): void {
+  brush.textAlign = 'center'
+  brush.fillStyle = painted(peer.missed ? '--wrong' : '--text')
+  let name = peer.name ?? shortPeer(peer.peer)
+  // Host names usually differ at their ends.
+  while (name.length > 2 && brush.measureText(name).width > nameWidth) name = `…${name.slice(2)}`
+  brush.fillText(name, x, y + radius + 17)
+}
+
+/** A crossed circle without the colour of a version, because nobody knows what the peer runs now. */
+function paintUnreachable(brush: CanvasRenderingContext2D, { x, y }: Spot, radius: number): void {
+  const arm = radius / 2
+  brush.beginPath()
+  brush.arc(x, y, radius, 0, TURN)
+  for (const side of [arm, -arm]) {
+    brush.moveTo(x - side, y - arm)
+    brush.lineTo(x + side, y + arm)
+  }
+  brush.strokeStyle = painted('--wrong')
+  brush.lineWidth = Math.min(2.5, radius / 3)
+  brush.stroke()
 }
 
 /** A disc in the colour of its version, with the target version inside. Peers with problems, and this peer, have a ring. */

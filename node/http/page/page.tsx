@@ -1,13 +1,14 @@
 /** The page of a peer (SPEC W): its layout, and the live data of its parts. */
+
 import { render } from 'preact'
 import { useEffect, useState } from 'preact/hooks'
 import type { History } from '../../operator/history.ts'
 import { nameOf } from '../../operator/peer-status.ts'
 import { countsOf, type Sample } from '../../operator/rollout-timeline.ts'
+import { byUrgency } from '../../operator/service-summary.ts'
 import type { Status } from '../../operator/status.ts'
-import type { RolloutSteps } from '../rollout-steps.ts'
 import { Calls } from './calls.tsx'
-import { Alarms, Concerns, Headline, headlineOf, Pauses } from './headline.tsx'
+import { Alarms, Concerns, Headline, headlineOf, Pauses, Unobserved } from './headline.tsx'
 import { Inject } from './inject.tsx'
 import { Log } from './log.tsx'
 import { FleetMap } from './map.tsx'
@@ -51,24 +52,26 @@ function Page() {
   )
 }
 
-function Fleet({ live: { history, samples, schedule }, status }: { live: Live; status: Status }) {
+function Fleet({ live: { history, samples }, status }: { live: Live; status: Status }) {
   const now = useNow(status)
   const [chosen, choose] = useState('')
   const rows = rowsOf(status)
-  const { tally, neighbours, calls, answered, head, alarms, pauses, concerns, health = [] } = status
-  const objects = tally.objects.map((one) => one.object)
+  const { tally, neighbours, calls, answered, head, alarms, pauses, concerns } = status
+  const services = byUrgency(tally.objects, concerns)
+  const objects = services.map((one) => one.object)
   const object = objects.includes(chosen) ? chosen : (objects[0] ?? '')
   const heard = history?.items.findLast((one) => one.kind === 'entry')?.at ?? null
   return (
     <>
       <Headline status={status} />
       <Concerns concerns={concerns} />
+      <Unobserved status={status} />
       <Pauses pauses={pauses} log={status.log} />
       {objects.length > 1 && (
         <label class="choose">
           Show{' '}
           <select value={object} onChange={(event) => choose(event.currentTarget.value)}>
-            {tally.objects.map((one) => (
+            {services.map((one) => (
               <option key={one.object} value={one.object}>
                 {one.className}
               </option>
@@ -76,8 +79,8 @@ function Fleet({ live: { history, samples, schedule }, status }: { live: Live; s
           </select>
         </label>
       )}
-      <Steps steps={schedule.find((one) => one.object === object)} />
-      <Versions health={health.find((one) => one.object === object)} />
+      <Steps status={status} object={object} now={now} />
+      <Versions status={status} object={object} />
       <div class="pair">
         <OverTime samples={samples} object={object} now={now} since={heard === null ? null : Date.parse(heard)} />
         <FleetMap
@@ -101,7 +104,7 @@ function Fleet({ live: { history, samples, schedule }, status }: { live: Live; s
   )
 }
 
-const TICK_MS = 5_000
+const TICK_MS = 1_000
 
 /** Time by the clock of the peer, which may differ from that of the browser. */
 function useNow({ at }: Status): number {
@@ -120,11 +123,10 @@ interface Live {
   status: Status | null
   history: History | null
   samples: readonly Sample[]
-  schedule: readonly RolloutSteps[]
   isConnected: boolean
 }
 
-const NOTHING: Live = { status: null, history: null, samples: [], schedule: [], isConnected: false }
+const NOTHING: Live = { status: null, history: null, samples: [], isConnected: false }
 const RECONNECT_MS = 3_000
 const MAX_SAMPLES = 2_000
 
@@ -151,7 +153,6 @@ function useLive(): Live {
       const on = (name: string, receive: (value: never) => void) =>
         events?.addEventListener(name, (event) => receive(parse((event as MessageEvent<string>).data) as never))
       on('course', (samples: Sample[]) => change({ samples }))
-      on('schedule', (schedule: RolloutSteps[]) => change({ schedule }))
       on('history', (history: History) => change({ history }))
       on('status', (status: Status) =>
         setLive((known) => ({ ...known, status, samples: withSample(known.samples, status), isConnected: true }))

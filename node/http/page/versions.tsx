@@ -1,35 +1,65 @@
-/** How each version does on all known peers, after its commit too: restarts, failing calls, and peers that are not well. */
-import { formatPercent } from '../../../src/format.ts'
-import type { LineageHealth, VersionHealth } from '../../operator/status.ts'
+/** The versions of one service side by side: what clients experience at each, and how its peers do. */
+import { formatFigures, formatTraffic, type TrafficTexts, trafficOf } from '../../operator/service-summary.ts'
+import type { Status, VersionHealth } from '../../operator/status.ts'
 import { Card, Version } from './parts.tsx'
 
-export function Versions({ health }: { health: LineageHealth | undefined }) {
-  const versions = (health?.versions ?? []).filter(({ run, failed }) => run + failed > 0)
+const TRAFFIC_ROWS: readonly [title: string, figure: keyof TrafficTexts][] = [
+  ['Request rate', 'rate'],
+  ['Error rate', 'errors'],
+  ['Latency, median', 'p50'],
+  ['Latency, p99', 'p99']
+]
+
+/** These rows appear only if one of their counts is above zero. */
+const PROBLEM_ROWS: readonly [title: string, count: (one: VersionHealth) => number][] = [
+  ['Unhealthy peers', ({ run, well }) => run - well],
+  ['Unreachable peers', ({ unreachable = 0 }) => unreachable],
+  ['Rolled back', ({ failed }) => failed],
+  ['Restarts in a day', ({ restarts }) => restarts]
+]
+
+export function Versions({ status, object }: { status: Status; object: string }) {
+  const health = status.health?.find((one) => one.object === object)
+  const versions = (health?.versions ?? [])
+    .filter(({ run, failed, unreachable = 0 }) => run + failed + unreachable > 0)
+    .sort((a, b) => a.version - b.version)
   if (health === undefined || versions.length === 0) return null
   return (
-    <Card id="versions" title="Health by version" note={`of ${health.className}, on the peers known here`}>
+    <Card id="versions" title="Traffic and health by version" note={`of ${health.className}, on the peers known here`}>
       <table class="versions">
         <thead>
           <tr>
-            <th scope="col">Version</th>
-            <th scope="col">Run it</th>
-            <th scope="col">Not well</th>
-            <th scope="col">Went back</th>
-            <th scope="col">Restarts in a day</th>
-            <th scope="col">Failing calls</th>
+            <td class="corner" />
+            {versions.map(({ version }) => (
+              <th key={version} scope="col" class="column">
+                Version <Version version={version} />
+              </th>
+            ))}
           </tr>
         </thead>
         <tbody>
-          {versions.map((one) => (
-            <tr key={one.version}>
-              <th scope="row">
-                <Version version={one.version} />
-              </th>
-              <td>{one.run.toLocaleString('en')}</td>
-              <Count value={one.run - one.well} />
-              <Count value={one.failed} />
-              <td>{one.restarts.toLocaleString('en')}</td>
-              <td>{shareOf(one)}</td>
+          <tr>
+            <th scope="row">Peers</th>
+            {versions.map(({ version, run }) => (
+              <td key={version}>{run.toLocaleString('en')}</td>
+            ))}
+          </tr>
+          {TRAFFIC_ROWS.map(([title, figure]) => (
+            <tr key={title}>
+              <th scope="row">{title}</th>
+              {versions.map(({ version }) => (
+                <Figure key={version} status={status} object={object} version={version} figure={figure} />
+              ))}
+            </tr>
+          ))}
+          {PROBLEM_ROWS.filter(([, count]) => versions.some((one) => count(one) > 0)).map(([title, count]) => (
+            <tr key={title}>
+              <th scope="row">{title}</th>
+              {versions.map((one) => (
+                <td key={one.version} class={count(one) > 0 ? 'wrong' : ''}>
+                  {count(one).toLocaleString('en')}
+                </td>
+              ))}
             </tr>
           ))}
         </tbody>
@@ -38,9 +68,28 @@ export function Versions({ health }: { health: LineageHealth | undefined }) {
   )
 }
 
-const Count = ({ value }: { value: number }) => <td class={value > 0 ? 'wrong' : ''}>{value.toLocaleString('en')}</td>
+interface FigureProps {
+  status: Status
+  object: string
+  version: number
+  figure: keyof TrafficTexts
+}
 
-const shareOf = ({ failing, before }: VersionHealth): string =>
-  before === null
-    ? formatPercent(failing)
-    : `${formatPercent(failing)}, before it ${formatPercent(before.failed / before.calls)}`
+/** A figure, followed by that of the same peers before their upgrade. It is red if it halts the roll-out. */
+function Figure({ status, object, version, figure }: FigureProps) {
+  const traffic = trafficOf(status, object).find((one) => one.version === version)
+  if (traffic === undefined) return <td>-</td>
+  const before = figure === 'rate' || traffic.baseline === null ? '-' : formatFigures(traffic.baseline)[figure]
+  const cause = status.halts?.find((one) => one.object === object && one.version === version)?.cause
+  const halting = cause?.endsWith('latency')
+    ? 'p99'
+    : cause?.endsWith('errors') || cause === 'no-baseline'
+      ? 'errors'
+      : ''
+  return (
+    <td>
+      <span class={figure === halting ? 'figure wrong' : 'figure'}>{formatTraffic(traffic)[figure]}</span>
+      {before !== '-' && <span class="before"> {before} before</span>}
+    </td>
+  )
+}

@@ -169,7 +169,7 @@ describe('status and explain', () => {
     )
   })
 
-  it('C13: nothing is wider than the screen, and in a pipe nothing is cut', async () => {
+  it('C13: nothing is wider than the screen, and a reason is never cut off', async () => {
     second().reason = `has no ${'very '.repeat(40)}long reason`
     for (const { out } of [
       await upstart('status'),
@@ -179,6 +179,8 @@ describe('status and explain', () => {
     ])
       for (const line of out.split('\n')) assert.ok(line.length <= 80, line)
     assert.ok(statusText(fleet.status).includes('very long reason'))
+    for (const columns of [80, 120])
+      assert.ok(statusText(fleet.status, columns).replace(/\s+/g, ' ').includes(second().reason))
   })
 
   it('C13: --watch gives a pipe one picture after the other, and nothing that moves a cursor', async () => {
@@ -199,15 +201,54 @@ describe('status and explain', () => {
     assert.doesNotMatch(out, /[^\P{Cc}\n]/u)
   })
 
-  it('C8: of a large fleet those are listed that are not up to date, unless all are asked for', async () => {
+  it('C8: a long table folds its idle rows, unless all are asked for', async () => {
     const [first] = fleet.status.peers
     const idle = { ...first!.objects['IntSet']!, phase: 'idle' as const, target: 0, reason: '', highest: 1 }
     const others = Array.from({ length: 50 }, (_, at) => `12D3KooWX${String(at).padStart(3, '1')}`)
     const through = others.map((peer) => ({ ...first!, peer, self: false, objects: { IntSet: idle } }))
     fleet.status.peers = [...fleet.status.peers, ...through]
     const { out } = await upstart('status')
-    assert.match(out, /and 50 that are up to date; --all lists them/)
-    assert.equal((await upstart('status', '--all')).out.split('\n').length - out.split('\n').length, 50 - 2)
+    const idleRows = (text: string) => text.split('\n').filter((line) => / {2}idle$/.test(line)).length
+    assert.match(out, /^IntSet 1 is idle on 50 peers: /m)
+    assert.deepEqual([idleRows(out), idleRows((await upstart('status', '--all')).out)], [0, 50])
+  })
+
+  it('W30: the service in trouble comes first, with its steps and its traffic by version', () => {
+    const { status } = fleet
+    const [tally] = status.tally.objects
+    status.tally.objects = [{ ...tally!, object: 'Audit', className: 'Audit' }, tally!]
+    status.concerns = [
+      {
+        kind: 'version',
+        grade: 'bad',
+        text: 'it fails',
+        cause: null,
+        fix: 'undo',
+        peers: [],
+        object: 'IntSet',
+        version: 2
+      }
+    ]
+    const dueAt = new Date(Date.parse(status.at) + 90_000).toISOString()
+    const steps = [{ text: 'soak for 2m', state: 'now' as const, peers: null, reason: 'soaks', dueAt }]
+    status.rollouts = ['Audit', 'IntSet'].map((object) => ({ object, className: object, version: 2, steps }))
+    const well = { calls: 100, failed: 1, p50Ms: 2, p99Ms: 8 }
+    const peers = { object: 'IntSet', peers: 1, reporting: 1, served: 100, perSecond: 5 }
+    status.traffic = [
+      { ...peers, version: 2, recent: { calls: 40, failed: 40, p50Ms: 900, p99Ms: 2400 }, baseline: well },
+      { ...peers, version: 1, recent: well, baseline: null }
+    ]
+    const text = statusText(status)
+    assert.match(text, /IntSet: steps to version 2\n {2}now +soak for 2m: the next step is due in 90s\n\nAudit: steps/)
+    assert.match(text, /^IntSet +1 +5\/s +1% +2 ms +8 ms\nIntSet +2 +5\/s +100% +900 ms +2.4 s +errors 1%, p99 8 ms$/m)
+  })
+
+  it('U14: a version that changes a class and has no rollback says so', () => {
+    const [first] = fleet.status.log
+    fleet.status.log = [{ ...first!, rollback: false }]
+    assert.doesNotMatch(statusText(fleet.status), /no rollback/)
+    fleet.status.log.push({ ...first!, version: 2, rollback: false })
+    assert.match(statusText(fleet.status), /^version .*; it has no rollback$/m)
   })
 
   it('C8: in a large fleet the counts are the census’s, and it says so', async () => {

@@ -39,7 +39,9 @@ describe('a peer whose disk stays full (SPEC D40)', function () {
 
       disk.free()
       await until('version 2 runs', async () => allAt(await atOther.status(), 'IntSet', 2, 2), 120_000)
-      await until('the fault is gone', async () => (await faultsAtOther()).every(({ text }) => !/takes no part/.test(text)))
+      await until('the fault is gone', async () =>
+        (await faultsAtOther()).every(({ text }) => !/takes no part/.test(text))
+      )
       assert.equal(full.process.exitCode, null)
     } finally {
       disk.remove()

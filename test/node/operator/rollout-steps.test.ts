@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { rolloutSteps } from '../../../node/http/rollout-steps.ts'
+import { rolloutSteps } from '../../../node/operator/rollout-steps.ts'
 import {
   after,
   all,
@@ -30,12 +30,13 @@ interface Seen {
   run?: number
   waits?: [kind: string, reason: string][]
   aborted?: boolean
+  halts?: object[]
 }
 
 const SIX = 6
 
 /** What the page shows of six peers on their way to version 2. */
-function shown(schedule: Schedule, { states = [], run = 0, waits = [], aborted = false }: Seen): string[] {
+function shown(schedule: Schedule, { states = [], run = 0, waits = [], aborted = false, halts = [] }: Seen): string[] {
   const judged = states.map((state, at): Candidate => ({ peer: `p${at}`, place: at / 100, state, reason: '' }))
   const version = { version: 2, entry: { hash: 'b' }, className: 'Cart', upgrade: { schedule } }
   const core = { log: { schema: { versions: () => [version] } }, view: { judged: { members: () => judged } } }
@@ -45,9 +46,12 @@ function shown(schedule: Schedule, { states = [], run = 0, waits = [], aborted =
     return { peer: `p${at}`, objects: { Cart: at < run ? { version: 2, target: 0, phase: 'idle' } : waiting } }
   })
   const tally = { objects: [{ object: 'Cart', className: 'Cart', peers: SIX, versions: [{ version: 2, run }] }] }
-  const [rollout] = rolloutSteps(core as never, { tally, peers: records, log: [{ version: 2, aborted }] } as never)
-  return (rollout?.steps ?? []).map(({ state, peers, text, reason }) =>
-    [state, ...(peers === null ? [] : [`${peers.run}/${peers.known}`]), text, reason].join(' ').trim()
+  const [rollout] = rolloutSteps(
+    core as never,
+    { tally, halts, peers: records, log: [{ version: 2, aborted }] } as never
+  )
+  return (rollout?.steps ?? []).map(({ state, peers, text, reason, dueAt }) =>
+    [state, ...(peers === null ? [] : [`${peers.run}/${peers.known}`]), text, dueAt ?? reason].join(' ').trim()
   )
 }
 
@@ -71,7 +75,7 @@ describe('the steps of a schedule (SPEC W13)', () => {
     assert.deepEqual(textsOf(careful, [guard({ failedAbove: 0 })]), [
       'while no program of the host holds a lock, or after 2h',
       'canaries: 5% of the fleet, or 10m have passed',
-      'all other peers; none while it goes badly elsewhere'
+      'all other peers; a guard halts them if the version does badly'
     ])
     const night = window({ cron: '0 2 * * *', duration: '2h', timezone: 'UTC' })
     assert.deepEqual(textsOf(byClass({ Shop: any(night, after({ delay: '7d' })) })), [
@@ -82,32 +86,56 @@ describe('the steps of a schedule (SPEC W13)', () => {
 
   const canaries: Schedule = { when: canary({ count: 2, soak: '1h' }), constraints: [guard({ failedAbove: 0 })] }
   const first = 'canaries: 2 peers'
-  const rest = 'all other peers; none while it goes badly elsewhere'
+  const soak = 'soak for 60m'
+  const rest = 'all other peers; a guard halts them if the version does badly'
 
   it('say where the fleet is: canaries, their soak, the others', () => {
     assert.deepEqual(shown(canaries, { states: ['runs', 'waits', 'waits'], run: 1, waits: [['canary', 'one of 2']] }), [
       `now 1/2 ${first} one of 2`,
+      `next ${soak}`,
       `next 1/6 ${rest}`
     ])
     const soaks: Seen = { states: ['runs', 'runs', 'waits'], run: 2, waits: [['canary', 'soaks another 9m']] }
-    assert.deepEqual(shown(canaries, soaks), [`now 2/2 ${first} soaks another 9m`, `next 2/6 ${rest}`])
+    assert.deepEqual(shown(canaries, soaks), [`done 2/2 ${first}`, `now ${soak} soaks another 9m`, `next 2/6 ${rest}`])
     const limited = { ...canaries, when: deadline(canary({ count: 2, soak: '1h' }), { after: '1d' }) }
     const step = `${first}, or 24h have passed`
-    assert.deepEqual(shown(limited, soaks), [`now 2/2 ${step} soaks another 9m`, `next 2/6 ${rest}`])
+    assert.deepEqual(shown(limited, soaks), [`done 2/2 ${step}`, `now ${soak} soaks another 9m`, `next 2/6 ${rest}`])
     const others: Seen = { states: ['runs', 'runs', 'runs'], run: 3, waits: [['permit', 'one at a time']] }
-    assert.deepEqual(shown(canaries, others), [`done 2/2 ${first}`, `now 3/6 ${rest} one at a time`])
+    assert.deepEqual(shown(canaries, others), [`done 2/2 ${first}`, `done ${soak}`, `now 3/6 ${rest} one at a time`])
   })
 
   it('say what does not go on by itself: a failed canary, a guard, an approval', () => {
     const failed: Seen = { states: ['failed', 'runs', 'waits'], run: 1, waits: [['canary', 'rolled back']] }
-    assert.deepEqual(shown(canaries, failed), [`halted 1/2 ${first} rolled back`, `next 1/6 ${rest}`])
+    assert.deepEqual(shown(canaries, failed), [`halted 1/2 ${first} rolled back`, `next ${soak}`, `next 1/6 ${rest}`])
     const guarded: Seen = { states: ['runs', 'runs', 'sick'], run: 3, waits: [['guard', 'halted: 1 of 3']] }
-    assert.deepEqual(shown(canaries, guarded), [`done 2/2 ${first}`, `halted 3/6 ${rest} halted: 1 of 3`])
+    assert.deepEqual(shown(canaries, guarded), [
+      `done 2/2 ${first}`,
+      `done ${soak}`,
+      `halted 3/6 ${rest} halted: 1 of 3`
+    ])
     const approval: Schedule = { when: manual(), constraints: [] }
     assert.deepEqual(shown(approval, { waits: Array(SIX).fill(['manual', 'waits for approval']) }), [
       'halted an operator approves it waits for approval',
       'next 0/6 all peers'
     ])
+  })
+
+  it('say when the next step is due, unless a guard has halted the roll-out', () => {
+    const until = (time: string): [string, string] => ['canary', `soaks until ${time}, 1h in all`]
+    const waits = [until('2030-01-01T10:00:05Z'), until('2030-01-01T10:00:02Z')]
+    const soaks: Seen = { states: ['runs', 'runs', 'waits'], run: 2, waits }
+    assert.equal(shown(canaries, soaks)[1], `now ${soak} 2030-01-01T10:00:02Z`)
+    const halts = [{ object: 'Cart', version: 2, text: 'all calls fail' }]
+    assert.equal(shown(canaries, { ...soaks, halts })[1], `halted ${soak} all calls fail`)
+  })
+
+  it('a wave is done once the next one has begun', () => {
+    const schedule: Schedule = { when: domains({ by: 'zone', order: ['a', 'b'], every: '1m' }), constraints: [] }
+    const steps = shown(schedule, { states: ['runs'], run: 2, waits: [['domains', 'soaks']] })
+    assert.deepEqual(
+      steps.map((step) => step.split(' ')[0]),
+      ['done', 'done', 'done', 'now', 'next']
+    )
   })
 
   it('a label that nobody has holds the upgrade until somebody gives it, or replaces the version', () => {
