@@ -42,7 +42,10 @@ export function exactContext<Context extends ObjectContext>(Class: unknown, cont
   const object = (className: string, target?: CallTarget) =>
     calledObject((method, args) => call(className, method, args, target))
   const state = exactStore(context.state)
-  return Object.defineProperties(context, { state: field(state), call: field(call), object: field(object) })
+  // On the peers of the first two releases, `completed` has added a fixed `object`, which already uses `context.call`.
+  for (const [name, value] of Object.entries({ state, call, object }))
+    Reflect.defineProperty(context, name, field(value))
+  return context
 }
 
 /** Reading `directory` may have an effect, so the other fields are copied by their descriptors. */
