@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import { existsSync } from 'node:fs'
 import type { ChainReport } from '../../../../node/authoring/check/chain-check.ts'
+import { TRANSFORM } from '../../../../node/authoring/scaffold/scaffold.ts'
 import { rollbackOf } from '../../library/forms/packed-versions.ts'
 import { classOf, formed, Project, type Version } from './authored-upgrades.ts'
 
@@ -75,6 +76,25 @@ describe('the check without a specification', function () {
       const report = await project.check(GRAMS, '--strict')
       assert.deepEqual([report.ok, report.findings, gaps(report), report.gaps], [true, [], [], []])
       assert.ok(report.comparedWithRollback > 100)
+    })
+
+    it('H8: the migration of the scaffold copies files with their modes and times', async () => {
+      const code = classOf(
+        { write: 'mutator', read: 'observer' },
+        `write(text: string): void {
+          fs.writeFileSync(this.context.directory + '/note', String(text), { mode: 0o640 })
+          fs.utimesSync(this.context.directory + '/note', 1000, 1000)
+        }
+        read() {
+          const file = this.context.directory + '/note'
+          return fs.existsSync(file) ? [fs.readFileSync(file, 'utf8'), fs.statSync(file).mode, fs.statSync(file).mtimeMs] : null
+        }`,
+        "import fs from 'node:fs'"
+      )
+      await project.release({ code })
+      const fields = "past: 'subtype', transform: './transform.ts'"
+      const report = await project.check({ code, fields, files: { 'transform.ts': TRANSFORM } }, '--strict')
+      assert.deepEqual([report.ok, report.findings, gaps(report)], [true, [], []])
     })
 
     it('Q39: `valid` refuses old callers only after the upgrade, over three versions', async () => {
