@@ -3,7 +3,7 @@
  * its own. A repeated command compares the sources with the upgrade file and with the fleet, and continues from there.
  */
 import { existsSync } from 'node:fs'
-import { readdir, rename, rm } from 'node:fs/promises'
+import { readdir } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { canonicalHash } from '../../src/canonical-json.ts'
 import { attempt, Refusal, toRefusal } from '../../src/errors.ts'
@@ -13,6 +13,8 @@ import type { Trust } from '../../src/trust/trust.ts'
 import type { Manifest } from '../../src/upgrade/manifest.ts'
 import { findUpgrade, readDefinition } from '../authoring/pack/author-modules.ts'
 import { openUpgradeFile } from '../bundles/upgrade-file.ts'
+import { moveDurably } from '../files/directories.ts'
+import { removeFile } from '../files/removed-trees.ts'
 import { quoteWords } from '../fleet/ssh.ts'
 import type { LoggedUpgrade, Status } from '../operator/status.ts'
 import { unreadable } from '../os/system-errors.ts'
@@ -157,7 +159,7 @@ class Deployment {
     if ((await readEntry(path))?.hash === hash) return undefined
     if (existsSync(path)) {
       this.#steps.say(`note: ${path} is not the fleet's version ${version}, so it is renamed to ${path}.unused`)
-      await rename(path, `${path}.unused`)
+      moveDurably(path, `${path}.unused`)
     }
     this.#steps.say(`> upstart fetch ${version} -o ${path}`)
     const others = this.#status.peers.filter(
@@ -194,7 +196,7 @@ class Deployment {
       if (isSameUpgrade((await readEntry(draft))!.content, envelope.content))
         return this.#steps.say(`the fleet already has version ${version}, with the code of ${directory}`)
     } finally {
-      await rm(draft, { force: true })
+      removeFile(draft)
     }
     const problem = `the fleet already has a version ${version}, which differs from ${directory} or was packed with other flags or another release`
     throw new Refusal('StaleParent', problem, {
@@ -223,9 +225,9 @@ class Deployment {
       const existing = await readEntry(this.#file)
       if (existing !== undefined && this.#isUsable(existing) && isSameUpgrade(existing.content, packed))
         return this.#steps.say(`  ${this.#file} already has this code, so it is kept with its signatures`)
-      await rename(draft, this.#file)
+      moveDurably(draft, this.#file)
     } finally {
-      await rm(draft, { force: true })
+      removeFile(draft)
     }
   }
 

@@ -7,7 +7,8 @@ import { checkTicket } from '../../src/trust/ticket.ts'
 import { missingPermissions, NETWORK, OUTSIDE_NETWORK } from '../../src/upgrade/permissions.ts'
 import { pinnedOf } from '../config/http-address.ts'
 import type { Problem } from '../config/setting-problems.ts'
-import { findProgram, type Sandbox } from '../host/sandbox.ts'
+import type { Sandbox } from '../host/sandbox.ts'
+import { findProgram } from '../os/processes.ts'
 import { addressOf } from './listener-use.ts'
 
 /** Names of all classes of this fleet, former names included. */

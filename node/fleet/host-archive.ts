@@ -5,13 +5,16 @@
 import { spawn } from 'node:child_process'
 import { createHash } from 'node:crypto'
 import { createReadStream, createWriteStream, existsSync } from 'node:fs'
-import { cp, lstat, mkdir, readdir, readFile, readlink, rename, rm, symlink, writeFile } from 'node:fs/promises'
+import { cp, lstat, mkdir, readdir, readFile, readlink, symlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { delimiter, dirname, join, resolve } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { createGzip } from 'node:zlib'
 import { pack } from 'tar-stream'
 import { Refusal } from '../../src/errors.ts'
+import { move, moveDurably } from '../files/directories.ts'
+import { syncOne } from '../files/file-sync.ts'
+import { removeTree } from '../files/removed-trees.ts'
 import { withTemporaryDirectory, withUnfinishedFile } from '../files/temporary-directories.ts'
 import { unwritable } from '../os/system-errors.ts'
 import { IS_CLONE, PACKAGE_DIRECTORY } from './package-directory.ts'
@@ -72,17 +75,17 @@ export async function buildHostArchive({ out, architecture, packageFile, say }: 
     const manifest = await readJson<PackageManifest>(join(PACKAGE_DIRECTORY, 'package.json'))
     say(`installing the packages of the lock file for linux-${architecture}`)
     const { modules, node } = await installLocked(manifest, architecture, join(work, 'locked'))
-    await rename(join(modules, node, 'bin/node'), join(release, 'bin/node'))
-    for (const unused of [node, '.bin', '.package-lock.json'])
-      await rm(join(modules, unused), { recursive: true, force: true })
-    await rename(modules, join(installed, 'node_modules'))
+    move(join(modules, node, 'bin/node'), join(release, 'bin/node'))
+    for (const unused of [node, '.bin', '.package-lock.json']) await removeTree(join(modules, unused))
+    move(modules, join(installed, 'node_modules'))
     for (const [name, path] of Object.entries(manifest.bin))
       await symlink(join('..', INSTALLED, path), join(release, 'bin', name))
     say(`writing ${out}`)
     const partial = `${out}.partial`
     await withUnfinishedFile(partial, async () => {
       await writeArchive(release, partial).catch(unwritable(out))
-      await rename(partial, out)
+      await syncOne(partial)
+      moveDurably(partial, out)
     })
   })
 }

@@ -3,10 +3,11 @@
  * recorded with its start time, because the system reuses process ids.
  */
 import { spawn } from 'node:child_process'
-import { closeSync, existsSync, openSync, readFileSync, rmSync } from 'node:fs'
+import { closeSync, existsSync, openSync, readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal } from '../../src/errors.ts'
+import { removeFile } from '../files/removed-trees.ts'
 import { writeWhole } from '../files/whole-file.ts'
 import { bootId, signal, startTimeOf } from '../os/processes.ts'
 import { PACKAGE_DIRECTORY } from './package-directory.ts'
@@ -82,7 +83,7 @@ export class LocalPeer {
         throw new Refusal('HostFailed', `process ${pid}, the peer of ${this.data}, does not stop`, {
           fix: `see ${this.log}`
         })
-    rmSync(this.#record, { force: true })
+    removeFile(this.#record)
     return pid !== undefined
   }
 

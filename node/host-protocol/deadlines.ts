@@ -1,7 +1,6 @@
 /** Bounds on waiting: for an answer of a process, and for the end of a call (SPEC H10). */
 import { CallError, notExecuted } from '../../src/errors.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
-import type { Encoded } from '../encoding/encoded-value.ts'
 import type { HostCall } from './host.ts'
 
 /** Rejects with the error that `error` makes after `timeoutMs`. The work itself is not stopped. */
@@ -20,7 +19,7 @@ export function countdown(ms: number): () => number {
 
 const ONCE = { once: true }
 
-type Awaited = Pick<HostCall, 'timeoutMs' | 'signal'>
+export type Awaited = Pick<HostCall, 'timeoutMs' | 'signal'>
 
 /** Throws if the caller does not wait for an answer any more. */
 export function checkAwaited({ timeoutMs, signal }: Awaited): void {
@@ -46,19 +45,4 @@ export function onDeadline({ timeoutMs, signal }: Awaited, end: (error: CallErro
   const timer = signal?.includesDeadline ? undefined : setTimeout(over, timeoutMs)
   signal?.addEventListener('abort', over, ONCE)
   return stop
-}
-
-/** The answer, or an error at the deadline or cancellation of the call; then `cancel` is called. */
-export function untilDeadline(
-  call: Awaited,
-  answer: Promise<Encoded>,
-  cancel = (): void => undefined
-): Promise<Encoded> {
-  return new Promise((resolve, reject) => {
-    const stop = onDeadline(call, (error) => {
-      reject(error)
-      cancel()
-    })
-    answer.then(resolve, reject).finally(stop)
-  })
 }

@@ -5,13 +5,13 @@
  */
 
 import { execFile } from 'node:child_process'
-import { accessSync, constants, existsSync, readdirSync, readFileSync, realpathSync } from 'node:fs'
-import { basename, delimiter, dirname, join } from 'node:path'
+import { existsSync, readdirSync, readFileSync, realpathSync } from 'node:fs'
+import { basename, dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { hasCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
 import type { NetworkAccess } from '../../src/upgrade/permissions.ts'
+import { findProgram } from '../os/processes.ts'
 import { isAtLimit, obstacle } from '../os/system-errors.ts'
 import { nameServerFlags, OUTER_FLAGS } from './outside-network.ts'
 
@@ -187,20 +187,6 @@ function settings(): string[] {
 }
 
 const bubblewrap = (): string | null => (process.platform === 'linux' ? findProgram('bwrap') : null)
-
-/** Path of a program, or null if it is not on the PATH. */
-export function findProgram(name: string): string | null {
-  for (const directory of (process.env['PATH'] ?? '').split(delimiter)) {
-    const file = join(directory, name)
-    try {
-      accessSync(file, constants.X_OK)
-      return file
-    } catch (error) {
-      if (!hasCode(error, 'ENOENT', 'EACCES', 'ENOTDIR')) throw error
-    }
-  }
-  return null
-}
 
 /** Directories of this program and of the packages that it imports. */
 function programDirectories(): string[] {

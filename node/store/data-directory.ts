@@ -208,15 +208,11 @@ export function createDatabase(directory: string): void {
 }
 
 function fillDraft(draft: string): void {
-  const database = openDatabase(draft)
-  try {
-    database.exec(
-      `PRAGMA synchronous = FULL; PRAGMA application_id = ${STORE_APPLICATION}; PRAGMA user_version = ${FORMAT}`
-    )
-    database.exec(`BEGIN; ${TABLES} COMMIT`)
-  } finally {
-    database.close()
-  }
+  using database = openDatabase(draft)
+  database.exec(
+    `PRAGMA synchronous = FULL; PRAGMA application_id = ${STORE_APPLICATION}; PRAGMA user_version = ${FORMAT}`
+  )
+  database.exec(`BEGIN; ${TABLES} COMMIT`)
 }
 
 /** Called by the process that holds the lock. Also removes drafts of stores that a crash interrupted. */

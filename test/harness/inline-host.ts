@@ -7,7 +7,7 @@ import type { Encoded } from '../../node/encoding/encoded-value.ts'
 import { oversize } from '../../node/encoding/frames.ts'
 import { makeDurableDirectory } from '../../node/files/state-files.ts'
 import { HOST_DEFAULTS, type HostOptions } from '../../node/host/options.ts'
-import { checkAwaited, countdown, untilDeadline, within } from '../../node/host-protocol/deadlines.ts'
+import { type Awaited, checkAwaited, countdown, onDeadline, within } from '../../node/host-protocol/deadlines.ts'
 import type {
   GuestOutward,
   GuestPlan,
@@ -242,4 +242,15 @@ function bounded(value: Encoded, maxFrameBytes: number): Encoded {
   const { byteLength } = value.bytes
   if (byteLength > maxFrameBytes) throw asCallError(oversize(byteLength, maxFrameBytes))
   return value
+}
+
+/** The answer, or an error at the deadline or cancellation of the call; then `cancel` is called. */
+function untilDeadline(call: Awaited, answer: Promise<Encoded>, cancel = (): void => undefined): Promise<Encoded> {
+  return new Promise((resolve, reject) => {
+    const stop = onDeadline(call, (error) => {
+      reject(error)
+      cancel()
+    })
+    answer.then(resolve, reject).finally(stop)
+  })
 }

@@ -3,10 +3,9 @@
  * A call of a method is a POST with the arguments as JSON. When the program ends, the object fails.
  */
 
-import { type AddressInfo, createServer } from 'node:net'
 import { join, relative } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
-import { errorCode } from '../../../src/error-codes.ts'
+import { errorCode, hasCode } from '../../../src/error-codes.ts'
 import { CallError, Refusal } from '../../../src/errors.ts'
 import { FAILURE_STATUSES, PROGRAM_ADDRESS, START_EARLY } from '../../../src/http-method.ts'
 import { parseDuration } from '../../../src/schedule/duration.ts'
@@ -16,6 +15,7 @@ import { PACKAGES } from '../../files/state-files.ts'
 import { NotStarted } from '../../host-protocol/host.ts'
 import type { ServiceAddress } from '../../http1/service-address.ts'
 import { HttpTunnels, type Step } from '../../http1/tunnel.ts'
+import { probePort } from '../../os/listening-ports.ts'
 import { hostVariables } from './host-variables.ts'
 import { type ProgramResponse, passRequest, reusedConnections, sendRequest } from './http-request.ts'
 import type { Installer } from './installation.ts'
@@ -313,15 +313,9 @@ async function freePort(wanted: number): Promise<number> {
 
 /** The port that can be opened there; null if another program has it. */
 async function portAt(host: string, wanted: number): Promise<number | null> {
-  const server = createServer()
-  const found = await new Promise<number | null>((resolve, reject) => {
-    server.once('error', (error: NodeJS.ErrnoException) => {
-      if (wanted === 0) reject(error)
-      // Some systems have one family only.
-      else resolve(error.code === 'EADDRNOTAVAIL' || error.code === 'EAFNOSUPPORT' ? wanted : null)
-    })
-    server.listen(wanted, host, () => resolve((server.address() as AddressInfo).port))
-  })
-  if (server.listening) await new Promise((resolve) => server.close(resolve))
-  return found
+  const found = await probePort(wanted, host)
+  if (typeof found === 'number') return found
+  if (wanted === 0) throw found
+  // Some systems have one family only.
+  return hasCode(found, 'EADDRNOTAVAIL', 'EAFNOSUPPORT') ? wanted : null
 }

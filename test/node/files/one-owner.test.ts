@@ -12,6 +12,7 @@ const RESERVED = /^(cp|copyFile|rename|rm|rmdir|unlink|link|truncate)(Sync)?$|^d
 const EXCEPTIONS: Record<string, string> = {
   'node/bundles/bundles.ts': 'It manages verified code, and may load nothing that blocks the event loop (D12).',
   'node/bundles/worker.ts': 'It shares pieces of code between bundles by hard links.',
+  'node/fleet/host-archive.ts': 'It copies the files of this program into an archive.',
   'node/library/program/installation.ts': 'It installs the code of a program from its archive.',
   'node/library/program/process.ts': 'It copies the code of a program to a temporary directory.',
   'node/authoring/check/chain-child.ts': 'It replaces the functions that the permission model forbids.',

@@ -6,7 +6,8 @@ import { type AddressInfo, createServer } from 'node:net'
 import { networkInterfaces } from 'node:os'
 import { join } from 'node:path'
 import { ProcessHost } from '../../../node/host/process-host.ts'
-import { findProgram, trySandbox } from '../../../node/host/sandbox.ts'
+import { trySandbox } from '../../../node/host/sandbox.ts'
+import { findProgram } from '../../../node/os/processes.ts'
 import { caller, links, Place, World } from './fixture.ts'
 
 const { bwrap } = await trySandbox()
