@@ -49,7 +49,7 @@ export async function replaceHost(
   let state = await setup.inspect(remote)
   if (state.hasStore && state.peer !== id)
     throw new Refusal('Usage', `${destination} has the data of another peer`, {
-      fix: `move ${state.configuration!.data} away there`
+      fix: `stop that peer, and move ${state.configuration!.data} away there`
     })
 
   // Once the peer may have served on the new host, its data there is the newest, and must never be restored over.
@@ -59,8 +59,8 @@ export async function replaceHost(
     await transfer(setup, old, { name: newName, remote, state }, options)
     state = await setup.inspect(remote)
   } else if (options.backup !== undefined && !state.isActive && state.isEnabled)
-    notes.push(
-      `${destination} already has the data of the peer, so the backup was not used; to use it, first move ${state.configuration!.data} away there`
+    setup.steps.say(
+      `note: ${destination} already has the data of the peer, so the backup was not used; to use it, first move ${state.configuration!.data} away there`
     )
   const keepsAddress = isSameHost && options.address === undefined
   const address = keepsAddress ? old.address : `${await setup.addressFor(remote, state)}/p2p/${id}`
@@ -133,6 +133,8 @@ async function transfer(
     throw new Refusal('Usage', `${backup} is a backup of peer ${peer}, not of ${old.name}`, {
       fix: `give a backup of peer ${id}`
     })
+  // On a host that has only lost its disk, systemd keeps trying to start the peer.
+  if (target.state.isEnabled) await target.remote.disable()
   const report = await target.remote.restore()
   // The report says what is lost, which is nothing after a final backup.
   if (backup !== undefined) setup.steps.say(report.replaceAll(/^/gm, '  '))

@@ -31,6 +31,8 @@ const MACHINES: Readonly<Record<string, Architecture>> = { x86_64: 'x64', aarch6
 /** Phases in which an object is not on its way to another version. */
 const SETTLED_PHASES = new Set(['idle', 'waiting', 'fetching'])
 
+const withoutPeer = (address: string): string => address.replace(/\/p2p\/.*/, '')
+
 export class HostSetup {
   readonly steps: Steps
   readonly context: FleetContext
@@ -192,10 +194,12 @@ export class HostSetup {
   async configure(host: FleetHost, remote: RemoteHost, state: HostState, isNew: boolean): Promise<boolean> {
     const { addresses, removedHosts } = this.context
     const { bootstrap = [], listen } = state.configuration ?? {}
-    const isStale = removedHosts.some(({ address }) => bootstrap.includes(address) && !addresses.includes(address))
+    // Addresses that the user has added by hand are not known here, and are never stale.
+    const known = new Set([...addresses, ...removedHosts.map(({ address }) => address)].map(withoutPeer))
+    const isStale = bootstrap.some((address) => known.has(withoutPeer(address)) && !addresses.includes(address))
     const others = addresses.filter((address) => address !== host.address).slice(0, BOOTSTRAP_PEERS)
     const { isPrivate } = await readTrust(this.options.root)
-    const own = host.address.replace(/\/p2p\/.*/, '')
+    const own = withoutPeer(host.address)
     const needsIp6 = own.startsWith('/ip6/') && !listen?.some((address) => address.startsWith('/ip6/'))
     const defaults = [
       ...(isNew ? [`name=${host.name}`, `group=${host.group}`] : []),

@@ -2,6 +2,8 @@
 import assert from 'node:assert/strict'
 import { existsSync } from 'node:fs'
 import { readFile, rm, writeFile } from 'node:fs/promises'
+import { setTimeout as delay } from 'node:timers/promises'
+import { CallError } from '../../../src/errors.ts'
 import { ContextFleet } from './context-fleet.ts'
 
 describe('upstart deploy', function () {
@@ -51,6 +53,7 @@ describe('upstart deploy', function () {
     )
     assert.equal((await fleet.upstart('deploy shop', 1)).error.name, 'CheckFailed')
     assert.deepEqual([head(), existsSync(fleet.path('shop/v2.upgrade'))], [1, false])
+    assert.equal((await fleet.upstart('deploy shop --no-strict', 5)).outcome, 'needs signatures')
     await restore()
   })
 
@@ -58,6 +61,7 @@ describe('upstart deploy', function () {
     const restore = await edit('shop/v2/upgrade.ts', 'version: 2,', 'version: 2, replaces: [1],')
     const { error } = await fleet.upstart('deploy shop', 1)
     assert.deepEqual([error.name, head()], ['CheckFailed', 1], error.message)
+    assert.equal((await fleet.upstart('deploy shop --no-undo', 5)).outcome, 'needs signatures')
     await restore()
   })
 
@@ -82,5 +86,46 @@ describe('upstart deploy', function () {
     await edit('shop/v4/cart.ts', /^ {2}health.*\n/m, '')
     assert.equal((await fleet.upstart('deploy shop --sign anna --sign .upstart/release')).version, 4)
     assert.equal((await fleet.upstart('call Cart get ann --at 4')).result, 'apples')
+  })
+})
+
+describe('upstart deploy --undo-on-failure, when calls fail after the commit', function () {
+  this.timeout(600_000)
+  let fleet: ContextFleet
+  before(async () => {
+    fleet = await ContextFleet.create()
+  })
+  after(() => fleet.close())
+
+  it('C63: it rolls back a version that the halt blames, and the second peer never runs it', async () => {
+    const peers = [await fleet.start('a'), await fleet.start('b')]
+    await fleet.untilAllKnow(2)
+    for (const line of ['roster --group shop', 'init shop --class Cart', 'deploy shop', 'init shop --running'])
+      await fleet.upstart(line)
+    const source = fleet.path('shop/v2/cart.ts')
+    const faulty =
+      "  override get(name: string) { if (name === 'real customer') throw new Error('no shelves'); return super.get(name) }\n}"
+    await writeFile(source, (await readFile(source, 'utf8')).replace(/^}/m, faulty))
+    let isCalling = true
+    const served = new Set<string>()
+    const load = peers.map(async (peer) => {
+      for (; isCalling; await delay(100)) {
+        const version = peer.status().objects.Cart!.version
+        served.add(`${peer.id} ${version}`)
+        const call = { class: 'Cart', version, method: 'get', args: ['real customer'], to: { peer: peer.id } }
+        await peer.call(call).catch((error: unknown) => assert.ok(error instanceof CallError))
+      }
+    })
+    try {
+      assert.equal((await fleet.upstart('deploy shop --undo-on-failure --for 5m', 3)).outcome, 'undone')
+    } finally {
+      isCalling = false
+      await Promise.all(load)
+    }
+    assert.equal([...served].filter((one) => one.endsWith(' 2')).length, 1)
+    assert.deepEqual(
+      peers.map((peer) => peer.status().objects.Cart!.version),
+      [3, 3]
+    )
   })
 })
