@@ -90,6 +90,7 @@ describe('docs/schedules.md', () => {
   it('each example is what a peer accepts', () => {
     const examples: Record<string, [column: number, schema: typeof conditionSchema | typeof constraintSchema][]> = {
       [FAULTS]: [],
+      'Canaries and real traffic': [],
       Conditions: [[2, conditionSchema]],
       Combinators: [[2, conditionSchema]],
       Constraints: [[2, constraintSchema]],

@@ -4,6 +4,7 @@
  */
 import { Refusal } from '../../../src/errors.ts'
 import { rollbackSchedule } from '../../../src/schedule/rollback-schedule.ts'
+import type { Schedule } from '../../../src/schedule/schedule.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { ClassUpgrade, Interface, Manifest } from '../../../src/upgrade/manifest.ts'
 import { findServer } from '../../../src/upgrade/server.ts'

@@ -230,7 +230,11 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   onReadiness(event: ReadinessEvent, now: number): void {
     // The probe may have ended just before the server was told to stop.
     const isStale = event.ready && this.service === 'stopped' && this.state.phase.name !== 'activating'
+    const { isUnproven } = this.state
     if (!isStale) this.server?.onProbed(event, now)
+    if (isUnproven === undefined || this.state.isUnproven === true) return
+    this.traffic ??= this.host.createTraffic(this)
+    this.traffic.onFirstReady(now)
   }
 
   onDone(event: Done, now: number): void {
@@ -275,7 +279,8 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   }
 
   onMeasured(event: Extract<Event, { type: 'measured' }>, now: number): void {
-    if (event.attempt !== this.state.current?.attempt) return
+    // Connections that fail before a server is ready for the first time are the downtime of its upgrade, not a fault of the version.
+    if (event.attempt !== this.state.current?.attempt || this.state.isUnproven === true) return
     this.traffic ??= this.host.createTraffic(this)
     this.traffic.onMeasured(event, now)
   }

@@ -122,6 +122,7 @@ export class ObjectTraffic {
   #calm: { since: number; isLifting: boolean } | undefined
   /** When to look at the figures again. Nothing changes them but a window, a commit and time. */
   #dueAt = 0
+  #countsFrom = 0
 
   /** @param stored what an earlier process stored, perhaps for another version */
   constructor(
@@ -156,12 +157,17 @@ export class ObjectTraffic {
   }
 
   onMeasured({ calls, failed, durations = [], fault }: Extract<Event, { type: 'measured' }>, now: number): void {
-    if (calls === 0) return
+    if (calls === 0 || now < this.#countsFrom) return
     this.#history = addWindow(this.#history, { calls, failed, durations }, this.#rate.add(calls, now), fault)
     this.#dueAt = now
     const { served } = this.#history
     const hasDoubled = this.#stored.served < MOST_WEIGHT && served >= 2 * this.#stored.served
     if (hasDoubled || now - this.#stored.at >= STORE_MS) this.#store(now)
+  }
+
+  /** A server has become ready after its upgrade. The window that is open may still contain the failures of its downtime. */
+  onFirstReady(now: number): void {
+    this.#countsFrom = now + WINDOW_MS
   }
 
   /** The baseline of the version that is about to be committed. It is stored in the same write as the commit. */

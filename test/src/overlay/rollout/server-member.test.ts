@@ -15,6 +15,22 @@ describe('overlay/rollout: a server is down until it is ready', () => {
     assert.deepEqual([member.shown.serving, member.holdsPermit], [true, false])
   })
 
+  it('S24: connections that fail before the new version is ready do not count against it', () => {
+    const member = new ClusterMember()
+    const object = member.peer.objects.get(OBJECT)!
+    const fail = () =>
+      member.step({ type: 'measured', object: OBJECT, attempt: object.state.current!.attempt, calls: 50, failed: 50 })
+    member.release()
+    member.install()
+    fail()
+    member.probe(true)
+    fail()
+    assert.equal(object.traffic!.report(member.now)!.served, 0)
+    member.passes(5_000)
+    fail()
+    assert.deepEqual(object.traffic!.report(member.now)!.recent, { calls: 50, failed: 50 })
+  })
+
   it('X4: it keeps its permit across restarts of the peer and of the server', () => {
     const member = new ClusterMember()
     member.release()

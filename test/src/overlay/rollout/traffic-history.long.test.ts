@@ -36,8 +36,8 @@ describe('calls that fail independently of each other (SPEC S23)', function () {
       assert.ok(halts < 5, `${halts} of 5,000`)
     })
 
-  it('S23: a rise from 1% to 10% is halted in more than 99 of 100 roll-outs, and a rise to 5% in about half', () => {
+  it('S23: a rise from 1% to 10% is halted in more than 99 of 100 roll-outs, and a rise to 5% in about 70', () => {
     assert.ok(countHalts(1000, 0.01, 0.1) > 990)
-    assert.ok(Math.abs(countHalts(1000, 0.01, 0.05) - 500) < 150)
+    assert.ok(Math.abs(countHalts(1000, 0.01, 0.05) - 700) < 100)
   })
 })
