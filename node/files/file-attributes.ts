@@ -15,7 +15,7 @@ const ACL = 'system.posix_acl_'
 
 /** Times are kept to the microsecond, ms. */
 const LEAST_MS = 0.002
-/** With these a program runs with the rights of the file's owner or group. */
+/** The setuid and setgid bits. */
 const SETUID = 0o6000
 
 /**
@@ -29,17 +29,17 @@ export const hasSameTime = (a: Stats, b: Stats): boolean => Math.abs(a.mtimeMs -
 
 export interface Wanted {
   status: Stats
-  /** Undefined: the one that it has. */
+  /** If this is undefined, the copy keeps its present owner. */
   owner: Owner | undefined
-  /** Whether it may let programs run with the rights of its owner, as the original does. */
+  /** Whether a file keeps the setuid and setgid bits of its source. */
   keepsSetuid: boolean
 }
 
 /**
- * Gives a copy what its original has beside the contents.
+ * Gives a copy the metadata of its source.
  *
- * @param now status of the copy
- * @param refused called with what the system does not let it have
+ * @param now the status of the copy
+ * @param refused is called for each kind of metadata that the system does not let the copy have
  * @returns whether anything was changed
  */
 export function copyAttributes(

@@ -36,7 +36,7 @@ export interface Part {
   end: number
 }
 
-/** The parts in which any of the files has data, or all parts where the system does not tell. */
+/** Yields the parts in which any of the files has data. It yields all parts if the system cannot tell where the holes are. */
 export function* dataIn(files: readonly number[], length: number): Iterable<Part> {
   // For small files, reading everything is faster than asking the kernel where the holes are.
   const calls = length <= BLOCK_BYTES ? undefined : fileCalls()
@@ -84,13 +84,13 @@ export function sha256OfFile(path: string): string {
   return hash.digest('hex')
 }
 
-/** Blocks of zeros, which a file with holes need not have. */
+/** A block of zeros is not written to a sparse file. */
 export const isZero = (block: Buffer): boolean => block.equals(ZEROS.subarray(0, block.length))
 
 export interface ContentsInit {
-  /** Whether an object serves meanwhile, whose calls count more than the speed of the copy. @default false */
+  /** Whether an object serves during the copy. Its latency then matters more than the speed of the copy. @default false */
   isBesideObject?: boolean
-  /** Called with the bytes of each part that a new file has got. */
+  /** Is called with the size of each part that was written to a new file. */
   onCopied?(bytes: number): void
 }
 
@@ -122,16 +122,16 @@ export function* copyContents(source: number, target: number, init: ContentsInit
     }
     yield
   }
-  // The end may be a hole, or room that the file has and never wrote to.
+  // The file may end in a hole, or in space that was allocated and never written.
   if (fstatSync(target).size !== size) ftruncateSync(target, size)
 }
 
-/** Pairs of devices → whether the last copy from one to the other shared its blocks. */
+/** For each pair of devices, whether the last reflink from one to the other succeeded. */
 const sharing = new Map<string, boolean>()
 /** A smaller file is compared as fast as it is replaced. */
 const LEAST_REPLACED_BYTES = 8 * CHUNK_BYTES
 
-/** Whether a new copy of a changed file takes less time than finding its differences: it would share the blocks of the original. */
+/** Whether a new reflink of a changed file would take less time than finding the differences. */
 export const isReplacedFaster = (source: Stats, copy: Stats): boolean =>
   source.size >= LEAST_REPLACED_BYTES && sharing.get(`${source.dev} ${copy.dev}`) === true
 
@@ -163,7 +163,7 @@ export function* hasSameContents(file: number, other: number): Steps<boolean> {
   return true
 }
 
-/** Makes a file of `before` bytes equal to one of `size` bytes. @returns the bytes of the parts that differed, and those by which it was too long */
+/** Makes a target of `before` bytes equal to a source of `size` bytes. @returns the number of bytes that were written or cut off */
 export function* copyDifferences(source: number, target: number, size: number, before: number): Steps<number> {
   let changed = 0
   for (const part of dataIn([source, target], size)) {

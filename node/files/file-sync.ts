@@ -1,4 +1,4 @@
-/** Makes files and directories durable: one by one, or by one system call with all else that their file system has yet to write. */
+/** Makes files and directories durable, either one by one or with a single `syncfs` call for their whole file system. */
 import { fsync, fsyncSync, lstatSync, statfsSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { promisify } from 'node:util'
@@ -6,18 +6,18 @@ import { bytePath } from './byte-paths.ts'
 import { fileCalls } from './file-calls.ts'
 import { openReadable, walk, withPlace } from './held-directory.ts'
 
-/** ext4, XFS and btrfs, as `statfs` names them: one call syncs all of their files, and a file's times tell each of its changes. */
+/** The `statfs` types of ext4, XFS and btrfs. On these, `syncfs` is reliable, and every change of a file updates its change time. */
 export const LOCAL_SYSTEMS: ReadonlySet<number> = new Set([0xef53, 0x58465342, 0x9123683e])
-/** From so many files on, one call for all is faster, though it also waits for what other programs have written. */
+/** From this number of files on, `syncfs` is faster, although it also waits for what other programs have written. */
 const MANY = 256
-/** Files synced in parallel: enough for a disk's queue, few enough for the limit on open files. */
+/** This many files are synced in parallel. That fills the queue of a disk, and stays well below the limit on open files. */
 const SYNC_WIDTH = 16
 /** Up to this number, files are synced one after another: the first sync does most of the work of all. */
 const FEW = 8
 
 const syncLater = promisify(fsync)
 
-/** Syncs all of the file system of a path. @returns false where only single files can be synced */
+/** Syncs the whole file system that a path is on. @returns false if that is not possible, so that each file has to be synced */
 export async function syncFileSystemOf(path: string | Buffer): Promise<boolean> {
   const calls = fileCalls()
   if (calls === undefined || !LOCAL_SYSTEMS.has(statfsSync(path).type)) return false
@@ -25,7 +25,7 @@ export async function syncFileSystemOf(path: string | Buffer): Promise<boolean> 
   return await calls.syncFileSystem(file.descriptor)
 }
 
-/** @param paths byte paths, each with its device. Those that are gone by now are left out */
+/** @param paths byte paths, each with its device. Paths that no longer exist are skipped */
 export async function syncAll(paths: ReadonlyMap<string, number>): Promise<void> {
   const byDevice = Map.groupBy(paths, ([, device]) => device)
   for (const written of byDevice.values()) {

@@ -23,11 +23,11 @@ import { bytePath, systemPath } from './byte-paths.ts'
 
 const DESCRIPTORS = '/proc/self/fd'
 const canHold = process.platform === 'linux' && existsSync(DESCRIPTORS)
-/** Linux's O_PATH, which node does not name. It needs no right to list the directory. */
+/** Linux's O_PATH, for which node has no constant. It needs no permission to list the directory. */
 const WITHOUT_READING = 0o10000000
 /** The system refuses longer paths, while programs may have made directories at any depth. */
 const LONGEST_PATH = 3000
-/** Node handles texts faster than buffers. */
+/** Node handles strings faster than buffers. */
 const isAscii = (path: string): boolean => !/[\x80-\xff]/.test(path)
 
 /** A name in a directory that is held open. */
@@ -37,14 +37,14 @@ export interface Place {
 }
 
 export class HeldDirectory implements Disposable {
-  /** As a byte path, for messages. */
+  /** The path at which the directory was opened. */
   readonly path: string
   readonly #descriptor: number | undefined
   readonly #prefix: string
   readonly #isGuarded: boolean
   #status: Stats | undefined
 
-  /** @param place where the system finds it; links on the way are followed, but not a link in its place if it is an entry */
+  /** @param isEntry whether a symlink in the place of the directory is refused. Symlinks above it are always followed. */
   private constructor(path: string, place: string | Buffer, isGuarded: boolean, isEntry: boolean) {
     this.path = path
     this.#isGuarded = isGuarded
@@ -55,17 +55,17 @@ export class HeldDirectory implements Disposable {
     this.#prefix = this.#descriptor === undefined ? this.pathOf('') : `${DESCRIPTORS}/${this.#descriptor}/`
   }
 
-  /** @param isGuarded false looks paths up, which is faster: for trees of which another user gains nothing by changing them */
+  /** @param isGuarded false uses plain paths, which is faster. That is safe if no other user can gain anything by changing the tree. */
   static open(path: string, isGuarded = true): HeldDirectory {
     return new HeldDirectory(path, systemPath(path), isGuarded, false)
   }
 
-  /** @throws ENOTDIR if the name belongs to a link or a file by now */
+  /** @throws ENOTDIR if a symlink or a file has taken the name */
   openChild(name: string): HeldDirectory {
     return new HeldDirectory(this.pathOf(name), this.at(name), this.#isGuarded, true)
   }
 
-  /** Of an entry, for messages. */
+  /** The ordinary path of an entry, for messages and as a key. */
   pathOf(name: string): string {
     return this.path === '/' ? `/${name}` : `${this.path}/${name}`
   }
@@ -80,7 +80,7 @@ export class HeldDirectory implements Disposable {
     return readdirSync(this.at('.'), { encoding: 'latin1' })
   }
 
-  /** Of the entry itself, which may be a link; undefined if there is none. */
+  /** The status of an entry, without following a symlink. It is undefined if the entry does not exist. */
   statusOf(name: string): Stats | undefined {
     return lstatSync(this.at(name), { throwIfNoEntry: false })
   }

@@ -43,16 +43,16 @@ export class Transform {
   readonly #plan: TransformPlan
   readonly #outward: TransformOutward
   readonly #code: TransformFunction | null
-  /** Skipped versions whose past SOs get the state of their future SOs, where no TF runs. */
+  /** The skipped versions whose past SOs take over the state of their future SOs, if no TF runs. */
   readonly #handedOver: readonly number[]
   readonly #input: string
   /** Undefined until the copy of the old state has begun. */
   #copied: { files: CopiedFiles | undefined; bytes: number; progress: CopyProgress } | undefined
   /** The copy of the store that follows the object while it serves. */
   #ahead: CopiedAhead | ConvertedAhead | undefined
-  /** Whether that copy is whole, so that changes can be applied to it. */
+  /** Whether that copy is complete, so that changes can be applied to it. */
   #isFollowing = false
-  /** Changes that have arrived before that, and all later ones until these are applied. */
+  /** The changes that arrived before the copy was complete. Later changes queue behind them, so that the order is kept. */
   #spool: ChangeSpool | undefined
 
   /** @param code null: there is no TF */
@@ -71,7 +71,7 @@ export class Transform {
   }
 
   /**
-   * Copies the state while the old object still serves. Called again it copies what has changed since.
+   * Copies the state while the old object still serves. A later call copies what has changed since.
    *
    * @throws Refusal NoSpace
    */
@@ -89,7 +89,7 @@ export class Transform {
     return (this.#code as { [CONVERT_GRADUALLY]?: MakeConversion } | null)?.[CONVERT_GRADUALLY]
   }
 
-  /** Copies the files of the state, or the store if its file is complete and kept. @throws Refusal NoSpace */
+  /** Copies either the files of the state or its store. The object must not change the store's file meanwhile. @throws Refusal NoSpace */
   async copyApart(reserveBytes: number, hasStore: boolean): Promise<void> {
     if (this.#copied === undefined) await this.#begin(reserveBytes, this.convertsAhead)
     const { oldDirectory } = this.#plan
@@ -218,7 +218,7 @@ export class Transform {
     }
   }
 
-  /** The new store is whole. Files stay as they are. What is left of the copy is removed with the old state, which takes its time. */
+  /** Finishes a conversion that ran while the object served. The files are moved. The rest of the copy is removed after the downtime. */
   async #complete(ahead: ConvertedAhead): Promise<string[]> {
     const { stores } = ahead
     const { newDirectory } = this.#plan
@@ -265,7 +265,7 @@ export class Transform {
   }
   async #copyFiles(moment: Moment): Promise<Pass> {
     const { oldDirectory, newDirectory } = this.#plan
-    // Only a TF that runs as a whole reads them where they are copied to.
+    // Only a TF that runs as a whole reads the files in the copy. Otherwise symlinks can lead to the final place at once.
     const isMoved = this.#code === null || this.convertsAhead
     const pass = this.#newPass(moment, isMoved ? newDirectory : this.#input)
     await pass.copy(filesOf(oldDirectory, ''), filesOf(this.#input, ''))
@@ -351,8 +351,8 @@ export class Transform {
 }
 
 /**
- * Links with a whole path into the state follow it. Those of a state that an earlier release copied still lead into the directory of
- * an earlier attempt.
+ * Absolute symlinks into the state are redirected to its new place. In a state that an earlier release has copied, they may still lead
+ * into the directory of an earlier attempt.
  */
 function movesOf(oldDirectory: string, to: string): Move[] {
   const [object, attempt] = [dirname(oldDirectory), Number(basename(oldDirectory))]
