@@ -156,7 +156,13 @@ function progressOf(status: Status, { version, classes }: LoggedUpgrade): Omit<P
   const isStuck = behind.every((one) => needsPerson(one, behind))
   const waiting = behind.find(isForPerson) ?? first!
   const fix = isStuck ? `; see "upstart explain ${waiting.peer.peer.slice(-8)}"` : ''
-  return answer(isStuck ? 'waits for you' : undefined, `${share}; ${nameOf(waiting)} ${stateOf(waiting)}${fix}`)
+  const state = `${share}; ${nameOf(waiting)} ${stateOf(waiting)}${fix}`
+  if (isStuck) return answer('waits for you', state)
+  // Without a guard for this fault the roll-out would go on, but it could not end well.
+  const fault = status.concerns?.find((one) => one.kind === 'version' && one.version === version)
+  if (fault !== undefined) return answer('waits for you', `${share}, but ${concernText(fault)}`)
+  const harm = harmToClients(status, hosting)
+  return answer(undefined, harm === undefined ? state : `${state}; meanwhile ${harm.text}`)
 }
 
 /** The worst problem from which clients of these objects suffer. An upgrade is not done while there is one. */

@@ -37,7 +37,7 @@ groups:
         annotations:
           summary: 'Version {{ $labels.version }} of {{ $labels.object }} is slow on {{ $value }} peers'
           description: >-
-            The p99 latency is at least three times what it usually is, or what it was before the upgrade. upstart status names the
+            The median or p99 latency is at least three times what it usually is, or what it was before the upgrade. upstart status names the
             peers and shows the fix.
 
       - alert: UpstartRolloutHalted

@@ -126,7 +126,7 @@ function failed({ objects }: PeerStatus): void {
 }
 
 function slow(peer: PeerStatus): void {
-  const figures = (p99Ms: number) => ({ calls: 500, failed: 0, p99Ms, p99FloorMs: p99Ms })
+  const figures = (p50Ms: number) => ({ calls: 500, failed: 0, p50Ms })
   peer.traffic = { IntSet: { version: 2, served: 1000, perSecond: 5, recent: figures(900), usual: figures(10) } }
 }
 

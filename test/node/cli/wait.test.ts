@@ -122,6 +122,10 @@ describe('wait', () => {
     assert.deepEqual([given('IntSet', true), given(null, true)], ['waits for you', 'waits for you'])
     assert.deepEqual([given('Queue', true), given('IntSet', false), given(null, true, ['x'])], ['done', 'done', 'done'])
     assert.equal(outcome(statusOf([{}, {}], waitsFor('allow'))), 'waits for you')
+    const soaking = statusOf([{}, {}], waitsFor('canary', MEMBERS[0]!))
+    const faultOf = (version: number) =>
+      outcome({ ...soaking, concerns: [{ ...concern, kind: 'version', object: 'IntSet', peers: [], version }] })
+    assert.deepEqual([faultOf(2), faultOf(1)], ['waits for you', undefined], 'version 2 may repair version 1')
   })
 
   it('C35: a halt counts while the other peers still soak, and each outcome says what the canaries have served', () => {
