@@ -188,7 +188,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     this.#futures.withholdStrays()
     const publishAt = this.traffic?.tick(now) ?? Number.POSITIVE_INFINITY
     const { name } = this.state.phase
-    let next = this.server?.advance(now) ?? Number.POSITIVE_INFINITY
+    let next = this.#advanceServer(now)
     if (name === 'idle' || name === 'fetching' || name === 'waiting') next = Math.min(next, this.#considerUpgrade(now))
     if (this.isPrepared && this.host.adopted.all.get(this.state.object)?.step === 'given') this.#beginTransform()
     // A drain is not interrupted: it is short, and the old object cannot start again before its end.
@@ -200,6 +200,16 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     // The copy has the state of the SOs that are removed: the next run gives it up.
     if (this.#current.isRetiring && this.#copy !== undefined && this.state.phase.name === 'waiting') next = now
     return Math.min(next, this.#isChecking ? Number.POSITIVE_INFINITY : this.#current.restartAt, steadyAt, publishAt)
+  }
+
+  #advanceServer(now: number): number {
+    const wasUnproven = this.state.isUnproven === true
+    const next = this.server?.advance(now) ?? Number.POSITIVE_INFINITY
+    if (wasUnproven && this.state.isUnproven !== true) {
+      this.traffic ??= this.host.createTraffic(this)
+      this.traffic.onFirstReady(now)
+    }
+    return next
   }
 
   /** A server that crashes is not restarted meanwhile. The restart would wait behind the next version's check, and then void its result. */
@@ -230,11 +240,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   onReadiness(event: ReadinessEvent, now: number): void {
     // The probe may have ended just before the server was told to stop.
     const isStale = event.ready && this.service === 'stopped' && this.state.phase.name !== 'activating'
-    const { isUnproven } = this.state
     if (!isStale) this.server?.onProbed(event, now)
-    if (isUnproven === undefined || this.state.isUnproven === true) return
-    this.traffic ??= this.host.createTraffic(this)
-    this.traffic.onFirstReady(now)
   }
 
   onDone(event: Done, now: number): void {
