@@ -34,7 +34,7 @@ describe('README.md', function () {
     assert.equal(started.code, 0, started.text)
     assert.deepEqual(await run('upstart call Cart get ann --at 2 --to shop-1 --timeout 1m'), {
       code: 0,
-      text: 'apples\n'
+      text: 'apples'
     })
   })
 })
