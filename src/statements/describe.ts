@@ -1,14 +1,13 @@
-/** Statements in words, for the command line and the page. */
+/** Describes operators' statements in words, for the command line and the dashboard. */
 import { shortPeer } from '../format.ts'
 import type { StatementBody } from './statement.ts'
 
-/** The end of an id; a name stays as it is. */
 /** A statement may also select peers by name, and a name is shown in full. */
 const nameOrShortId = (peer: string): string => (/^\w{40,}$/.test(peer) ? shortPeer(peer) : peer)
 
 /**
- * @param versionOf the version of an upgrade by its hash; undefined: it is named by its hash
- * @param finishes for the `approve` of `upstart finish`, the version that it finishes
+ * @param versionOf Returns the version number of an upgrade. If it returns undefined, the upgrade is named by its hash.
+ * @param finishes The version to finish, if the statement is the approval that `upstart finish` makes.
  */
 export function describeStatement(
   body: StatementBody,
@@ -52,8 +51,8 @@ type Pause = Pick<Extract<StatementBody, { what: 'pause' }>, 'note'> & {
 const HOLD = 'on hold'
 
 /**
- * The note of a pause that `upstart hold` makes. Statements have no field for that, and peers of earlier releases refuse one; the
- * note tells people and programs alike.
+ * Marks a pause as made by `upstart hold`. The mark is part of the note, because peers of earlier releases would reject a
+ * statement with a new field.
  */
 export const noteOfHold = (note: string): string => (note === '' ? HOLD : `${HOLD}: ${note}`)
 
@@ -61,7 +60,7 @@ export const noteOfHold = (note: string): string => (note === '' ? HOLD : `${HOL
 export const isHold = ({ of, note }: Pause): boolean =>
   (of?.peer ?? of?.labels) !== undefined && (note === HOLD || note.startsWith(`${HOLD}: `))
 
-/** The command that ends a pause. */
+/** Returns the command that lifts a pause. */
 export function endOfPause(pause: Pause & { readonly hash: string }): string {
   const { of } = pause
   const [label] = Object.entries(of?.labels ?? {})
@@ -69,7 +68,7 @@ export function endOfPause(pause: Pause & { readonly hash: string }): string {
   return `upstart release ${label === undefined ? of!.peer!.slice(-8) : label.join('=')}`
 }
 
-/** What a pause applies to, in words; empty if to all. */
+/** Describes the peers and classes that a pause applies to. The result is empty if it applies to all of them. */
 export function describePauseScope(of: Extract<StatementBody, { what: 'pause' }>['of']): string {
   const labels = Object.entries(of?.labels ?? {}).map(([label, value]) => `${label}=${value}`)
   const parts = [

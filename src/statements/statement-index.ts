@@ -1,6 +1,7 @@
 /**
- * All statements that the peers of one process have, found by their subject. Each is stored once, however many peers there
- * are (a simulator runs a million); `StatementSet` knows which of them one peer has.
+ * Stores each operator statement once per process, and finds statements by their subject. The simulator runs up to a million
+ * peers in one process, so they share this index. Each peer's `StatementSet` only records which of the statements that peer
+ * has.
  */
 import { DenseSet } from '../dense-set.ts'
 import { SetDigest } from '../digest.ts'
@@ -11,7 +12,10 @@ export type StatementOf<W extends StatementKind> = Statement & { readonly body: 
 
 const NONE: readonly never[] = []
 
-/** What a statement is about. Pauses have a common subject, since one without a target applies to every upgrade. */
+/**
+ * Returns the key under which a statement is indexed. All pauses share one key, because a pause without a target applies to
+ * every upgrade.
+ */
 function subjectOf(body: StatementBody): string {
   switch (body.what) {
     case 'roster':
@@ -29,14 +33,17 @@ function subjectOf(body: StatementBody): string {
   }
 }
 
-/** The statements that a peer has. */
+/**
+ * The set of statements that one peer has, with its digest. Peers that have the same statements may share an instance. A shared
+ * instance is never modified, and is copied before a statement is added.
+ */
 export class Held {
-  /** Numbers in the index. */
+  /** The positions of the statements in the index. */
   readonly numbers: DenseSet
   readonly #digest: SetDigest
-  /** When the last of them was signed, by the signer's clock, Unix ms; 0 if unknown. */
+  /** When the newest statement was signed, in Unix milliseconds by the signer's clock, or 0 if that is unknown. */
   signedAt: number
-  /** Several peers have it, so it never changes. */
+  /** Whether several peers use this instance. */
   isShared = false
   #text: string | undefined
 
@@ -63,27 +70,31 @@ export class Held {
   }
 }
 
-/** So many sets are kept for peers to share, the newest ones: peers differ by what is on its way. */
+/**
+ * The number of recent sets that are kept for sharing. A few are enough, because peers differ only in the statements that are
+ * still spreading.
+ */
 const SHARED = 16
 
-/** Keys and sequence. Two statements with the same identity are equivocation. */
+/** Identifies a statement by its signing keys and sequence number. Two different statements with the same identity are an equivocation. */
 const identityOf = ({ keys, body }: Statement): string => `${keys.join()}/${body.sequence}`
 
+/** An append-only list of verified statements, with lookups by hash, subject and identity. A statement's number never changes. */
 export class StatementIndex {
-  /** In order of arrival: a statement's number is its index here. */
+  /** The statements in order of arrival. A statement's number is its position in this list. */
   readonly all: Statement[] = []
-  /** A hash of each, for digests of sets. */
+  /** A 53-bit hash of each statement, from which the digest of a set is computed. */
   readonly hashes53: number[] = []
   readonly #restored = new WeakMap<object, Held>()
   /**
-   * Sets of the first statements that there were, by size. Mostly a peer has such a set, and with it the same object as all others, which
-   * is in the processor's cache.
+   * Shared sets that contain exactly the first N statements of the index, keyed by N. Most peers have such a set, so they all
+   * use the same object, which stays in the CPU cache.
    */
   readonly #firsts = new Map<number, Held>()
   readonly #numbers = new Map<string, number>()
   readonly #about = new Map<StatementKind, Map<string, readonly Statement[]>>()
   readonly #identities = new Map<string, readonly Statement[]>()
-  /** Statements that share their identity with another one. */
+  /** The statements that share their identity with another statement. */
   readonly #equivocal = new Set<Statement>()
   readonly #hash53: (text: string) => number
 
@@ -95,7 +106,7 @@ export class StatementIndex {
     return this.#numbers.get(hash)
   }
 
-  /** What another peer of this process made of the same list of stored statements. */
+  /** Returns the set that another peer of this process has already built from the same list of stored statements. */
   restored(stored: object): Held | undefined {
     const held = this.#restored.get(stored)
     return held === undefined || held.isShared ? held : held.copy()
@@ -104,14 +115,14 @@ export class StatementIndex {
     this.#restored.set(stored, held.isShared ? held : held.copy())
   }
 
-  /** What a peer has with one statement more. */
+  /** Returns the given set with one more statement. A shared set is copied first. */
   extended(held: Held, number: number, signedAt: number): Held {
     const next = held.isShared ? held.copy() : held
     next.add(number, this.hashes53[number]!, signedAt)
     return next.numbers.hasNoGap ? this.#sharedFor(next) : next
   }
 
-  /** What a peer has that has no statement yet. */
+  /** The empty set, with which every peer starts. */
   get nothing(): Held {
     return this.#firsts.get(0) ?? this.#sharedFor(new Held())
   }
@@ -126,7 +137,7 @@ export class StatementIndex {
     return held
   }
 
-  /** Returns its number. */
+  /** Adds a statement unless it is already known, and returns its number. */
   add(statement: Statement): number {
     const known = this.#numbers.get(statement.hash)
     if (known !== undefined) return known
@@ -137,7 +148,7 @@ export class StatementIndex {
     const subjects = this.#about.get(body.what) ?? new Map<string, readonly Statement[]>()
     this.#about.set(body.what, subjects)
     const subject = subjectOf(body)
-    // Pauses in order of expiry, so that those in force come first.
+    // Pauses are sorted by expiry, latest first, so that those still in force are at the front.
     const about = [...(subjects.get(subject) ?? NONE), statement]
     subjects.set(subject, body.what === 'pause' ? about.sort((a, b) => b.expires - a.expires) : about)
     const identity = identityOf(statement)
@@ -147,7 +158,7 @@ export class StatementIndex {
     return number
   }
 
-  /** The list never changes: adding a statement makes a new one. */
+  /** Returns the statements of one kind about one subject. The list is never modified; adding a statement replaces it with a new list. */
   about<W extends StatementKind>(what: W, subject: string): readonly StatementOf<W>[] {
     return (this.#about.get(what)?.get(subject) ?? NONE) as readonly StatementOf<W>[]
   }
@@ -156,12 +167,12 @@ export class StatementIndex {
     return this.#about.has(what)
   }
 
-  /** All statements of a kind, a list for each subject. */
+  /** Returns all statements of one kind, as one list per subject. */
   subjects<W extends StatementKind>(what: W): Iterable<readonly StatementOf<W>[]> {
     return (this.#about.get(what)?.values() ?? NONE) as Iterable<readonly StatementOf<W>[]>
   }
 
-  /** Statements with the identity of this one, itself included; empty if there is no other. */
+  /** Returns all statements with the same identity as the given one, including that one. The list is empty if there is no conflict. */
   equivocations(statement: Statement): readonly Statement[] {
     return this.#equivocal.has(statement) ? this.#identities.get(identityOf(statement))! : NONE
   }

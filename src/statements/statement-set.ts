@@ -1,6 +1,7 @@
 /**
- * The statements that a peer has, and what they mean together, in whatever order they arrived (SPEC T7 to T9). A peer stores
- * one bit for each: the statements themselves are in an index that all peers of a process share.
+ * The operator statements that one peer has, and the answers that follow from them (SPEC T7 to T9). The set only grows, and no
+ * answer depends on the order in which statements arrived. The peer stores one bit per statement; the statements themselves are
+ * in an index that all peers of a process share.
  */
 
 import type { Statement, StatementBody } from './statement.ts'
@@ -10,7 +11,7 @@ export class StatementSet {
   readonly #known: StatementIndex
   #held: Held
 
-  /** @param known the index to share with other peers of this process */
+  /** @param known The index to share with the other peers of this process. */
   constructor(hash53: (text: string) => number, known = new StatementIndex(hash53)) {
     this.#known = known
     this.#held = known.nothing
@@ -30,7 +31,7 @@ export class StatementSet {
   all(): Iterable<Statement> {
     return this.#onlyHeld(this.#known.all)
   }
-  /** When the last of them was signed, by the signer's clock, Unix ms; 0 if unknown. */
+  /** When the newest statement was signed, in Unix milliseconds by the signer's clock, or 0 if that is unknown. */
   get signedAt(): number {
     return this.#held.signedAt
   }
@@ -39,7 +40,10 @@ export class StatementSet {
     return this.#held.digest
   }
 
-  /** `equivocation`: the set has another statement with the same keys and sequence. Both count; the more cautious one wins. */
+  /**
+   * Adds a statement. The result is `equivocation` if the set already has a different statement with the same keys and sequence
+   * number. Both statements then count, and the more cautious one wins.
+   */
   add(statement: Statement): 'added' | 'known' | 'equivocation' {
     const number = this.#known.add(statement)
     if (this.#held.numbers.has(number)) return 'known'
@@ -49,8 +53,8 @@ export class StatementSet {
   }
 
   /**
-   * Adds what an earlier process stored, by its keys. Peers that share the index, and begin with one list, open and add its statements
-   * once: in a fleet with many groups each has thousands.
+   * Adds the statements that were stored before a restart. Peers that share the index and start from the same list verify it
+   * only once, which matters because a fleet with many groups has thousands of statements.
    */
   restore(stored: readonly (readonly [key: string, bytes: unknown])[], open: (bytes: Uint8Array) => Statement): void {
     const isFirst = this.size === 0
@@ -67,7 +71,10 @@ export class StatementSet {
     return this.#onlyHeld(this.#known.about(what, subject))
   }
 
-  /** Those that this peer has. Usually all, and then the same list, by which the cache of rosters finds them. */
+  /**
+   * Keeps only the statements that this peer has. If it has them all, the same array is returned, because the roster cache uses
+   * the array as its key.
+   */
   #onlyHeld<S extends Statement>(statements: readonly S[]): readonly S[] {
     if (statements.length === 0 || this.size === this.#known.all.length) return statements
     const isHeld = ({ hash }: S): boolean => this.has(hash)
@@ -78,7 +85,7 @@ export class StatementSet {
     return rostersOf(this.#about('roster', group)).byNumber.get(number)
   }
 
-  /** The highest number such that every roster from 1 to it is known; 0 if roster 1 is not. */
+  /** Returns the highest number N for which rosters 1 to N are all known, or 0 if roster 1 is unknown. */
   newestRoster(group: string): number {
     return rostersOf(this.#about('roster', group)).newest
   }
@@ -94,12 +101,15 @@ export class StatementSet {
     return this.#about('abort', entryHash).at(-1)
   }
 
-  /** False if there is no statement of a kind. True may also mean that another peer of this process has one. */
+  /**
+   * A quick test for statements of a kind. False is definite, but true may only mean that another peer of this process has such
+   * a statement.
+   */
   mayHave(what: StatementKind): boolean {
     return this.#known.hasAny(what)
   }
 
-  /** Whether peers need not keep the bundle of an entry for others any more. */
+  /** Whether an operator has allowed peers to delete the bundle of an entry once they no longer need it themselves. */
   forgotten(entryHash: string): boolean {
     return this.#about('forget', entryHash).length > 0
   }
@@ -108,18 +118,18 @@ export class StatementSet {
     return this.#about('approve', entryHash).length > 0
   }
 
-  /** Whether nodes ignore the condition of an upgrade's schedule. */
+  /** Whether an operator has told peers to ignore the condition in an upgrade's schedule. */
   hastened(entryHash: string): boolean {
     return this.#about('hasten', entryHash).length > 0
   }
 
-  /** The retirement of the version that came with an entry; of several, the strictest. */
+  /** Returns the statement that retires the version of an entry. If there are several, it returns the strictest. */
   retired(entryHash: string): Statement | undefined {
     const stated = this.#about('retire', entryHash)
     return stated.find(({ body }) => !body.callers) ?? stated[0]
   }
 
-  /** Retries for this peer, or for all, that discard future SOs which missed calls. */
+  /** Counts the retries that apply to this peer and allow it to discard a future simulation object that has missed calls. */
   discardRetries(peer: string): number {
     let count = 0
     for (const stated of this.#known.subjects('retry'))
@@ -130,7 +140,10 @@ export class StatementSet {
     return count
   }
 
-  /** Retries of an entry for this peer, or for all. A failure records their number; one more allows another attempt. */
+  /**
+   * Counts the retries of an entry that apply to this peer. A failed upgrade records this count, and may be attempted again
+   * once the count is higher.
+   */
   retries(entryHash: string, peer: string): number {
     return countRetriesFor(this.#about('retry', entryHash), peer)
   }
@@ -157,12 +170,15 @@ export class StatementSet {
     })
   }
 
-  /** Whether a pause was lifted, by its hash. */
+  /** Whether the pause with this hash has been lifted. */
   lifted(pause: string): boolean {
     return this.#about('resume', pause).length > 0
   }
 
-  /** The pauses of an upgrade that are in force at `now`, Unix ms; with `subject`, only those that apply to it. */
+  /**
+   * Returns the pauses of an upgrade that are in force at `now`, in Unix milliseconds. If `subject` is given, only the pauses
+   * that apply to it are returned.
+   */
   pauses(entryHash: string, now: number, subject?: PauseSubject): Statement[] {
     return this.#pausesInForce(now).filter(
       ({ body }) =>
@@ -171,7 +187,7 @@ export class StatementSet {
     )
   }
 
-  /** Pauses that were not lifted, the next to expire last. */
+  /** Returns the pauses that have neither expired nor been lifted, with the latest expiry first. */
   #pausesInForce(now: number): readonly StatementOf<'pause'>[] {
     const pauses = this.#known.about('pause', '')
     if (pauses.length === 0) return pauses
@@ -181,18 +197,21 @@ export class StatementSet {
   }
 }
 
-/** `upstart` takes the time in µs as sequence. Other programs may not: a time after the expiry counts as unknown. */
+/**
+ * Derives the signing time from the sequence number, which `upstart` sets to the time in microseconds. Other tools may number
+ * statements differently, so a time after the expiry is treated as unknown.
+ */
 const signedAt = ({ body, expires }: Statement): number =>
   body.sequence / 1000 < expires ? Math.floor(body.sequence / 1000) : 0
 
 const countRetriesFor = (retries: readonly StatementOf<'retry'>[], peer: string): number =>
   retries.reduce((count, { body }) => (body.peer === null || body.peer === peer ? count + 1 : count), 0)
 
-/** What the scope of a pause is compared with: an object of a peer. */
+/** One object on one peer, described by the fields that the scope of a pause can match. */
 export interface PauseSubject {
   peer: string
   labels: Readonly<Record<string, string>>
-  /** Its class before and after the upgrade. */
+  /** The object's class names before and after the upgrade. */
   classes: readonly (string | null)[]
 }
 
@@ -206,19 +225,19 @@ const appliesTo = (scope: PauseScope, subject: PauseSubject): boolean =>
 export interface Roster {
   group: string
   number: number
-  /** If it is disputed, all that any statement names. */
+  /** For a disputed roster, this is the union of the members in all conflicting statements. */
   members: readonly string[]
-  /** Two statements name different members for this number, so that no member may grant permits under it. */
+  /** Whether two statements list different members under this number. No member may grant permits under a disputed roster. */
   disputed: boolean
 }
 
 export interface Rosters {
-  /** The highest number such that every roster from 1 to it is there; 0 if roster 1 is not. */
+  /** The highest number N for which rosters 1 to N are all known, or 0 if roster 1 is unknown. */
   newest: number
   byNumber: ReadonlyMap<number, Roster>
 }
 
-/** Rosters by the list of statements that they come from. Such a list never changes. */
+/** Caches rosters by the array of statements that they were read from. This is safe because those arrays are never modified. */
 const cache = new WeakMap<readonly StatementOf<'roster'>[], Rosters>()
 
 function rostersOf(statements: readonly StatementOf<'roster'>[]): Rosters {
@@ -233,14 +252,14 @@ function rostersOf(statements: readonly StatementOf<'roster'>[]): Rosters {
 const sameMembers = (a: readonly string[], b: readonly string[]): boolean =>
   a.length === b.length && a.every((m) => b.includes(m))
 
-/** The rosters of one group, from all that was stated of it. */
+/** Builds the rosters of one group from all of its roster statements. */
 export function readRosters(statements: readonly Pick<StatementOf<'roster'>, 'body'>[]): Rosters {
   const byNumber = new Map<number, Roster>()
   for (const { body } of statements) {
     const { group, number, members } = body
     const known = byNumber.get(number)
     const disputed = known !== undefined && (known.disputed || !sameMembers(known.members, members))
-    // In one order at all peers, whichever statement came first.
+    // Sorting gives every peer the same order, whichever statement arrived first.
     const all = disputed ? [...new Set([...known.members, ...members])].sort() : members
     byNumber.set(number, { group, number, members: all, disputed })
   }

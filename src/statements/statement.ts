@@ -1,6 +1,6 @@
 /**
- * Statements of operators: pause, approve, abort, rosters of groups … (SPEC T7 to T9). They form a set, not a chain, so that
- * operators in two partitions never make a fork.
+ * The schema of statements, which are signed operator commands such as pause, approve, abort and the roster of a group (SPEC T7
+ * to T9). Statements form a set rather than a chain, so operators on two sides of a network partition cannot create a fork.
  */
 import { z } from 'zod'
 import { groupSchema, hashSchema, MAX_GROUP_MEMBERS, nameSchema, peerIdSchema } from '../names.ts'
@@ -10,13 +10,16 @@ export const MAX_STATEMENT_BYTES = 16 * 1024
 const common = {
   format: z.literal(1),
   fleet: hashSchema,
-  /** Identifies the statement among those of the same keys. Two statements with one sequence are equivocation. */
+  /**
+   * Distinguishes the statements that were signed by the same keys. Two different statements with the same sequence number are
+   * an equivocation.
+   */
   sequence: z.int().min(1).max(Number.MAX_SAFE_INTEGER),
   note: z.string().max(300)
 }
 
 export const statementBodySchema = z.discriminatedUnion('what', [
-  /** The members of a group, among whom permits are granted. Rosters are numbered from 1 without gaps. */
+  /** Lists the members of a group, who grant upgrade permits to each other. Rosters are numbered from 1 without gaps. */
   z.strictObject({
     ...common,
     what: z.literal('roster'),
@@ -29,8 +32,8 @@ export const statementBodySchema = z.discriminatedUnion('what', [
       .refine((m) => new Set(m).size === m.length, 'each member once')
   }),
   /**
-   * No node begins the upgrade `target`, or any upgrade if it is null. `of` narrows this to a peer, to peers with these labels,
-   * or to objects of a class (by its old or new name); all that are given must match.
+   * Stops peers from beginning the upgrade `target`, or any upgrade if `target` is null. `of` limits the pause to one peer, to
+   * peers with certain labels, or to one class (by its old or new name). If several limits are given, all must match.
    */
   z.strictObject({
     ...common,
@@ -47,13 +50,16 @@ export const statementBodySchema = z.discriminatedUnion('what', [
       })
       .optional()
   }),
-  /** Nodes ignore the condition of this upgrade's schedule. Constraints and pauses still apply. */
+  /** Makes peers ignore the condition in this upgrade's schedule. Constraints and pauses still apply. */
   z.strictObject({ ...common, what: z.literal('hasten'), target: hashSchema }),
-  /** Stops `target` and its successors for good on nodes that have not committed them. Nothing lifts it. */
+  /** Permanently stops `target` and its successors on peers that have not committed them yet. An abort cannot be lifted. */
   z.strictObject({ ...common, what: z.literal('abort'), target: hashSchema }),
-  /** Meets the condition `manual` of an upgrade's schedule. */
+  /** Satisfies the `manual` condition in an upgrade's schedule. */
   z.strictObject({ ...common, what: z.literal('approve'), target: hashSchema }),
-  /** One more attempt where `target` failed: on a node, or on all. `discardFuture`: discards future SOs that missed calls. */
+  /**
+   * Allows one more attempt at `target` where it has failed, on one peer or on all. With `discardFuture`, the peer also
+   * discards future simulation objects that have missed calls.
+   */
   z.strictObject({
     ...common,
     what: z.literal('retry'),
@@ -61,9 +67,15 @@ export const statementBodySchema = z.discriminatedUnion('what', [
     peer: peerIdSchema.nullable(),
     discardFuture: z.boolean().optional()
   }),
-  /** Stops the past SO of the version that came with `target`, and all older ones. `callers`: nodes may still run them for their own calls. */
+  /**
+   * Stops serving the version that `target` introduced, and all older versions. With `callers`, peers may still run the
+   * simulation objects of those versions for their own outgoing calls.
+   */
   z.strictObject({ ...common, what: z.literal('retire'), target: hashSchema, callers: z.boolean() }),
-  /** The peer is gone for good: under rosters up to `roster` it has no permit and gets none, and its group does not wait for it. */
+  /**
+   * Declares that a peer is permanently gone. Under rosters up to number `roster`, it holds no permit and cannot get one, and
+   * its group does not wait for it.
+   */
   z.strictObject({
     ...common,
     what: z.literal('exclude'),
@@ -71,11 +83,14 @@ export const statementBodySchema = z.discriminatedUnion('what', [
     peer: peerIdSchema,
     roster: z.int().min(1).max(1_000_000)
   }),
-  /** The peer finishes what it has begun, takes leave of its neighbours, and exits. Its data stays. */
+  /** Tells a peer to finish any upgrade in progress, notify its neighbours, and exit. Its data is kept. */
   z.strictObject({ ...common, what: z.literal('leave'), peer: peerIdSchema }),
-  /** Peers keep the bundle of `target` only if they need it themselves. */
+  /** Allows peers to delete the bundle of `target` unless they need it themselves. */
   z.strictObject({ ...common, what: z.literal('forget'), target: hashSchema }),
-  /** Revokes the tickets of a peer up to a number. Nothing lifts it; a ticket with a higher number admits the peer again. */
+  /**
+   * Revokes a peer's tickets up to a given number. A revocation cannot be lifted, but a ticket with a higher number admits the
+   * peer again.
+   */
   z.strictObject({
     ...common,
     what: z.literal('revoke'),
@@ -88,14 +103,14 @@ export const statementBodySchema = z.discriminatedUnion('what', [
 
 export type StatementBody = z.infer<typeof statementBodySchema>
 
-/** A verified statement. Immutable and shared. */
+/** A verified statement. It is immutable, so peers in one process can share it. */
 export interface Statement {
-  /** sha-256 of the canonical signed part, in hex. */
+  /** The SHA-256 hash of the signed part in canonical form, in hex. */
   readonly hash: string
-  /** Ids of the keys that signed it, sorted. */
+  /** The ids of the keys that signed the statement, sorted. */
   readonly keys: readonly string[]
   readonly body: StatementBody
-  /** When it expires, Unix ms. Only pauses do. */
+  /** The expiry time, in Unix milliseconds. It only has an effect on pauses. */
   readonly expires: number
   readonly bytes: Uint8Array
 }

@@ -1,6 +1,6 @@
 /**
- * Ed25519 keys in their two forms: TUF keys of people, and libp2p peer ids (SPEC T1, T11). Keys are made in
- * `node/keys/operator-keys.ts`, which has entropy.
+ * Converts Ed25519 keys to and from their two representations: TUF keys for people, and libp2p ids for peers (SPEC T1, T11).
+ * Generating a key needs randomness, so that is done in `node/keys/operator-keys.ts`.
  */
 import { createPrivateKey, createPublicKey, type KeyObject, sign, verify } from 'node:crypto'
 import { fromString } from 'uint8arrays/from-string'
@@ -15,17 +15,17 @@ export interface PublicKey {
   keyval: { public: string }
 }
 
-/** Signs with one key, wherever that is kept. */
+/** Signs with one private key, regardless of where that key is stored. */
 export interface Signer {
   readonly keyid: string
   readonly key: PublicKey
-  /** The Ed25519 signature of exactly these bytes: 64 bytes. */
+  /** Returns the 64-byte Ed25519 signature of the message. */
   sign(message: Uint8Array): Uint8Array
 }
 
 const SPKI = fromString('302a300506032b6570032100', 'base16')
 const PKCS8 = fromString('302e020100300506032b657004220420', 'base16')
-/** What precedes the key in the id of an Ed25519 peer: an identity multihash of the protobuf ⟨type 1, 32 bytes⟩. */
+/** The bytes that precede the public key in an Ed25519 peer id: the headers of an identity multihash and of a protobuf key. */
 const PEER_ID = fromString('002408011220', 'base16')
 
 function der(prefix: Uint8Array, raw: Uint8Array): Buffer {
@@ -40,7 +40,7 @@ export function privateKeyFromSeed(seed: Uint8Array): KeyObject {
   return createPrivateKey({ key: der(PKCS8, seed), format: 'der', type: 'pkcs8' })
 }
 
-/** The raw public half of a public or private Ed25519 key. */
+/** Returns the raw public key, given either the public or the private Ed25519 key. */
 export function rawPublicKey(key: KeyObject): Uint8Array {
   if (key.asymmetricKeyType !== 'ed25519') {
     throw new Refusal('Malformed', `the key is ${key.asymmetricKeyType}, but only Ed25519 keys are supported`, {
@@ -54,7 +54,7 @@ export function publicKeyOf(key: KeyObject): PublicKey {
   return { keytype: 'ed25519', scheme: 'ed25519', keyval: { public: encodeString(rawPublicKey(key), 'base16') } }
 }
 
-/** By TUF's rule the id is the hash of the canonical form, so that one key cannot count under two ids. */
+/** TUF defines a key's id as the hash of its canonical form, so the same key cannot be counted twice under different ids. */
 export function keyIdOf(key: PublicKey): string {
   return canonicalHash(key)
 }
@@ -72,7 +72,7 @@ export function peerIdOf(key: KeyObject): string {
   return encodeString(der(PEER_ID, rawPublicKey(key)), 'base58btc')
 }
 
-/** The public key that an Ed25519 peer id (12D3KooW…) contains. */
+/** Extracts the public key from an Ed25519 peer id (12D3KooW…). */
 export function publicKeyOfPeer(peer: string): KeyObject {
   let bytes: Uint8Array
   try {

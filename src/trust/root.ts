@@ -1,7 +1,9 @@
 /**
- * `root.json`: TUF root metadata, which names the keys of each role (SPEC T1 to T3, T13, A1). Beside TUF's roles there are
- * `operator` for all statements, `control` for those that only pause, resume and approve, and `admission` for tickets.
- * Roots are a chain: each one but the first names its parent, and is signed by the thresholds of both.
+ * Parses, verifies and signs `root.json`, the TUF root metadata that lists the keys of each role (SPEC T1 to T3, T13, A1).
+ *
+ * There are three roles in addition to those of TUF. `operator` signs statements, `control` may only pause, resume and approve,
+ * and `admission` signs tickets. Roots form a chain: every root after the first names its parent, and must meet the signature
+ * thresholds of both itself and its parent.
  */
 import { Metadata, MetadataKind, type Root, Signature } from '@tufjs/models'
 import { z } from 'zod'
@@ -13,9 +15,12 @@ import { expiresSchema, formatTime, MAX_SIGNATURES, SPECIFICATION, signaturesSch
 
 export const MAX_ROOT_BYTES = 64 * 1024
 export const ROTATION_FIELD = 'x-upstart-rotation'
-/** Set in the roots of an open fleet. */
+/** This field marks the root of an open fleet, which admits peers without tickets. */
 const OPEN_FIELD = 'x-upstart-open'
-/** Entries, and statements, that one root can vouch for: what fits into 64 KiB beside keys and roles. */
+/**
+ * The most entries that one root can vouch for, and likewise the most statements. Both lists must fit into 64 KiB with the keys
+ * and roles.
+ */
 export const MAX_VOUCHED = 384
 const MAX_ROOT_VERSION = 1_000_000
 
@@ -46,7 +51,7 @@ const vouched = z
   .max(MAX_VOUCHED)
   .refine((hashes) => new Set(hashes).size === hashes.length, 'each hash once')
 
-/** How a root continues the chain, and the hashes that it vouches for. */
+/** Links a root to its parent, and lists the hashes of the older entries and statements that remain valid. */
 const rotationSchema = z.strictObject({ fleet: hashSchema, parent: hashSchema, entries: vouched, statements: vouched })
 export type Rotation = z.infer<typeof rotationSchema>
 
@@ -86,30 +91,33 @@ const rootSchema = z.strictObject({
 
 export type RoleName = 'root' | 'targets' | 'operator' | 'control' | 'admission'
 
-/** A root whose shape is valid. Its signatures are checked by `openRoot` and `checkNext`. */
+/** A root that matches the schema. Its signatures are verified separately, by `openRoot` and `checkNext`. */
 export interface ParsedRoot {
   readonly fleet: string
   readonly version: number
-  /** Hash of the canonical signed part, whatever the signatures. That of the first root is the fleet's. */
+  /** The hash of the signed part in canonical form, which excludes the signatures. The hash of the first root identifies the fleet. */
   readonly hash: string
   readonly metadata: Metadata<Root>
-  /** Unix ms. After the newest root has expired new upgrades are refused; running objects are not affected. */
+  /**
+   * The expiry time, in Unix milliseconds. Once the newest root has expired, new upgrades are refused, but running objects are
+   * not affected.
+   */
   readonly expires: number
   /** Whether peers and clients need a ticket. */
   readonly isPrivate: boolean
-  /** Undefined for the first root. */
+  /** The link to the parent root. The first root has none. */
   readonly rotation: Rotation | undefined
   readonly bytes: Uint8Array
 }
 
 export type Verifiable = Metadata<any>
 
-/** Whether bytes look like a root, even a damaged or incomplete one: `parseRoot` says what is wrong with it. */
+/** Whether the bytes look like a root, even a damaged or incomplete one. `parseRoot` then reports what is wrong with it. */
 export function isRoot(bytes: Uint8Array): boolean {
   return /"_type"\s*:\s*"root"/.test(new TextDecoder().decode(bytes)) && bytes[0] !== '['.charCodeAt(0)
 }
 
-/** Checks shape and encoding, not the signatures. */
+/** Validates the structure and encoding of a root, but not its signatures. */
 export function parseRoot(bytes: Uint8Array): ParsedRoot {
   const parsed = rootSchema.safeParse(decode(bytes, MAX_ROOT_BYTES, 'root.json'))
   if (!parsed.success) throw new Refusal('Malformed', `root.json: ${explain(parsed.error)}`)
@@ -129,7 +137,7 @@ export function parseRoot(bytes: Uint8Array): ParsedRoot {
   }
 }
 
-/** @throws Refusal if a signature does not verify, or its key has the role in none of these roots */
+/** @throws Refusal if a signature is invalid, or if none of these roots gives its key the role. */
 export function checkSignatures(
   roots: readonly ParsedRoot[],
   role: RoleName,
@@ -144,7 +152,7 @@ export function checkSignatures(
       const isKnown = roots.some(({ metadata: { signed } }) => Object.hasOwn(signed.keys, keyid))
       const newer = isKnown ? '' : ', or give newer roots of the fleet ("upstart root show --out")'
       const text = `${what}: key ${short} does not have the role "${role}" in ${nameOf(roots)}`
-      throw new Refusal(isKnown ? 'WrongSignature' : 'UnknownKey', text, { fix: `sign with one that has it${newer}` })
+      throw new Refusal(isKnown ? 'WrongSignature' : 'UnknownKey', text, { fix: `sign with a key that has this role${newer}` })
     }
     try {
       key.verifySignature(metadata)
@@ -157,7 +165,7 @@ export function checkSignatures(
 
 const nameOf = (roots: readonly ParsedRoot[]): string => `root ${roots.map((one) => one.version).join(' or ')}`
 
-/** Signatures by keys of the role, and how many it needs. Nothing is verified. */
+/** Counts the signatures made by keys of the role, and returns the count with the role's threshold. The signatures are not verified. */
 export function countSignatures(
   root: ParsedRoot,
   role: RoleName,
@@ -169,8 +177,8 @@ export function countSignatures(
 }
 
 /**
- * Checks that enough keys of the role signed, and no other key did. If there are just as many signatures as needed, the
- * threshold proves each of them, and none is verified twice.
+ * Checks that enough keys of the role have signed, and that no other key has. If the number of signatures equals the threshold,
+ * meeting the threshold already proves each of them, so they are not verified a second time.
  */
 export function checkThreshold(root: ParsedRoot, role: RoleName, metadata: Verifiable, what: string): void {
   const found = Object.keys(metadata.signatures).length
@@ -189,10 +197,10 @@ export function checkThreshold(root: ParsedRoot, role: RoleName, metadata: Verif
 function underThreshold(root: ParsedRoot, role: RoleName, metadata: Verifiable, what: string, cause: unknown): Refusal {
   const { present, threshold } = countSignatures(root, role, metadata)
   const text = `${what}: it has ${present} of the ${threshold} signatures that the role "${role}" of root ${root.version} needs`
-  return new Refusal('UnderThreshold', text, { fix: 'other holders add theirs with "upstart sign"', cause })
+  return new Refusal('UnderThreshold', text, { fix: 'have the other key holders sign it with "upstart sign"', cause })
 }
 
-/** The first root of a fleet, signed by its own threshold. */
+/** Parses the first root of a fleet, and verifies that it meets its own signature threshold. */
 export function openRoot(bytes: Uint8Array): ParsedRoot {
   const root = parseRoot(bytes)
   if (root.version !== 1) {
@@ -205,12 +213,12 @@ export function openRoot(bytes: Uint8Array): ParsedRoot {
   return root
 }
 
-/** @throws Refusal unless the next root continues the one before, and the thresholds of both signed it */
+/** @throws Refusal unless `next` directly follows `before`, and meets the signature thresholds of both roots. */
 export function checkNext(before: ParsedRoot, next: ParsedRoot): void {
   const what = `root ${next.version}`
   if (next.rotation?.parent !== before.hash || next.version !== before.version + 1) {
     const text = `${what}: it continues root ${next.rotation?.parent.slice(0, 12)}, but root ${before.version} here is ${before.hash.slice(0, 12)}`
-    throw new Refusal('StaleParent', text, { fix: 'make it again from that one' })
+    throw new Refusal('StaleParent', text, { fix: 'create it again from the root that this peer has' })
   }
   const { metadata } = next
   if (Object.keys(metadata.signatures).length === 0)
@@ -238,11 +246,11 @@ export interface RootInit {
   /** The keys of each role, and how many of them must sign. Without `admission` the fleet is open. */
   roles: Record<'root' | 'targets' | 'operator', Holders> & { [role in RoleName]?: Holders }
   expiresMs: number
-  /** The root that this one continues, and the hashes that this one vouches for. @default the first root of a new fleet */
+  /** The parent root, and the hashes that the new root vouches for. Leave it out for the first root of a new fleet. */
   after?: { root: ParsedRoot; entries: readonly string[]; statements: readonly string[] }
 }
 
-/** Root metadata with the signatures of `signers`, which need not be enough yet. */
+/** Creates a root and signs it with `signers`. More signatures can be added later to reach the threshold. */
 export function signRoot(init: RootInit, signers: readonly Signer[]): Uint8Array {
   const { roles, after } = init
   const keys = Object.fromEntries(
@@ -276,7 +284,7 @@ function rotationOf({ root, entries, statements }: NonNullable<RootInit['after']
   return { fleet: root.fleet, parent: root.hash, entries: [...entries].sort(), statements: [...statements].sort() }
 }
 
-/** Adds signatures to those that a root has. */
+/** Adds signatures to a root, and keeps the existing ones. */
 export function addRootSignatures(bytes: Uint8Array, signers: readonly Signer[]): Uint8Array {
   const { metadata } = parseRoot(bytes)
   for (const signer of signers) {
@@ -284,11 +292,11 @@ export function addRootSignatures(bytes: Uint8Array, signers: readonly Signer[])
       (message) => new Signature({ keyID: signer.keyid, sig: Buffer.from(signer.sign(message)).toString('hex') })
     )
   }
-  // Parsed again, so that only valid roots are written.
+  // Parsing the result again ensures that only a valid root is written.
   return parseRoot(encode(metadata.toJSON())).bytes
 }
 
-/** The keys and threshold of each role, in the form that `signRoot` takes. */
+/** Returns the keys and threshold of each role, in the form that `signRoot` accepts. */
 export function holdersByRole(root: ParsedRoot): RootInit['roles'] {
   const { roles, keys } = root.metadata.signed.toJSON() as unknown as {
     roles: Record<string, { keyids: string[]; threshold: number }>

@@ -1,7 +1,9 @@
 /**
- * What a rotation means for the keys before it (SPEC T14): which entries and statements of theirs the holders left out on purpose,
- * and which keys have no role any more. A root has no field for the first, and peers of earlier releases refuse one: marks stand
- * among the hashes that it vouches for, where those peers find nothing of that name.
+ * Works out the effects of a key rotation (SPEC T14): which old entries and statements were deliberately invalidated, and which
+ * keys have lost their roles.
+ *
+ * A root has no field for deliberate invalidation, and peers of earlier releases would reject a new field. Instead, the root
+ * has special marks in its list of vouched hashes. Earlier releases ignore the marks, because they match no document.
  */
 import type { StatementBody } from '../statements/statement.ts'
 import { keyIdOf, peerIdOf, publicKeyFromRaw } from './keys.ts'
@@ -15,23 +17,23 @@ export interface SignedBy {
   readonly keys: readonly string[]
 }
 
-/** No sha-256 of a document begins like this. */
+/** The prefix of every mark. No real SHA-256 hash of a document starts with this many zeros. */
 const MARK = '0'.repeat(16)
 
-/** Stands in a root that lets this entry or statement lapse on purpose. */
+/** Returns the mark with which a root deliberately invalidates the entry or statement with this hash. */
 export const lapseMarkOf = (hash: string): string => MARK + hash.slice(0, 64 - MARK.length)
-/** Stands in a root that lets everything lapse that its own keys do not cover. */
+/** The mark with which a root invalidates everything that its own keys have not signed. */
 export const LAPSE_ALL = lapseMarkOf('0'.repeat(64))
 
 export const isMark = (hash: string): boolean => hash.startsWith(MARK)
 
-/** The hashes that a root really vouches for. */
+/** Returns the hashes that a root vouches for, without the marks. */
 export const vouchedIn = ({ rotation }: ParsedRoot): string[] =>
   [...(rotation?.entries ?? []), ...(rotation?.statements ?? [])].filter((hash) => !isMark(hash))
 
 const marksIn = ({ rotation }: ParsedRoot): string[] => (rotation?.statements ?? []).filter(isMark)
 
-/** Whether the keys suffice for an entry or statement where these hold the roles. */
+/** Whether the keys that signed an entry or statement meet the threshold of a role that may sign it. */
 export function covers(roles: Readonly<Partial<Record<string, Holders>>>, { what, keys }: SignedBy): boolean {
   return rolesFor(what).some((name) => {
     const holders = roles[name]
@@ -40,7 +42,7 @@ export function covers(roles: Readonly<Partial<Record<string, Holders>>>, { what
   })
 }
 
-/** Whether the holders of the root let an entry or statement lapse on purpose, and no later root vouches for it. */
+/** Whether a root has deliberately invalidated an entry or statement, and no later root has made it valid again. */
 export function isLeftOut(roots: readonly ParsedRoot[], item: SignedBy): boolean {
   const at = roots.findLastIndex((root) => {
     const marks = marksIn(root)
@@ -53,8 +55,8 @@ export function isLeftOut(roots: readonly ParsedRoot[], item: SignedBy): boolean
 }
 
 /**
- * Peer ids of the keys that had a role in an earlier root and have none in the newest, and which may have a ticket that admits their holders.
- * A ticket is good while the newest root has the admission keys that signed it.
+ * Returns the peer ids of keys that have lost all their roles, but whose holders may still have a valid ticket. A ticket stays
+ * valid as long as the newest root lists the admission keys that signed it.
  */
 export function replacedHolders(roots: readonly ParsedRoot[]): string[] {
   const keysOf = (holders: Holders | undefined): string[] => holders?.keys.map((key) => key.keyval.public) ?? []

@@ -1,7 +1,9 @@
 /**
- * Entries, statements and tickets as signed TUF metadata: shape, encoding and signing (SPEC U4 to U6, A2). `trust.ts` checks
- * whether the signatures suffice. Each is `targets` metadata without targets and with one field of its own, so that any TUF
- * tool can show and verify it. Unknown fields are refused: what is signed is what is understood.
+ * Parses, encodes and signs entries, statements and tickets (SPEC U4 to U6, A2). Whether the signatures are sufficient is
+ * decided in `trust.ts`.
+ *
+ * Each document is TUF `targets` metadata with an empty target list and one custom field, so any TUF tool can display and
+ * verify it. Unknown fields are rejected, so that a peer understands everything that it accepts as signed.
  */
 import { Metadata, MetadataKind, type Targets } from '@tufjs/models'
 import { z } from 'zod'
@@ -69,16 +71,16 @@ const ticketSchema = z.strictObject({
     .refine((signed) => signed.version === signed[TICKET_FIELD].number, 'the version is the number of the ticket')
 })
 
-/** Signed metadata whose shape is valid. Its signatures are not checked. */
+/** Signed metadata that matches its schema. Its signatures have not been verified. */
 export interface Envelope<Content> {
   readonly content: Content
   readonly metadata: Metadata<Targets>
-  /** Hash of the signed part, whatever the signatures. */
+  /** The hash of the signed part, which excludes the signatures. */
   readonly hash: string
   readonly expires: number
-  /** Ids of the keys in the signatures, sorted. */
+  /** The ids of the signing keys, sorted. */
   readonly keys: readonly string[]
-  /** The one encoding of this content and these signatures. */
+  /** The canonical encoding of the content and its signatures. */
   readonly bytes: Uint8Array
 }
 
@@ -95,13 +97,13 @@ interface Shape {
 function envelope<Content>(shape: Shape, content: Content, limit: number, what: string): Envelope<Content> {
   const { signed } = shape
   const text = hashedText(signed)
-  // Different lone surrogates have the same UTF-8 form, so two documents would have one hash.
-  if (!text.isWellFormed()) throw new Refusal('Malformed', `${what}: a text in it is not well-formed Unicode`)
+  // All lone surrogates encode to the same UTF-8 bytes, so two different documents could get the same hash.
+  if (!text.isWellFormed()) throw new Refusal('Malformed', `${what}: a string in it is not well-formed Unicode`)
   const signatures = shape.signatures.toSorted((a, b) => (a.keyid < b.keyid ? -1 : 1))
   const bytes = encode({ signatures, signed })
   if (bytes.byteLength > limit) {
     throw new Refusal('Oversize', `${what}: it has ${bytes.byteLength} bytes, and the limit is ${limit}`, {
-      fix: 'shorten its texts or split it'
+      fix: 'shorten its strings, or split it'
     })
   }
   return {
@@ -114,37 +116,40 @@ function envelope<Content>(shape: Shape, content: Content, limit: number, what: 
   }
 }
 
-/** Checks shape and encoding, not the signatures. Its schedules may have kinds that only a later release knows. */
+/**
+ * Validates the structure and encoding of an entry, but not its signatures. Its schedules may use kinds that only a later
+ * release knows.
+ */
 export function parseEntry(bytes: Uint8Array): Envelope<Manifest> {
   const value = decode(bytes, MAX_ENTRY_BYTES, 'entry')
   const parsed = entrySchema.safeParse(value)
   if (!parsed.success) throw new Refusal('Malformed', `entry: ${explain(parsed.error)}`)
-  // The hash covers the value as it was signed, with the parts of schedules that this release does not know.
+  // The hash must cover the value exactly as it was signed, including any parts of schedules that this release does not know.
   return envelope(value as Shape, parsed.data.signed[UPGRADE_FIELD], MAX_ENTRY_BYTES, 'entry')
 }
 
-/** Checks shape and encoding, not the signatures. */
+/** Validates the structure and encoding of a statement, but not its signatures. */
 export function parseStatement(bytes: Uint8Array): Envelope<StatementBody> {
   const parsed = statementSchema.safeParse(decode(bytes, MAX_STATEMENT_BYTES, 'statement'))
   if (!parsed.success) throw new Refusal('Malformed', `statement: ${explain(parsed.error)}`)
   return envelope(parsed.data, parsed.data.signed[STATEMENT_FIELD], MAX_STATEMENT_BYTES, 'statement')
 }
 
-/** Checks shape and encoding, not the signatures. */
+/** Validates the structure and encoding of a ticket, but not its signatures. */
 export function parseTicket(bytes: Uint8Array): Envelope<TicketBody> {
   const parsed = ticketSchema.safeParse(decode(bytes, MAX_TICKET_BYTES, 'ticket'))
   if (!parsed.success) throw new Refusal('Malformed', `ticket: ${explain(parsed.error)}`)
   return envelope(parsed.data, parsed.data.signed[TICKET_FIELD], MAX_TICKET_BYTES, 'ticket')
 }
 
-/** An entry is only signed by a release that understands all of it. */
+/** Parses an entry for signing. A release signs an entry only if it understands all of it. */
 function parseToSign(bytes: Uint8Array): Envelope<Manifest> {
   const found = parseEntry(bytes)
   checkKnownKinds(found.content)
   return found
 }
 
-/** Adds one signature for each signer, in place of an earlier one by the same key. */
+/** Adds a signature for each signer, replacing any earlier signature by the same key. */
 function signedWith(found: Envelope<unknown>, signers: readonly Signer[]): Uint8Array {
   const signed = found.metadata.signed.toJSON()
   const message = Buffer.from(signedText(signed))
@@ -154,7 +159,7 @@ function signedWith(found: Envelope<unknown>, signers: readonly Signer[]): Uint8
   return encode({ signatures: listed.sort((a, b) => (a.keyid < b.keyid ? -1 : 1)), signed })
 }
 
-/** A time in TUF's form, in whole seconds. */
+/** Formats a time as TUF requires, in whole seconds. */
 export function formatTime(expiresMs: number): string {
   return new Date(expiresMs).toISOString().replace(/\.\d+Z$/, 'Z')
 }
@@ -162,11 +167,11 @@ export function formatTime(expiresMs: number): string {
 function unsigned(version: number, field: string, content: unknown, expiresMs: number): Uint8Array {
   const expires = formatTime(expiresMs)
   const signed = { _type: 'targets', spec_version: SPECIFICATION, version, expires, targets: {}, [field]: content }
-  // JSON drops the fields that are undefined.
+  // The round trip through JSON removes the fields that are undefined.
   return encode(JSON.parse(JSON.stringify({ signatures: [], signed })))
 }
 
-/** An entry with the signatures of `signers`, if any. It can be injected until `expiresMs`. */
+/** Creates an entry and signs it with `signers`, which may be empty. The entry can be injected until `expiresMs`. */
 export function signEntry(manifest: Manifest, expiresMs: number, signers: readonly Signer[]): Uint8Array {
   return signedWith(parseToSign(unsigned(manifest.version, UPGRADE_FIELD, manifest, expiresMs)), signers)
 }
@@ -187,7 +192,7 @@ const PARSERS: Record<DocumentKind, (bytes: Uint8Array) => Envelope<unknown>> = 
   ticket: parseTicket
 }
 
-/** The kind of a document, by the field that it has. The document need not be valid. */
+/** Tells the kind of a document from its custom field, without validating the document. */
 export function documentKind(bytes: Uint8Array): DocumentKind {
   const value = decode(bytes, MAX_ENTRY_BYTES, 'file') as { signed?: Record<string, unknown> } | null
   if (value?.signed?.[UPGRADE_FIELD] !== undefined) return 'entry'
@@ -198,7 +203,7 @@ export function documentKind(bytes: Uint8Array): DocumentKind {
   })
 }
 
-/** Adds one signature to those that a document has. */
+/** Adds one signature to a document, and keeps the existing ones. */
 export function addSignature(bytes: Uint8Array, signer: Signer): Uint8Array {
   return signedWith(PARSERS[documentKind(bytes)](bytes), [signer])
 }

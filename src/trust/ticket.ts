@@ -1,13 +1,13 @@
 /**
- * Tickets of private fleets (SPEC A2, A3, A5): which peers may take part, and as what. A ticket is no secret: it names a peer
- * id, and every connection proves the key of that id.
+ * Tickets say which peers may join a private fleet, and in what role (SPEC A2, A3, A5). A ticket is not a secret: it names a
+ * peer id, and every connection has to prove that it holds the key of that id.
  */
 import { z } from 'zod'
 import { Refusal } from '../errors.ts'
 import { hashSchema, nameSchema, peerIdSchema } from '../names.ts'
 
 export const MAX_TICKET_BYTES = 4 * 1024
-/** Peers warn about a ticket for this long before it expires. */
+/** Peers start to warn about a ticket this long before it expires. */
 export const TICKET_WARNING_MS = 7 * 24 * 3_600_000
 const MAX_TICKET_CLASSES = 32
 const MAX_TICKET_LABELS = 16
@@ -15,20 +15,20 @@ const MAX_TICKET_LABELS = 16
 export const ticketBodySchema = z.strictObject({
   format: z.literal(1),
   fleet: hashSchema,
-  /** The peer or operator that it admits. */
+  /** The id of the peer or operator that the ticket admits. */
   peer: peerIdSchema,
-  /** Tickets of one peer have ascending numbers; a `revoke` statement ends all up to a number. */
+  /** Each new ticket of a peer has a higher number. A `revoke` statement invalidates all tickets up to a given number. */
   number: z.int().min(1).max(Number.MAX_SAFE_INTEGER),
-  /** An `operator` is not a peer: it may read status and history, and call objects. */
+  /** An `operator` ticket does not admit a peer. Its holder may read the status and history, and call objects. */
   as: z.enum(['member', 'operator']),
-  /** Objects that the peer may host; null: any. */
+  /** The classes that the peer may host, or null if it may host any class. */
   classes: z
     .array(nameSchema)
     .min(1)
     .max(MAX_TICKET_CLASSES)
     .refine((names) => new Set(names).size === names.length, 'each class once')
     .nullable(),
-  /** Labels that the peer has; null: it chooses them itself. */
+  /** The labels that the peer may claim, or null if it may choose its own. */
   labels: z
     .record(z.string().min(1).max(64), z.string().max(64))
     .refine((labels) => Object.keys(labels).length <= MAX_TICKET_LABELS, `at most ${MAX_TICKET_LABELS} labels`)
@@ -37,9 +37,9 @@ export const ticketBodySchema = z.strictObject({
 
 export type TicketBody = z.infer<typeof ticketBodySchema>
 
-/** A verified ticket. It may have expired, or be revoked. */
+/** A ticket whose signatures have been verified. It may still be expired or revoked. */
 export interface Ticket extends TicketBody {
-  /** Unix ms. */
+  /** The expiry time, in Unix milliseconds. */
   readonly expires: number
   /** The signed document, in canonical JSON. */
   readonly text: string
@@ -47,19 +47,19 @@ export interface Ticket extends TicketBody {
 
 type Dated = Pick<Ticket, 'number' | 'expires'>
 
-/** Orders the tickets of one holder. Two operators who renew at the same time give the same number, and then the expiry decides. */
+/** Compares two tickets of the same holder. Two operators who renew at the same time pick the same number, so the expiry breaks the tie. */
 export const isLater = (ticket: Dated, other: Dated): boolean =>
   ticket.number === other.number ? ticket.expires > other.expires : ticket.number > other.number
 
-/** What a peer says of itself, and its ticket must allow. */
+/** What a peer claims about itself. Its ticket must allow all of it. */
 export interface PeerClaims {
   peer: string
   labels: Readonly<Record<string, string>>
-  /** Names of its objects. */
+  /** The names of the objects that the peer hosts. */
   objects: readonly string[]
 }
 
-/** @throws Refusal NotAdmitted if the ticket does not allow what a peer says of itself */
+/** @throws Refusal NotAdmitted if the ticket does not allow the peer's claims. */
 export function checkTicket(ticket: Ticket, { peer, labels, objects }: PeerClaims): void {
   const refuse = (text: string): never => {
     throw new Refusal('NotAdmitted', `peer ${peer}: ${text}`, { fix: 'make another ticket with "upstart admit"' })

@@ -1,7 +1,7 @@
 /**
- * Verifies entries, statements and tickets against the chain of a fleet's roots (SPEC T1 to T3, T10, T13 to T17, A2). They
- * must be signed as the newest root demands. What only an earlier root covers has *lapsed*, unless a later one vouches for it
- * by its hash.
+ * Verifies entries, statements and tickets against a fleet's chain of roots (SPEC T1 to T3, T10, T13 to T17, A2). A document
+ * must be signed by the keys that the newest root requires. If only an earlier root accepts its signatures, it has *lapsed*,
+ * unless a later root vouches for it by listing its hash.
  */
 
 import { decode, encode, sha256 } from '../canonical-json.ts'
@@ -22,48 +22,60 @@ import {
 import { type Envelope, parseEntry, parseStatement, parseTicket } from './signed-metadata.ts'
 import type { Ticket } from './ticket.ts'
 
-/** Verified entries, and statements, that are cached by the hash of their bytes. */
+/** The size of the cache of verified entries, and of the cache of verified statements. */
 const MAX_REMEMBERED = 512
-/** Verified tickets that are cached: more than a view has records. */
+/** The size of the cache of verified tickets. It is larger than a view, which has one ticket per record. */
 const MAX_TICKETS = 1024
-/** Limit of a file with all roots of a fleet. */
+/** The size limit for a file that contains all roots of a fleet. */
 export const MAX_ROOTS_BYTES = 256 * MAX_ROOT_BYTES
 
-/** Statements that the role `control` may make. */
+/** The kinds of statement that the `control` role may sign. */
 const CONTROLS: ReadonlySet<StatementBody['what']> = new Set(['pause', 'resume', 'approve'])
 
-/** The roles that may make a statement, or release an upgrade; one of them is enough. */
+/** Returns the roles that may sign a statement or release an upgrade. Any one of these roles is sufficient. */
 export function rolesFor(what: StatementBody['what'] | 'upgrade'): RoleName[] {
   if (what === 'upgrade') return ['targets']
   if (what === 'revoke') return ['admission']
   return CONTROLS.has(what) ? ['operator', 'control'] : ['operator']
 }
 
-/** What a chain of roots lets a peer trust. Immutable, so that the peers of a process can share it. All methods throw Refusal. */
+/**
+ * Verifies documents against a chain of roots. It is immutable, so the peers of one process can share it. Every method throws a
+ * `Refusal` for a document that it rejects.
+ */
 export interface Trust {
   readonly fleet: string
   /** The newest root. */
   readonly root: ParsedRoot
-  /** All roots, the first one first. */
+  /** All roots, oldest first. */
   readonly roots: readonly ParsedRoot[]
-  /** Trust with the next root; this one if the root is known. */
+  /** Returns a `Trust` that also has the given root. If the root is already known, it returns this instance. */
   withRoot(bytes: Uint8Array): Trust
-  /** Opens what any root of the chain covers, lapsed or not. */
+  /** Verifies an entry. It is accepted if any root in the chain accepts its signatures, even if it has lapsed since. */
   openEntry(bytes: Uint8Array): Entry
   openStatement(bytes: Uint8Array): Statement
-  /** Whether a document may be accepted and passed on: the newest root covers it, or a root vouches for it. */
+  /**
+   * Whether a document may be accepted and forwarded. That is so if the newest root accepts its signatures, or if a root
+   * vouches for it.
+   */
   covers(topic: 'entry' | 'statement', bytes: Uint8Array): boolean
   /** Whether peers and clients need a ticket. */
   readonly isPrivate: boolean
-  /** A ticket that the newest root covers. It may have expired, or be revoked. */
+  /** Verifies a ticket against the newest root. The ticket may still be expired or revoked. */
   openTicket(text: string): Ticket
-  /** Whether an entry can no longer be injected: it or the newest root has expired. */
+  /** Whether an entry can no longer be injected, because the entry or the newest root has expired. */
   expired(bytes: Uint8Array, now: number): boolean
-  /** Valid signatures, and how many the role needs. Refuses invalid ones, but not too few. */
+  /**
+   * Counts the valid signatures, and returns the count with the role's threshold. It throws for an invalid signature, but not
+   * for too few.
+   */
   signatures(role: RoleName, envelope: Envelope<unknown>): { present: number; threshold: number }
 }
 
-/** Caches results by identity of the bytes, and a bounded number by their hash, since several peers send the same. */
+/**
+ * Caches results by the identity of the byte array. It also caches a limited number by content hash, because several peers send
+ * the same document.
+ */
 function memoise<Result extends { bytes: Uint8Array }>(
   open: (bytes: Uint8Array) => Result
 ): (bytes: Uint8Array) => Result {
@@ -82,7 +94,7 @@ function memoise<Result extends { bytes: Uint8Array }>(
   }
 }
 
-/** @param bytes the first root of a fleet, or all of its roots as `encodeRoots` writes them */
+/** @param bytes The first root of a fleet, or all of its roots as written by `encodeRoots`. */
 export function openTrust(bytes: Uint8Array): Trust {
   if (bytes[0] !== '['.charCodeAt(0)) return trustFrom(openRoot(bytes))
   const [first, ...others] = decode(bytes, MAX_ROOTS_BYTES, 'roots') as unknown[]
@@ -98,6 +110,10 @@ export function trustFrom(root: ParsedRoot): Trust {
   return new RootChain([root])
 }
 
+/**
+ * A verified chain of roots, with caches of the documents that were checked against it. A new root creates a new chain, so the
+ * caches never go stale.
+ */
 class RootChain implements Trust {
   readonly roots: readonly ParsedRoot[]
   readonly openEntry: (bytes: Uint8Array) => Entry
@@ -106,7 +122,7 @@ class RootChain implements Trust {
   readonly #vouched: ReadonlySet<string>
   readonly #expiries = new WeakMap<Entry, number>()
   readonly #lapsed = new WeakSet<Entry | Statement>()
-  /** By text: each record of a peer carries the same one. */
+  /** Verified tickets, keyed by their text. Every record of a peer carries the same ticket. */
   readonly #tickets = new Map<string, Ticket>()
 
   constructor(roots: readonly ParsedRoot[]) {
@@ -209,12 +225,12 @@ class RootChain implements Trust {
     return this.roots.flatMap((root) => root.metadata.signed.roles[role]?.keyIDs ?? [])
   }
 
-  /** Whether a document has not lapsed. @throws Refusal by the newest root, if no root of the chain covers it */
+  /** Returns false if a document has lapsed. @throws The newest root's Refusal, if no root in the chain accepts the document. */
   #isCovered(roles: readonly RoleName[], { metadata, hash }: Envelope<unknown>, what: string): boolean {
     const refusal = refusalBy(this.root, roles, metadata, what)
     if (refusal === undefined) return true
     if (this.#vouched.has(hash)) {
-      // The hash does not cover the signatures: invalid ones must not spread with the document.
+      // The hash does not cover the signatures, so they are checked here to keep invalid ones from spreading with the document.
       const held = roles.find((role) => Object.keys(metadata.signatures).some((id) => this.#held(role).includes(id)))
       checkSignatures(this.roots, held ?? roles[0]!, metadata, what)
       return true
@@ -225,7 +241,7 @@ class RootChain implements Trust {
   }
 }
 
-/** Why the signatures do not suffice for any of the roles; undefined if they do for one. */
+/** Returns the reason why the signatures satisfy none of the roles, or undefined if they satisfy one. */
 function refusalBy(
   root: ParsedRoot,
   roles: readonly RoleName[],
@@ -234,7 +250,7 @@ function refusalBy(
 ): Refusal | undefined {
   const ids = Object.keys(metadata.signatures)
   const held = (role: RoleName) => root.metadata.signed.roles[role]?.keyIDs ?? []
-  // If no role has all the keys, the first one gives the reason.
+  // If no role holds all the signing keys, the error is reported for the first role.
   const role = roles.find((one) => ids.length > 0 && ids.every((id) => held(one).includes(id))) ?? roles[0]!
   try {
     checkThreshold(root, role, metadata, what)
