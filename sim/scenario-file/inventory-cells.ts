@@ -41,3 +41,6 @@ export function parseRateUnit(unit: string): number | undefined {
   const bytes = { '': 1, k: 1e3, m: 1e6, g: 1e9 }[prefix!.toLowerCase() as '' | 'k' | 'm' | 'g']
   return bytes / (what === 'B' ? 1 : 8) / 1000
 }
+
+/** Spreadsheets write "Time Zone" where others say timezone. */
+export const simple = (text: string): string => text.toLowerCase().replaceAll(/[\s_-]/g, '')

@@ -2,6 +2,7 @@
 import type { Condition } from '../../src/schedule/schedule.ts'
 import type { Inventory, ListedPeer } from '../environment.ts'
 import type { PeerList } from './inventory.ts'
+import { simple } from './inventory-cells.ts'
 
 /** Peers that stay together: a group, or a single one. */
 interface Unit {
@@ -74,9 +75,6 @@ export function fleetOf({ peers }: Pick<PeerList, 'peers'>, wanted: number): Inv
 }
 
 // ---- labels
-
-/** Spreadsheets write "Time Zone" where others say timezone. */
-export const simple = (text: string): string => text.toLowerCase().replaceAll(/[\s_-]/g, '')
 
 /**
  * Labels by which a scenario selects peers. Others need no place in records of peers, which have 16 at most.
