@@ -195,6 +195,7 @@ class ObjectService implements Service {
     this.leavesOpen = isTranslated
     const served = init.served.counterOf(object, running, version)
     const call = { class: called.class, version, method: HTTP_METHOD }
+    let reportedAt: number | undefined
     // This peer both makes and serves the request.
     this.#counter = {
       failureOf: served.failureOf,
@@ -202,7 +203,10 @@ class ObjectService implements Service {
         const outcome = (error as CallError | undefined)?.name ?? 'ok'
         served.count(error, durationMs)
         init.router.count(call, outcome)
-        if (outcome !== 'Retired') init.calls.reportCalled(object, call)
+        // A report depends only on the time of the core, which stands still between its steps.
+        if (outcome === 'Retired' || reportedAt === init.peer.now) return
+        reportedAt = init.peer.now
+        init.calls.reportCalled(object, call)
       }
     }
   }
