@@ -11,7 +11,8 @@ import { schedulesOf } from '../scenario.ts'
 import { compile } from '../scenario-file/compile.ts'
 import { fitting, type Loaded, loadScenario, scheduleIn } from '../scenario-file/files.ts'
 import type { PeerList } from '../scenario-file/inventory.ts'
-import { labelsNamedIn, simple } from '../scenario-file/inventory-fleet.ts'
+import { simple } from '../scenario-file/inventory-cells.ts'
+import { labelsNamedIn } from '../scenario-file/inventory-fleet.ts'
 import { type Override, overrideOf } from '../scenario-file/yaml-parser.ts'
 
 /** A larger number of runs is a typing error. */
