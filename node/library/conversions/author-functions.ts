@@ -1,7 +1,9 @@
 /**
- * Calls the functions that authors give to a form (SPEC V15). A conversion runs on every read, on every peer and again in the migration,
- * so its result must be a plain value that depends on its arguments alone. It gets copies and its result is copied, so that it can
- * neither change a stored value nor share an object between entries.
+ * Calls the functions that authors supply for a form, and enforces the rules for them (SPEC V15).
+ *
+ * A conversion runs on every read, on every peer, and again in the migration. Its result must therefore be a plain value that
+ * depends only on its arguments. The arguments and the result are copied, so that a conversion can neither modify a stored
+ * value nor share an object between entries.
  */
 
 import { channel } from 'node:diagnostics_channel'
@@ -12,12 +14,12 @@ import { type Circumstances, watched } from './chance.ts'
 import { copied, isAbandonedPromise } from './plain-value.ts'
 import { isSame } from './same-value.ts'
 
-/** A conversion that cannot work, whatever value it is given. */
+/** Thrown when a conversion itself is invalid, regardless of the value that it is given. */
 export class BadConversion extends TypeError {
   override name = 'BadConversion'
 }
 
-/** The check subscribes to it, since a class may catch the error of a conversion. */
+/** Conversion errors are published on this channel, so that the check sees them even if the class catches them. */
 const failures = channel('upstart-peer:conversion-failed')
 
 export function published<Failure>(error: Failure): Failure {
@@ -27,12 +29,18 @@ export function published<Failure>(error: Failure): Failure {
 
 export type Convert = (value: any, last?: any, name?: any) => any
 
-/** Date libraries read the clock without using the result. A conversion is refused only if it differs at these extremes. */
+/**
+ * Two very different clock readings and random numbers. Date libraries often read the clock without using it, so a conversion
+ * that reads the clock is rejected only if its result changes at these extremes.
+ */
 const EXTREMES: readonly Circumstances[] = [
   { nowMs: Date.UTC(1971, 0, 2, 3, 4, 5, 6), random: 0 },
   { nowMs: Date.UTC(2171, 6, 20, 15, 44, 35, 789), random: 1 - Number.EPSILON }
 ]
-/** A counter, or a source of chance that is not watched, shows when a call is repeated. The first calls are, and then one in so many. */
+/**
+ * Running a conversion twice exposes counters and other sources of nondeterminism that are not monitored. This is done for the
+ * first `REPEATED` calls, and then for one call in every `REPEATED`.
+ */
 const REPEATED = 64
 
 const STABLE_VALUES =
@@ -43,12 +51,12 @@ export const asynchronous = (which: string): string =>
 
 const checked = new WeakMap<Convert, Convert>()
 
-/** @param which its name in messages @returns a function that throws BadConversion where the conversion breaks a rule */
+/** Wraps a conversion so that it throws BadConversion when it breaks a rule. @param which the name of the conversion in error messages */
 export function checkedConversion(convert: Convert, which: string): Convert {
   const known = checked.get(convert)
   if (known !== undefined) return known
   let calls = 0
-  /** Later calls may not be repeated, and must not succeed for that reason. */
+  /** Once set, this flag fails every call. Most later calls are not run twice, so they would otherwise succeed. */
   let isUnstable = false
   const unstable = (why: string) => new BadConversion(`"${which}" ${why}, so each read would differ; ${STABLE_VALUES}`)
   const converted: Convert = (value, last, name) => {
@@ -77,11 +85,12 @@ export function checkedConversion(convert: Convert, which: string): Convert {
   return guarded
 }
 
-/** @param given the arguments of the conversion */
+/** Returns a copy of the result after checking that the store can keep it. @param given the arguments of the conversion */
 function checkedResult(result: unknown, which: string, given: readonly Value[]): Value {
   if (isAbandonedPromise(result)) throw new BadConversion(asynchronous(which))
   const found = findInexact(result)
-  // Code of earlier releases may write values that the store changes. A conversion that passes such a value on is not at fault.
+  // Code packed by earlier releases may write values that the store does not preserve exactly. A conversion that merely passes
+  // such a value through is not at fault.
   if (found === undefined || given.some((one) => findInexact(one)?.what === found.what)) return copied(result)
   throw new BadConversion(
     `"${which}" returns ${describeInexact(found)}, which the store cannot keep; ${fixForInexact(found)}`
@@ -91,7 +100,7 @@ function checkedResult(result: unknown, which: string, given: readonly Value[]):
 export const ASYNCHRONOUS_VALID =
   '"valid" returns a promise, but its result is needed before the write is committed; remove "async"'
 
-/** Asks `valid` of a class about a copy of an entry. @returns why it refuses the entry; undefined if it accepts it */
+/** Calls a class's `valid` method with a copy of an entry. @returns the reason for rejecting the entry, or undefined if it is accepted */
 export function refusalBy(
   valid: (key: string, value: Value) => unknown,
   key: string,
@@ -109,5 +118,5 @@ export function refusalBy(
   return result === undefined || result === null || result ? undefined : 'this version does not accept it'
 }
 
-/** Whether a function is declared `async`, which shows without any value to try it on. */
+/** Whether a function is declared `async`. This can be detected even when there is no sample value to call it with. */
 export const isAsync = (run: unknown): boolean => Object.prototype.toString.call(run) === '[object AsyncFunction]'

@@ -1,20 +1,20 @@
 /**
- * Observes whether synchronous code reads the clock or draws random numbers, and can give it other ones. Every bundled module has its
- * own copy of this file, so what is installed once for the process is found under a registered symbol.
+ * Detects whether synchronous code reads the clock or generates random numbers, and can substitute fixed values for both. Every
+ * bundled module has its own copy of this file, so the process-wide state is stored under a global symbol.
  */
 import crypto from 'node:crypto'
 import { syncBuiltinESMExports } from 'node:module'
 
 export type Source = 'the clock' | 'Math.random' | 'random numbers of "crypto"'
 
-/** What the code gets in place of the real time and of `Math.random()`. */
+/** The values that the code receives instead of the real time and `Math.random()`. */
 export interface Circumstances {
   nowMs: number
   random: number
 }
 
 interface Watch {
-  /** The first source that the watched code has used; null if it has used none; undefined while no code is watched. */
+  /** The source that the watched code has used. It is null if the code has used none, and undefined while no code is being watched. */
   used: Source | null | undefined
 }
 
@@ -23,7 +23,7 @@ const CRYPTO = ['randomUUID', 'randomBytes', 'randomInt', 'randomFillSync', 'get
 
 let watch: Watch | undefined
 let given: Circumstances | undefined
-/** Tests and the check replace these, so they are looked up for each run. */
+/** Tests and the check replace `Date` and `Math.random`, so both are looked up again for each run. */
 let realDate = Date
 let realRandom = Math.random
 
@@ -48,13 +48,16 @@ const watchedDate = (target: DateConstructor): DateConstructor =>
   })
 let dateProxy = watchedDate(realDate)
 
-/** Modules import these functions by name, and to update such imports is too slow for every run. So they stay wrapped. */
+/**
+ * Wraps the random functions of `crypto` permanently. Modules import them by name, and updating those bindings on every run
+ * would be too slow.
+ */
 function watchCrypto(): Watch {
   const shared: Watch = { used: undefined }
   for (const owner of [crypto, globalThis.crypto])
     for (const name of CRYPTO) {
       const original: unknown = Reflect.get(owner, name)
-      // `crypto.getRandomValues` of the module cannot be replaced, and calls that of the global object.
+      // The module's `getRandomValues` cannot be replaced, but it calls the function of the global `crypto`, which is wrapped.
       if (typeof original !== 'function' || Object.getOwnPropertyDescriptor(owner, name)?.configurable === false)
         continue
       const value = (...args: unknown[]): unknown => {
@@ -67,10 +70,14 @@ function watchCrypto(): Watch {
   return shared
 }
 
-/** @param circumstances undefined for the real ones @returns the result, and a source that the code has used */
+/**
+ * Runs a function while watching the clock and the random number generators.
+ * @param circumstances the substitute values, or undefined to use the real ones
+ * @returns the result, and a source that the function used, or null if it used none
+ */
 export function watched<Result>(run: () => Result, circumstances?: Circumstances): [Result, Source | null] {
   watch ??= (globalThis as { [WATCH]?: Watch })[WATCH] ??= watchCrypto()
-  // A conversion may call another one, which the outer run observes.
+  // If one conversion calls another, the outer run already watches both.
   if (watch.used !== undefined) return [run(), null]
   if (realDate !== Date) {
     realDate = Date

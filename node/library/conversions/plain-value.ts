@@ -1,11 +1,11 @@
-/** Copies the values that pass between the store and functions of authors, so that neither side can change what the other one holds. */
+/** Copies the values that pass between the store and the author's functions, so that neither side can modify the other's data. */
 import type { Value } from '../../../src/versions/author-api.ts'
 import { MAX_DEPTH } from '../../../src/versions/exact-values.ts'
 
-/** A part of a value that the store cannot keep. The message names the part, such as "a Promise". */
+/** Thrown for a part of a value that the store cannot keep. The message describes that part, for example "a Promise". */
 class NotPlain extends TypeError {}
 
-/** Copies a value as the store does: of an instance of a class, only the public fields are kept. @throws NotPlain */
+/** Copies a value the way the store does, keeping only the public fields of class instances. @throws NotPlain */
 export const copied = (value: unknown): Value => copy(value, 0)
 
 function copy(value: unknown, depth: number): Value {
@@ -24,7 +24,7 @@ function copy(value: unknown, depth: number): Value {
     if (tag === '[object Date]') return new Date((value as Date).getTime())
     if (tag !== '[object Object]') throw new NotPlain(`an instance of ${prototype?.constructor?.name || 'a class'}`)
   }
-  // A spread copies the layout of an object at once, which is faster than to add each field.
+  // Spreading copies the object's layout in one step, which is faster than adding the fields one by one.
   const fields: Record<string, Value> = { ...value }
   for (const name in fields) {
     if (name === '__proto__') throw new NotPlain('a field named __proto__')
@@ -34,7 +34,7 @@ function copy(value: unknown, depth: number): Value {
   return fields
 }
 
-/** Whether a function has returned a promise. The promise is given up, so that its rejection does not end the process. */
+/** Whether the value is a promise. If it is, its rejection is silenced, because an unhandled rejection would crash the process. */
 export function isAbandonedPromise(value: unknown): boolean {
   const then = (value as PromiseLike<unknown> | null | undefined)?.then
   if (typeof then !== 'function') return false
@@ -42,10 +42,10 @@ export function isAbandonedPromise(value: unknown): boolean {
   return true
 }
 
-/** Of a value in a message. */
+/** The maximum length of a value in a message, in characters. */
 const MAX_TEXT = 200
 
-/** A value for a message. */
+/** Formats a value for a message, truncating it if necessary. */
 export function textOf(value: unknown): string {
   const text = JSON.stringify(value, (_, one) => (typeof one === 'bigint' ? `${one}n` : one)) ?? String(value)
   return text.length > MAX_TEXT ? `${text.slice(0, MAX_TEXT)}…` : text

@@ -1,6 +1,6 @@
 import type { Value } from '../../../src/versions/author-api.ts'
 
-/** Whether callers get the same, the order of fields included. */
+/** Whether two values are indistinguishable to a caller. Unlike deep equality, this also compares the order of fields. */
 export function isSame(a: Value, b: Value): boolean {
   if (Object.is(a, b)) return true
   if (typeof a !== 'object' || typeof b !== 'object' || a === null || b === null) return false

@@ -1,6 +1,7 @@
 /**
- * What hand-written future SOs have stored for their callers (SPEC U13, U14). These are acknowledged writes. Whether there are any is
- * decided on each peer, from the state itself, since the code of an SO does not show it.
+ * Preserves the data that hand-written future simulation objects have stored for their callers (SPEC U13, U14). That data
+ * consists of acknowledged writes, so an upgrade must not drop it. Each peer inspects the state to find out whether such data
+ * exists, because the code of a simulation object does not reveal it.
  */
 import { existsSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
@@ -9,16 +10,19 @@ import { KEEPS_STATE } from '../../../src/versions/kept-state.ts'
 import { move } from '../../files/directories.ts'
 import { removeTreeSync } from '../../files/removed-trees.ts'
 
-/** In the own state of a derived future SO. With it hosts notice when the object was served without the SO, whose rows are then void. */
+/**
+ * The key under which a derived future simulation object stores the number of its side-row space. If the object serves calls
+ * without the simulation object, the host discards this entry, which invalidates the side rows.
+ */
 export const MARK = 'form'
 
-/** A state in memory has no directory, and refuses to name one. */
+/** Whether the state has a directory. An in-memory state has none, and throws if its `directory` is read. */
 export const hasDirectory = (link: LinkState): boolean => Object.keys(link).includes('directory')
 
 export const filesIn = (link: LinkState): string[] =>
   hasDirectory(link) && existsSync(link.directory) ? readdirSync(link.directory) : []
 
-/** @returns a description of one thing that the SO has stored; undefined if it has stored nothing */
+/** Describes one entry or file that the simulation object has stored. Returns undefined if it has stored nothing. */
 function storedBy(future: LinkState | null): string | undefined {
   if (future === null) return undefined
   for (const [key, value] of future.state.entries({ limit: 2 }))
@@ -29,11 +33,11 @@ function storedBy(future: LinkState | null): string | undefined {
 
 class UnreadState extends Error {
   override name = 'UnreadState'
-  /** Hosts then do not name the last entry that was read. */
+  /** Null keeps the host from blaming the last entry that was read. */
   readonly entry = null
 }
 
-/** @throws UnreadState if a transform function that follows from a form would drop what a future SO has stored */
+/** @throws UnreadState if a derived transform function would drop data that a future simulation object has stored */
 export function checkNothingStored({ to, future, skipped }: TransformContext): void {
   for (const one of [...skipped, { version: to, future }]) {
     const stored = storedBy(one.future)
@@ -44,7 +48,10 @@ export function checkNothingStored({ to, future, skipped }: TransformContext): v
   }
 }
 
-/** The files of a transform's input are a private copy, so they are moved. That keeps links, holes and permissions, and takes no time. */
+/**
+ * Copies the entries and moves the files. Moving is safe because a transform function works on a private copy of the files. It
+ * is also fast, and it preserves links, sparse files and permissions.
+ */
 function moveState(from: LinkState, to: LinkState): void {
   for (const [key, value] of from.state.entries()) to.state.put(key, value)
   if (!hasDirectory(from) || !existsSync(from.directory)) return
@@ -52,7 +59,10 @@ function moveState(from: LinkState, to: LinkState): void {
   move(from.directory, to.directory)
 }
 
-/** The migration for peers that skip a version that was rolled back. They keep their state, and what the adapter of that version has stored. */
+/**
+ * Returns the migration for peers that skip a rolled-back version. These peers keep their own state, as well as any data that
+ * the adapter of the skipped version has stored.
+ */
 export const handOver = (): TransformFunction =>
   Object.assign(
     ({ old, new: next, skipped }: TransformContext): void => {
@@ -70,10 +80,10 @@ const DISCARDING: KeyValueStore = {
 }
 
 /**
- * For peers that skip a version with a form and a hand-written transform function. Only that function understands what the future SO has
- * stored. So if there is anything, the state is converted to that version and back, as on peers that ran it.
- *
- * @param direct converts a state whose future SO has stored nothing
+ * Builds the transform function for peers that skip a version that has both a form and a hand-written transform function. Only
+ * the hand-written function understands the data of the future simulation object. If such data exists, the state is therefore
+ * converted to the skipped version and back, as it was on the peers that ran that version.
+ * @param direct converts the state when the future simulation object has stored nothing
  */
 export function throughSkipped(
   direct: TransformFunction,
@@ -83,7 +93,8 @@ export function throughSkipped(
   return async (context) => {
     const { version, future, past: between } = context.skipped[0]!
     if (storedBy(future) === undefined) return await direct(context)
-    // The past SO of that version is derived from the form and has no state, so its space is free.
+    // The skipped version's past simulation object is derived from the form and stores nothing, so its storage can hold the
+    // intermediate state.
     await there({ ...context, to: version, future, new: between, skipped: [] })
     const past = Object.create(between, { state: { value: DISCARDING } }) as LinkState
     await back({ ...context, from: version, old: between, past, skipped: [] })

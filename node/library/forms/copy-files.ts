@@ -1,18 +1,18 @@
-/** What authors import from 'upstart-peer/files': the copier of peers, for migrations (SPEC H8). */
+/** The 'upstart-peer/files' entry point, which lets migrations use the peer's own file copier (SPEC H8). */
 import type { LinkState } from '../../../src/versions/author-api.ts'
 import { HOST_COPIER, type WithCopier } from '../../../src/versions/host-copier.ts'
 import { copyInto } from '../../files/mirror.ts'
 import { hasDirectory } from './adapter-state.ts'
 
 /**
- * Copies the files of one state into another, for example `copyFiles(context.old, context.new)`. Files that only the target has are kept.
- * Unlike `cpSync`, it keeps hard links, holes, times, extended attributes and file names that are not UTF-8.
- *
- * @returns one sentence for each kind of metadata that the system did not let the copy have
+ * Copies the files of one state into another, for example `copyFiles(context.old, context.new)`. Files that exist only in the
+ * target are kept. Unlike `cpSync`, this function preserves hard links, sparse files, timestamps, extended attributes and file
+ * names that are not UTF-8.
+ * @returns a warning for each kind of metadata that the operating system did not allow it to preserve
  */
 export function copyFiles(from: LinkState, to: LinkState): string[] {
   if (!hasDirectory(from)) return []
-  // Peers of earlier releases offer no copier, so the bundle includes its own.
+  // Peers of earlier releases do not provide a copier, so the bundle includes its own as a fallback.
   const copy = (from as WithCopier)[HOST_COPIER] ?? copyInto
   return copy(from.directory, to.directory)
 }

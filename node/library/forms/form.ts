@@ -1,6 +1,7 @@
 /**
- * A form states how the entries of `context.state` differ from those of the version before, in both directions (SPEC V15). Simulation
- * objects, transform function and rollback are derived from it.
+ * Defines forms (SPEC V15). A form describes how the entries in a class's `context.state` differ from those of the previous
+ * version, with a conversion in each direction. The simulation objects, the transform function and the rollback are all derived
+ * from it.
  */
 import { isDeepStrictEqual } from 'node:util'
 import { Refusal } from '../../../src/errors.ts'
@@ -11,64 +12,67 @@ import { checkedConversion, published } from '../conversions/author-functions.ts
 import { checkUnreserved, RESERVED } from './side-rows.ts'
 import type { EntriesOf, TypedEntryForms } from './typed-form.ts'
 
-/** The entries whose keys begin alike. Without `from` and `to` only the beginning of their keys changes. */
+/** The rule for all entries that share a key prefix. A rule without `from` and `to` only renames the prefix. */
 export interface EntryForm<Older = any, Newer = any> {
-  /** Beginning of their keys in the version before. @default the same */
+  /** The prefix that these keys had in the previous version. @default the same prefix */
   was?: string
   /**
-   * The value of this version.
-   *
-   * @param last the value that this version had for the key, with what the older one cannot express
-   * @param name the key without its beginning
+   * Converts a value of the previous version to this version.
+   * @param last the value that this version last had for the key, including data that the previous version cannot represent
+   * @param name the key without its prefix
    */
   from?(value: Older, last: Newer | undefined, name: string): Newer
-  /** The value of the version before. @param last the value that the version before had */
+  /** Converts a value of this version to the previous version. @param last the value that the previous version last had for the key */
   to?(value: Newer, last: Older | undefined, name: string): Older
-  /** Values that `upstart pack` tries the conversions on. @default those of the models */
+  /** Sample values on which `upstart pack` tests the conversions. @default the values that occur in the models */
   examples?: { readonly older?: readonly Older[]; readonly newer?: readonly Newer[] }
 }
 
 export type EntryForms = Readonly<Record<string, EntryForm>>
 
 export interface FormOptions {
-  /** Old method → the method of the new class that answers it, for defects that the new version corrects. @default none */
+  /**
+   * Maps a method of the old class to the method of the new class that should handle its calls. Use it when the new version
+   * fixes a bug in the old method.
+   * @default none
+   */
   through?: Readonly<Record<string, string>>
 }
 
-/** A class with state. */
+/** A class whose objects have state. */
 export type StatefulClass = (new (context: any) => object) & { form?: unknown }
 
-/** What `nextForm` makes; the static field `form` of a class. */
+/** The result of `nextForm`, which a class stores in its static field `form`. */
 export interface StateForm {
-  /** 1 for a class without a form. */
+  /** The sequence number of the form. A class without a form counts as 1, so the first form is 2. */
   readonly number: number
   readonly former: StatefulClass
   readonly entries: EntryForms
   readonly through: Readonly<Record<string, string>>
 }
 
-/** Also of classes that another release of the library has built. */
+/** Checks the shape of the value, so that it also recognizes forms built by another release of this library. */
 export const isStateForm = (form: unknown): form is StateForm =>
   typeof form === 'object' && form !== null && 'entries' in form && 'former' in form
 
-/** On simulation objects that follow from a form. Known to code that other releases have packed. */
+/** Marks simulation objects that are derived from a form. Bundles of other releases use this symbol, so it must not change. */
 export const DERIVED = Symbol.for('upstart-peer/forms/derived')
 
-/** How many forms the state of a class has had. */
+/** Returns the sequence number of the class's form, or 1 if the class has no form. */
 export const formNumberOf = ({ form }: StatefulClass): number => (isStateForm(form) ? form.number : 1)
 
-/** The arguments of `nextForm` after the class. */
+/** The arguments of `nextForm` that follow the class. */
 export type FormArguments<Older, Newer> = unknown extends Newer
   ? [entries?: EntryForms, options?: FormOptions]
   : [entries: TypedEntryForms<Older, Newer>, options?: FormOptions]
 
 /**
- * The form of a version whose state differs from that of the version before. `nextForm<typeof Former, Entries>(…)` types `from` and
- * `to`, and requires them for every prefix whose type has changed.
- *
- * @param former the class of the version before
- * @param entries beginning of the keys → how their values differ; '' for all keys. Entries that are not named stay as they are
- * @throws Refusal Malformed if a key could belong to two of them
+ * Declares how the state of this version differs from the state of the previous version. With type arguments, as in
+ * `nextForm<typeof Former, Entries>(…)`, `from` and `to` are type-checked, and they are required for every prefix whose type
+ * has changed.
+ * @param former the class of the previous version
+ * @param entries a rule for each key prefix. The prefix '' matches all keys. Entries that match no prefix stay unchanged.
+ * @throws Refusal Malformed if a key could match two prefixes
  */
 export function nextForm<Former extends StatefulClass = StatefulClass, Entries = unknown>(
   former: Former,
@@ -109,10 +113,13 @@ interface Rule {
   readonly revert: Convert | undefined
 }
 
-/** A form read in one direction: from the entries of one version, the source, to those of its neighbour, the target. */
+/**
+ * Applies a form in one direction. It converts the keys and values of one version (the source) to those of the adjacent version
+ * (the target).
+ */
 export class Conversion {
   readonly rules: readonly Rule[]
-  /** Whether some keys differ, and with them the order of the entries. */
+  /** Whether the form renames any prefix, which can also change the order of the entries. */
   readonly isRenaming: boolean
 
   constructor({ entries }: StateForm, to: 'newer' | 'older') {
@@ -127,40 +134,54 @@ export class Conversion {
     this.isRenaming = this.rules.some(({ source, target }) => source !== target)
   }
 
-  /** @returns undefined if no entry of the source can be there */
+  /** Maps a target key to its source key. Returns undefined if no source entry can map to this key. */
   sourceKey(key: string): string | undefined {
     const rule = this.rules.find(({ target }) => key.startsWith(target))
     if (rule !== undefined) return rule.source + key.slice(rule.target.length)
     return this.isRenaming && this.rules.some(({ source }) => key.startsWith(source)) ? undefined : key
   }
 
-  /** @returns undefined for an entry of the source that has the place of another one of the target */
+  /** Maps a source key to its target key. Returns undefined if the key would collide with the entries of a renamed prefix. */
   placeOf(key: string): string | undefined {
     const rule = this.rules.find(({ source }) => key.startsWith(source))
     if (rule !== undefined) return rule.target + key.slice(rule.source.length)
     return this.isRenaming && this.rules.some(({ target }) => key.startsWith(target)) ? undefined : key
   }
 
-  /** @throws Error if it has the place of another one, or is too long */
+  /**
+   * Maps a source key to its target key.
+   * @throws Error if the key would collide with the entries of a renamed prefix, or become too long
+   */
   targetKey(key: string): string {
     const place = this.placeOf(key)
     if (place !== undefined) return checkedPlace(place, key)
     throw misplaced(key, this.rules.find(({ target }) => key.startsWith(target))!)
   }
 
-  /** @param key in the target @param last what the target had there @param before what the source had, if that is known */
+  /**
+   * Converts a source value to the target version.
+   * @param key the key in the target
+   * @param last the target's previous value
+   * @param before the source's previous value, if it is known
+   */
   convert(key: string, value: Value, last?: Value, before?: Value): Value {
     return updated('convert', this.#rule(key), { key, value, last, before })
   }
 
-  /** @param key in the target @param last what the source had there @param before what the target had, if that is known */
+  /**
+   * Converts a target value back to the source version.
+   * @param key the key in the target
+   * @param last the source's previous value
+   * @param before the target's previous value, if it is known
+   */
   revert(key: string, value: Value, last?: Value, before?: Value): Value {
     return updated('revert', this.#rule(key), { key, value, last, before })
   }
 
   /**
-   * A value that was kept under an earlier edition of this form, which may have had a mistake. It stays if it agrees with the source.
-   * Otherwise the source counts, and the kept value supplies what the source cannot express.
+   * Corrects a value that was saved under an earlier, possibly faulty, revision of this form. If the saved value agrees with
+   * the source, it is returned unchanged. Otherwise the source wins, and the saved value supplies only the data that the source
+   * cannot represent.
    */
   reconciled(key: string, value: Value, kept: Value): Value {
     return this.convert(key, value, kept, this.revert(key, kept, value))
@@ -178,7 +199,10 @@ interface Change {
   before: Value
 }
 
-/** Where both values become the same, the change is one that the other version does not see, and its value stays exactly as it was. */
+/**
+ * Converts a changed value. If the old and the new value convert to the same result, the change is invisible to the other
+ * version, so that version keeps its previous value exactly.
+ */
 function updated(which: 'convert' | 'revert', rule: Rule | undefined, { key, value, last, before }: Change): Value {
   const run = rule?.[which]
   if (run === undefined || value === undefined) return value
@@ -189,7 +213,11 @@ function updated(which: 'convert' | 'revert', rule: Rule | undefined, { key, val
   return last !== undefined && before !== undefined && isDeepStrictEqual(next, made(before)) ? last : next
 }
 
-/** @param other the key of the same entry in the other version @throws Error if the key is reserved or too long */
+/**
+ * Validates a key that the form has produced, and returns it.
+ * @param other the key of the same entry in the other version
+ * @throws Error if the key is reserved or too long
+ */
 export function checkedPlace(key: string, other: string): string {
   checkUnreserved(key)
   if (key.length <= MAX_KEY_LENGTH) return key

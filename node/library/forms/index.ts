@@ -1,4 +1,7 @@
-/** What authors import from 'upstart-peer/forms': how the state of a class differs from that of the version before (SPEC V15). */
+/**
+ * The 'upstart-peer/forms' entry point, with which authors describe how the state of a class differs from that of the previous
+ * version (SPEC V15).
+ */
 export { handOver } from './adapter-state.ts'
 export {
   type EntryForm,

@@ -1,6 +1,6 @@
 /**
- * The laws of forms (SPEC V15), tried on given values. A form that breaks one would change entries that no caller has written, or give
- * different answers before and after an upgrade.
+ * Tests the round-trip laws of a form on sample values (SPEC V15). A form that breaks a law would change entries that no caller
+ * has written, or would return different results before and after an upgrade.
  */
 
 import { isDeepStrictEqual } from 'node:util'
@@ -11,29 +11,29 @@ import { textOf } from '../conversions/plain-value.ts'
 import { Conversion, type StateForm } from './form.ts'
 
 export interface FormReport {
-  /** Values tried. */
+  /** The number of values that were tested. */
   tried: number
-  /** Laws that do not hold, each with a value. */
+  /** A message for each violated law, with the value that violates it. */
   broken: string[]
-  /** Values of the older version that the newer one returns differently. Callers of the older one still get what they wrote. */
+  /** Older values that change when they are converted to the newer version and back. Older callers still read what they wrote. */
   changed: string[]
-  /** Beginnings of keys with conversions of which no value is known. */
+  /** The prefixes whose conversions could not be tested because there are no sample values. */
   untried: string[]
 }
 
-/** Entries of a version, by which its forms are tried. */
+/** Sample entries of one version, on which a form is tested. */
 export type KnownEntries = Iterable<readonly [key: string, value: Value]>
 
-/** Of each kind one is enough to find the mistake. */
+/** The maximum number of findings of each kind. A few are enough to locate the mistake. */
 const MAX_REPORTED = 3
-/** Pairs are tried, too. */
+/** The maximum number of values per prefix and version. It is small because pairs of values are tested as well. */
 const MAX_VALUES = 30
 
-/** A conversion that threw, and so made nothing, is reported already. */
+/** Undefined never counts as a difference. It means that the conversion threw, which has already been reported. */
 const differs = (found: Value, wanted: Value): boolean =>
   found !== undefined && wanted !== undefined && !isDeepStrictEqual(found, wanted)
 
-/** One beginning of keys. */
+/** Tests the laws for one key prefix, and adds its findings to a shared report. */
 class Laws {
   readonly report: FormReport
   readonly #newer: Conversion
@@ -47,7 +47,7 @@ class Laws {
     this.report = report
   }
 
-  /** @param keys of the newer version */
+  /** Tests the given entries of both versions. Both lists use the keys of the newer version. */
   try(older: readonly (readonly [string, Value])[], newer: readonly (readonly [string, Value])[]): void {
     const made = older.map(([key, value]) => [key, this.#from(key, value)] as const)
     for (const [key, value] of [...newer, ...made]) {
@@ -102,7 +102,7 @@ class Laws {
   }
 }
 
-/** Tries a form on its own examples, and on entries of both versions. */
+/** Tests a form on its own examples and on the given entries of both versions. */
 export function tryForm(form: StateForm, older: KnownEntries = [], newer: KnownEntries = []): FormReport {
   const report: FormReport = { tried: 0, broken: [], changed: [], untried: [] }
   const [oldEntries, newEntries] = [[...older], [...newer]]

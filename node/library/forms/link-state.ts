@@ -1,6 +1,9 @@
 /**
- * The state of one object as each of its versions sees it (SPEC V15 to V17). Links of one process reach each other's state: that of
- * the current object is in the store, that of a simulation object a view of its neighbour's.
+ * Presents the state of one object to each of its versions (SPEC V15 to V17).
+ *
+ * Only the current object's state is in the store (`StoredState`). Each derived simulation object has a view (`StateView`) that
+ * converts the state of its neighbour, which is the adjacent version in the direction of the current object. Views can be
+ * stacked, and they all live in one process. Data that a conversion cannot recompute is kept in side rows (see side-rows.ts).
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { KeyValueStore, Value } from '../../../src/versions/author-api.ts'
@@ -19,59 +22,63 @@ import {
   storedBaseline
 } from './side-rows.ts'
 
-/** Why a class refuses an entry; undefined if it accepts it. */
+/** Returns the reason why a class rejects an entry, or undefined if the class accepts it. */
 export type Validator = (key: string, value: Value) => string | undefined
 
-/** A view that rests on the state of its neighbour. */
+/** A view, as seen by the underlying state that it is built on. */
 interface Dependent {
-  /** Whether it keeps anything that depends on the neighbour's entries. */
+  /** Whether the view keeps data that depends on the underlying entries, and so must be notified of changes. */
   readonly isWatching: boolean
-  /** @param before the value that the entry had. Both are undefined where there is none */
+  /**
+   * Notifies the view that an underlying entry has changed.
+   * @param value the new value, or undefined if the entry was deleted
+   * @param before the previous value, or undefined if the entry is new
+   */
   changed(key: string, value: Value, before: Value): void
-  /** Brings rows of an entry up to date that rest on a baseline. */
+  /** Recomputes the entry's outdated side rows, so that they no longer depend on a baseline. */
   refresh?(key: string): void
-  /** Its own state, or one that rests on it, if callers of the version see that. */
+  /** Finds the state that callers of `version` see, searching this view and the views built on it. */
   within(version: number): LinkState | undefined
 }
 
 /**
- * What a link gives to simulation objects beside it. Their code comes from bundles that other releases may have packed, so this only
- * grows.
+ * The interface that one version's state offers to adjacent simulation objects. Their code may have been packed by other
+ * releases, so members can be added to this interface but never changed or removed.
  */
 export interface LinkState extends KeyValueStore {
-  /** Versions whose callers see this state. */
+  /** The versions whose callers see this state. */
   readonly versions: ReadonlySet<number>
   readonly rows: SideRows
-  /** Of the class, for entries that callers of older versions write. */
+  /** The class's validator, which checks entries written by callers of older versions. */
   validate: Validator | undefined
-  /** The key of an entry in the store. */
+  /** Returns the key under which an entry is kept in the store. */
   storedKey(key: string): string
   /**
-   * What an entry was here when the object changed it in `start` or `stop`. Outdated rows of versions on that side were up to date then.
-   * Undefined for other entries.
+   * Returns the value that an entry had in this version before the object changed it in `start` or `stop`. The outdated side
+   * rows of the versions on `side` correspond to that value. Returns undefined if the entry was not changed in this way.
    */
   baseline?(key: string, side: Side): Value
-  /** Brings all rows that rest on a baseline of an entry up to date, before a call changes it. */
+  /** Recomputes all side rows that depend on the entry's baseline. It must run before a call changes the entry. */
   settle?(key: string): void
-  /** Changes an entry for a view, which need not be told. @param value undefined to delete it */
+  /** Writes an entry and notifies all views except `writer`. @param value the new value, or undefined to delete the entry */
   write(key: string, value: Value, writer: Dependent | null): void
   attach(view: Dependent): void
   detach(view: Dependent): void
-  /** The state that callers of a version see, of any link. @param asking a view in which it is not */
+  /** Finds the state that callers of `version` see, searching the whole chain. @param asking a view that has already been searched */
   of(version: number, asking?: Dependent): LinkState | undefined
   /**
-   * A version that brings this one again shares this state, and has it converted by its own form, which may be corrected.
-   *
-   * @param below the state on which the form of that version rests
-   * @returns a function that restores the conversion; undefined if this state rests on another one
+   * Replaces the conversion of this view. A version that reintroduces a rolled-back version shares its view, but converts with
+   * its own form, which may contain a fix.
+   * @param below the underlying state of the reintroducing version
+   * @returns a function that restores the previous conversion, or undefined if this view is not built on `below`
    */
   correct?(conversion: Conversion, below: LinkState): (() => void) | undefined
-  /** It is in use by one link more, or less. */
+  /** `hold` and `release` count the simulation objects that use this state. */
   hold(): void
   release(): void
 }
 
-/** The views that rest on one state. */
+/** The set of views that are built directly on one state. */
 class Dependents {
   #all: Dependent[] = []
 
@@ -99,7 +106,10 @@ class Dependents {
   }
 }
 
-/** The state of the current object. Its own code pays for views only while one keeps side rows. */
+/**
+ * The state of the current object, backed by the store. It hides the side rows from the class's code, and notifies the views of
+ * every change. While there are no side rows, writes go straight to the store, so the views cost nothing.
+ */
 export class StoredState implements LinkState {
   readonly versions: ReadonlySet<number>
   readonly rows: SideRows
@@ -107,17 +117,17 @@ export class StoredState implements LinkState {
   readonly #store: KeyValueStore
   readonly #dependents = new Dependents()
 
-  /** Whether `start` or `stop` of the class runs, without simulation objects. They see later what it changes. */
+  /** True while the class's `start` or `stop` is running. No simulation objects run then, so they pick up the changes later. */
   isUnseen = false
 
-  /** @param like earlier versions with the same class */
+  /** @param like the earlier versions that have the same class */
   constructor(store: KeyValueStore, version: number, like: readonly number[] = []) {
     this.#store = store
     this.versions = new Set([version, ...like])
     this.rows = new SideRows(store, version)
   }
 
-  // Fields, since the code of classes may take them out of their object.
+  // These are fields rather than methods because a class may destructure them from `context.state`.
   readonly get = (key: string): Value => (String(key).startsWith(RESERVED) ? undefined : this.#store.get(key))
   readonly entries = (options?: Parameters<KeyValueStore['entries']>[0]): Iterable<[string, Value]> =>
     reachesRows(options?.prefix) ? ownEntries(this.#store, options) : this.#store.entries(options)
@@ -136,7 +146,7 @@ export class StoredState implements LinkState {
     const { rows } = this
     if (rows.isEmpty && !this.#dependents.isWatching(writer)) return write()
     const before = this.#store.get(key)
-    // Written again as it was, an entry has not changed for other versions.
+    // Rewriting an entry with an equal value is not a change for other versions.
     if (isDeepStrictEqual(before, value)) return write()
     if (this.isUnseen) {
       write()
@@ -177,23 +187,29 @@ export class StoredState implements LinkState {
 export interface StateViewInit {
   versions: Iterable<number>
   conversion: Conversion
-  /** Of the side rows. */
+  /** The space in which the view keeps its side rows. */
   space: string
-  /** Where its version is, seen from the object's. */
+  /** Whether the view's version is older or newer than the current object's. */
   side: Side
-  /** Side rows of an earlier time with the same form, for entries that have not changed since. */
+  /** The side-row space of an earlier version with the same form. Its rows apply to entries that have not changed since. */
   earlier: string | undefined
-  /** Whether its rows may have been made by an earlier edition of the form. @default false */
+  /** Whether the side rows may have been written by an earlier revision of the form. @default false */
   isCorrected?: boolean
-  /** Told of conversions that throw while another version writes, which they must not disturb. */
+  /** Called when a conversion throws during a write by another version. Such an error must not make that write fail. */
   failed(key: string, error: unknown): void
 }
 
-/** The state of a simulation object: its neighbour's entries in the form of its own version. */
+/**
+ * The state of a derived simulation object. It presents the entries of the underlying state in the format of its own version,
+ * converting them on every read and write.
+ *
+ * A caller always reads back exactly what it wrote. If the conversion alone cannot reproduce a value, the view saves the whole
+ * value in a side row, and updates that row whenever another version changes the entry.
+ */
 export class StateView implements LinkState, Dependent {
   readonly versions: ReadonlySet<number>
   validate: Validator | undefined
-  /** Entries of the neighbour that were written, as they were before, if they are noted. */
+  /** While this map is set, it records the original value of each underlying entry that the view writes. */
   written: Map<string, Value> | undefined
   readonly #below: LinkState
   #conversion: Conversion
@@ -201,7 +217,7 @@ export class StateView implements LinkState, Dependent {
   readonly #space: string
   readonly #side: Side
   readonly #earlier: string | undefined
-  /** All spaces whose rows it reads. */
+  /** All spaces from which this view reads side rows. */
   readonly #read: readonly string[]
   readonly #failed: StateViewInit['failed']
   readonly #dependents = new Dependents()
@@ -248,7 +264,7 @@ export class StateView implements LinkState, Dependent {
     return this.#hasRows || this.#dependents.isWatching(null)
   }
 
-  /** Whether it may know more of some entries than their conversion. */
+  /** Whether this view may have side rows, in which case converting an entry is not enough to read it. */
   get #hasRows(): boolean {
     const { rows } = this
     for (const space of this.#read) if (rows.has(space)) return true
@@ -265,7 +281,7 @@ export class StateView implements LinkState, Dependent {
     this.#conversion.isRenaming ? this.#renamed(options) : this.#converted(options)
 
   write(key: string, value: Value, writer: Dependent | null): void {
-    // Both keys are checked here, since the neighbour may have been packed by a release that does not check them.
+    // Both keys are checked here, because the underlying state may come from a release that does not check them.
     checkUnreserved(key)
     const source = this.#conversion.sourceKey(key)
     if (source === undefined) {
@@ -278,7 +294,7 @@ export class StateView implements LinkState, Dependent {
     const before = this.seen(key, source, last)
     if (isSame(before, value)) return
     const stored = this.storedKey(key)
-    // In another order its fields are the same to other versions, and not to the caller.
+    // If only the order of the fields differs, other versions see no change, but the caller must read back the new order.
     const hasChanged = !isDeepStrictEqual(before, value)
     const converted = hasChanged ? this.#conversion.revert(key, value, last, before) : last
     if (hasChanged) {
@@ -289,7 +305,7 @@ export class StateView implements LinkState, Dependent {
     if (hasChanged) this.#dependents.tell(key, value, before, writer)
   }
 
-  /** The neighbour has changed an entry. */
+  /** Updates the side row after an underlying entry has changed, and notifies the views built on this view. */
   changed(source: string, value: Value, before: Value): void {
     const stored = this.#below.storedKey(source)
     const key = this.#conversion.placeOf(source)
@@ -314,7 +330,10 @@ export class StateView implements LinkState, Dependent {
     if (!isDeepStrictEqual(next, seen)) this.#dependents.tell(key, next, seen, null)
   }
 
-  /** @param isPlain whether the conversion alone makes it */
+  /**
+   * Saves the value in a side row, or deletes the row if it is not needed.
+   * @param isPlain whether the conversion alone reproduces the value
+   */
   #keep(stored: string, value: Value, isPlain: boolean): void {
     const earlier = this.#earlier
     const hasEarlier =
@@ -324,14 +343,14 @@ export class StateView implements LinkState, Dependent {
     else this.rows.put(this.#space, stored, value)
   }
 
-  /** What it makes of an entry of its neighbour. */
+  /** Returns the value that this version sees for an underlying entry. */
   seen(key: string, source: string, value: Value): Value {
     if (value === undefined) return undefined
     const row = this.#hasRows ? this.#rowOf(key, source, this.#below.storedKey(source), value) : undefined
     return row ?? this.#conversion.convert(key, value)
   }
 
-  /** What is known of an entry beyond its conversion. @param value of the neighbour */
+  /** Returns the entry's value according to its side rows, or undefined if it has none. @param value the underlying value */
   #rowOf(key: string, source: string, stored: string, value: Value): Value {
     const [earlier, { rows }] = [this.#earlier, this]
     const row = rows.get(this.#space, stored) ?? (earlier === undefined ? undefined : rows.get(earlier, stored))
@@ -346,7 +365,7 @@ export class StateView implements LinkState, Dependent {
   #fromOutdated(space: string, side: Side, key: string, source: string, stored: string, value: Value): Value {
     const last = this.rows.get(outdated(space), stored)
     if (last === undefined) return undefined
-    // The change may have been one that this neighbour does not see.
+    // The change may be invisible in the underlying version, in which case the outdated row is still correct.
     const before = this.#below.baseline?.(source, side)
     if (before !== undefined && isDeepStrictEqual(before, value)) return last
     const next = this.#conversion.convert(key, value, last, before)
@@ -371,7 +390,7 @@ export class StateView implements LinkState, Dependent {
   refresh(source: string): void {
     const key = this.#conversion.placeOf(source)
     if (key === undefined) return
-    // Their rows depend on those of this version.
+    // Refresh the dependent views first, because their rows are computed from this view's outdated rows.
     this.#dependents.refresh(key)
     const stored = this.#below.storedKey(source)
     try {

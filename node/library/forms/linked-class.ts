@@ -1,6 +1,7 @@
 /**
- * What `pack` adds to every class (SPEC V15): simulation objects that are derived from forms reach its state, and run their mutators in
- * its transactions. Both methods take functions, which only code of the same process can pass.
+ * The wrapper that `pack` puts around every class (SPEC V15). It adds `formRead` and `formChange`, through which derived
+ * simulation objects access the object's state and run their mutators in its transactions. Both methods take a function as
+ * their argument, so only code in the same process can call them.
  */
 import type { MethodDeclarationInput, ObjectContext, Value } from '../../../src/versions/author-api.ts'
 import { completed, withContext } from '../../../src/versions/earlier-releases.ts'
@@ -20,15 +21,15 @@ export type AnyClass = (new (
   form?: unknown
 }
 
-/** The class of the author. Known to code that other releases have packed. */
+/** The key under which a wrapper stores the author's class. Bundles of other releases use this symbol, so it must not change. */
 const CLASS = Symbol.for('upstart-peer/forms/class')
 
 type Linked = AnyClass & { [CLASS]?: AnyClass }
 
-/** The class as its author wrote it. One that extends the packed class of an earlier version is the author's own. */
+/** Unwraps a packed class. A class that merely extends the packed class of an earlier version is returned as it is. */
 export const authored = (Class: AnyClass): AnyClass => (Object.hasOwn(Class, CLASS) ? (Class as Linked)[CLASS]! : Class)
 
-/** Earlier versions that are the same release as this class, and not merely as a class that it extends. */
+/** Returns the earlier versions that have the same code as this class. A list inherited from a superclass is ignored. */
 export const ownVersionsLike = (Class: AnyClass): readonly number[] =>
   Object.hasOwn(Class, SAME_AS) ? versionsLike(Class) : []
 
@@ -45,7 +46,7 @@ export function checkedFunction<Run>(given: Run): Run {
 
 const NAMES = ['peer', 'group', 'version', 'callId', 'self', 'members', 'call', 'object', 'metrics', 'log'] as const
 
-/** The context of a class with another state. */
+/** Returns a copy of `context` in which the state, and optionally the directory, is replaced. */
 export function contextWith(
   context: ObjectContext,
   state: Pick<LinkState, 'get' | 'put' | 'delete' | 'entries'>,
@@ -55,33 +56,37 @@ export function contextWith(
   const own = { state: { get, put, delete: remove, entries } }
   for (const name of NAMES)
     Object.defineProperty(own, name, { enumerable: true, configurable: true, get: () => context[name] })
-  // One that throws is not enumerable, so that a context can be spread.
+  // A `directory` getter that throws is made non-enumerable, so that spreading the context does not throw.
   const directoryOf = directory ?? (() => context.directory)
   Object.defineProperty(own, 'directory', { enumerable: directory === undefined, get: directoryOf })
   return own as unknown as ObjectContext
 }
 
-/** What the class says of entries that callers of other versions write. `valid` may answer, or throw, the reason to refuse one. */
+/**
+ * Wraps the class's `valid` method, which checks entries written by callers of other versions. `valid` rejects an entry by
+ * returning or throwing a reason.
+ */
 export function validatorOf(Class: AnyClass, instance: object): Validator | undefined {
   const { valid } = instance as { valid?: (key: string, value: Value) => unknown }
   if (typeof valid !== 'function' || Object.hasOwn(Class.methods ?? {}, 'valid')) return undefined
   return (key, value) => refusalBy(valid.bind(instance), key, value)
 }
 
-/** Methods that hosts call on every link, and in which its state can change. */
+/** The lifecycle methods that the host calls on objects and simulation objects. They may change the state. */
 export const HOSTED = ['start', 'stop'] as const
 
-/** The limit of a manifest. */
+/** The maximum number of methods that a manifest allows in a class. */
 const MAX_METHODS = 128
 
-/** A replicated class has forms of its own. */
+/** Replicated classes are not wrapped, because they have their own kind of form. */
 const canBeLinked = ({ methods }: AnyClass): boolean => {
   const names = Object.keys(Object(methods))
   return !names.includes('replicaVote') && names.length + Object.keys(FORM_METHODS).length <= MAX_METHODS
 }
 
 /**
- * @param sameAs earlier versions that this class brings back or again: their callers share its state
+ * Wraps a class so that derived simulation objects can access its state.
+ * @param sameAs the earlier versions whose code this class restores or reintroduces. Their callers share its state.
  */
 export function linkedClass(Class: AnyClass, ...sameAs: number[]): AnyClass {
   if (typeof Class !== 'function' || !canBeLinked(Class)) return withContext(Class)
@@ -96,7 +101,7 @@ export function linkedClass(Class: AnyClass, ...sameAs: number[]): AnyClass {
     constructor(given: ObjectContext) {
       const context = completed(given)
       const state = new StoredState(context.state, context.version, like)
-      // The same module can be that of a simulation object written by hand.
+      // The same class may also be used as a hand-written simulation object.
       const isObject = !('delegate' in context)
       super(exactContext(own, isObject ? contextWith(context, state) : context))
       this.#state = state
@@ -121,7 +126,7 @@ export function linkedClass(Class: AnyClass, ...sameAs: number[]): AnyClass {
       await checkedFunction(run)()
     }
   }
-  // Private statics are those of the class alone, and its methods may reach them by `this.constructor`.
+  // Subclasses do not inherit private static members, and the author's methods may access them through `this.constructor`.
   Object.defineProperty(Linked.prototype, 'constructor', { configurable: true, writable: true, value: own })
   return Object.defineProperty(Linked, 'name', { value: own.name })
 }

@@ -1,4 +1,4 @@
-/** What the modules import that `pack` writes for classes with state (SPEC V15). Bundles contain it. */
+/** The runtime support that is imported by the modules that `pack` generates for stateful classes (SPEC V15). It is included in bundles. */
 export { withContext } from '../../../src/versions/earlier-releases.ts'
 export { exact } from '../../../src/versions/exact-context.ts'
 export { sameRelease } from '../../../src/versions/form-methods.ts'

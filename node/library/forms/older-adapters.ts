@@ -1,6 +1,9 @@
 /**
- * Serves versions whose past SOs follow from forms, after a later version has changed the state by hand (SPEC V16). Those SOs came with
- * earlier bundles, and ask their neighbour for its entries. A hand-written neighbour has no entries, and gives them adapters instead.
+ * Keeps serving old versions whose past simulation objects were derived from forms, after a later version has changed the state
+ * with hand-written code (SPEC V16).
+ *
+ * The derived simulation objects come from earlier bundles and ask the next version for its entries. A hand-written simulation
+ * object has no entries to offer, so it gives them replacement adapters to run instead.
  */
 import { Refusal } from '../../../src/errors.ts'
 import type { SimulationContext } from '../../../src/versions/author-api.ts'
@@ -9,28 +12,34 @@ import { FORM_METHODS } from '../../../src/versions/form-methods.ts'
 import { DERIVED } from './form.ts'
 import { type AnyClass, checkedFunction } from './linked-class.ts'
 
-/** Version → a past SO that calls the next version. */
+/** Maps a version to a past adapter that calls the next version. */
 export type Adapters = Readonly<Record<number, AnyClass>>
 
-/** On a class, and on what it gives in place of a state. Known to code that other releases have packed. */
+/**
+ * The key under which the adapters are stored, both on the class and on the placeholder that it returns instead of a state.
+ * Bundles of other releases use this symbol, so it must not change.
+ */
 const ADAPTERS = Symbol.for('upstart-peer/forms/adapters')
-/** On derived SOs that can run such an adapter. */
+/** Marks derived simulation objects that are able to run a replacement adapter. */
 export const TAKES_ADAPTER = Symbol.for('upstart-peer/forms/takes-adapter')
 
 export const adaptersOf = (holder: object): Adapters | undefined => (holder as { [ADAPTERS]?: Adapters })[ADAPTERS]
 
-/** `parent` with further methods. Private statics are those of the class alone, and its methods may reach them by `this.constructor`. */
+/**
+ * Gives a subclass the name and the `constructor` property of its parent. Subclasses do not inherit private static members, and
+ * the parent's methods may access them through `this.constructor`.
+ */
 function keepingIdentity<Class extends AnyClass>(extended: AnyClass, parent: Class): Class {
   Object.defineProperty(extended.prototype, 'constructor', { configurable: true, writable: true, value: parent })
   return Object.defineProperty(extended, 'name', { value: parent.name }) as Class
 }
 
 /**
- * A hand-written past adapter that also serves older versions, whose adapters were derived from forms.
- *
- * @param Past the adapter for callers of the version before
- * @param adapters older version → an adapter with its methods, whose `context.delegate` is the version after that one
- * @throws Refusal Malformed for an adapter that intercepts calls
+ * Extends a hand-written past adapter so that it also serves older versions whose adapters were derived from forms.
+ * @param Past the adapter for callers of the previous version
+ * @param adapters an adapter for each older version. It has that version's methods, and its `context.delegate` is the next
+ * version.
+ * @throws Refusal Malformed if one of the adapters intercepts calls
  */
 export function withOlderAdapters<Class extends AnyClass>(Past: Class, adapters: Adapters): Class {
   if (DERIVED in Past)
@@ -40,13 +49,13 @@ export function withOlderAdapters<Class extends AnyClass>(Past: Class, adapters:
   for (const [version, Adapter] of Object.entries(adapters)) checkAdapter(version, exact(Adapter))
   const given = {
     [ADAPTERS]: adapters,
-    // The first thing that an SO of an earlier release asks of a state.
+    // A simulation object packed by an earlier release calls this method first, so it is the place to report the problem.
     of(version: number): never {
       throw new Error(`the adapter of version ${version} was packed by an earlier release; retire that version`)
     }
   }
   const Extended = class extends (Past as AnyClass) {
-    // With `formChange` as well, it would count as derived from a form.
+    // `formChange` is left out, because a class with both methods would count as derived from a form.
     static override methods = { ...Past.methods, formRead: FORM_METHODS.formRead }
     static [ADAPTERS] = adapters
     formRead(give: (state: object) => void): void {
@@ -61,7 +70,8 @@ function checkAdapter(version: string, Adapter: AnyClass & { intercepts?: readon
     throw new Refusal('Malformed', `withOlderAdapters: "${version}" is not a version with a class`, {
       fix: 'write withOlderAdapters(Past, { 1: AdapterOfVersion1 })'
     })
-  // The manifest of the version, which cannot change, says that its SO intercepts nothing. It has been started before, too.
+  // The version's manifest is immutable and says that its simulation object intercepts nothing. That simulation object has also
+  // been started before, so `initial` would never run.
   if ((Adapter.intercepts ?? []).length > 0 || 'initial' in Adapter.prototype)
     throw new Refusal(
       'Malformed',
@@ -72,10 +82,13 @@ function checkAdapter(version: string, Adapter: AnyClass & { intercepts?: readon
     )
 }
 
-/** Known to hosts, for which such an SO is an ordinary hand-written one. */
+/** Tells the host to treat the simulation object as an ordinary hand-written one, although it has the form methods. */
 const PASSES_FORMS = Symbol.for('upstart-peer/forms/passes')
 
-/** The past SO of a version that was rolled back and had the entries of the version before: derived SOs reach the state through it. */
+/**
+ * Wraps the past simulation object of a rolled-back version that did not change the format of the entries. The wrapper forwards
+ * `formRead` and `formChange`, so that derived simulation objects can reach the state through it.
+ */
 export function passingForms(Past: AnyClass): AnyClass {
   const Extended = class extends Past {
     static override methods = { ...Past.methods, ...FORM_METHODS }

@@ -1,4 +1,4 @@
-/** Converts all entries of a real state there and back (SPEC Q20), to find those for which a form is wrong. */
+/** Converts every entry of a real state to the new version and back, to find entries that the form handles incorrectly (SPEC Q20). */
 
 import { isDeepStrictEqual } from 'node:util'
 import { errorMessage } from '../../../src/error-codes.ts'
@@ -16,31 +16,31 @@ import { ownEntries } from './side-rows.ts'
 export const REHEARSED = 'rehearsed'
 
 interface Tried {
-  /** Entries that were converted or renamed. */
+  /** The number of entries that were converted or renamed. */
   entries: number
-  /** Entries that come back changed, although `to` is given what they were as `last`. */
+  /** The number of entries that differ after the round trip, even though `to` receives the original value as `last`. */
   changed: number
-  /** One of these entries. */
+  /** A description of one entry that differs after the round trip. */
   example?: string
 }
 
 export interface RehearsedRule extends Tried {
-  /** Of the keys in the old state. The one rule of a replicated class has the empty prefix. */
+  /** The key prefix in the old state. A replicated class has a single rule, whose prefix is empty. */
   prefix: string
 }
 
 export interface RehearsedForm extends Tried {
   rules: RehearsedRule[]
-  /** Entries that no rule matches, and that stay as they are. */
+  /** The number of entries that match no rule and therefore stay unchanged. */
   unmatched: number
-  /** Names in the object's directory, which the classes of other versions cannot reach. */
+  /** The number of files and folders at the top of the object's directory. The classes of other versions cannot access them. */
   files: number
 }
 
-/** One kind of forms on one state. */
+/** The entries and conversions to rehearse. This interface covers both ordinary and replicated forms. */
 interface Trial {
   prefixes: readonly string[]
-  /** As the older version sees them. */
+  /** The entries as the older version sees them. */
   entries: Iterable<[string, Value]>
   from(key: string, value: Value, last?: Value): Value
   to(key: string, value: Value, last?: Value): Value
@@ -76,7 +76,7 @@ const replicatedTrial = (form: ReplicatedForm, state: KeyValueStore): Trial => (
   to: (_, value) => checkedConversion(form.older!.to, 'to')(value)
 })
 
-/** @returns undefined if the class has no form of its own */
+/** Prepares the rehearsal. Returns undefined if the newer class does not introduce a new form. */
 function trialOf(Newer: AnyClass, Older: AnyClass, state: KeyValueStore): Trial | undefined {
   const { form } = authored(Newer)
   if (!isStateForm(form)) {
@@ -93,7 +93,10 @@ class BrokenLaw extends Error {
   }
 }
 
-/** @returns what comes back of an entry @throws Error that names it */
+/**
+ * Converts an entry to the new version and back, and returns the result.
+ * @throws Error with the entry's key if a conversion throws or breaks a law
+ */
 function thereAndBack({ from, to }: Trial, key: string, value: Value): Value {
   try {
     const next = from(key, value)
@@ -102,12 +105,15 @@ function thereAndBack({ from, to }: Trial, key: string, value: Value): Value {
     return to(key, next, value)
   } catch (cause) {
     const message = `the entry ${key}: ${errorMessage(cause)}`
-    // The stack of the author's code tells where it threw.
+    // Keep the cause, because its stack trace shows where the author's code threw.
     throw Object.assign(new Error(message, cause instanceof BrokenLaw ? {} : { cause }), { entry: key })
   }
 }
 
-/** A transform function that stores only its results, and throws for the first entry with which the form of the new class does not work. */
+/**
+ * Returns a transform function that rehearses the new class's form. It stores only a report, and it throws at the first entry
+ * on which the form fails.
+ */
 export function rehearsalOf(Newer: AnyClass, Older: AnyClass): TransformFunction {
   return ({ old, new: next }) => {
     const trial = trialOf(Newer, Older, old.state)
@@ -116,7 +122,7 @@ export function rehearsalOf(Newer: AnyClass, Older: AnyClass): TransformFunction
     const files = isStateForm(authored(Newer).form) ? filesIn(old).length : 0
     const found: RehearsedForm = { entries: 0, changed: 0, rules, unmatched: 0, files }
     for (const [key, value] of trial.entries) {
-      // An entry that no rule matches fails as well if it is in the place of renamed ones.
+      // Entries that match no rule are tested too, because their keys may collide with a renamed prefix.
       const back = thereAndBack(trial, key, value)
       const rule = rules.find(({ prefix }) => key.startsWith(prefix))
       if (rule === undefined) found.unmatched += 1

@@ -1,4 +1,4 @@
-/** Reads entries in the order that their keys have after a form has renamed some (SPEC V15). */
+/** Lists entries in the order that their keys have after a form has renamed some prefixes (SPEC V15). */
 import type { KeyValueStore, Value } from '../../../src/versions/author-api.ts'
 import { type Conversion, misplaced } from './form.ts'
 import { LAST } from './side-rows.ts'
@@ -9,10 +9,10 @@ type Entries = Iterable<[key: string, value: Value]>
 /** The key in the target, the key in the source, and the value in the source. */
 export type RenamedEntry = [key: string, source: string, value: Value]
 
-/** The order of the host's store. */
+/** Compares keys by their UTF-8 bytes, as the host's store does. */
 const isBefore = (a: string, b: string): boolean => Buffer.compare(Buffer.from(a), Buffer.from(b)) < 0
 
-/** Entries of the source with their keys in the target, ascending by these. */
+/** Yields the source's entries together with their target keys, sorted by target key. */
 export function* renamedEntries(
   source: Pick<KeyValueStore, 'entries'>,
   { rules }: Conversion,
@@ -49,7 +49,7 @@ function* ofRule(
   for (const [key, value] of store.entries(query)) yield [target + key.slice(source.length), key, value]
 }
 
-/** Entries that no rule names, up to a key. */
+/** Yields the entries that match no rule, stopping before the key `until`. */
 function* unnamed(
   store: Pick<KeyValueStore, 'entries'>,
   rules: readonly Rule[],
@@ -65,7 +65,8 @@ function* unnamed(
         yield [key, key, value]
         continue
       }
-      // There may be many of them. (The in-memory stores of earlier releases order the last characters differently.)
+      // Skip the whole prefix, since it may have many entries. The check below avoids an endless loop with the in-memory stores
+      // of earlier releases, which sort the highest code points differently.
       next = (key.startsWith(named.source) ? named.source : named.target) + LAST
       if (next !== behind) break
       next = undefined
@@ -81,7 +82,7 @@ const entriesAfter = (store: Pick<KeyValueStore, 'entries'>, { prefix }: Query, 
     ...(after === undefined || after === '' ? {} : { after })
   })
 
-/** @throws Error for an entry of the source that would come among renamed ones */
+/** @throws Error if the source has an entry that matches no rule but has the rule's target prefix */
 function checkFree(store: Pick<KeyValueStore, 'entries'>, rules: readonly Rule[], rule: Rule): void {
   const { source, target } = rule
   if (source === target || rules.some((other) => target.startsWith(other.source))) return

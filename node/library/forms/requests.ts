@@ -1,16 +1,18 @@
 /**
- * How simulation objects reach the state of an object whose interface does not have `formRead` and `formChange` (SPEC V16). Earlier
- * releases refuse to pack simulation objects by hand for a class with methods that its author did not write. So two methods of the class
- * itself carry the requests: functions with a mark, which no caller outside of the process can pass.
+ * Lets simulation objects access the state of an object whose interface lacks `formRead` and `formChange` (SPEC V16).
+ *
+ * Earlier releases refuse to pack hand-written simulation objects for a class that has methods its author did not write. The
+ * requests are therefore tunnelled through two of the class's own methods, called carriers. A request is a specially marked
+ * function, so no caller outside the process can send one.
  */
 import type { Interface } from '../../../src/upgrade/manifest.ts'
 import type { MethodDeclarationInput } from '../../../src/versions/author-api.ts'
 import { hasFormMethods } from '../../../src/versions/form-methods.ts'
 import type { LinkState } from './link-state.ts'
 
-/** In the code of every class that answers them. */
+/** This string appears in the built code of every class that handles requests. */
 export const REQUEST = 'upstart-peer/forms/request'
-/** Known to code that other releases have packed. */
+/** Marks a function as a request. Bundles of other releases use this symbol, so it must not change. */
 const MARK = Symbol.for(REQUEST)
 
 type Run = (state: LinkState) => unknown
@@ -18,17 +20,17 @@ type Run = (state: LinkState) => unknown
 export const kindOf = (declared: MethodDeclarationInput): Exclude<MethodDeclarationInput, string> =>
   typeof declared === 'string' ? { kind: declared } : declared
 
-/** Methods that carry requests. */
+/** The names of the two methods that carry requests. */
 export interface Carriers {
-  /** An observer, or a concurrent method. */
+  /** An observer or a concurrent method. */
   read: string
-  /** A mutator that holds the object. */
+  /** A mutator that holds the object's lock. */
   change: string
 }
 
 type Methods = Readonly<Record<string, MethodDeclarationInput>>
 
-/** @returns undefined if the class lacks a method of either kind */
+/** Chooses the carriers. Returns undefined unless the class has a method of each kind. */
 export function carriersOf(methods: Methods): Carriers | undefined {
   const holds = (name: string): boolean => {
     const { kind, concurrent } = kindOf(methods[name]!)
@@ -39,17 +41,17 @@ export function carriersOf(methods: Methods): Carriers | undefined {
   return read === undefined || change === undefined ? undefined : { read, change }
 }
 
-/** Whether simulation objects from forms can rest on a class that has been packed. @param code its built module */
+/** Whether derived simulation objects can access the state of a packed class. @param code the source text of its built module */
 export const acceptsRequests = (methods: Interface['methods'], code: string): boolean =>
   hasFormMethods(methods) || (carriersOf(methods) !== undefined && code.includes(REQUEST))
 
 export const requestOf = (run: Run): Run => Object.assign(run, { [MARK]: true })
 
-/** Lets the methods of an object answer requests, too. */
+/** Wraps the object's carrier methods so that they handle requests in addition to ordinary calls. */
 export function acceptRequests(instance: object, { read, change }: Carriers, state: LinkState): void {
   for (const name of [read, change]) {
     const own = (instance as Record<string, unknown>)[name]
-    // The host names a method that the class lacks.
+    // The host reports declared methods that the class does not implement.
     if (typeof own !== 'function') continue
     const value = (...args: unknown[]): unknown => {
       const [run] = args
@@ -59,7 +61,7 @@ export function acceptRequests(instance: object, { read, change }: Carriers, sta
   }
 }
 
-/** The object on which a future simulation object rests, as `pack` has found it. */
+/** The version and the carriers of the object that a future simulation object delegates to, as determined by `pack`. */
 export interface Base extends Carriers {
   version: number
 }

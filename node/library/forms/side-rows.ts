@@ -1,6 +1,9 @@
 /**
- * Side rows (SPEC V17): whole values of other versions, for what a form cannot recompute. They are in the object's part of the store, so
- * that they change in the transaction of the entry, under keys that the code of classes does not see.
+ * Stores side rows (SPEC V17). A side row holds an entry's complete value as another version sees it, for cases where the form
+ * cannot recompute that value.
+ *
+ * Side rows live in the object's own part of the store, so that they change in the same transaction as the entry. Their keys
+ * have a reserved prefix, which is hidden from the class's code.
  */
 import { createHash } from 'node:crypto'
 import type { KeyValueStore, Value } from '../../../src/versions/author-api.ts'
@@ -8,58 +11,70 @@ import { checkUnreserved, MAX_KEY_LENGTH, RESERVED } from '../../../src/versions
 
 export { checkUnreserved, RESERVED }
 
-/** Whether side rows can have this prefix. The reserved character has two code units, and a prefix may end between them. */
+/**
+ * Whether a scan of this prefix can return side rows. Only the first UTF-16 code unit is compared, because the reserved
+ * character has two and a prefix may end between them.
+ */
 export const reachesRows = (prefix = ''): boolean => prefix === '' || String(prefix)[0] === RESERVED[0]
-/** Behind every key that begins with the text before it. */
+/** A prefix followed by this suffix sorts after every key that has the prefix. */
 export const LAST = '\u{10FFFF}'.repeat(500)
 
 const OUTDATED = '~'
-/** The space of rows whose entry was changed while their version did not run. */
+/** Returns the space for outdated rows. A row becomes outdated when its entry changes while the row's version is not running. */
 export const outdated = (space: string): string => space + OUTDATED
 
 const BASELINE = '<'
-/** The space with entries of a version as they were when the rows of versions behind it became out of date. */
+/**
+ * Returns the space for a version's baselines. A baseline is the value that an entry had in this version just before the rows
+ * of more distant versions became outdated.
+ */
 export const baselineOf = (space: string): string => space + BASELINE
 
 const STORED = 'stored'
-/** Versions before that of the object, or after it. */
+/** Whether a version is older or newer than the current object's. */
 export type Side = 'older' | 'newer'
-/** The same for the entries of the object itself. */
+/** Returns the space for the baselines of the current object's own entries. */
 export const storedBaseline = (side: Side): string => baselineOf(`${STORED}/${side}`)
 export const isStoredBaseline = (space: string): boolean => space.startsWith(STORED)
 
-/** 'VERSION/MARK', perhaps with the sign of outdated rows or of a baseline. */
+/** Extracts the space from a row's key. It has the format 'VERSION/MARK', optionally followed by the outdated or baseline suffix. */
 const spaceIn = (row: string): string => row.split('/', 2).join('/')
 const versionOf = (space: string): number => Number.parseInt(space, 10)
 
-/** Rows without use that one call removes, so that none takes long. */
+/** The maximum number of obsolete rows that one write deletes, so that no call takes long. */
 const REMOVED_AT_ONCE = 20
 
 interface Unused {
-  /** They still say what their version knew. */
+  /** The spaces that are kept because a rollback may need their values. */
   kept: readonly string[]
-  /** No version can need them any more. */
+  /** The spaces that no version needs any more. */
   needless: string[]
 }
 
-/** The rows of one object. Those of one version are a space: 'VERSION/MARK'. Keys are those of the entries in the store. */
+/**
+ * The side rows of one object. The rows of each version are grouped in a space named 'VERSION/MARK', where they are keyed by
+ * the entry's key in the store.
+ *
+ * The view of a running version keeps its own space up to date. This class marks the rows of other versions as outdated, and
+ * gradually deletes the rows that are no longer needed. Its caches may list an empty space as filled, but never the reverse.
+ */
 export class SideRows {
   readonly #state: KeyValueStore
   readonly #version: number
   readonly #used = new Map<string, number>()
   readonly #isFilled = new Map<string, boolean>()
-  /** Undefined after a space has got its first row. */
+  /** The cached list of spaces that have rows. It is reset when another space gets its first row. */
   #filled: readonly string[] | undefined
-  /** Spaces whose version does not run here. */
+  /** The cached spaces of versions that are not running on this peer. */
   #unused: Unused | undefined
 
-  /** @param version of the object */
+  /** @param version the version of the current object */
   constructor(state: KeyValueStore, version: number) {
     this.#state = state
     this.#version = version
   }
 
-  /** Whether the space may have rows: without any, nothing else is looked up. */
+  /** Whether the space may have rows. The result is cached, so that lookups in an empty space never reach the store. */
   has(space: string): boolean {
     let isFilled = this.#isFilled.get(space)
     if (isFilled === undefined) {
@@ -71,7 +86,7 @@ export class SideRows {
   get isEmpty(): boolean {
     return this.#spaces.length === 0
   }
-  /** Whether there may be rows that are out of date since a `start` or `stop` of the object. */
+  /** Whether any rows may be outdated because the object's `start` or `stop` changed their entries. */
   get hasBaselines(): boolean {
     return this.#spaces.some((space) => space.endsWith(BASELINE))
   }
@@ -97,11 +112,11 @@ export class SideRows {
     this.#remove(outdated(space), key)
   }
 
-  /** Without regard to what is out of date. */
+  /** Writes a row. Unlike `put`, it does not remove the entry's outdated row. */
   set(space: string, key: string, value: Value): void {
     const row = rowFor(space, key)
     this.#state.put(row, isShortened(space, row) ? [key, value] : value)
-    // A call that was undone may have filled it before.
+    // Check the list rather than `#isFilled`, which may have been set by a call that was rolled back.
     if (this.#filled?.includes(space) === false) this.#filled = undefined
     this.#isFilled.set(space, true)
   }
@@ -109,7 +124,7 @@ export class SideRows {
     if (this.has(space)) this.#state.delete(rowFor(space, key))
   }
 
-  /** A version begins to keep its rows up to date. */
+  /** Registers a running version that keeps the rows in this space up to date. */
   use(space: string): void {
     this.#used.set(space, (this.#used.get(space) ?? 0) + 1)
     this.#unused = undefined
@@ -121,7 +136,10 @@ export class SideRows {
     this.#unused = undefined
   }
 
-  /** A call has changed an entry. Rows of versions that do not run are out of date; they still say what these versions knew. */
+  /**
+   * Records that a call has changed an entry. Rows of versions that are not running are marked as outdated rather than deleted,
+   * because they hold data that only those versions have.
+   */
   changed(key: string, isDeleted: boolean): void {
     this.#unused ??= this.#findUnused()
     const { kept, needless } = this.#unused
@@ -133,7 +151,10 @@ export class SideRows {
     if (needless.length > 0) this.#removeSome(needless)
   }
 
-  /** `start` or `stop` of the object has changed an entry, which simulation objects have not seen. @param before never undefined */
+  /**
+   * Records that the object's `start` or `stop` has changed an entry while no simulation objects were running.
+   * @param before the previous value, which must not be undefined
+   */
   changedUnseen(key: string, isDeleted: boolean, before: Value): void {
     for (const space of versionSpaces(this.#spaces)) {
       if (isDeleted) this.delete(space, key)
@@ -145,7 +166,7 @@ export class SideRows {
     if (isDeleted) this.settled(key)
   }
 
-  /** No row of an entry rests on a baseline any more. */
+  /** Deletes the entry's baselines, once no row depends on them. */
   settled(key: string): void {
     for (const space of this.#spaces) if (space.endsWith(BASELINE)) this.#remove(space, key)
   }
@@ -158,7 +179,10 @@ export class SideRows {
     return true
   }
 
-  /** The rollback of the object's version reads the rows of the version before, even if that is retired. */
+  /**
+   * Classifies the spaces that are not in use. The previous version's rows are kept even if it is retired, because a rollback
+   * reads them.
+   */
   #findUnused(): Unused {
     const spaces = versionSpaces([...this.#spaces, ...this.#used.keys()])
     const before = Math.max(...spaces.map(versionOf).filter((version) => version < this.#version))
@@ -178,7 +202,7 @@ export class SideRows {
     if (rows.length < REMOVED_AT_ONCE) needless.pop()
   }
 
-  /** Removes all rows of an entry, those of versions that still run included. */
+  /** Deletes all rows of an entry, including those of running versions. */
   forget(key: string): void {
     for (const space of this.#spaces) this.#remove(space, key)
   }
@@ -191,7 +215,8 @@ export class SideRows {
       const space = spaceIn(row[0].slice(RESERVED.length))
       const isNew = found.at(-1) !== space
       if (isNew) found.push(space)
-      // The in-memory stores of earlier releases order the last characters differently.
+      // If the skip did not leave the space, advance by one row. The in-memory stores of earlier releases sort the highest code
+      // points differently.
       after = isNew ? prefixOf(space) + LAST : row[0]
     }
   }
@@ -203,24 +228,27 @@ export class SideRows {
   }
 }
 
-/** Those of versions, each once. */
+/** Returns the distinct spaces of versions, leaving out baselines and removing the outdated suffix. */
 const versionSpaces = (spaces: readonly string[]): string[] => [
   ...new Set(spaces.filter((space) => !space.endsWith(BASELINE)).map((space) => space.replace(OUTDATED, '')))
 ]
 
 const prefixOf = (space: string): string => `${RESERVED}${space}/`
 
-/** The key of a row. Where it would be too long for the store, it has a digest of the entry's key, which is then in the value. */
+/**
+ * Returns the store key of a row. If that key would be too long, a hash replaces the entry's key, and the entry's key is stored
+ * in the row's value.
+ */
 function rowFor(space: string, key: string): string {
   const row = prefixOf(space) + key
   return row.length <= MAX_KEY_LENGTH
     ? row
     : prefixOf(space) + RESERVED + createHash('sha256').update(key).digest('hex')
 }
-/** Keys of entries never begin with that character. */
+/** Whether the row's key contains a hash. The test is unambiguous because an entry's key never starts with the reserved character. */
 const isShortened = (space: string, row: string): boolean => row.startsWith(RESERVED, prefixOf(space).length)
 
-/** The key of the entry that a stored key belongs to. Undefined for a row that is not there and has a digest of that key. */
+/** Maps a store key to the key of the entry that it belongs to. Returns undefined for a hashed row that no longer exists. */
 export function entryOf(stored: string, state: KeyValueStore): string | undefined {
   if (!stored.startsWith(RESERVED)) return stored
   const space = spaceIn(stored.slice(RESERVED.length))
@@ -228,7 +256,7 @@ export function entryOf(stored: string, state: KeyValueStore): string | undefine
   return (state.get(stored) as [string, Value] | undefined)?.[0]
 }
 
-/** The entries that the code of a class has stored. */
+/** Yields the entries that the class's code has stored, skipping the side rows. */
 export function* ownEntries(
   state: KeyValueStore,
   options: Parameters<KeyValueStore['entries']>[0] = {}

@@ -1,6 +1,7 @@
 /**
- * Simulation objects that follow from a form (SPEC V16): the class of their version itself runs, on a view of its neighbour's state. Each
- * mutator runs as a whole inside the object's own, so that there is one lock, one transaction and one state.
+ * Derives simulation objects from a form (SPEC V16). A derived simulation object runs the original class of its version on a
+ * converted view of the adjacent version's state. Each of its mutators runs entirely inside a mutator of the current object, so
+ * all versions share one lock, one transaction and one state.
  */
 import { isDeepStrictEqual } from 'node:util'
 import { CallError, Refusal } from '../../../src/errors.ts'
@@ -24,25 +25,34 @@ import {
 import { adaptersOf, TAKES_ADAPTER } from './older-adapters.ts'
 import { baseOf, kindOf, requestOf } from './requests.ts'
 
-/** The rows of past SOs, which the object never runs without. */
+/**
+ * The mark in the side-row space of a past simulation object. It is constant because the object never serves calls without its
+ * past simulation objects, so their rows never become invalid.
+ */
 export const PAST_MARK = 0
-/** The space in which a peer keeps the values of versions that are one release. The last of them had the state that the others shared. */
+/**
+ * Returns the side-row space of a set of versions that have the same code. The space is named after the latest version, which
+ * owned the state that the others shared.
+ */
 export const spaceOfLast = (versions: readonly number[]): string => `${Math.max(...versions)}/${PAST_MARK}`
 
 type Methods = Record<string, (...args: Value[]) => unknown>
 
 export interface SimulationInit {
-  /** The class whose callers it serves. */
+  /** The class whose callers the simulation object serves. */
   Class: AnyClass
   form: StateForm
-  /** Which version of the form the class is. */
+  /** Whether the class is on the newer or the older side of the form. */
   as: 'newer' | 'older'
   role: 'past' | 'future'
-  /** An earlier version with this very class. */
+  /** An earlier version that has exactly this class. */
   sameAs?: number
 }
 
-/** The methods of a class as its SO declares them. None is stateless, since callers cannot run it. */
+/**
+ * Returns the method declarations for a class's simulation object. The `stateless` flag is removed, because these methods
+ * cannot run on the caller's side.
+ */
 function declarationsOf({ methods = {} }: AnyClass): Record<string, MethodDeclarationInput> {
   const hosted = HOSTED.find((name) => Object.hasOwn(methods, name))
   if (hosted !== undefined)
@@ -58,19 +68,28 @@ function declarationsOf({ methods = {} }: AnyClass): Record<string, MethodDeclar
   return { ...Object.fromEntries(declared), ...FORM_METHODS }
 }
 
-/** What the factory below knows of an SO. */
+/** The configuration that `simulationOf` passes to each instance. */
 interface Plan {
   Class: AnyClass
   conversion: Conversion
   role: 'past' | 'future'
   sameAs: number | undefined
-  /** Other versions with this very class. `pack` may note them on the class after the SO was made. */
+  /**
+   * Returns the other versions that have exactly this class. It is a function because `pack` may record them on the class after
+   * the simulation object was defined.
+   */
   like(): readonly number[]
-  /** Whether it is the future SO of a new form, which may be a corrected edition of the form of those versions. */
+  /** Whether this is the future simulation object of a new form, which may be a corrected revision of the form of the `like` versions. */
   isNewForm: boolean
 }
 
-/** Its methods have names that hosts call; those of the class are added by `simulationOf`. */
+/**
+ * The base class of derived simulation objects. It defines the methods that the host calls, and `simulationOf` adds the methods
+ * of the simulated class.
+ *
+ * `start` obtains the delegate's state and instantiates the simulated class on a view of it. Versions with the same class share
+ * one view. If the delegate is hand-written, a replacement adapter runs instead (see older-adapters.ts).
+ */
 class Simulation {
   readonly context: SimulationContext
   readonly #plan: Plan
@@ -81,7 +100,7 @@ class Simulation {
   /** Whether the instance is a hand-written adapter, which runs in place of the class. */
   #isAdapted = false
   #restoreConversion: (() => void) | undefined
-  /** The method of its neighbour in which the state can be changed. */
+  /** The name of the delegate's method through which the state is changed. */
   #changing = 'formChange'
 
   constructor(context: SimulationContext, plan: Plan) {
@@ -137,7 +156,7 @@ class Simulation {
       if ((error as Error).name !== 'NoSuchMethod') throw error
       if (base === undefined) throw this.#stranded()
       await delegate[base.read](requestOf(give))
-      // A simulation object written by hand may have passed the request on to an earlier version.
+      // A hand-written simulation object may have forwarded the request to an earlier version.
       if (below?.versions.has(base.version) !== true)
         throw new Error(
           `the simulation object of version ${base.version} is written by hand, and none from a form can rest on it`
@@ -212,7 +231,10 @@ class Simulation {
     return answer
   }
 
-  /** What is thrown is undone by each link on the way, and comes out as it was. */
+  /**
+   * Runs `run` inside the delegate's mutator. If it throws, each link of the chain rolls back its changes, and the original
+   * error is rethrown.
+   */
   async #change(run: () => Promise<void>): Promise<void> {
     let thrown: { error: unknown } | undefined
     try {
@@ -230,7 +252,7 @@ class Simulation {
     }
   }
 
-  /** The rules of the new version hold for callers of the old one, too. */
+  /** Runs `run`, and then checks the entries that it wrote with the newer version's `valid`, which also applies to older callers. */
   async #validated(run: () => Promise<void>): Promise<void> {
     const [view, validate] = [this.#view, this.#below!.validate]
     if (this.#plan.role === 'future' || view === undefined || validate === undefined) return await run()
@@ -278,7 +300,10 @@ class Refused extends CallError {
   }
 }
 
-/** An object may not refuse calls: `Disallowed` of its own code is an error like any other, as where it is the current one. */
+/**
+ * Turns a `Disallowed` error thrown by the class's own code into an ordinary error. Only simulation objects may refuse calls,
+ * and the class must behave as it does when it is the current object.
+ */
 function asThrown(error: unknown): unknown {
   const isOwn = error instanceof Error && error.name === 'Disallowed' && !(error instanceof Refused)
   return isOwn ? new Error(`Disallowed: ${error.message}`, { cause: error }) : error
@@ -290,19 +315,22 @@ function noDirectory(): never {
   )
 }
 
-/** A simulation object. One that is written by hand extends it, and overwrites methods. */
+/** An adapter class that is derived from a form. A hand-written adapter can extend it and override some of its methods. */
 export type DerivedSimulation = (new (
   context: any
 ) => any) & { methods: Record<string, MethodDeclarationInput>; calls: Record<string, number> }
 
 /**
- * The past SO that follows from the form of a class: it serves the version before.
- *
- * @param Former the code of the version before. @default the class that the form names
+ * Derives the past adapter from a class's form. The adapter serves callers of the previous version.
+ * @param Former the class of the previous version
+ * @default the class that was passed to `nextForm`
  */
 export const pastOf = (Newer: AnyClass, Former: AnyClass = formOf(Newer).former): DerivedSimulation =>
   simulationOf({ Class: Former, form: formOf(Newer), as: 'older', role: 'past' }) as DerivedSimulation
 
-/** The future SO that follows from the form of a class: it serves that class on peers that run the version before. */
+/**
+ * Derives the future adapter from a class's form. The adapter serves callers of that class on peers that still run the previous
+ * version.
+ */
 export const futureOf = (Newer: AnyClass): DerivedSimulation =>
   simulationOf({ Class: exact(Newer), form: formOf(Newer), as: 'newer', role: 'future' }) as DerivedSimulation

@@ -1,6 +1,6 @@
 /**
- * The specification of an upgrade that is described by a form (SPEC V15). The models say what is stored after each call, so invariant,
- * mapping and shadows follow from the conversions.
+ * Derives the specification of an upgrade from its form (SPEC V15). The models describe the stored entries after each call, so
+ * the invariant, the mapping and the shadow methods can be computed from the form's conversions.
  */
 import { isDeepStrictEqual } from 'node:util'
 import { Refusal } from '../../../src/errors.ts'
@@ -12,17 +12,18 @@ import { Conversion } from './form.ts'
 import { tryForm } from './laws.ts'
 import { type AnyClass, formOf, validatorOf } from './linked-class.ts'
 
-/** The state of a model: the entries of `context.state`. */
+/** The state of a model, which consists of the entries of `context.state`. */
 export type Entries = Readonly<Record<string, any>>
 
-/** Enough to have seen every kind of value. */
+/** The maximum number of model states to explore. This is normally enough to see every kind of value. */
 const MAX_STATES = 100
 
 /**
- * @param Newer the class with the form
- * @param older model of the version before, whose state has the entries that the class stores
- * @param newer model of the class
- * @throws Refusal CheckFailed if the form breaks a law for a value of the models
+ * Derives the specification of an upgrade from a form and the models of both versions.
+ * @param Newer the class that declares the form
+ * @param older the model of the previous version. Its state must consist of the entries that the class stores.
+ * @param newer the model of `Newer`
+ * @throws Refusal CheckFailed if the form breaks a law for a value that occurs in the models
  */
 export function formSpec(Newer: AnyClass, older: TypeModel<any>, newer: TypeModel<any>): Specification {
   const form = formOf(Newer)
@@ -30,7 +31,7 @@ export function formSpec(Newer: AnyClass, older: TypeModel<any>, newer: TypeMode
   if (broken.length > 0) throw new Refusal('CheckFailed', `the form of ${Newer.name} is wrong: ${broken.join('; ')}`)
   const [up, down] = [new Conversion(form, 'newer'), new Conversion(form, 'older')]
   const validate = validatorOf(Newer, Object.create(Newer.prototype))
-  /** Effects of mutators of one type on the state of the other. */
+  /** Builds the shadow methods, which describe how each mutator of one version affects the other version's state. */
   const shadows = (type: TypeModel<any>, isOlder: boolean) =>
     Object.fromEntries(
       mutatorsOf(type).map((method) => {
@@ -50,7 +51,7 @@ export function formSpec(Newer: AnyClass, older: TypeModel<any>, newer: TypeMode
     }
   const states = statesOf(older)
   const mapping = (old: Entries) => carried(up, {}, old, {})
-  /** A refusal that no call gets would be reported as needless. */
+  /** Declare a refusal only if some call can trigger it. Otherwise the check would report it as unnecessary. */
   const canBeRefused = (method: string) =>
     callsOf(older).some(
       (call) => call.method === method && states.some((state) => isRefused(method)(state, mapping(state), ...call.args))
@@ -80,7 +81,7 @@ const changedKeys = (before: Entries, after: Entries): string[] =>
     (key) => !isDeepStrictEqual(before[key], after[key])
   )
 
-/** The other version's entries after a change of the source's. */
+/** Applies the source's change from `before` to `after` to the target's entries, and returns the result. */
 function carried(conversion: Conversion, before: Entries, after: Entries, target: Entries): Entries {
   const next: Record<string, any> = { ...target }
   for (const source of changedKeys(before, after)) {
@@ -93,7 +94,7 @@ function carried(conversion: Conversion, before: Entries, after: Entries, target
 
 const callsOf = (type: TypeModel<any>) => smallCalls({ old: type, new: type } as Specification, 'old', 'mutator')
 
-/** States to which few calls lead. */
+/** Returns the states that are reachable with the fewest calls, up to `MAX_STATES`. */
 function statesOf(type: TypeModel<any>): Entries[] {
   const states: Entries[] = [type.initial]
   for (const state of states)

@@ -1,6 +1,6 @@
 /**
- * Transform functions that follow from forms (SPEC V18). What callers of each version saw before the upgrade they see after it: values
- * that a form cannot recompute become side rows.
+ * Derives transform functions from forms (SPEC V18). Callers of every version see the same values after the upgrade as before
+ * it, because values that a form cannot recompute are saved as side rows.
  */
 import type { KeyValueStore, TransformContext, TransformFunction, Value } from '../../../src/versions/author-api.ts'
 import { namingEntry } from '../../../src/versions/failed-entry.ts'
@@ -18,27 +18,27 @@ import { type AnyClass, formOf, ownVersionsLike } from './linked-class.ts'
 import { baselineOf, entryOf, isStoredBaseline, ownEntries, SideRows, storedBaseline } from './side-rows.ts'
 import { PAST_MARK, spaceOfLast } from './simulation.ts'
 
-/** A step from the state of one version to that of the next. */
+/** The conversion of the state from one version to the next. */
 export interface Step {
   form: StateForm
   to: 'newer' | 'older'
-  /** The earlier version whose class this step brings back. */
+  /** For a rollback, the earlier version whose class this step restores. */
   sameAs?: number
-  /** Versions that were rolled back, and that this step brings again. */
+  /** The rolled-back versions that this step reintroduces. */
   again?: readonly number[]
 }
 
 const markIn = (state: KeyValueStore | undefined): number | undefined => state?.get(MARK) as number | undefined
 
-/** One version on the way. */
+/** A version that the conversion passes through or ends at. */
 interface Reached {
   version: number
   conversion: Conversion
-  /** What its callers see before the upgrade. */
+  /** The state that this version's callers see before the upgrade. */
   state: StoredState | StateView
 }
 
-/** @param first the state of the version that the peer runs */
+/** Builds the view of the state for each step. @param first the state of the version that the peer currently runs */
 function reachedBy(steps: readonly Step[], first: StoredState, { to, future, skipped }: TransformContext): Reached[] {
   const versions = [...skipped.map(({ version }) => version), to]
   let below: StoredState | StateView = first
@@ -62,7 +62,10 @@ function reachedBy(steps: readonly Step[], first: StoredState, { to, future, ski
   })
 }
 
-/** Converts one state, any number of entries at a time. */
+/**
+ * Converts entries from the old state to the new state, one at a time. For each entry it writes the new value, and a side row
+ * for every earlier version whose value cannot be recomputed from it. It never modifies the old state.
+ */
 export class StateConversion {
   readonly #from: number
   readonly #first: StoredState
@@ -70,9 +73,9 @@ export class StateConversion {
   readonly #next: KeyValueStore
   readonly #nextRows: SideRows
   readonly #reached: readonly Reached[]
-  /** Versions with rows that this conversion reads. */
+  /** The versions whose side rows this conversion consumes. The rows of other versions are copied unchanged. */
   readonly #converted: ReadonlySet<string>
-  /** Versions before the peer's rest on this state after the upgrade. */
+  /** The state on which the views of versions older than the peer's current version are built after the upgrade. */
   readonly #olderRestOn: StoredState | StateView
 
   constructor(steps: readonly Step[], context: TransformContext) {
@@ -92,7 +95,7 @@ export class StateConversion {
     this.#converted = new Set(versions.map(String))
   }
 
-  /** @param key of an entry that the class has stored */
+  /** @param key the key of an entry that the class has stored, not of a side row */
   convert(key: string, value: Value): void {
     const keys = [key]
     const values = [value]
@@ -121,7 +124,7 @@ export class StateConversion {
     if (newer !== undefined) this.#nextRows.set(storedBaseline('newer'), place, newer)
   }
 
-  /** Converts an entry that has changed since, or is gone. */
+  /** Redoes the conversion of an entry that has been changed or deleted since it was converted. */
   convertAgain(key: string): void {
     const value = this.#first.get(key)
     const place = this.#placeOf(key)
@@ -136,7 +139,10 @@ export class StateConversion {
     }
   }
 
-  /** Takes over the rows of versions further away, which depend on what their neighbour sees. That is the same as before. */
+  /**
+   * Copies the side rows of more distant versions. They remain valid because the adjacent version, on which they depend, sees
+   * the same values as before.
+   */
   *carryRows(): Iterable<void> {
     for (const space of this.#carriedSpaces)
       for (const [key, value] of this.#first.rows.entries(space)) {
@@ -153,7 +159,7 @@ export class StateConversion {
     const place = this.#reached.reduce((one, { conversion }) => conversion.targetKey(one), key)
     this.#nextRows.set(space, place, value)
   }
-  /** Undefined if an entry with this key has no place in the new state. */
+  /** Returns the entry's key in the new state, or undefined if it would collide with a renamed prefix. */
   #placeOf(key: string): string | undefined {
     let place: string | undefined = key
     for (const { conversion } of this.#reached) if (place !== undefined) place = conversion.placeOf(place)
@@ -161,7 +167,10 @@ export class StateConversion {
   }
 }
 
-/** For a host that converts while the object serves. */
+/**
+ * A conversion that the host runs in small steps while the object keeps serving calls. `convert` makes one pass over all
+ * entries. The host reports each later change with `note`, and `follow` converts the changed entries again.
+ */
 class ConversionInParts implements GradualConversion {
   readonly #steps: readonly Step[]
   readonly #context: TransformContext
@@ -190,13 +199,16 @@ class ConversionInParts implements GradualConversion {
     const entry = entryOf(key, this.#stored)
     if (entry !== undefined) this.#noted.add(entry)
   }
-  /** Hosts of earlier releases do not call it, so each round does. */
+  /**
+   * Checks that no data of a future simulation object would be lost. Hosts of earlier releases do not call this method, so each
+   * pass calls it too.
+   */
   finish(): void {
     if (this.#isAlone) checkNothingStored(this.#context)
   }
   *follow(): Iterable<void> {
     this.finish()
-    // Another one, since the state may have its first row of a version by now.
+    // Use a fresh conversion, because it caches which versions have side rows, and that may have changed.
     const conversion = new StateConversion(this.#steps, this.#context)
     for (const key of this.#noted) {
       atEntry(key, () => conversion.convertAgain(key))
@@ -207,14 +219,15 @@ class ConversionInParts implements GradualConversion {
 }
 
 /**
- * @param stepsOf one step, or for an upgrade that replaces others, one for each version that the peer skips as well
- * @param isAlone false if a hand-written function calls it, which reads what future SOs have stored
+ * @param stepsOf returns the steps. There is one step for the new version, plus one for each version that the peer skips.
+ * @param isAlone false if the caller is a hand-written transform function, which handles the data of future simulation objects
+ * itself
  */
 function transformWith(stepsOf: () => readonly Step[], isAlone: boolean): TransformFunction {
   const inParts: MakeConversion = (context) => new ConversionInParts(stepsOf(), context, isAlone)
   const transform = (context: TransformContext) => {
     for (const _ of inParts(context).convert());
-    // A form says nothing about files, so they stay as they are.
+    // A form does not describe files, so they are copied unchanged.
     const unkept = copyFiles(context.old, context.new)
     if (unkept.length > 0) context.log('files of the state have lost something in the copy', { unkept })
   }
@@ -223,22 +236,26 @@ function transformWith(stepsOf: () => readonly Step[], isAlone: boolean): Transf
 
 export const transformBy = (steps: readonly Step[]): TransformFunction => transformWith(() => steps, true)
 
-/** The step from the version before to a class with a form. */
+/** Returns the step from the previous version to a class that has a form. */
 export const stepTo = (Newer: AnyClass): Step => ({ form: formOf(Newer), to: 'newer', again: ownVersionsLike(Newer) })
 
-/** The transform function that follows from the form of a class. One that is written by hand can call it. */
+/** Derives the migration from a class's form. A hand-written migration can call the returned function. */
 export function transformOf(Newer: AnyClass): TransformFunction {
   formOf(Newer)
-  // `pack` notes on the class which versions it brings again, after the author's module has called this.
+  // Build the step lazily. `pack` records which versions the class reintroduces only after the author's module has called this
+  // function.
   return transformWith(() => [stepTo(Newer)], false)
 }
 
-/** Side rows included, for a derived transform function that one by hand calls. */
+/**
+ * The key that exposes the raw store, including side rows. A derived transform function needs it when it is called by a
+ * hand-written one.
+ */
 export const STORED = Symbol.for('upstart-peer/forms/stored')
 export const storedIn = (state: KeyValueStore): KeyValueStore =>
   (state as { [STORED]?: KeyValueStore })[STORED] ?? state
 
-/** Operators see the message in `status`, and a conversion does not know which entry it was given. */
+/** Adds the entry's key to any error. Operators see the message in `status`, and the conversion itself does not know the full key. */
 function atEntry(key: string, convert: () => void): void {
   try {
     convert()

@@ -1,6 +1,7 @@
 /**
- * Runs a transform function that is written by hand (SPEC U13). It neither sees nor writes side rows. They are carried over afterwards,
- * or made of what it has converted, so that callers of other versions keep the values that only their version has.
+ * Runs a hand-written transform function and maintains the side rows for it (SPEC U13). The function can neither read nor write
+ * side rows. After it returns, the rows are copied or computed from its output, so that callers of other versions keep the data
+ * that only their version can represent.
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { KeyValueStore, LinkState, TransformContext, TransformFunction } from '../../../src/versions/author-api.ts'
@@ -13,7 +14,7 @@ import { baselineOf, checkUnreserved, ownEntries, RESERVED, SideRows, storedBase
 import { PAST_MARK, spaceOfLast } from './simulation.ts'
 import { STORED, storedIn } from './transform.ts'
 
-/** A state without its side rows. @param derived called if a derived transform function uses it */
+/** Wraps a state so that its side rows are hidden. @param derived called when a derived transform function accesses the raw store */
 function withoutRows(link: LinkState, derived?: () => void): LinkState {
   const { state } = link
   const own: KeyValueStore & { [STORED]: KeyValueStore } = {
@@ -32,23 +33,24 @@ function withoutRows(link: LinkState, derived?: () => void): LinkState {
     },
     entries: (options) => ownEntries(state, options)
   }
-  // With its directory, which a derived transform function copies if there is one.
+  // Keep the other properties, including the directory, which a derived transform function copies if it exists.
   const fields = { ...Object.getOwnPropertyDescriptors(link), state: { value: own, enumerable: true } }
   return Object.defineProperties({}, fields) as LinkState
 }
 
 /**
- * @param Newer the class whose form describes the step, if it has one
- * @param to 'older' for the rollback of that class
+ * Wraps a hand-written transform function so that side rows are preserved.
+ * @param Newer the class whose form describes this step, if there is a form
+ * @param to 'older' if the step is the rollback of that class
  */
 export function linkedTransform(
   transform: TransformFunction,
   Newer?: AnyClass,
   to: 'newer' | 'older' = 'newer',
-  /** For a rollback: the version whose code comes back, and whose own values come back with it. */
+  /** For a rollback, the version whose code is restored. The values in its side rows are restored too. */
   sameAs?: number
 ): TransformFunction {
-  // `pack` names what is wrong with it.
+  // `pack` reports an export that is not a function.
   if (typeof transform !== 'function') return transform
   return async (context) => {
     let isDerived = false
@@ -66,7 +68,7 @@ export function linkedTransform(
   }
 }
 
-/** What callers of the version that the peer leaves saw before, they see afterwards. */
+/** Writes side rows so that callers of the old version see the same values after the upgrade as before. */
 function keepFormerValues({ old, new: next, from, to }: TransformContext, conversion: Conversion): void {
   const nextRows = new SideRows(next.state, to)
   for (const [key, value] of ownEntries(storedIn(old.state))) {
@@ -77,7 +79,10 @@ function keepFormerValues({ old, new: next, from, to }: TransformContext, conver
   }
 }
 
-/** Brings back what only the version that comes again could express. @param space of its rows since the rollback */
+/**
+ * Restores the data that only the reintroduced version can represent.
+ * @param space the space in which that version's side rows have been kept since the rollback
+ */
 function restoreValues({ old, new: next, from, to }: TransformContext, conversion: Conversion, space: string): void {
   const first = new StoredState(storedIn(old.state), from)
   const init = { versions: [to], conversion, space, side: 'older', earlier: undefined, isCorrected: true } as const
@@ -94,7 +99,7 @@ function restoreValues({ old, new: next, from, to }: TransformContext, conversio
   }
 }
 
-/** Takes over the rows of older versions. @param conversion undefined if both versions have the same form */
+/** Copies the side rows of older versions. @param conversion undefined if both versions have the same form */
 function carryRows({ old, new: next, from, to }: TransformContext, conversion: Conversion | undefined): void {
   const stored = storedIn(old.state)
   const [rows, nextRows] = [new SideRows(stored, from), new SideRows(next.state, to)]
@@ -109,7 +114,7 @@ function carryRows({ old, new: next, from, to }: TransformContext, conversion: C
     }
   }
   if (conversion !== undefined || spaces.length === 0) return
-  // Versions before see what the function has changed like a change in `start`.
+  // Older versions treat the transform function's changes like changes that were made in `start`.
   for (const [key, value] of ownEntries(stored)) {
     const made = next.state.get(key)
     if (made !== undefined && !isDeepStrictEqual(made, value)) nextRows.changedUnseen(key, false, value)
