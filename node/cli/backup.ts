@@ -1,6 +1,7 @@
 /** `backup` and `restore` (SPEC D34, D35): the data of a peer, copied while it runs, and put in the place of lost or damaged data. */
 
 import { execFile } from 'node:child_process'
+import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { promisify } from 'node:util'
 import { Refusal } from '../../src/errors.ts'
@@ -31,7 +32,19 @@ export async function backupCommand(to: string, { data, atMost }: BackupOptions,
     })
   const say = (text: string): void => terminal.progress?.(text)
   const made = await backUp({ data: resolve(data), to: resolve(to), release: RELEASE, atMostMs: atMost, say })
-  const { at, peer, fleet, objects, pauseMs, bytes, leftOut, unkept } = made
+  const {
+    at,
+    peer,
+    fleet,
+    objects,
+    pauseMs,
+    bytes,
+    leftOut,
+    unkept,
+    notes,
+    configuration = {},
+    spareBundles = []
+  } = made
   const versions = Object.entries(objects).map(([object, { version }]) => `${object} ${version}`)
   const lines = [
     `${to}: peer ${shortPeer(peer)} as it was at ${at.slice(0, 19)}Z, ${sayBytes(bytes)}; ${versions.join(', ') || 'no object yet'}`,
@@ -40,11 +53,30 @@ export async function backupCommand(to: string, { data, atMost }: BackupOptions,
       (name) =>
         `note: the server ${name} did not respond to clients or other members for those ${Math.ceil(pauseMs)} ms. The copy is what a crash at that moment would have left`
     ),
+    ...(Object.keys(configuration).length === 0
+      ? []
+      : [`it includes ${Object.values(configuration).join(', ')}, but no environment files`]),
+    ...(spareBundles.length === 0
+      ? []
+      : [`bundles that this peer does not need and that another peer holds are left out: ${spareBundles.length}`]),
     ...leftOut.map((path) => `note: ${path} is no file, and was not copied`),
-    ...unkept.map((text) => `note: ${text}`),
+    ...[...unkept, ...notes].map((text) => `note: ${text}`),
     "note: it has the peer's private key; keep it as safe as the peer"
   ]
-  const json = { path: to, at, peer, fleet, objects, pauseMs: Math.ceil(pauseMs), bytes, leftOut, unkept }
+  const json = {
+    path: to,
+    at,
+    peer,
+    fleet,
+    objects,
+    pauseMs: Math.ceil(pauseMs),
+    bytes,
+    leftOut,
+    unkept,
+    configuration,
+    spareBundles,
+    notes
+  }
   return { json, text: lines.join('\n') }
 }
 
@@ -55,6 +87,7 @@ export interface RestoreOptions {
   data: string
   replace?: boolean
   owner?: string
+  configuration?: string
   wholeGroup?: string[]
   root?: string
   peer?: string[]
@@ -71,23 +104,49 @@ export async function restoreCommand(
     ...(await runsElsewhere(connect, about, options)),
     ...serversIn(about).map((name) => describeAmnesia(name, 'the backup'))
   ]
-  const { objects, merged, owner } = await restore({
+  const { objects, merged, owner, configuration } = await restore({
     backup: resolve(backup),
     data: resolve(options.data),
     replace: options.replace === true,
     owner: options.owner === undefined ? undefined : await userOf(options.owner),
+    configuration: options.configuration && resolve(options.configuration),
     members: (options.wholeGroup ?? []).map((path) => resolve(path)),
     say: (text) => terminal.progress?.(text)
   })
+  notes.push(...adviseOnConfiguration(about, options, configuration))
   const { peer, at } = about
   const lines = [
     `${options.data}: peer ${shortPeer(peer)} as it was ${sinceWhen(Date.parse(at), Date.now()).replace(' (since ', ' ago (')}`,
     `it belongs to ${await nameOf(owner)}, who has to run the peer`,
     ...objects.map((one) => objectText(one)),
+    ...(configuration.length === 0 ? [] : [`written: ${configuration.join(', ')}`]),
     ...(merged === 0 ? [] : [`${merged} values are from the backups of other members`]),
     ...notes.map((note) => `note: ${note}`)
   ]
-  return { json: { data: options.data, peer, at, owner, objects, merged, notes }, text: lines.join('\n') }
+  return {
+    json: { data: options.data, peer, at, owner, objects, merged, configuration, notes },
+    text: lines.join('\n')
+  }
+}
+
+/** @param written the files of the configuration that were restored */
+function adviseOnConfiguration(
+  { configuration = {} }: About,
+  options: RestoreOptions,
+  written: readonly string[]
+): string[] {
+  const paths = Object.values(configuration)
+  if (options.configuration === undefined) {
+    const missing = paths.filter((path) => !existsSync(path))
+    return missing.length === 0
+      ? []
+      : [`this host lacks ${missing.join(', ')}; --configuration DIR writes the copies in the backup`]
+  }
+  if (paths.length === 0) return ['the backup has no configuration, root or ticket, so you have to provide them']
+  const moved = paths.filter((path) => !written.includes(path))
+  return moved.length === 0
+    ? []
+    : [`the peer was started with ${moved.join(', ')}; name the new paths in its configuration`]
 }
 
 const run = promisify(execFile)

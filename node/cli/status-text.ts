@@ -292,6 +292,16 @@ function peersText(status: Status, columns: number, all: boolean): string {
   ].join('\n')
 }
 
+/** Which release of upstart-peer each peer runs. */
+function releaseLines({ release: own, peers }: Status, all: boolean): string[] {
+  const present = peers.filter((one) => !isGone(one))
+  const releaseOf = (one: PeerStatus): string => one.release ?? (one.self ? own : 'of an unknown release')
+  return [...Map.groupBy(present, releaseOf)].map(([release, members]) => {
+    const names = members.map(nameOf).sort((a, b) => a.localeCompare(b, 'en', { numeric: true }))
+    return `upstart-peer ${release} runs on ${all || names.length <= MAX_UNFOLDED ? names.join(', ') : `${names.length} peers`}`
+  })
+}
+
 /** @param all do not fold the rows of idle objects */
 export function statusText(told: Status, columns = Number.POSITIVE_INFINITY, all = false, names = NO_NAMES): string {
   const status = inOneLine(told)
@@ -302,6 +312,7 @@ export function statusText(told: Status, columns = Number.POSITIVE_INFINITY, all
   const paces = (isSound ? tally.objects : []).map(paceText).filter((line) => line !== undefined)
   const counts = [
     knownText(tally),
+    ...releaseLines(status, all),
     ...paces,
     ...canaryLines(status),
     ...failedLines(status.peers.filter((one) => !isGone(one)))

@@ -12,6 +12,7 @@
  *     adoptions.ts             requests of `upstart adopt`
  *     operator-endpoints.ts    status, control protocol, page
  */
+
 import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { resolve } from 'node:path'
@@ -26,6 +27,7 @@ import type { Status } from '../operator/status.ts'
 import { ofFile, unreadable } from '../os/system-errors.ts'
 import { restoredText, returnRequestFile } from '../store/data-directory.ts'
 import { AdoptionRequests } from './adoptions.ts'
+import { keepPeerHints } from './hint-writer.ts'
 import { LocalListeners } from './local-listeners.ts'
 import { createMonitors, type Monitors } from './monitors.ts'
 import { createObjectsAndCalls, type ObjectsAndCalls, STOP_MS } from './objects-and-calls.ts'
@@ -118,6 +120,7 @@ class Daemon implements StartedPeer {
   readonly #parts: Parts
   readonly #opened: CloseStack
   #stopWatchingReturn: (() => void) | undefined
+  #stopHints: (() => void) | undefined
   #closed: Promise<void> | undefined
 
   constructor(parts: Parts, opened: CloseStack) {
@@ -164,6 +167,7 @@ class Daemon implements StartedPeer {
     await endpoints.start()
     // A peer that has left serves no programs: a service that has its data since may use the same ports.
     if (!core.isAway) await listeners.start()
+    this.#stopHints = keepPeerHints(this.#parts)
     if (source !== undefined) await settings.watchFile(source, (changed) => listeners.configure(changed))
 
     const { name } = core.annexOf(this.id)
@@ -263,6 +267,7 @@ class Daemon implements StartedPeer {
     annex.close()
     adoptions.close()
     this.#stopWatchingReturn?.()
+    this.#stopHints?.()
     await endpoints.close()
     // Objects finish running calls while the listeners still send the answers.
     await Promise.all([listeners.close(STOP_MS), stopObjects(), conflict.close()])

@@ -2,6 +2,7 @@
  * The core of a peer with the event loop that runs it. Higher layers read the core and post events to the loop. The loop knows none of
  * them: it makes upcalls, to which they subscribe.
  */
+
 import { randomBytes } from 'node:crypto'
 import { EventEmitter } from 'node:events'
 import { join } from 'node:path'
@@ -12,6 +13,7 @@ import { authority } from '../../src/overlay/protocol/record-signing.ts'
 import { type Logs, levelsOf, logsOf } from '../config/log-levels.ts'
 import { uploadHoursOf } from '../config/settings.ts'
 import type { NetworkHandlers } from '../network/network.ts'
+import { RELEASE } from '../startup/package.ts'
 import { EventLoop } from './event-loop.ts'
 import { contactsOf } from './joining.ts'
 import { namesOf } from './own-annex.ts'
@@ -86,7 +88,7 @@ function peerInit({ options, snapshot, network, key, entitlement, sandbox }: Res
   return {
     peer: key.peer,
     group,
-    annex: { ...namesOf(name, snapshot), countsTraffic: true },
+    annex: { ...namesOf(name, snapshot), release: RELEASE, countsTraffic: true },
     addresses: network.addresses(),
     ...entitlement,
     adopt,

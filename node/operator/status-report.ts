@@ -299,6 +299,7 @@ function peerStatus(
     peer: record.peer,
     name: name ?? null,
     formerName: formerName ?? null,
+    release: peer.annexOf(record.peer).release ?? null,
     self,
     left: hasLeft(record),
     leaving: !hasLeft(record) && isLeaving(record, peer.statements),

@@ -66,6 +66,8 @@ export interface PeerStatus {
   name?: string | null
   /** What it was called until its last start under another name; null: nothing else. Missing in earlier releases. */
   formerName?: string | null
+  /** The release of upstart-peer that it runs, with its commit: `0.2.0+1a2b3c4d`. It is null if the peer does not state it, like release 0.1.0. */
+  release?: string | null
   self: boolean
   connected: boolean
   /** It is unreachable: the reporting peer tries to connect to it without success, or its neighbours have lost it. */

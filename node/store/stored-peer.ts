@@ -1,4 +1,5 @@
 /** Reads what a peer has stored, for commands that run on its host. The peer may be stopped or running. */
+
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -15,6 +16,7 @@ import { copyTree } from '../files/mirror.ts'
 import { emptyDirectory } from '../files/removed-trees.ts'
 import { withTemporaryDirectory } from '../files/temporary-directories.ts'
 import { storeFile } from './data-directory.ts'
+import { HINTS_KEY, type PeerHints } from './peer-hints.ts'
 import { readCopy } from './store.ts'
 
 /** A commit takes a few milliseconds, and a copy that was made during one is tried again. */
@@ -50,6 +52,11 @@ export class StoredPeer {
 
   get installed(): InstalledObject[] {
     return this.objects.filter((one): one is InstalledObject => one.current !== null)
+  }
+
+  /** They are missing until the peer has run with release 0.2.0. */
+  get hints(): PeerHints | undefined {
+    return this.#snapshot.get(HINTS_KEY) as PeerHints | undefined
   }
 
   /** The entries of the upgrade log, on all branches. */

@@ -2,6 +2,7 @@
  * Copies the data of a peer, also while it runs (SPEC D34). Files are copied while the objects go on; then these stand still for as
  * long as it takes to copy what has changed since.
  */
+
 import { existsSync, mkdirSync, realpathSync } from 'node:fs'
 import { dirname, join, relative, resolve } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -19,12 +20,13 @@ import { withUnfinishedFile } from '../../files/temporary-directories.ts'
 import { PARTIAL } from '../../files/whole-file.ts'
 import { checkPeerExists } from '../../store/data-directory.ts'
 import { readStoredPeer, type StoredPeer } from '../../store/stored-peer.ts'
+import { copyConfiguration } from './configuration-files.ts'
 import { type About, describe } from './contents.ts'
 import { giveNotice } from './notices.ts'
 import { hasObjects, pauseObjects } from './paused-objects.ts'
 
 /** What a backup has beside the store. The rest is made again: caches, the disk reserve, records of processes. */
-const COPIED = ['objects', 'bundles', 'adoptions', 'logs', 'peer.key']
+const COPIED = ['objects', 'bundles', 'adoptions', 'logs', 'peer.key', 'delivered.ticket']
 /** An upgrade may begin or end between two looks at the store. */
 const MAX_TRIES = 20
 const RETRY_MS = 100
@@ -47,6 +49,8 @@ export interface Backup extends About {
   leftOut: string[]
   /** What the system did not let the copy have, as sentences. */
   unkept: string[]
+  /** Which files of the configuration are missing, and why. */
+  notes: string[]
 }
 
 /** @throws Refusal */
@@ -88,24 +92,27 @@ async function copyData(init: BackupInit, draft: string): Promise<Backup> {
   const { data, release, say } = init
   const copier = new DataCopier(data, draft, await CopiedFiles.in(data))
   say('copying while the objects serve')
-  await copier.copyStore()
+  const spareBundles = await copier.leaveOutSpareBundles()
   const first = await copier.copy(COPIED)
   // The notice comes only after the first pass, which takes longest, because it makes the WAL of each object grow.
   const endNotice = giveNotice(data)
   const { at, pauseMs, store, objects } = await copyInstant(init, copier, first).finally(endNotice)
   const { bytes, leftOut, unkept } = await copier.copy(COPIED.filter((name) => name !== 'objects'))
+  const { paths, notes } = copyConfiguration(data, draft, store.hints)
   const about = {
     at,
     release,
     data: resolve(data),
     peer: store.peer,
     fleet: store.fleet,
-    objects: versionsOf(store, draft)
+    objects: versionsOf(store, draft),
+    ...(Object.keys(paths).length === 0 ? {} : { configuration: paths }),
+    ...(spareBundles.length === 0 ? {} : { spareBundles })
   }
   say('computing checksums')
   await describe(draft, about)
   return {
-    ...{ format: 1, ...about, pauseMs, bytes: bytes + objects.bytes },
+    ...{ format: 1, ...about, pauseMs, notes, bytes: bytes + objects.bytes },
     leftOut: [...leftOut, ...objects.leftOut],
     unkept: [...new Set([...unkept, ...objects.unkept])]
   }
@@ -163,6 +170,7 @@ class DataCopier {
   readonly #copied: CopiedFiles | undefined
   /** Object → the attempt with its state, by the last copy of the store. */
   #attempts = new Map<string, string>()
+  #spareBundles: ReadonlySet<string> = new Set()
 
   constructor(data: string, draft: string, copied: CopiedFiles | undefined) {
     this.#data = data
@@ -176,6 +184,15 @@ class DataCopier {
     return store
   }
 
+  /** Only a running peer knows which bundles other peers hold, so the backup of a stopped peer has all of them. @returns their hashes */
+  async leaveOutSpareBundles(): Promise<string[]> {
+    const { hints, incarnation } = await this.copyStore()
+    const spare = hints?.spare
+    const isCurrent = spare?.incarnation === incarnation && (await hasObjects(this.#data))
+    this.#spareBundles = new Set(isCurrent ? spare.bundles : [])
+    return [...this.#spareBundles]
+  }
+
   async copy(names: readonly string[], objects: 'serving' | 'paused' = 'serving'): Promise<Mirrored> {
     const below = bytePath(resolve(this.#draft)).length + 1
     const pass = new Pass({
@@ -183,11 +200,17 @@ class DataCopier {
       copied: this.#copied,
       replacesFiles: true,
       isFollowed: (path) => isPlace(path.slice(below)),
-      isLeftOut: (path) => this.#isOfUpgrade(path.slice(below)),
+      isLeftOut: (path) => this.#isOfUpgrade(path.slice(below)) || this.#isSpare(path.slice(below)),
       ...(objects === 'paused' ? { isLast: true } : { isBesideObject: true })
     })
     for (const name of names) await pass.copy(join(this.#data, name), join(this.#draft, name))
     return pass.result
+  }
+
+  /** All files of a bundle have names that begin with its hash. */
+  #isSpare(path: string): boolean {
+    const [top, name = ''] = path.split('/', 2)
+    return top === 'bundles' && this.#spareBundles.has(name.split('.', 1)[0]!)
   }
 
   /** Copies of a state for its next version are as large as it is and change all the time, and a peer that starts removes them. */

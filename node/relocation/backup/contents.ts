@@ -20,8 +20,11 @@ import { unreadable } from '../../os/system-errors.ts'
 const ABOUT = 'backup.json'
 const SUMS = 'SHA256SUMS'
 const DATA_SUMS = 'DATASUMS'
-/** 2 has files in `DATASUMS`, or names that are not UTF-8, which earlier releases do not read. */
-const FORMAT = 2
+/**
+ * A backup has the lowest format that describes it, so that earlier releases restore what they can. Format 2 has files in `DATASUMS`, or
+ * names that are not UTF-8. Format 3 has a configuration.
+ */
+const FORMAT = 3
 /** From so many bytes on, the holes of a file are left out of its checksum. */
 const LARGE_HOLES = 64 * 1024 * 1024
 
@@ -36,6 +39,10 @@ const aboutSchema = z.looseObject({
   data: z.string().optional(),
   /** Links in the backup: tools that copy a backup may leave them out. */
   links: z.int().min(0).optional(),
+  /** The name of each file in `configuration` → the path that it had. */
+  configuration: z.record(z.string(), z.string()).optional(),
+  /** The bundles that were left out, because the peer did not need them and another peer held them. */
+  spareBundles: z.array(z.string()).optional(),
   /** Object → the version that it ran, the number of the directory with its state, and whether it is a server. */
   objects: z.record(
     z.string(),
@@ -57,7 +64,7 @@ export async function describe(backup: string, about: Omit<About, 'format' | 'li
   for (const [name, lines] of Object.entries(lists))
     if (name === SUMS || lines.length > 0)
       writeFileSync(join(backup, name), lines.join(''), { flush: true, encoding: 'latin1' })
-  const format = isNew ? FORMAT : 1
+  const format = about['configuration'] !== undefined ? 3 : isNew ? 2 : 1
   writeFileSync(join(backup, ABOUT), `${JSON.stringify({ format, ...about, links }, null, 2)}\n`, { flush: true })
 }
 

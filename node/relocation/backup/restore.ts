@@ -1,4 +1,5 @@
 /** Puts a backup in the place of a peer's data (SPEC D35): verified, prepared beside it, and then in force at once or not at all. */
+
 import { existsSync, lchownSync, lstatSync, mkdirSync, readdirSync, statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
@@ -25,6 +26,7 @@ import {
   restoreDraft,
   storeFile
 } from '../../store/data-directory.ts'
+import { CONFIGURATION, planConfiguration, restoreConfiguration } from './configuration-files.ts'
 import { type About, OWN_FILES, readAbout, verify } from './contents.ts'
 
 export interface RestoreInit {
@@ -36,6 +38,8 @@ export interface RestoreInit {
   members: readonly string[]
   /** To whom a directory belongs that is made. @default the owner of the one above it */
   owner?: Owner | undefined
+  /** The directory that gets the configuration, the root and the ticket. @default they are not written */
+  configuration?: string | undefined
   say(text: string): void
 }
 
@@ -53,6 +57,8 @@ export interface Restored {
   objects: RestoredObject[]
   /** Rows of replicated classes that came from the copies of other members. */
   merged: number
+  /** The files of the configuration that were written. */
+  configuration: string[]
 }
 
 /** @throws Refusal */
@@ -61,6 +67,7 @@ export async function restore(init: RestoreInit): Promise<Restored> {
   const about = readAbout(backup)
   const members = init.members.map((path) => ({ path, about: readAbout(path) }))
   checkMembers(about, members)
+  const files = init.configuration === undefined ? undefined : planConfiguration(backup, init.configuration, replace)
   const owner = makeDataDirectory(data, init.owner)
   const isReached = canReach(owner, data)
   const asOwner = async <Result>(use: () => Result | Promise<Result>): Promise<Result> => {
@@ -88,6 +95,8 @@ export async function restore(init: RestoreInit): Promise<Restored> {
       await copy(pairsOf(backup, draft))
       say('comparing checksums')
       await verify(backup, draft)
+      // It was copied only to be verified.
+      await asOwner(() => removeTree(join(draft, CONFIGURATION)))
       for (const { path } of members) await verify(path, path)
       const prepared = await prepareObjects(about, {
         draft,
@@ -100,7 +109,8 @@ export async function restore(init: RestoreInit): Promise<Restored> {
         if (!isReached) giveTree(draft, owner)
         return enter(data, draft)
       })
-      return { about, owner: owner.uid, ...prepared }
+      if (files !== undefined) await restoreConfiguration(init.configuration!, files)
+      return { about, owner: owner.uid, ...prepared, configuration: [...(files?.keys() ?? [])] }
     })
   } finally {
     await asOwner(async () => {
@@ -170,7 +180,7 @@ function makeFor(directory: string, wanted: Owner | undefined): Owner {
 
 function pairsOf(backup: string, draft: string): Pair[] {
   const names = readdirSync(backup).filter((name) => !OWN_FILES.has(name))
-  const stranger = names.find((name) => !PEER_FILES.includes(name))
+  const stranger = names.find((name) => name !== CONFIGURATION && !PEER_FILES.includes(name))
   if (stranger !== undefined)
     throw new Refusal('DamagedStore', `${join(backup, stranger)} is not part of the backup`, {
       fix: 'remove it, or copy the backup again'

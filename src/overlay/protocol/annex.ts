@@ -20,6 +20,7 @@ export const MAX_FAULTS = 8
 export const MAX_FAULT_TEXT = 200
 export const MAX_LISTENERS = 32
 export const MAX_LOST = 8
+export const MAX_KEPT_BUNDLES = 64
 export const MAX_OLD_CALLS = 8
 export const MAX_OPERATOR_TICKETS = 8
 const MAX_FAULT_FIELDS = 8
@@ -103,6 +104,8 @@ const fields = {
   /** What operators call the peer, and what they called it before. */
   name: peerNameSchema.optional().catch(undefined),
   formerName: peerNameSchema.optional().catch(undefined),
+  /** The versions whose bundles it holds completely although it does not need them. The backups of its neighbours leave them out (SPEC D34). */
+  keeps: z.array(versionSchema).max(MAX_KEPT_BUNDLES).optional().catch(undefined),
   /** The release of upstart-peer that it runs, with its commit. Release 0.1.0 does not state it. */
   release: z
     .string()
@@ -146,6 +149,7 @@ export interface AnnexFields extends TrafficFields {
   readonly duplicates?: readonly string[] | undefined
   readonly name?: string | undefined
   readonly formerName?: string | undefined
+  readonly keeps?: readonly number[] | undefined
   readonly release?: string | undefined
   readonly health?: Readonly<Record<string, ObjectHealth>> | undefined
   readonly faults?: readonly Fault[] | undefined

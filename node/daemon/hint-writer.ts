@@ -1,0 +1,71 @@
+/**
+ * Keeps the hints for backups and exports up to date (SPEC D34, Z13).
+ *
+ * The announcements of pieces do not show which bundles other peers hold, because a peer that has a whole bundle is told neither of new
+ * holders nor of removals. So each peer lists in its annex the bundles that it keeps only for others.
+ */
+import { resolve } from 'node:path'
+import { isDeepStrictEqual } from 'node:util'
+import { attempt, Refusal } from '../../src/errors.ts'
+import { neededBundles } from '../../src/overlay/bundles/needed-bundles.ts'
+import type { Peer } from '../../src/overlay/peer.ts'
+import { MAX_KEPT_BUNDLES } from '../../src/overlay/protocol/annex.ts'
+import type { Entry } from '../../src/upgrade/manifest.ts'
+import { repeat } from '../os/repeating.ts'
+import { HINTS_KEY, type PeerHints } from '../store/peer-hints.ts'
+import type { LocalListeners } from './local-listeners.ts'
+import type { Resources } from './resources.ts'
+import type { RunningCore } from './running-core.ts'
+
+const POLL_MS = 10_000
+
+type HintWriterInit = Pick<Resources, 'options' | 'store'> &
+  Pick<RunningCore, 'core' | 'post'> & { listeners: Pick<LocalListeners, 'configured'> }
+
+/** The entries whose bundles this peer holds completely and does not need. During a fork a version does not identify a bundle. */
+function findKept({ log, objects, pieces }: Peer): Entry[] {
+  if (log.fork.length > 0) return []
+  const needed = neededBundles(log, objects.values())
+  return log.chain.filter(({ manifest: { bundle } }) => {
+    const [held, all] = pieces.pieceCounts(bundle.sha256)
+    return !needed.has(bundle.sha256) && held > 0 && held === all
+  })
+}
+
+function findSpareBundles(core: Peer, kept: readonly Entry[]): string[] {
+  const { neighbours, statements } = core
+  const staying = neighbours
+    .all()
+    .filter((peer) => neighbours.isConnected(peer) && statements.leaveOrders(peer).length === 0)
+  const elsewhere = new Set(staying.flatMap((peer) => core.annexOf(peer).keeps ?? []))
+  return kept.filter(({ version }) => elsewhere.has(version)).map(({ manifest }) => manifest.bundle.sha256)
+}
+
+/** @returns a function that stops it */
+export function keepPeerHints({ core, post, options, store, listeners }: HintWriterInit): () => void {
+  // A program that embeds a peer has no such files.
+  const named = { 'peer.yaml': options.source?.file, 'root.json': options.root, 'peer.ticket': options.ticket }
+  const given = options.sources?.size ? Object.entries(named) : []
+  const files = Object.fromEntries(given.flatMap(([name, path]) => (path == null ? [] : [[name, resolve(path)]])))
+  let written: PeerHints | undefined
+  const update = (): void => {
+    // A peer that has left keeps the hints that it had in its fleet.
+    if (core.isAway) return
+    const kept = findKept(core)
+    const keeps = kept.length === 0 ? undefined : kept.slice(-MAX_KEPT_BUNDLES).map(({ version }) => version)
+    if (!isDeepStrictEqual(keeps, core.annexOf(core.id).keeps)) post({ type: 'annex', fields: { keeps } })
+    const spare = { bundles: findSpareBundles(core, kept), incarnation: core.view.get(core.id)?.incarnation ?? 0 }
+    const hints = {
+      data: options.data,
+      files,
+      proxy: listeners.configured.proxy,
+      ...(spare.bundles.length === 0 ? {} : { spare })
+    }
+    if (isDeepStrictEqual(hints, written)) return
+    const outcome = attempt(() => store.commit({ put: [[HINTS_KEY, hints]], delete: [] }))
+    // The disk is full, which the peer reports elsewhere. The next poll tries again.
+    if (!(outcome instanceof Refusal)) written = hints
+  }
+  update()
+  return repeat(POLL_MS, update)
+}

@@ -1,0 +1,73 @@
+/** SPEC D34, D35: what the backup of a running peer includes and leaves out. */
+import assert from 'node:assert/strict'
+import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { readStoredPeer } from '../../../../node/store/stored-peer.ts'
+import { LiveFleet, until } from '../../../harness/fleet.ts'
+import { inProcess } from '../../cli/in-process.ts'
+
+describe('the contents of a backup', function () {
+  this.timeout(400_000)
+  const fleet = LiveFleet.ofEachTest()
+  const at = (...path: string[]) => join(fleet.directory, ...path)
+  const upstart = async (line: string) => {
+    const { code, out } = await inProcess(fleet.directory, [...line.split(' '), '--json'], 'upstart')
+    return { code, ...JSON.parse(out) }
+  }
+  const bundlesIn = (backup: string) => new Set(readdirSync(at(backup, 'bundles')).map((name) => name.slice(0, 64)))
+
+  it('D34, D35: it has the configuration, and only the bundles that the peer needs or holds alone', async () => {
+    writeFileSync(at('p0.yaml'), `allow: [${at('secrets.env')}]\n`)
+    writeFileSync(at('secrets.env'), 'PASSWORD=1\n')
+    const first = await fleet.spawn('p0', 'g0', [], { flags: ['--config', at('p0.yaml')] })
+    const second = await fleet.spawn('p1', 'g1')
+    const client = await fleet.client()
+    // Version 2 serves the callers of version 1 itself, so nothing needs the first bundle once both peers have upgraded.
+    for (const version of [1, 2]) {
+      const source = at(`v${version}`)
+      const changes: [string, string][] = [
+        ['version: 1', 'version: 2'],
+        ['object:', "past: 'subtype', object:"]
+      ]
+      await fleet.variant(`v${version}`, 'slow1', version === 1 ? [] : changes)
+      const text = `export default class Slow { static methods = { get: 'observer' } as const; get() { return ${version} } }`
+      writeFileSync(join(source, 'object.ts'), text)
+      await client.injectUpgrade(await fleet.pack('', source))
+      const isDone = async () =>
+        (await client.status()).peers.filter((one) => one.objects['Slow']?.version === version).length === 2
+      await until(`both run version ${version}`, isDone, 120_000)
+    }
+    await until(
+      'the peer knows a spare bundle',
+      async () => (await readStoredPeer(at('p0'))).hints?.spare !== undefined,
+      60_000
+    )
+    const lean = await upstart('backup lean --data p0')
+    assert.deepEqual([lean.spareBundles.length, bundlesIn('lean').size], [1, 1])
+    assert.ok(!bundlesIn('lean').has(lean.spareBundles[0]))
+    assert.deepEqual(readdirSync(at('lean/configuration')).sort(), ['peer.yaml', 'root.json'])
+
+    await fleet.processes.stop(second, 'SIGTERM')
+    await until(
+      'it holds the bundle alone',
+      async () => (await readStoredPeer(at('p0'))).hints?.spare === undefined,
+      60_000
+    )
+    await upstart('backup whole --data p0')
+    assert.equal(bundlesIn('whole').size, 2)
+
+    await fleet.processes.stop(first, 'SIGTERM')
+    await upstart('restore lean --data new --configuration etc')
+    assert.equal(readFileSync(at('etc/peer.yaml'), 'utf8'), readFileSync(at('p0.yaml'), 'utf8'))
+    assert.ok(!existsSync(at('new/configuration')))
+    writeFileSync(at('etc/peer.yaml'), 'name: edited\n')
+    assert.equal((await upstart('restore lean --data other --configuration etc')).code, 2)
+    assert.equal((await upstart('restore lean --data p0 --replace')).code, 0)
+    const alone = await fleet.client((await fleet.spawn('p0', 'g0', [])).addresses)
+    await until(
+      'it serves without any other peer',
+      async () => (await alone.status()).objects['Slow']?.serving === true,
+      60_000
+    )
+  })
+})
