@@ -10,7 +10,7 @@ import { quoted } from '../authoring/scaffold/service-command.ts'
 import { pinnedOf } from '../config/http-address.ts'
 import type { Source } from '../files/mirror.ts'
 import { removeTreeSync } from '../files/removed-trees.ts'
-import { isPortTaken } from '../os/listening-ports.ts'
+import { addressesOf, addressesOn, isPortTaken } from '../os/listening-ports.ts'
 import { sayBytes } from '../os/text-layout.ts'
 import {
   type Outcome,
@@ -22,8 +22,9 @@ import {
 import { asPeer, directoryOf } from '../relocation/adoption/adoption-directory.ts'
 import { ClientHold } from '../relocation/adoption/client-hold.ts'
 import { type Journal, type KnownJournal, lockAdoption, readJournal } from '../relocation/adoption/journal.ts'
-import { OldServer } from '../relocation/adoption/old-server.ts'
-import { type Commands, hiddenProcesses } from '../relocation/adoption/old-service.ts'
+import { describeProbes, readAddresses } from '../relocation/adoption/old-addresses.ts'
+import { OldServer, usersOf } from '../relocation/adoption/old-server.ts'
+import { type Commands, hiddenProcesses, processesOfUnit } from '../relocation/adoption/old-service.ts'
 import { askPeer, type View } from '../relocation/adoption/peer-requests.ts'
 import { checkPort } from '../relocation/adoption/preconditions.ts'
 import { planUnit } from '../relocation/adoption/systemd.ts'
@@ -124,16 +125,32 @@ function checkSeparate(sources: readonly Source[]): void {
 }
 
 /** The port that clients use: that of the `--proxy` listener which takes over from the service. */
-function readPort(name: string, given: number | undefined, { listeners, server }: View): number | null {
+function readPort(name: string, given: number | undefined, { listeners, server, isHttp }: View): number | null {
   if (server !== undefined) return given ?? server.ports[0]?.[0] ?? null
   const ports = listeners.flatMap(({ value }) => {
     const { place } = pinnedOf(value)!
     return 'port' in place ? [place.port] : []
   })
   if (given === undefined) return ports[0] ?? null
-  if (ports.includes(given)) return given
+  // The peer takes the addresses over from the service, which has to run for that.
+  if (ports.includes(given) || (isHttp === true && addressesOn(given).length > 0)) return given
   throw new Refusal('Usage', `the peer has no listener for port ${given}`, {
     fix: `restart it with --proxy ${name}@1=HOST:${given}`
+  })
+}
+
+/** The port of a service for which neither the options nor the peer name one. @throws Refusal if it has several */
+function findPort(
+  { isHttp, listeners, version }: View,
+  sources: readonly Source[],
+  unit: string | undefined
+): number | undefined {
+  if (isHttp !== true || listeners.length > 0 || version > 0) return undefined
+  const processes = unit === undefined ? usersOf(sources.map(({ path }) => path)) : processesOfUnit(unit)
+  const ports = [...new Set(addressesOf(processes).map(({ port }) => port))]
+  if (ports.length <= 1) return ports[0]
+  throw new Refusal('Usage', `the service listens on the ports ${ports.join(', ')}, and the peer takes over only one`, {
+    fix: 'name the port of its HTTP clients with --port'
   })
 }
 
@@ -407,7 +424,19 @@ function adoptedAnswer(run: Run, outcome: Outcome): Answer {
     `${run.name} ${server === undefined ? 'serves' : 'was started'} with the data of the service`,
     outcome
   )
-  return answerOf(run, 'adopted', [text, ...readinessLines(run, server)].join('\n'), outcome)
+  return answerOf(run, 'adopted', [...probeLines(outcome), text, ...readinessLines(run, server)].join('\n'), outcome)
+}
+
+function probeLines({ addresses = [], server }: Outcome): string[] {
+  const [reached, refused] = [true, false].map((is) => addresses.filter((one) => one.reached === is))
+  if (addresses.length === 0)
+    return [
+      `the old addresses were not tried, because ${server?.ready === false ? 'the server is not ready' : 'none is known'}`
+    ]
+  return [
+    ...(reached!.length === 0 ? [] : [`reached from this host at its old addresses: ${describeProbes(reached!)}`]),
+    ...(refused!.length === 0 ? [] : [`warning: clients no longer reach it at ${describeProbes(refused!)}`])
+  ]
 }
 
 /** An earlier run has completed the adoption. */
@@ -441,10 +470,15 @@ async function readPlan(
 ): Promise<Plan & { notes: string[] }> {
   const sources =
     options.from === undefined && last !== undefined ? last.sources : readSources(options.data, options.from)
-  const port = options.port ?? last?.port ?? undefined
-  const plan = { sources, port: readPort(name, port, view), ...(await readCommands(options, begun)), bytes: 0 }
+  const commands = await readCommands(options, begun)
+  const port = options.port ?? last?.port ?? findPort(view, sources, commands.unit)
+  const plan = { sources, port: readPort(name, port, view), ...commands, bytes: 0 }
   // Once the peer has the data, the processes on the ports are its own.
-  if (view.server === undefined || view.version > 0) return plan
+  if (view.version > 0) return plan
+  if (view.server === undefined) {
+    const { addresses, notes } = plan.port === null ? { addresses: [], notes: [] } : readAddresses(plan.port)
+    return { ...plan, addresses, notes: [...plan.notes, ...notes] }
+  }
   const old = new OldServer({
     name,
     server: view.server,
@@ -453,5 +487,5 @@ async function readPlan(
     port
   })
   old.check()
-  return { ...plan, port: old.port, notes: [...plan.notes, ...old.notes()] }
+  return { ...plan, port: old.port, addresses: old.addresses, notes: [...plan.notes, ...old.notes()] }
 }

@@ -70,7 +70,7 @@ export function listHostCommands(setup: HostSetup, installed: InstalledPeer | un
     Object.entries(settings).flatMap(([flag, values]) => values.map((value) => `--${flag} ${quoted(value)}`))
   const { label, allow, adopt, proxy } = setup.settings
   const adoptAt = (data: string): string[] =>
-    setup.adopt === undefined ? [] : [`upstart adopt ${setup.name} --data ${data} ${setup.adopt}`]
+    setup.adopt === undefined ? [] : [[`upstart adopt ${setup.name} --data ${data}`, setup.adopt].join(' ')]
   if (installed === undefined) {
     const flags = [...(setup.isServer ? ['--group GROUP'] : []), ...flagsOf({ label, allow, adopt, proxy })]
     return { peer: [`upstart-peer --data PEER --root root.json ${flags.join(' ')}`], adopt: adoptAt('PEER') }

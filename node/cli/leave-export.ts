@@ -8,7 +8,7 @@ import { join, resolve } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { Refusal } from '../../src/errors.ts'
 import { shortPeer } from '../../src/format.ts'
-import { pinnedOf } from '../config/http-address.ts'
+import { isOwnHost, pinnedOf } from '../config/http-address.ts'
 import { withUnfinishedFile } from '../files/temporary-directories.ts'
 import type { Status } from '../operator/status.ts'
 import { lacksSpace, obstacle } from '../os/system-errors.ts'
@@ -60,7 +60,7 @@ export async function leaveWithExport(
   checkHeld(held, data, name === undefined ? undefined : await idOf(connect, options, held, name))
   const say = (text: string): void => terminal.error(printable(terminal, `${text}\n`))
   let known: Known | undefined
-  const ports = (className: string, version: number) => portOf(known, className, version)
+  const ports = (className: string, version: number) => portOf((known ?? held).proxies, className, version)
   const exporting = new Export({ data, to, ports, say })
   const { draft } = exporting
   // Ctrl-C removes the draft only while the peer still serves.
@@ -199,12 +199,24 @@ async function ownStatus(
   return own
 }
 
-function portOf(known: Known | undefined, className: string, version: number): number | undefined {
-  for (const text of known?.proxies ?? []) {
+function portOf(proxies: readonly string[], className: string, version: number): number | undefined {
+  for (const text of proxies) {
     const { class: name, version: at, place } = pinnedOf(text)!
     if (name === className && at === version && 'port' in place) return place.port
   }
   return undefined
+}
+
+/** A program that listens on the loopback was reachable from other hosts only through its peer. */
+function publicListeners(proxies: readonly string[], objects: Exported['objects']): string[] {
+  return proxies.flatMap((text) => {
+    const { class: name, place } = pinnedOf(text)!
+    if ('path' in place || isOwnHost(place) || !objects.some((one) => one.className === name && one.unit !== null))
+      return []
+    return [
+      `clients on other hosts reached ${name} through the peer at ${text.split('=')[1]}; check that its program listens there itself`
+    ]
+  })
 }
 
 /** Says why the peer has not left yet, each reason once. */
@@ -257,6 +269,7 @@ function answerOf({ objects, notes }: Exported, { held, to, data, known, order }
     `${to}: what peer ${shortPeer(held.peer)} had when it left`,
     ...lines,
     ...callers,
+    ...publicListeners((known ?? held).proxies, objects).map((note) => `note: ${note}`),
     ...notes.map((note) => `note: ${note}`),
     isChangeable
       ? `back into the fleet, with what is written meanwhile: upstart return --data ${data} --from ${to}`

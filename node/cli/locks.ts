@@ -92,19 +92,27 @@ interface ReturnOptions {
   data: string
   from?: string
   discardChanges?: boolean
+  sameFormat?: boolean
 }
 
-async function returnToFleet({ data, from, discardChanges }: ReturnOptions): Promise<Answer> {
+async function returnToFleet({ data, from, discardChanges, sameFormat }: ReturnOptions): Promise<Answer> {
   let notes: string[] = []
   // Loads the store, which other commands do without.
   if (from !== undefined) {
     const { takeDataBack } = await import('../relocation/export/returned-state.ts')
-    notes = await takeDataBack({ data: resolve(data), from: resolve(from), isReplaced: discardChanges === true })
+    notes = await takeDataBack({
+      data: resolve(data),
+      from: resolve(from),
+      isReplaced: discardChanges === true,
+      isSameFormat: sameFormat === true
+    })
   } else if (existsSync(data)) {
     const { checkWhole, readMark } = await import('../relocation/export/export-files.ts')
     checkWhole(data)
     const { describeAmnesia } = await import('../relocation/backup/amnesia.ts')
     notes = (readMark(data)?.servers ?? []).map((name) => describeAmnesia(name, 'the export'))
+    if (discardChanges === true)
+      notes.push(...(await (await import('../relocation/export/returned-state.ts')).abandonExport(data)))
   }
   const { returnPeer } = await import('../daemon/return-request.ts')
   const state = await returnPeer(data, from === undefined && discardChanges !== true)
@@ -145,6 +153,10 @@ export function localPeerCommands(program: Command, terminal: Terminal, connect:
       .option(
         '--discard-changes',
         'lose what services have written since the peer left; with --from, what the peer has and the export lacks'
+      )
+      .option(
+        '--same-format',
+        'with --from in another fleet: its classes store their data as the exported versions did, although their code differs'
       ),
     terminal,
     returnToFleet
@@ -203,7 +215,11 @@ function backupCommands(program: Command, terminal: Terminal, connect: Connect):
       .description('restore a backup as the data of a stopped peer')
       .argument('<backup>', 'directory that "upstart backup" wrote')
       .addOption(dataOption().makeOptionMandatory())
-      .option('--replace', 'delete the data that the peer has now')
+      .option('--replace', 'delete the data that the peer has now, and with --configuration replace files that differ')
+      .option(
+        '--configuration <dir>',
+        'also write peer.yaml, root.json and peer.ticket of the backup to this directory'
+      )
       .option(
         '--owner <user>',
         'the user that runs the peer, if root restores to a new directory (default: the owner of the directory above)'

@@ -5,6 +5,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import type { Logger } from 'pino'
 import { hasCode } from '../../src/error-codes.ts'
 import { Refusal, receivedRefusal } from '../../src/errors.ts'
+import { HTTP_METHOD } from '../../src/http-method.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
 import type { AdoptionOrder } from '../../src/overlay/protocol/events.ts'
 import { hasLeft } from '../../src/overlay/protocol/record.ts'
@@ -37,7 +38,7 @@ export interface AdoptionRequestsInit {
   objects: Pick<ObjectSupervisor, 'isBusy' | 'filesOf' | 'warmTrial'>
   loop: Pick<EventLoop, 'adopt'>
   changes: Pick<PeerChanges, 'notify'>
-  listeners: Pick<LocalListeners, 'keepOpen' | 'release' | 'isKeptOpen' | 'isChanging' | 'proxiesOf'>
+  listeners: Pick<LocalListeners, 'keepOpen' | 'release' | 'isKeptOpen' | 'isChanging' | 'proxiesOf' | 'adopt'>
   /** Class → the service that takes its data back. Written here, and read by the routes of its listeners. */
   returning: Map<string, ReturningService>
   /** How the peer confines hosted code. */
@@ -154,6 +155,7 @@ export class AdoptionRequests {
     this.#init.log.info({ class: name, order }, 'upstart adopt')
     switch (order) {
       case 'check':
+        await this.#adoptAddresses(name, request)
         await this.#checkListeners(name)
         break
       case 'try':
@@ -176,6 +178,7 @@ export class AdoptionRequests {
 
   async #order(name: string, order: AdoptionOrder, { discardFuture, holdsPorts = false }: Request): Promise<void> {
     const { loop, listeners, returning } = this.#init
+    if (order === 'begin-empty') await listeners.adopt(name, undefined)
     // Before the object starts: a service that is given no port takes the one that it always had, if it is free.
     if (order === 'install') await listeners.keepOpen(name)
     if (order === 'stop' && holdsPorts) await this.#hold(name)
@@ -234,6 +237,13 @@ export class AdoptionRequests {
     const listener = listeners.proxiesOf(name).find(({ place }) => 'port' in place && place.port === port)
     await listeners.release(name)
     void returning.start(listener?.place).then(() => changes.notify())
+  }
+
+  async #adoptAddresses(name: string, { port, addresses }: Request): Promise<void> {
+    const { core, listeners } = this.#init
+    const version = adoptedVersion(core.log, name)?.version
+    if (port != null && addresses !== undefined && version !== undefined)
+      await listeners.adopt(name, { version, port, addresses })
   }
 
   /** @throws Refusal if a listener could not be opened for another reason than that the service has its port */
@@ -326,6 +336,7 @@ export class AdoptionRequests {
       isHeld: returning.get(name)?.step === 'stopping',
       isConfined: sandbox.bwrap !== null,
       isKnown: adoptedVersion(core.log, name) !== undefined,
+      isHttp: Object.hasOwn(adoptedVersion(core.log, name)?.upgrade.interface.methods ?? {}, HTTP_METHOD),
       server: this.#serverView(name)
     }
   }

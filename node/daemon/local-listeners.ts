@@ -2,10 +2,12 @@
  * The `--gateway` and `--proxy` listeners of a peer (SPEC Y7, Y8). They follow the configuration. Those of a class are closed while a
  * service has its data, since the service uses the same port (SPEC Z1, Z3).
  */
+
 import type { Adoption } from '../../src/overlay/rollout/adoptions.ts'
 import { type Place, pinnedOf } from '../config/http-address.ts'
 import type { CallingPeer } from '../http/gateway/calls.ts'
 import type { Addresses, Gateway } from '../http/gateway/gateway.ts'
+import type { AdoptedListeners, OldAddresses } from './adopted-listeners.ts'
 import type { Monitors } from './monitors.ts'
 import type { ObjectsAndCalls } from './objects-and-calls.ts'
 import type { Resources } from './resources.ts'
@@ -32,6 +34,8 @@ export interface ProxyState {
 export class LocalListeners {
   readonly #init: LocalListenersInit
   #configured: Addresses
+  /** Undefined on a peer that adopts nothing. */
+  #adopted: AdoptedListeners | undefined
   #isStarted = false
   /** Undefined until there is a listener: its code is loaded only then. */
   #gateway: Gateway | undefined
@@ -47,9 +51,10 @@ export class LocalListeners {
     this.#configured = { gateway: init.options.gateway, proxy: init.options.proxy }
   }
 
-  /** As the configuration has them now. */
+  /** As the configuration has them now, with the listeners that `upstart adopt` has added. */
   get configured(): Addresses {
-    return this.#configured
+    const { gateway, proxy } = this.#configured
+    return { gateway, proxy: this.#adopted?.applyTo(proxy) ?? proxy }
   }
 
   /** Whether ports are about to open or to close for an adoption. */
@@ -59,7 +64,16 @@ export class LocalListeners {
 
   /** @throws Refusal AddressInUse, Usage */
   async start(): Promise<void> {
+    const { core, options } = this.#init
+    if (core.adoptions.size > 0)
+      this.#adopted = new (await import('./adopted-listeners.ts')).AdoptedListeners(options.data, core.adoptions.keys())
     this.#isStarted = true
+    await this.configure(this.#configured)
+  }
+
+  /** Makes the listeners of a class cover the addresses of its service. @param old undefined removes the listeners that were added */
+  async adopt(className: string, old: OldAddresses | undefined): Promise<void> {
+    this.#adopted?.set(className, this.#configured.proxy, old)
     await this.configure(this.#configured)
   }
 
@@ -68,7 +82,7 @@ export class LocalListeners {
     this.#configured = { gateway, proxy }
     if (!this.#isStarted) return
     if (this.#gateway !== undefined) return await this.#gateway.update(this.#allowed())
-    if (gateway.length + proxy.length === 0) return
+    if (gateway.length + this.configured.proxy.length === 0) return
     this.#gateway = await this.#openGateway()
     // An adoption may have advanced while the ports were opened.
     this.reconcile()
@@ -123,7 +137,7 @@ export class LocalListeners {
   proxiesOf(className: string): ProxyState[] {
     const waiting = new Map(this.waiting().map(({ text, refusal }) => [text, refusal.message]))
     const allowed = new Set(this.#allowed().proxy)
-    return this.#configured.proxy
+    return this.configured.proxy
       .map((value) => ({ value, ...pinnedOf(value)! }))
       .filter((one) => one.class === className)
       .map(({ value, place }) => ({
@@ -146,7 +160,7 @@ export class LocalListeners {
       const { class: name } = pinnedOf(text)!
       return !closed.has(schema.lineageOf(name) ?? name)
     }
-    return { gateway: this.#configured.gateway.filter(isAllowed), proxy: this.#configured.proxy.filter(isAllowed) }
+    return { gateway: this.configured.gateway.filter(isAllowed), proxy: this.configured.proxy.filter(isAllowed) }
   }
 
   #classesToClose(): string[] {

@@ -12,9 +12,9 @@ import { UNKNOWN } from '../../../src/spec/value-types.ts'
 import type { Interface, Simulation } from '../../../src/upgrade/manifest.ts'
 import type { TransformFunction } from '../../../src/versions/author-api.ts'
 import { versionsLike, withoutFormMethods } from '../../../src/versions/form-methods.ts'
+import { sourceParts } from '../../bundles/source-parts.ts'
 import { DERIVED, isStateForm, type StateForm } from '../../library/forms/form.ts'
 import { adaptersOf } from '../../library/forms/older-adapters.ts'
-import { sourceParts } from '../pack/source-parts.ts'
 import type { ChainPlan, PlannedVersion } from './chain-input.ts'
 
 /** A module with this query is a new instance, and so are the modules that it imports. */

@@ -6,11 +6,11 @@ import { existsSync } from 'node:fs'
 import { dirname, join, relative, resolve } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
+import { sourceParts } from '../../bundles/source-parts.ts'
 import { readEntry } from '../../bundles/upgrade-file.ts'
 import { findUpgrade, readDefinition } from './author-modules.ts'
 import { buildModules, bundledPath } from './build.ts'
 import { formerCode } from './former-code.ts'
-import { sourceParts } from './source-parts.ts'
 
 /** The compiler keeps some comments, each on lines of its own. */
 const COMMENTS = /^\s*(\/\/.*|\/\*(?:(?!\*\/)[\s\S])*\*\/)$/gm

@@ -14,13 +14,14 @@ import type { CopyInit, Mirrored } from '../../files/copy-pass.ts'
 import { moveDirectory } from '../../files/directories.ts'
 import { catchUp, mirror, type Pair, type Source, withCompanions } from '../../files/mirror.ts'
 import type { Owner } from '../../files/owner-rights.ts'
-import { holdersOf, isPortTaken } from '../../os/listening-ports.ts'
+import { covers, formatAddress, holdersOf, isPortTaken } from '../../os/listening-ports.ts'
 import { openFilesBelow } from '../../os/open-files.ts'
 import { isEnding } from '../../os/processes.ts'
 import { sayBytes } from '../../os/text-layout.ts'
 import { asPeer, copyOf, trialCopyOf, withdrawnCopyOf } from './adoption-directory.ts'
 import type { ClientHold } from './client-hold.ts'
 import { enterStep, type Journal, makeRecords, type Step } from './journal.ts'
+import { describeProbes, type Probe, probeAddresses } from './old-addresses.ts'
 import { checkUntouched } from './old-server.ts'
 import { openFileText, processesOfUnit, runCommand, untilStopped, userOfService } from './old-service.ts'
 import { askPeer, type Request, type RequestedOrder, type View } from './peer-requests.ts'
@@ -36,7 +37,10 @@ const PORT_MS = 5_000
 const WATCH_MS = 2_000
 const POLL_MS = 10
 
-export type Plan = Pick<Journal, 'sources' | 'port' | 'commands' | 'unit' | 'owner' | 'bytes' | 'untouchedSince'>
+export type Plan = Pick<
+  Journal,
+  'sources' | 'port' | 'addresses' | 'commands' | 'unit' | 'owner' | 'bytes' | 'untouchedSince'
+>
 
 /** What the class may reach when it starts beside its service: not the network, or what the peer allows it; or it does not start. */
 export type TrialReach = 'offline' | 'network' | 'none'
@@ -68,6 +72,8 @@ export interface Outcome {
   notes: string[]
   /** For an adopted server: whether it is ready, and why it is not. */
   server?: { ready: boolean; reason: string }
+  /** The requests to the addresses that the service had. */
+  addresses?: Probe[]
 }
 
 const timeText = (ms: number): string =>
@@ -146,7 +152,7 @@ export class ServiceAdoption {
   async #checkAhead(): Promise<void> {
     const { data, name, plan, trial, isServer, say } = this.#init
     await checkPort(plan)
-    await this.#ask('check')
+    await this.#configureListeners()
     await this.#untilTried()
     // The peer ended while it had the copy for a trial.
     asPeer(data, (at) => moveDirectory(trialCopyOf(at, name), copyOf(at, name)))
@@ -159,6 +165,28 @@ export class ServiceAdoption {
     if (!isConfined)
       say(`note: without a sandbox ${name} could change the data of the service while it is tried, if it has its path`)
     await this.#try()
+  }
+
+  /** @throws Refusal unless the peer is going to listen wherever the service does */
+  async #configureListeners(): Promise<void> {
+    const { name, plan, isServer, say } = this.#init
+    const { port } = plan
+    const addresses = isServer ? [] : (plan.addresses ?? [])
+    const old = addresses.length === 0 ? {} : { port, addresses: addresses.map(({ address }) => address) }
+    const values = (await this.#ask('check', old)).listeners
+      .map(({ value }) => value)
+      .filter((one) => portOf(one) === port)
+    const hosts = values.map((one) => (pinnedOf(one)!.place as { host: string }).host)
+    const lost = addresses.filter(({ address }) => !hosts.some((host) => covers(host, address)))
+    if (lost.length > 0)
+      throw new Refusal(
+        'Usage',
+        `the service listens on ${lost.map(formatAddress).join(', ')}, and the peer would not; nothing was stopped`,
+        {
+          fix: `restart the peer with ${lost.map((one) => `--proxy ${name}@1=${formatAddress(one)}`).join(' ')}, or install this release there`
+        }
+      )
+    if (addresses.length > 0) say(`the peer will listen at ${values.join(', ')}`)
   }
 
   /** Starts the class on a copy while the service runs. What it changes there is undone by the next pass. @throws Refusal */
@@ -205,7 +233,14 @@ export class ServiceAdoption {
     this.#enter('adopted')
     if (this.#init.isServer) return await this.#watchServer(this.#outcome(copied, performance.now() - begun))
     await this.#untilServing()
-    return this.#outcome(copied, performance.now() - begun)
+    const outcome = this.#outcome(copied, performance.now() - begun)
+    await this.#init.hold?.clients.release()
+    const addresses = await probeAddresses(this.#init.plan.addresses ?? [], true)
+    const failed = addresses.filter(({ reached }) => !reached)
+    if (failed.length === 0) return { ...outcome, addresses }
+    throw new Refusal('Usage', `${name} has the data, but does not respond at ${describeProbes(failed)}`, {
+      fix: 'see "upstart status" for the cause, or return the data with --undo'
+    })
   }
 
   /**
@@ -229,7 +264,9 @@ export class ServiceAdoption {
       throw new Refusal('Usage', `${name} has a copy of the data, but ${openFileText(opened)} in the old place`, {
         fix: 'stop that process if it is the old service; otherwise make the recipe name the data by a relative path'
       })
-    return { ...outcome, server: { ready: server.isReady, reason: server.isReady ? '' : server.reason } }
+    // A server that is not ready may not listen yet.
+    const addresses = server.isReady ? await probeAddresses(this.#init.plan.addresses ?? [], false) : []
+    return { ...outcome, addresses, server: { ready: server.isReady, reason: server.isReady ? '' : server.reason } }
   }
 
   /** Copies the data back while the object runs, then stops the object, and starts the service. @throws Refusal */

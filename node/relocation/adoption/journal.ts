@@ -15,6 +15,7 @@ import { Refusal } from '../../../src/errors.ts'
 import { makeDirectories } from '../../files/directories.ts'
 import type { Source } from '../../files/mirror.ts'
 import { belongsToRoot, type Owner } from '../../files/owner-rights.ts'
+import type { ListeningAddress } from '../../os/listening-ports.ts'
 import { obstacle } from '../../os/system-errors.ts'
 import { tryLock } from '../../sqlite/sqlite.ts'
 import { asPeer, directoryOf, readJson, writeJson } from './adoption-directory.ts'
@@ -39,6 +40,8 @@ export interface Journal {
   sources: Source[]
   /** Port of the service; null: it has none. */
   port: number | null
+  /** Where the service listened. Absent in journals of earlier releases. */
+  addresses?: readonly ListeningAddress[] | undefined
   commands: Commands
   /** The systemd unit that the commands stop and start. Absent without one, and in journals of earlier commits. */
   unit?: string
@@ -106,10 +109,22 @@ export function enterStep(
   plan: Omit<Journal, 'format' | 'step' | 'since'>,
   step: Step
 ): void {
-  const { sources, port, commands, unit, owner, bytes, untouchedSince } = plan
+  const { sources, port, addresses, commands, unit, owner, bytes, untouchedSince } = plan
   const [directory, records] = [directoryOf(data, name), recordsOf(data, name)]
   const since = new Date().toISOString()
-  const journal: Journal = { format: 1, step, since, sources, port, commands, unit, owner, bytes, untouchedSince }
+  const journal: Journal = {
+    format: 1,
+    step,
+    since,
+    sources,
+    port,
+    addresses,
+    commands,
+    unit,
+    owner,
+    bytes,
+    untouchedSince
+  }
   if (records === directory) {
     asPeer(data, (at) => writeJson(join(directoryOf(at, name), FILE), journal))
     return

@@ -29,7 +29,7 @@ export class OldServer {
   readonly port: number | null
   readonly #init: OldServerInit
   readonly #pids: readonly number[]
-  readonly #addresses: readonly ListeningAddress[]
+  readonly addresses: readonly ListeningAddress[]
 
   constructor(init: OldServerInit) {
     const { server, paths, unit, port } = init
@@ -38,7 +38,7 @@ export class OldServer {
     this.#init = init
     this.port = port ?? outer.find((one) => own.includes(one)) ?? own.toSorted((a, b) => a - b)[0] ?? outer[0] ?? null
     this.#pids = [...new Set([...found, ...(this.port === null ? [] : holdersOf(this.port).map(({ pid }) => pid))])]
-    this.#addresses = addressesOf(this.#pids)
+    this.addresses = addressesOf(this.#pids)
   }
 
   /** @throws Refusal if the server would fail only after its commit */
@@ -64,7 +64,7 @@ export class OldServer {
     const outer = server.ports.map(([port]) => port)
     if (outer.length === 0) return []
     const where = server.addresses.length === 0 ? 'loopback only' : server.addresses.join(', ')
-    const lost = this.#addresses.filter(({ address, port }) => outer.includes(port) && !isKept(address, server))
+    const lost = this.addresses.filter(({ address, port }) => outer.includes(port) && !isKept(address, server))
     return [
       `the peer will listen on port ${outer.join(', ')} (${where}) and forward the connections. ${name} then sees every client as local, so remove all rules that trust localhost`,
       ...lost.map(
@@ -82,7 +82,7 @@ function isKept(address: string, { addresses }: ServerView): boolean {
 }
 
 /** A server need not have a file open, but then it usually runs in its directory. So does a shell, which does not listen. */
-function usersOf(paths: readonly string[]): number[] {
+export function usersOf(paths: readonly string[]): number[] {
   if (process.platform !== 'linux') return []
   const runsThere = (pid: number): boolean => {
     const directory = unlessUnreadable(() => readlinkSync(`/proc/${pid}/cwd`)) ?? ''

@@ -27,8 +27,10 @@ export interface Request {
   discardFuture?: boolean
   /** For `stop`: the listeners stay open until `vacate`, and their requests wait for the service. Earlier commits close them. */
   holdsPorts?: boolean
-  /** For `vacate`: where the service listens; null: it has no port. */
+  /** For `vacate` and `check`: where the service listens; null: it has no port. */
   port?: number | null
+  /** For `check`: the peer first configures listeners for these addresses of `port` (SPEC Z16). Earlier releases ignore them. */
+  addresses?: readonly string[]
   /** For `try`: where the service has its data. @default unknown */
   paths?: readonly string[]
   /** For `try`: the program may use the network, if the peer allows it to the class. */
@@ -89,6 +91,8 @@ export interface View {
   isConfined?: boolean
   /** Whether an upgrade that the peer knows has the class. Undefined in peers of earlier releases. */
   isKnown?: boolean
+  /** Whether the class serves HTTP, so that `check` can configure its listeners. Undefined in peers of earlier releases. */
+  isHttp?: boolean
   /** Undefined if the class is not a server. */
   server?: ServerView | undefined
 }

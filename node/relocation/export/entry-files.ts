@@ -2,6 +2,7 @@
  * The key-value store of an object as lines of JSON, which other programs read (SPEC Z14): what its class has stored, and what only callers of
  * other versions see.
  */
+
 import { writeFileSync } from 'node:fs'
 import type { KeyValueStore, Value } from '../../../src/versions/author-api.ts'
 import { CHAIN_SPACE, QuarantineMarks, simulationSpace, spaceOf } from '../../../src/versions/state-store.ts'
@@ -11,14 +12,19 @@ import { readableJson, withAllDigits } from '../../library/program/json-values.t
 import { groupsIn, isOfGroups, StateCells } from '../../library/replicated/state-cells.ts'
 import type { StoredEntry } from '../../library/replicated/values.ts'
 import { ObjectState } from '../../sqlite/object-state.ts'
+import { type ClassCode, convertValues } from './replicated-values.ts'
 
 /** Characters that are written at a time. */
 const BATCH = 1024 * 1024
+/** Values that are held in memory at a time, and converted by one process. */
+const VALUES_AT_A_TIME = 20_000
 
 export interface WrittenEntries {
   /** Number of lines in each file. Without any for other versions there is no such file. */
   entries: number
   others: number
+  /** So many of the other lines are values of a replicated class that its version cannot read. */
+  unreadable: number
   /** Groups that agree on some of the entries: other members may have newer ones. */
   groups: string[]
 }
@@ -31,6 +37,9 @@ interface Line {
   ballot?: string
   /** The version whose callers see it. */
   version?: number
+  /** For a value that the version cannot read: the form in which it is stored, and why. */
+  form?: string
+  failure?: string
 }
 
 /**
@@ -39,17 +48,19 @@ interface Line {
  */
 export function writeEntries(
   attempt: string,
-  version: number,
+  { version, code }: { version: number; code: ClassCode },
   to: { entries: string | undefined; others: string }
 ): WrittenEntries {
   const state = new ObjectState(attempt, { bulk: true })
   try {
     const own = state.space(spaceOf('current', 0))
     const groups = groupsOf(own)
-    const entries = to.entries === undefined ? 0 : writeLines(to.entries, entriesOf(own, groups))
+    const unreadable: Line[] = []
+    const entries = to.entries === undefined ? 0 : writeLines(to.entries, entriesOf(own, groups, code, unreadable))
     return {
       entries,
-      others: writeLines(to.others, othersOf(state, own, version), false),
+      others: writeLines(to.others, othersOf(state, own, version, unreadable), false),
+      unreadable: unreadable.length,
       groups: groups.filter((one) => one !== null)
     }
   } finally {
@@ -63,20 +74,53 @@ export const groupsOf = (own: KeyValueStore): (string | null)[] => [
   ...(new StateCells(own, null).stage === 'empty' ? [] : [null])
 ]
 
-function* entriesOf(own: KeyValueStore, groups: readonly (string | null)[]): Iterable<Line> {
+/** @param unreadable gets the values that cannot be converted to the form of the class */
+function* entriesOf(
+  own: KeyValueStore,
+  groups: readonly (string | null)[],
+  code: ClassCode,
+  unreadable: Line[]
+): Iterable<Line> {
   for (const [key, value] of ownEntries(own)) if (groups.length === 0 || !isOfGroups(key)) yield { key, value }
-  for (const group of groups)
-    for (const [key, { ballot, entry }] of new StateCells<StoredEntry>(own, group).rows('', '')) {
-      // The value as it was written last. Those of older forms follow from it.
-      const [newest] = Object.entries(entry.forms)
-        .filter(([, { stamp }]) => stamp === entry.stamp)
-        .sort(([a], [b]) => Number(b) - Number(a))
-      if (newest !== undefined) yield { key, value: newest[1].value, group, ballot }
+  const form = groups.length === 0 ? undefined : convertValues(code, []).form
+  for (const group of groups) {
+    const rows = new StateCells<StoredEntry>(own, group).rows('', '')
+    for (const batch of inBatches(rows)) {
+      const isCurrent = ({ forms, stamp }: StoredEntry): boolean => forms[form ?? '']?.stamp === stamp
+      const stale = batch.map(([, { entry }]) => entry).filter((entry) => !isCurrent(entry))
+      const converted = (stale.length === 0 ? [] : convertValues(code, stale).values).values()
+      for (const [key, { ballot, entry }] of batch) {
+        const found = isCurrent(entry) ? { value: entry.forms[form!]!.value } : converted.next().value!
+        if ('value' in found) {
+          if (found.value !== undefined) yield { key, value: found.value, group, ballot }
+          continue
+        }
+        const written = Object.entries(entry.forms).filter(([, { stamp }]) => stamp === entry.stamp)
+        for (const [stored, { value }] of written)
+          unreadable.push({ key, value, group, ballot, form: stored, ...found })
+      }
     }
+  }
+}
+
+function* inBatches<Item>(items: Iterable<Item>): Iterable<Item[]> {
+  let batch: Item[] = []
+  for (const item of items) {
+    if (batch.push(item) < VALUES_AT_A_TIME) continue
+    yield batch
+    batch = []
+  }
+  yield batch
 }
 
 /** What simulation objects have stored, and what forms keep beside an entry for other versions. */
-function* othersOf(state: ObjectState, own: KeyValueStore, version: number): Iterable<Line> {
+function* othersOf(
+  state: ObjectState,
+  own: KeyValueStore,
+  version: number,
+  unreadable: readonly Line[]
+): Iterable<Line> {
+  yield* unreadable
   for (const simulated of new QuarantineMarks(state.space(CHAIN_SPACE)).started())
     for (const [key, value] of state.space(simulationSpace(simulated)).entries())
       yield { version: simulated, key, value }

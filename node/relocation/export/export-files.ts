@@ -28,7 +28,9 @@ const aboutSchema = z.looseObject({
       data: z.string(),
       /** File of its unit; null: it is no program. */
       unit: z.string().nullable(),
-      server: z.literal(true).optional()
+      server: z.literal(true).optional(),
+      /** For a class: the digest of its author's code, by which another fleet recognizes the format. Earlier releases lack it. */
+      code: z.string().optional()
     })
   )
 })

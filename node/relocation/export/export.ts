@@ -4,7 +4,7 @@
  */
 import { execFileSync } from 'node:child_process'
 import { chmodSync, existsSync, lchownSync, mkdirSync, readdirSync, statSync, writeFileSync } from 'node:fs'
-import { dirname, join } from 'node:path'
+import { dirname, isAbsolute, join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { spaceOf } from '../../../src/versions/state-store.ts'
 import type { Mirrored } from '../../files/copy-pass.ts'
@@ -20,13 +20,14 @@ import { filesOf, STATE_FILE } from '../../sqlite/object-state.ts'
 import { directoryOf } from '../adoption/adoption-directory.ts'
 import { readJournal } from '../adoption/journal.ts'
 import { checkSpace } from '../adoption/preconditions.ts'
-import { writeEntries } from './entry-files.ts'
+import { type WrittenEntries, writeEntries } from './entry-files.ts'
 import { ExportDraft, STORES } from './export-draft.ts'
 import { type About, mark, writeAbout } from './export-files.ts'
 import { type HeldData, type HeldObject, readHeld } from './held-objects.ts'
-import { type PackedProgram, programIn, serverIn } from './packed-program.ts'
+import { digestOfClass, type PackedProgram, programIn, serverIn } from './packed-program.ts'
+import { type ClassCode, convertValues } from './replicated-values.ts'
 import { missingFiles } from './server-files.ts'
-import { serverUnitOf, unitOf } from './service-unit.ts'
+import { isExecutable, type ServiceUnit, serverUnitOf, unitOf } from './service-unit.ts'
 
 export interface ExportInit {
   /** Data directory of the peer. */
@@ -78,7 +79,7 @@ export class Export {
     this.#draft = this.draft.path
   }
 
-  /** Copies the data before the peer leaves, so that little is left, and nothing unforeseen, when its objects have ended. @throws Refusal */
+  /** Copies the data and verifies the export before the peer leaves, so that little is left to do or to fail afterwards. @throws Refusal */
   async copyAhead(): Promise<void> {
     const { data, say } = this.#init
     const held = await readHeld(data)
@@ -88,8 +89,11 @@ export class Export {
     say('copying before the peer leaves')
     await catchUp(await this.#copy(plans), () => this.#copy(plans))
     // Packages take long to copy, and do not change.
-    for (const plan of plans) await this.#completeServer(plan)
+    for (const plan of plans) await this.#completeFiles(plan)
     this.draft.saveProgress()
+    const [obstacle] = plans.flatMap((plan) => this.#verify(plan, held))
+    if (obstacle !== undefined)
+      throw new Refusal('Usage', `${obstacle}. The peer has not left`, { fix: 'correct that, and repeat the command' })
   }
 
   /** The peer has left, and its objects have ended: completes the copy. @throws Refusal */
@@ -113,12 +117,8 @@ export class Export {
     const notes = [...leftOut.map((path) => `${path} is no file, and was not copied`), ...unkept]
     const objects: ExportedObject[] = []
     for (const plan of plans) {
-      await this.#completeServer(plan)
-      objects.push(
-        plan.server === undefined
-          ? await this.#write(plan, about, held.group, notes)
-          : this.#writeServer(plan, about, held.group, notes)
-      )
+      await this.#completeFiles(plan)
+      objects.push(this.#write(plan, held, about, notes))
       // Only the mode of the data directory kept other users from these files.
       chmodSync(plan.directory, 0o700)
     }
@@ -178,69 +178,71 @@ export class Export {
     return await mirror(pairs, { moves, keepsPackages: true, bases: [data, dirname(to)], copied: this.draft.copied })
   }
 
-  async #completeServer({ held, server, directory, owner }: Plan): Promise<void> {
+  /** Adds the files of a program or server that are not part of its state. */
+  async #completeFiles(plan: Plan): Promise<void> {
+    const { held, program, server, directory, owner } = plan
+    if (program !== undefined && program.program.directory === undefined) await installProgram(plan, program)
     if (server === undefined) return
     const pairs = await missingFiles(server, directory, join(this.#draft, STORES, `${held.className}.unpacked`))
     await mirror(pairs, { bases: [this.#draft], ...(owner && { owner }) })
   }
 
-  #writeServer({ held, server, directory, owner }: Plan, about: About, group: string, notes: string[]): ExportedObject {
-    const { object, className, version, attempt } = held
-    const { recipe } = server!
-    const home = join(this.#init.to, className)
-    removeFile(join(directory, RECORD))
-    const init = {
-      name: className,
-      version,
-      peer: about.peer,
-      group,
-      directory: home,
-      state: home,
-      user: userOf(owner)
-    }
-    const unit = serverUnitOf(init, recipe)
-    writeFileSync(join(this.#draft, unit.file), unit.text)
-    notes.push(...unit.notes)
-    about.objects[object] = { class: className, version, attempt, data: className, unit: unit.file, server: true }
-    const path = join(this.#init.to, unit.file)
-    return { className, version, unit: path, port: unit.port, entries: 0, ports: recipe.ports }
+  #codeOf({ className, bundle, module }: HeldObject): ClassCode {
+    const { uid, gid } = statSync(this.#init.data)
+    return { className, module: join(bundle, module), owner: process.geteuid?.() === 0 ? { uid, gid } : undefined }
   }
 
-  async #write(plan: Plan, about: About, group: string, notes: string[]): Promise<ExportedObject> {
-    const { held, program, directory, owner } = plan
+  /** @returns the unit of a program or server, and the path of its data in the export; undefined for a class */
+  #unitOf({ held, program, server, owner }: Plan, { peer, group }: HeldData): [ServiceUnit, string] | undefined {
+    const { className: name, version } = held
+    const { to, ports } = this.#init
+    const home = join(to, name)
+    const init = { name, version, peer, group, exported: to, directory: home, state: home, user: userOf(owner) }
+    if (server !== undefined) return [serverUnitOf(init, server.recipe), name]
+    if (program === undefined) return undefined
+    const own = { ...init, program: program.program, port: ports(name, version) }
+    if (program.program.directory !== undefined) return [unitOf(own), name]
+    return [unitOf({ ...own, directory: join(home, 'program'), state: join(home, 'state') }), join(name, 'state')]
+  }
+
+  /** @returns why a service would not start without its peer @throws Refusal if the values of a class could not be converted */
+  #verify(plan: Plan, peer: HeldData): string[] {
+    const [unit] = this.#unitOf(plan, peer) ?? []
+    const { className, isReplicated } = plan.held
+    if (unit === undefined) {
+      if (isReplicated) convertValues(this.#codeOf(plan.held), [])
+      return []
+    }
+    const inDraft = unit.program.replace(`${this.#init.to}/`, () => `${this.#draft}/`)
+    const missing = isAbsolute(inDraft) && isExecutable(inDraft) ? [] : [`there is no program ${unit.program}`]
+    return [...missing, ...unit.obstacles].map((cause) => `the exported unit of ${className} cannot start: ${cause}`)
+  }
+
+  #write(plan: Plan, peer: HeldData, about: About, notes: string[]): ExportedObject {
+    const { held, server, directory } = plan
     const { object, className, version, attempt } = held
-    const written = this.#writeEntries(plan)
-    if (written.groups.length > 0)
-      notes.push(`${className} is replicated: members that are left may have newer entries`)
-    if (written.others > 0)
-      notes.push(
-        `${written.others} entries that only callers of other versions of ${className} see are in ${written.file}`
-      )
     const of = { class: className, version, attempt }
-    if (program === undefined) {
-      about.objects[object] = { ...of, data: join(className, 'files'), unit: null }
-      return { className, version, unit: null, port: null, entries: written.entries }
+    const written = server === undefined ? this.#writeEntries(plan) : undefined
+    if (written !== undefined) notes.push(...describeEntries(className, written))
+    const [unit, data] = this.#unitOf(plan, peer) ?? []
+    if (unit === undefined) {
+      const code = digestOfClass(join(held.bundle, held.module))
+      about.objects[object] = { ...of, data: join(className, 'files'), unit: null, code }
+      return { className, version, unit: null, port: null, entries: written!.entries }
     }
-    const isService = program.program.directory !== undefined
-    if (isService) removeFile(join(directory, RECORD))
-    else await installProgram(plan, program)
-    const [home, place] = [directory, isService ? '' : 'state'].map((path) =>
-      path.replace(this.#draft, () => this.#init.to)
-    )
-    const unit = unitOf({
-      ...{ name: className, version, program: program.program, peer: about.peer, group },
-      directory: isService ? home! : join(home!, 'program'),
-      state: join(home!, place!),
-      user: userOf(owner),
-      port: this.draft.portOf(className, version)
-    })
+    if (data === className) removeFile(join(directory, RECORD))
     writeFileSync(join(this.#draft, unit.file), unit.text)
-    notes.push(...unit.notes)
-    about.objects[object] = { ...of, data: join(className, place!), unit: unit.file }
-    return { className, version, unit: join(this.#init.to, unit.file), port: unit.port, entries: 0 }
+    if (unit.variables !== undefined)
+      writeFileSync(join(this.#draft, unit.variables.file), unit.variables.text, { mode: 0o600 })
+    // The peer has left, so an obstacle must not keep the data from its owner.
+    notes.push(...this.#verify(plan, peer), ...unit.notes)
+    about.objects[object] = { ...of, data: data!, unit: unit.file, ...(server && { server: true }) }
+    const exported = { className, version, unit: join(this.#init.to, unit.file), port: unit.port, entries: 0 }
+    return server === undefined ? exported : { ...exported, ports: server.recipe.ports }
   }
 
-  #writeEntries({ held: { className, version }, program, directory }: Plan) {
+  #writeEntries({ held, program, directory }: Plan) {
+    const { className, version } = held
     const store = join(this.#draft, STORES, className)
     const file = program === undefined ? join(className, 'other-versions.jsonl') : `${className}.other-versions.jsonl`
     if (program === undefined) {
@@ -248,25 +250,37 @@ export class Export {
       const files = join(directory, 'files')
       if (existsSync(files) && readdirSync(files).length === 0) removeTreeSync(files)
     }
-    if (!existsSync(join(store, STATE_FILE))) return { entries: 0, others: 0, groups: [], file }
+    if (!existsSync(join(store, STATE_FILE))) return { entries: 0, others: 0, unreadable: 0, groups: [], file }
     const entries = program === undefined ? join(directory, 'entries.jsonl') : undefined
-    const written = writeEntries(store, version, { entries, others: join(this.#draft, file) })
+    const written = writeEntries(
+      store,
+      { version, code: this.#codeOf(held) },
+      { entries, others: join(this.#draft, file) }
+    )
     // Exactly as the class has stored them, for another fleet.
     if (program === undefined) move(join(store, STATE_FILE), join(directory, STATE_FILE))
     return { ...written, file }
   }
 }
 
+function describeEntries(className: string, written: WrittenEntries & { file: string }): string[] {
+  const { groups, others, unreadable, file } = written
+  return [
+    groups.length > 0 && `${className} is replicated: members that are left may have newer entries`,
+    others > unreadable &&
+      `${others - unreadable} entries that only callers of other versions of ${className} see are in ${file}`,
+    unreadable > 0 &&
+      `${unreadable} values that this version of ${className} cannot read are in ${file}, each with its form and the cause`
+  ].filter((note) => note !== false)
+}
+
 /** The files of a program that runs beside its state, as they are when its peer starts it. */
-async function installProgram(
-  { held: { bundle }, directory, owner }: Plan,
-  { program, packed }: PackedProgram
-): Promise<void> {
+async function installProgram({ directory, owner }: Plan, { program, packed, bundle }: PackedProgram): Promise<void> {
   const [place, packages] = [join(directory, 'program'), join(directory, 'packages')]
   // An earlier run may have given the directory to the program's user, who could put symlinks in the way of root.
-  if (owner !== undefined) lchownSync(directory, 0, 0)
+  if (owner !== undefined && existsSync(directory)) lchownSync(directory, 0, 0)
   for (const tree of [place, packages]) await removeTree(tree)
-  mkdirSync(place)
+  mkdirSync(place, { recursive: true })
   for (const file of program.files) {
     await copyTree(join(bundle, file), join(place, file))
     chmodSync(join(place, file), 0o755)

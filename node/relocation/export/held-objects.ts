@@ -20,17 +20,20 @@ export interface HeldObject {
   bundle: string
   module: string
   isServer: boolean
+  isReplicated: boolean
 }
 
 export type HeldData = Pick<StoredPeer, 'peer' | 'fleet' | 'group' | 'isAway' | 'incarnation' | 'isLeaving'> & {
   objects: HeldObject[]
+  /** The `--proxy` listeners that the peer had when it last ran. Earlier releases did not store them. */
+  proxies: readonly string[]
 }
 
 export async function readHeld(data: string): Promise<HeldData> {
   const stored = await readStoredPeer(data)
   const { peer, fleet, group, isAway, incarnation, isLeaving } = stored
   const objects = stored.installed.map((one) => locate(data, stored, one))
-  return { peer, fleet, group, isAway, incarnation, isLeaving, objects }
+  return { peer, fleet, group, isAway, incarnation, isLeaving, objects, proxies: stored.hints?.proxy ?? [] }
 }
 
 function locate(data: string, stored: StoredPeer, installed: InstalledObject): HeldObject {
@@ -47,7 +50,8 @@ function locate(data: string, stored: StoredPeer, installed: InstalledObject): H
     directory: join(data, 'objects', object, String(current.attempt)),
     bundle: join(data, 'bundles', entry.manifest.bundle.sha256),
     module: upgrade.object,
-    isServer: findServer(upgrade) !== undefined
+    isServer: findServer(upgrade) !== undefined,
+    isReplicated: Object.hasOwn(upgrade.interface.methods, 'replicaVote')
   }
 }
 

@@ -2,6 +2,7 @@
  * The ways back of an export (SPEC Z15). To its own peer: what its services have written since goes to the objects, which have all else. To a peer of
  * another fleet: its classes begin with the state of the old ones. The export stays as it is, so that an interrupted copy is repeated.
  */
+
 import { existsSync, mkdirSync, readdirSync, readlinkSync, realpathSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -15,9 +16,11 @@ import { processIds, unlessUnreadable } from '../../os/processes.ts'
 import { filesOf, ObjectState, STATE_FILE } from '../../sqlite/object-state.ts'
 import { checkPeerExists } from '../../store/data-directory.ts'
 import { checkSpace } from '../adoption/preconditions.ts'
+import { blockUnits } from './blocked-units.ts'
 import { groupsOf } from './entry-files.ts'
 import { type About, mark, readAbout, readMark } from './export-files.ts'
-import { type HeldData, readHeld } from './held-objects.ts'
+import { type HeldData, type HeldObject, readHeld } from './held-objects.ts'
+import { digestOfClass } from './packed-program.ts'
 import { takeOut } from './stopped-peer.ts'
 
 const OWN = spaceOf('current', 0)
@@ -28,9 +31,11 @@ export interface ReturnInit {
   from: string
   /** What the peer has, and the export lacks, may be deleted. */
   isReplaced: boolean
+  /** The operator states that the classes of the peer store their data as those of the export did. */
+  isSameFormat?: boolean
 }
 
-/** Afterwards the peer may return. @returns what was not taken over, and why @throws Refusal */
+/** Afterwards the peer may return. @returns notes, such as what was not taken over and why @throws Refusal */
 export async function takeDataBack(init: ReturnInit): Promise<string[]> {
   const { data, from } = init
   checkPeerExists(data)
@@ -38,17 +43,23 @@ export async function takeDataBack(init: ReturnInit): Promise<string[]> {
   const held = await readHeld(data)
   if (about.peer === held.peer) {
     checkStopped(about, from)
-    await copy(init, about, ownPairs(about, held, init))
-    return []
+    const pairs = ownPairs(about, held, init)
+    await checkCopy(pairs)
+    const notes = await blockServices(about, from)
+    await copy(init, about, pairs)
+    return notes
   }
   return await withTemporaryDirectory(join(tmpdir(), 'upstart-state-'), async (scratch) => {
     // The first half of the same copy is nothing that would be lost.
     const earlier = readMark(data)
     const isReplaced = init.isReplaced || (earlier?.isHalfReturned === true && earlier.to === from)
-    const found = Object.values(about.objects).map((one) => otherPairs(one, held, { data, from, isReplaced }, scratch))
+    const found = Object.values(about.objects).map((one) =>
+      otherPairs(one, about, held, { ...init, isReplaced }, scratch)
+    )
     const omitted = found.filter((one) => one instanceof Refusal)
     const pairs = found.flatMap((one) => (one instanceof Refusal ? [] : one))
     if (omitted[0] !== undefined && pairs.length === 0) throw omitted[0]
+    await checkCopy(pairs)
     // No object may start on half of it.
     if (!held.isAway && !takeOut(data))
       throw new Refusal('Locked', `the peer of ${data} runs`, { fix: 'stop it, and repeat the command' })
@@ -57,9 +68,35 @@ export async function takeDataBack(init: ReturnInit): Promise<string[]> {
   })
 }
 
-async function copy({ data, from }: ReturnInit, { at }: About, pairs: readonly Pair[]): Promise<void> {
+/** The peer returns without the changes in its last export, whose services must not run again either. @returns notes @throws Refusal */
+export async function abandonExport(data: string): Promise<string[]> {
+  const { to, services = [] } = readMark(data) ?? {}
+  if (to === undefined || services.length === 0) return []
+  if (!existsSync(to))
+    return [
+      `${to} is gone. If it was moved, disable its units, or they take the ports of ${services.join(', ')} at the next boot`
+    ]
+  const about = readAbout(to)
+  checkStopped(about, to)
+  return await blockServices(about, to)
+}
+
+async function blockServices(about: About, from: string): Promise<string[]> {
+  const notes = await blockUnits(
+    from,
+    servicesOf(about).map(([, { unit }]) => unit!)
+  )
+  // A service may have started just before the block.
+  checkStopped(about, from)
+  return notes
+}
+
+async function checkCopy(pairs: readonly Pair[]): Promise<void> {
   checkSources(pairs)
   await checkSpace(pairs.filter((one) => existsSync(one.from)))
+}
+
+async function copy({ data, from }: ReturnInit, { at }: About, pairs: readonly Pair[]): Promise<void> {
   const known = { format: 1 as const, at, to: from, services: readMark(data)?.services ?? [] }
   mark(data, { ...known, isHalfReturned: true })
   await mirror(pairs, { moves: pairs, keepsPackages: true, bases: [data, from, tmpdir()] })
@@ -71,8 +108,7 @@ function checkStopped(about: About, from: string): void {
   const user = units.length === 0 ? undefined : userOf(realpathSync(from))
   if (user !== undefined)
     throw new Refusal('Usage', `${user} in ${from}`, {
-      // "disable --now" unlinks the unit first, and systemd then stops it without the unit's signal and time.
-      fix: `stop the service first: systemctl stop ${units.join(' ')} && systemctl disable ${units.join(' ')}`
+      fix: `stop the service first: systemctl stop ${units.join(' ')}`
     })
 }
 
@@ -100,8 +136,9 @@ function ownPairs(about: About, held: HeldData, { data, from, isReplaced }: Retu
  */
 function otherPairs(
   one: About['objects'][string],
+  about: About,
   held: HeldData,
-  { data, from, isReplaced }: ReturnInit,
+  { data, from, isReplaced, isSameFormat }: ReturnInit,
   scratch: string
 ): Pair[] | Refusal {
   const exported = join(from, one.class)
@@ -127,6 +164,7 @@ function otherPairs(
     throw new Refusal('Usage', `the peer of ${data} has no class ${one.class}`, {
       fix: `inject an upgrade that has it, with the code of its version ${one.version}; stop the peer when it runs`
     })
+  if (isSameFormat !== true) checkFormat(one, found, about.fleet === held.fleet)
   const files = filesOf(found.directory, OWN)
   const present = {
     entries: countEntries(found.directory, join(scratch, `${one.class}-present`)),
@@ -142,6 +180,25 @@ function otherPairs(
     { from: `${state}-wal`, to: join(found.directory, `${STATE_FILE}-wal`), isOptional: true },
     { from: join(from, one.data), to: files, isOptional: true }
   ]
+}
+
+/** Version numbers mean something only within one fleet, so in another fleet the code has to be the same. @throws Refusal */
+function checkFormat(exported: About['objects'][string], found: HeldObject, isSameFleet: boolean): void {
+  const { class: name, version, code } = exported
+  if (isSameFleet && version === found.version) return
+  // The exports of earlier releases do not identify the code.
+  if (
+    code === undefined ? version === 1 && found.version === 1 : code === digestOfClass(join(found.bundle, found.module))
+  )
+    return
+  const difference = code === undefined ? 'may have other code' : 'has other code'
+  throw new Refusal(
+    'Usage',
+    `the export has the data of version ${version} of ${name}, and version ${found.version} on this peer ${difference}, which could misread it; nothing was copied`,
+    {
+      fix: `import it into a peer that runs the code of the exported version, and upgrade that peer afterwards; or add --same-format if both versions store their data alike`
+    }
+  )
 }
 
 /** A copy is opened, since that writes to it. */

@@ -1,11 +1,15 @@
 /** The unit by which systemd starts a program or a server as its peer did (SPEC Z13, X17). */
-import { accessSync, constants } from 'node:fs'
+
+import { accessSync, constants, readFileSync, statSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
+import { errorMessage } from '../../../src/error-codes.ts'
 import { parseDuration } from '../../../src/schedule/duration.ts'
 import type { ObjectProgram } from '../../../src/upgrade/program.ts'
 import type { ServerProgram } from '../../../src/upgrade/server-recipe.ts'
+import { formatVariables, hostVariables, parseVariables } from '../../library/program/host-variables.ts'
 import { PATH } from '../../library/program/process.ts'
 import { commandWords } from '../../runtime/server/hook.ts'
+import { conditionOf } from './blocked-units.ts'
 
 /** Where a program listens if neither its upgrade nor its peer tells a port that its clients know. */
 const ANY_PORT = 8080
@@ -15,7 +19,8 @@ export interface UnitInit {
   name: string
   version: number
   program: ObjectProgram
-  /** Absolute paths: where it starts, and its state. */
+  /** Absolute paths: the export, the directory in which the program starts, and its state. */
+  exported: string
   directory: string
   state: string
   /** Of the peer, for programs that read them. */
@@ -31,6 +36,12 @@ export interface ServiceUnit {
   /** Name of its file. */
   file: string
   text: string
+  /** An environment file that belongs next to the unit. It may hold secrets. */
+  variables?: { file: string; text: string }
+  /** The program that it starts. */
+  program: string
+  /** Why it would not start, apart from a missing program. */
+  obstacles: string[]
   /** Null: it listens on a socket. */
   port: number | null
   notes: string[]
@@ -98,36 +109,73 @@ interface UnitParts {
 }
 
 function writeUnit(
-  { name, version, directory, state, peer, group, user }: Omit<UnitInit, 'program' | 'port'>,
+  { name, version, exported, directory, state, peer, group, user }: Omit<UnitInit, 'program' | 'port'>,
   { command: [first, ...others], environment, ofUnit, ofService, ...parts }: UnitParts
-): Pick<ServiceUnit, 'file' | 'text'> {
-  const variables = {
-    ...{ PATH, HOME: directory, LANG: 'C.UTF-8' },
+): Omit<ServiceUnit, 'port' | 'notes'> {
+  const fixed = {
     ...{ UPSTART_STATE: state, UPSTART_PEER: peer, UPSTART_GROUP: group, UPSTART_VERSION: String(version) },
     ...parts.variables
   }
+  const variables = { PATH, HOME: directory, LANG: 'C.UTF-8', ...fixed }
+  const { corrected, obstacles } = compareReadings(environment, fixed)
+  // The unit that a peer has adopted may have the plain name, and is still kept from starting.
+  const base = `${unitName(name)}-exported`
+  const own =
+    corrected.length === 0 ? undefined : { file: `${base}.env`, text: CORRECTIONS + formatVariables(corrected) }
+  const files = [environment?.file, own && join(exported, own.file)].filter((path) => path !== undefined)
+  const program = programAt(first!, directory)
   const lines = [
     `# ${name}, version ${version}, as its peer ran it. "upstart leave --export" has written this file.`,
     '[Unit]',
     `Description=${name}, version ${version}`,
     'Wants=network-online.target',
     'After=network-online.target',
+    '# "upstart return" creates this file, after which the data here is out of date.',
+    conditionOf(exported),
     ...ofUnit,
     '',
     '[Service]',
     ...(user === undefined ? [] : [`User=${user}`]),
     `WorkingDirectory=${directory.replaceAll('%', '%%')}`,
     ...Object.entries(variables).map(([variable, value]) => `Environment=${quoted(`${variable}=${value}`, false)}`),
-    ...(environment === undefined ? [] : [`EnvironmentFile=${environment.file}`]),
-    `ExecStart=${[quoted(programAt(first!, directory)), ...others.map((word) => quoted(word))].join(' ')}`,
+    // systemd reads these paths as patterns.
+    ...files.map((path) => `EnvironmentFile=${path.replaceAll('%', '%%').replace(/[*?[\\]/g, String.raw`\$&`)}`),
+    `ExecStart=${[quoted(program), ...others.map((word) => quoted(word))].join(' ')}`,
     ...ofService,
     '',
     '[Install]',
     'WantedBy=multi-user.target',
     ''
   ]
-  // The unit that a peer has adopted may have the plain name, and is still kept from starting.
-  return { file: `${unitName(name)}-exported.service`, text: lines.join('\n') }
+  return { file: `${base}.service`, text: lines.join('\n'), program, obstacles, ...(own && { variables: own }) }
+}
+
+const CORRECTIONS =
+  '# The peer gave the program these values, which systemd would not take from the environment file before this one.\n'
+
+/**
+ * A peer accepts lines that begin with `export`, and its own variables override the file. In a unit the file overrides `Environment=`.
+ * @param fixed the variables that the peer sets
+ * @returns the variables that systemd would set differently, with the values that the peer gave them
+ */
+function compareReadings(environment: ObjectProgram['environment'], fixed: Readonly<Record<string, string>>) {
+  try {
+    const ofPeer = { ...hostVariables(environment), ...fixed }
+    const text = environment === undefined ? '' : readFileSync(environment.file, 'utf8')
+    const ofSystemd = { ...fixed, ...parseVariables(text, 'systemd') }
+    return { corrected: Object.entries(ofPeer).filter(([name, value]) => ofSystemd[name] !== value), obstacles: [] }
+  } catch (error) {
+    return { corrected: [], obstacles: [errorMessage(error)] }
+  }
+}
+
+export function isExecutable(path: string): boolean {
+  try {
+    accessSync(path, constants.X_OK)
+    return statSync(path).isFile()
+  } catch {
+    return false
+  }
 }
 
 function nodeNotes(name: string, command: readonly string[]): string[] {
@@ -155,18 +203,10 @@ function notesOn(name: string, program: ObjectProgram, known: number | undefined
 /** systemd wants the whole path of a program, and looks in other places than peers. */
 function programAt(name: string, directory: string): string {
   if (name.includes('/')) return resolve(directory, name)
-  const isThere = (path: string): boolean => {
-    try {
-      accessSync(path, constants.X_OK)
-      return true
-    } catch {
-      return false
-    }
-  }
   return (
     PATH.split(':')
       .map((one) => join(one, name))
-      .find(isThere) ?? name
+      .find(isExecutable) ?? name
   )
 }
 

@@ -1,9 +1,11 @@
 /** SPEC Z14, Z15: the export of classes between two versions, with a form, and of replicated ones; and their way into another fleet. */
+
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { createClient, type RunningPeer } from '../../../../node/index.ts'
+import { StateCells } from '../../../../node/library/replicated/state-cells.ts'
 import { writeEntries } from '../../../../node/relocation/export/entry-files.ts'
 import { filesOf, ObjectState } from '../../../../node/sqlite/object-state.ts'
 import type { Value } from '../../../../src/versions/author-api.ts'
@@ -118,6 +120,42 @@ describe('upstart leave --export, of classes', function () {
     assert.equal(await call('total'), 1550)
   })
 
+  it('Z15: the data of another version is refused, unless the operator states that the format is the same', async () => {
+    const peer = await peerOf(fleet, 'BoxOffice', sourceOf(fleet, 1, 'BoxOffice', 'box-office/v1/box-office.ts'))
+    await caller(peer, 'BoxOffice', 1)('sell', 'A1', 3)
+    await exportOf(peer)
+    await (await peerOf(other, 'BoxOffice', sourceOf(other, 1, 'BoxOffice', 'box-office/v2/box-office.ts'))).close()
+    assert.match((await importOf('--discard-changes')).error, /version 1 on this peer has other code/)
+    assert.equal((await importOf('--same-format')).code, 0)
+  })
+
+  it('Z14: every value of a replicated class is in the form of the version that ran', () => {
+    const conversions = `{ from: (euros) => euros * 100, to: (cents) => cents / 100, form: { number: 1 } }`
+    writeFileSync(at('class.mjs'), `export default { form: { number: 2, key: '2002', older: ${conversions} } }`)
+    const state = new ObjectState(at('state'), { bulk: true })
+    const cells = new StateCells<any>(state.space(OWN), 'g')
+    cells.enter('voting' as never)
+    const values = {
+      old: { 1: 12 },
+      both: { 1: 3, 2002: 300 },
+      ahead: { 1: 5, 2002: 500, 3003: '5.00' },
+      lost: { 3003: 'x' }
+    }
+    for (const [key, slots] of Object.entries(values)) {
+      const forms = Object.fromEntries(Object.entries(slots).map(([form, value]) => [form, { stamp: 's', value }]))
+      cells.put(key, { ballot: 'b', entry: { stamp: 's', forms } } as never)
+    }
+    state.close()
+    const code = { className: 'Shop', module: at('class.mjs'), owner: undefined }
+    writeEntries(at('state'), { version: 2, code }, { entries: at('entries'), others: at('others') })
+    const exported = Object.fromEntries(linesOf(at('entries')).map(({ key, value }) => [key, value]))
+    assert.deepEqual(exported, { old: 1200, both: 300, ahead: 500 })
+    assert.deepEqual(
+      linesOf(at('others')).map(({ key, form, value }) => [key, form, value]),
+      [['lost', '3003', 'x']]
+    )
+  })
+
   it('Z14, Z15: a replicated class has its values there, and the class beside it comes into another fleet', async () => {
     const source = join(ROOT, 'examples/seats/v1')
     const peer = await peerOf(fleet, 'Seats', source)
@@ -156,7 +194,8 @@ describe('upstart leave --export, of classes', function () {
     const value = { bytes: Buffer.from('hi'), plain: Uint8Array.of(1), at: new Date(0), large: 2n ** 70n }
     state.space(OWN).put('all', value as unknown as Value)
     state.close()
-    writeEntries(at('state'), 1, { entries: at('entries'), others: at('others') })
+    const code = { className: 'Plain', module: '', owner: undefined }
+    writeEntries(at('state'), { version: 1, code }, { entries: at('entries'), others: at('others') })
     const text =
       '{"bytes":{"base64":"aGk="},"plain":{"base64":"AQ=="},"at":"1970-01-01T00:00:00.000Z","large":1180591620717411303424}'
     assert.equal(readFileSync(at('entries'), 'utf8'), `{"key":"all","value":${text}}\n`)

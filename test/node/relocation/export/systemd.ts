@@ -1,7 +1,7 @@
 /** Starts a unit as systemd would, for tests on machines without it. */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { readFileSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
 import { wordsOf } from '../../../../node/authoring/pack/started-program.ts'
 import { parseVariables } from '../../../../node/library/program/host-variables.ts'
 
@@ -13,6 +13,8 @@ export function settingsOf(unit: string): Map<string, string[]> {
 
 export async function startUnit(path: string): Promise<ChildProcess> {
   const unit = settingsOf(path)
+  if (unit.get('ConditionPathExists')?.some((file) => existsSync(file.slice(1))))
+    throw new Error(`${path} is not started, because its condition does not hold`)
   const environment = Object.fromEntries(
     unit.get('Environment')!.map((one) => {
       const [text = ''] = wordsOf(one)

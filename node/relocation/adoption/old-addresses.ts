@@ -1,0 +1,78 @@
+/** The addresses on which a service listens before its adoption, and whether clients still reach it there afterwards (SPEC Z16). */
+import { once } from 'node:events'
+import { get } from 'node:http'
+import { connect } from 'node:net'
+import { networkInterfaces } from 'node:os'
+import { errorCode, errorMessage } from '../../../src/error-codes.ts'
+import { isOwnHost } from '../../config/http-address.ts'
+import {
+  addressesOf,
+  addressesOn,
+  covers,
+  formatAddress,
+  holdersOf,
+  isWildcard,
+  type ListeningAddress
+} from '../../os/listening-ports.ts'
+
+const PROBE_MS = 10_000
+/** The peer itself responds with these when it does not pass a request on. */
+const OF_PEER = [421, 502, 503]
+
+export interface Probe {
+  /** `HOST:PORT`. */
+  address: string
+  reached: boolean
+  /** The status of the response, or the error. */
+  result: string
+}
+
+/** Where a service that is not a server listens on the port that its peer takes over, and what changes for its clients. */
+export function readAddresses(port: number): { addresses: ListeningAddress[]; notes: string[] } {
+  const addresses = addressesOn(port).map((address) => ({ address, port }))
+  // Process 1 holds the sockets of all socket units.
+  const processes = holdersOf(port).flatMap(({ pid }) => (pid === 1 ? [] : pid))
+  const others = addressesOf(processes).filter((one) => one.port !== port)
+  const notes = [
+    others.length > 0 &&
+      `the service also listens on ${others.map(formatAddress).join(', ')}, where nothing will listen after the adoption; a server keeps all of its ports`,
+    addresses.some(({ address }) => isOwnHost({ host: address, port })) &&
+      'on a loopback address the peer refuses requests for host names other than localhost; if a reverse proxy passes such names on, give them to the peer with --proxy-name'
+  ].filter((note) => note !== false)
+  return { addresses, notes }
+}
+
+/** A wildcard stands for every address of the host. Link-local addresses are left out, because they need an interface. */
+function expand({ address, port }: ListeningAddress): ListeningAddress[] {
+  if (!isWildcard(address)) return [{ address, port }]
+  const own = Object.values(networkInterfaces()).flatMap((all) => all ?? [])
+  return own
+    .filter((one) => !one.scopeid && covers(address, one.address))
+    .map((one) => ({ address: one.address, port }))
+}
+
+async function probe(place: ListeningAddress, isHttp: boolean): Promise<Probe> {
+  const address = formatAddress(place)
+  const options = { host: place.address, port: place.port, signal: AbortSignal.timeout(PROBE_MS) }
+  // The peer sends the same request as its health check, so the service is used to it.
+  const client = isHttp ? get({ ...options, path: '/health', agent: false }) : connect(options)
+  try {
+    const [response] = await once(client, isHttp ? 'response' : 'connect')
+    if (!isHttp) return { address, reached: true, result: 'connected' }
+    return { address, reached: !OF_PEER.includes(response.statusCode), result: `HTTP ${response.statusCode}` }
+  } catch (error) {
+    return { address, reached: false, result: errorCode(error) ?? errorMessage(error) }
+  } finally {
+    // Closing a response that has not ended raises an error, which says nothing about the service.
+    client.on('error', () => undefined).destroy()
+  }
+}
+
+/** Sends a request to each address from this host. A server gets only a connection, because its protocol is unknown. */
+export function probeAddresses(addresses: readonly ListeningAddress[], isHttp: boolean): Promise<Probe[]> {
+  const places = new Map(addresses.flatMap(expand).map((one) => [formatAddress(one), one]))
+  return Promise.all([...places.values()].map((one) => probe(one, isHttp)))
+}
+
+export const describeProbes = (probes: readonly Probe[]): string =>
+  probes.map(({ address, result }) => `${address} (${result})`).join(', ')

@@ -1,0 +1,67 @@
+/** SPEC Z13, Z15: the units of an export give a program the variables that its peer gave it, and are blocked by the return. */
+import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { dirname, join } from 'node:path'
+import { blockUnits } from '../../../../node/relocation/export/blocked-units.ts'
+import { programIn } from '../../../../node/relocation/export/packed-program.ts'
+import { unitOf } from '../../../../node/relocation/export/service-unit.ts'
+import { objectProgramSchema } from '../../../../src/upgrade/program.ts'
+import { startUnit } from './systemd.ts'
+
+describe('the units of an export', () => {
+  let directory: string
+  const write = (path: string, text: string): string => {
+    mkdirSync(dirname(join(directory, path)), { recursive: true })
+    writeFileSync(join(directory, path), text)
+    return join(directory, path)
+  }
+  const exportWith = (variables: string) => {
+    const environment = { file: write('notes.env', variables), names: ['TOKEN'] }
+    const command = ['sh', '-c', 'echo "$TOKEN $PORT" > seen']
+    const program = objectProgramSchema.parse({ command, environment, http: true, listen: 3000 })
+    const places = { exported: directory, directory, state: directory }
+    const unit = unitOf({
+      name: 'Unknown',
+      version: 1,
+      program,
+      ...places,
+      peer: '',
+      group: '',
+      user: undefined,
+      port: 3000
+    })
+    if (unit.variables !== undefined) write(unit.variables.file, unit.variables.text)
+    return { ...unit, path: write(unit.file, unit.text) }
+  }
+  beforeEach(() => {
+    directory = mkdtempSync(join(tmpdir(), 'upstart-units-'))
+  })
+  afterEach(() => rmSync(directory, { recursive: true }))
+
+  it('Z13: lines with "export" count, and the file does not override the port', async () => {
+    await once(await startUnit(exportWith('export TOKEN="a b"\nPORT=9\n').path), 'exit')
+    assert.equal(readFileSync(join(directory, 'seen'), 'utf8'), 'a b 3000\n')
+    assert.equal(exportWith('TOKEN=plain\n').variables, undefined)
+  })
+
+  it('Z12: a variable that is missing is an obstacle', () => {
+    assert.deepEqual([exportWith('OTHER=1\n').obstacles.length, exportWith('TOKEN=1\n').obstacles.length], [1, 0])
+  })
+
+  it('Z15: a blocked unit does not start, also if an earlier release wrote it', async () => {
+    const { path, file, text } = exportWith('TOKEN=1\n')
+    const earlier = write('earlier-exported.service', text.replace(/^ConditionPathExists=.*\n/m, ''))
+    await blockUnits(directory, [file, 'earlier-exported.service'])
+    for (const unit of [path, earlier]) await assert.rejects(startUnit(unit), /its condition does not hold/)
+  })
+
+  it('Z13: the program of a rollback is that of the version which it brings back', () => {
+    write('v1/Notes.object.js', `export default objectOf({ command: ['./notes'], http: true }, import.meta.dirname)`)
+    const rollback = write('Notes.as-1.object.js', `import * as module from './v1/Notes.object.js'`)
+    const { program, bundle } = programIn(rollback)!
+    assert.deepEqual([program.command, bundle], [['./notes'], join(directory, 'v1')])
+    assert.throws(() => programIn(write('Other.as-1.object.js', '')), { name: 'DamagedStore' })
+  })
+})
