@@ -1,15 +1,13 @@
 /** How each version of each object does on all known peers, after its commit too (SPEC C41): from their records and annexes. */
 import type { ObjectHealth } from '../../src/overlay/protocol/annex.ts'
 import type { TrafficReport } from '../../src/overlay/protocol/traffic-report.ts'
-import type { Slower } from '../../src/schedule/schedule.ts'
 import {
   type CallCounts,
   type Figures,
   failsMore,
   failureRate,
   isConclusive,
-  isSlower,
-  latencyLimitMs
+  isMuchSlower
 } from '../../src/schedule/traffic-comparison.ts'
 import { explains, type HostProblem } from './host-problems.ts'
 import { isDown, isGone } from './peer-status.ts'
@@ -25,9 +23,6 @@ export const MANY_RESTARTS = 3
 /** Percent of failed calls from which on an object is not well. */
 const MANY_FAILED = 10
 
-/** A guard can have a tighter limit. These are wide, so that a busy moment or a version that does more work is no fault. */
-const SLOW_MEDIAN: Slower = { factorPercent: 300, differenceMs: 200, calls: 100 }
-const SLOW_P99: Slower = { factorPercent: 300, differenceMs: 2_000, calls: 100 }
 /** A peer has shown that a version can handle calls once it has served this many. */
 const ENOUGH_CALLS = 100
 
@@ -75,26 +70,12 @@ const failingPercent = (recent: CallCounts): number =>
 function slownessOf(peer: string, report: TrafficReport | undefined): Case | undefined {
   if (report === undefined) return undefined
   const { recent, usual, baseline } = report
-  for (const [before, when] of [
-    [usual, 'usually it is'],
-    [baseline, 'before the upgrade it was']
-  ] as const) {
-    if (before === undefined) continue
-    const slow = (what: string, nowMs?: number, beforeMs?: number): Case => ({
-      peer,
-      symptom: 'slow',
-      reason: `is slow: the ${what} latency is ${nowMs} ms, and ${when} ${beforeMs} ms`
-    })
-    if (hasSlowerMedian(recent, before)) return slow('median', recent.p50Ms, before.p50Ms)
-    if (isSlower(recent, before, SLOW_P99)) return slow('p99', recent.p99Ms, before.p99Ms)
-  }
-  return undefined
+  const before = [usual, baseline].find((one) => one !== undefined && isMuchSlower(recent, one))
+  if (before === undefined) return undefined
+  const latency = ({ p50Ms, p99Ms }: Figures): string => `median ${p50Ms} ms, p99 ${p99Ms} ms`
+  const when = before === usual ? 'usually' : 'before the upgrade'
+  return { peer, symptom: 'slow', reason: `is slow (${latency(recent)}; ${when} ${latency(before)})` }
 }
-
-const hasSlowerMedian = ({ calls, p50Ms = 0 }: Figures, before: Figures): boolean =>
-  Math.min(calls, before.calls) >= SLOW_MEDIAN.calls &&
-  before.p50Ms !== undefined &&
-  p50Ms > latencyLimitMs(before.p50Ms, SLOW_MEDIAN)
 
 export const healthOfVersion = (
   health: readonly LineageHealth[],

@@ -68,6 +68,16 @@ export function isSlower(now: Figures, before: Figures, limits = DEFAULT_SLOWER)
   return now.p99FloorMs > latencyLimitMs(before.p99Ms, limits)
 }
 
+/** The limits of the status, which apply without a guard. They are wide, so that a busy moment or a version that does more work is no fault. */
+const SLOW_MEDIAN: Slower = { factorPercent: 300, differenceMs: 200, calls: 100 }
+const SLOW_P99: Slower = { factorPercent: 300, differenceMs: 2_000, calls: 100 }
+
+/** Whether an operator should know that calls are slow. The median shows that even where a few slow calls have raised the earlier p99. */
+export function isMuchSlower(now: Figures, before: Figures): boolean {
+  if (Math.min(now.calls, before.calls) < SLOW_MEDIAN.calls || before.p50Ms === undefined) return false
+  return (now.p50Ms ?? 0) > latencyLimitMs(before.p50Ms, SLOW_MEDIAN) || isSlower(now, before, SLOW_P99)
+}
+
 export const latencyLimitMs = (baselineMs: number, { factorPercent, differenceMs }: Slower): number =>
   Math.max((baselineMs * factorPercent) / 100, baselineMs + differenceMs)
 

@@ -18,6 +18,7 @@ import {
   failsMore,
   failureRate,
   isConclusive,
+  isMuchSlower,
   isSlower,
   LEAST_BASELINE_CALLS,
   latencyLimitMs,
@@ -354,7 +355,9 @@ function alarmsOf(report: TrafficReport, demands: Demands): number {
     halts(report, demands),
     baseline !== undefined && failsMore(recent, baseline),
     baseline !== undefined && isSlower(recent, baseline),
+    baseline !== undefined && isMuchSlower(recent, baseline),
     usual !== undefined,
+    usual !== undefined && isMuchSlower(recent, usual),
     usual !== undefined && failsMore(recent, usual)
   ]
   return findings.reduce((bits, isFound) => 2 * bits + Number(isFound), 0)

@@ -10,6 +10,7 @@ import {
   type Figures,
   failsMore,
   failureRate,
+  isMuchSlower,
   isSlower,
   LEAST_BASELINE_CALLS,
   MOST_WEIGHT,
@@ -103,8 +104,11 @@ function differ(a: CallSample, b: CallSample): boolean {
   return false
 }
 
-const isWorse = (now: CallSample, usual: CallSample): boolean =>
-  failsMore(now, usual) || isSlower(figuresOf(now, usual.calls), figuresOf(usual))
+function isWorse(now: CallSample, usual: CallSample): boolean {
+  if (failsMore(now, usual)) return true
+  const [recent, before] = [figuresOf(now, usual.calls), figuresOf(usual)]
+  return isSlower(recent, before) || isMuchSlower(recent, before)
+}
 
 const recentOf = ({ level, chunk }: TrafficHistory): CallSample => addSamples(level, chunk)
 

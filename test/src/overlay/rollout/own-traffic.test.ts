@@ -3,7 +3,7 @@ import { annexSchema, changedFields, MAX_ANNEX_BYTES } from '../../../../src/ove
 import { CallWindow, WINDOW_MS } from '../../../../src/overlay/protocol/call-sample.ts'
 import { trafficAt } from '../../../../src/overlay/protocol/traffic-report.ts'
 import { guard, immediately } from '../../../../src/schedule/dsl.ts'
-import { failureRate } from '../../../../src/schedule/traffic-comparison.ts'
+import { failureRate, isMuchSlower } from '../../../../src/schedule/traffic-comparison.ts'
 import type { Entry } from '../../../../src/upgrade/manifest.ts'
 import { LonePeer, OBJECT } from '../lone-peer.ts'
 
@@ -91,6 +91,16 @@ describe('the baseline of an object (SPEC S24)', () => {
     peer.answers(8, 25, 0, 1000)
     const { recent, usual } = peer.report
     assert.ok(recent.p99Ms! > 900 && usual!.p99Ms! < 11, JSON.stringify(peer.report))
+  })
+
+  it('C41: a slow median is published and withdrawn although a slow start has raised the usual p99', () => {
+    const peer = new Served()
+    peer.answers(1, 25, 0, 2000)
+    peer.answers(40, 25)
+    peer.answers(8, 25, 0, 1000)
+    assert.equal(isMuchSlower(peer.report.recent, peer.report.usual!), true)
+    peer.answers(16, 25)
+    assert.equal(peer.report.usual, undefined)
   })
 
   it('S24: errors that last for an hour become the usual rate', () => {
