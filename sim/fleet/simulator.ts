@@ -170,6 +170,8 @@ export class Simulator implements Fleet {
   #sentAtCheck = 0
   #sentBeforeMinute = 0
   #writes = 0
+  /** Whether guards judge the writes. They do where calls can fail and the scenario has no requests. */
+  readonly #countsWrites: boolean
 
   constructor(scenario: Scenario, options: RunOptions) {
     const { seed, peers } = scenario
@@ -179,6 +181,9 @@ export class Simulator implements Fleet {
     // A copy, since faults change them and a scenario may run again.
     this.hosts = { ...scenario.host }
     this.#options = options
+    this.#countsWrites =
+      scenario.requests === undefined &&
+      scenario.actions.some((one) => one.what === 'upgrade' && one.errors !== undefined)
     if ((options.rechecks ?? 0) > 0) this.#marks = new ForgottenMarks()
     // Each part draws from a stream of its own, so that a change of one part does not change the others.
     this.#random = new Generator(seed, 1)
@@ -351,7 +356,7 @@ export class Simulator implements Fleet {
 
   /** A client writes to the objects of a random machine. */
   #write(): void {
-    this.#writes += this.#workload.pick(this.machines).host.writeAll(this.#workload)
+    this.#writes += this.#workload.pick(this.machines).host.writeAll(this.#workload, this.#countsWrites)
     this.kernel.after(1000 / this.scenario.writesPerSecond, EventKind.call, 0)
   }
 

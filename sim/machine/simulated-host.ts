@@ -104,15 +104,15 @@ export class SimulatedHost {
   }
 
   /** A client writes to each object that serves, at one of its versions, drawn at random, and gets its answers at once. Returns how many. */
-  writeAll(workload: Generator): number {
+  writeAll(workload: Generator, areCounted = false): number {
     let writes = 0
     this.#objects.forEach((object) => {
-      if (this.links(object) !== undefined && this.#write(object, workload)) writes += 1
+      if (this.links(object) !== undefined && this.#write(object, workload, areCounted)) writes += 1
     })
     return writes
   }
 
-  #write(object: string, workload: Generator): boolean {
+  #write(object: string, workload: Generator, isCounted: boolean): boolean {
     const hosted = this.#objects.edit(object)
     const open = hosted.open!
     const attempt = hosted.attempts.get(open.attempt)
@@ -123,7 +123,7 @@ export class SimulatedHost {
     const version = linkAt(open, workload.below(countLinks(open)))
     attempt.contents.write(version)
     hosted.acknowledged.write(version)
-    this.#count(object, hosted)
+    if (isCounted) this.#count(object, hosted)
     return true
   }
 

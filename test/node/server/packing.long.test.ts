@@ -103,6 +103,12 @@ describe('what pack makes of servers (SPEC X; real peers)', function () {
     await toy.pack(2)
     assert.deepEqual((await rollbackIn(2))!.classes[0]!.schedule.constraints, [
       { kind: 'rolling', by: 'group', unavailable: 1 },
+      {
+        kind: 'guard',
+        failedPerMillion: 0,
+        unhealthyPerMillion: 0,
+        worse: { factorPercent: 200, differencePerMillion: 10_000, calls: 100 }
+      },
       { kind: 'server', leader: true },
       { kind: 'downgrade', to: 1 }
     ])
