@@ -1,13 +1,16 @@
-/** Bodies of HTTP messages as the classes of `fetch` take and give them (SPEC Y10). */
+/** Converts between this project's HTTP bodies and the bodies of the Fetch API's `Request` and `Response` (SPEC Y10). */
 import { type Body, BytesBody } from '../../http1/message.ts'
 
-/** Streams that code may pass on untouched, with what they lack: length and trailers. */
+/**
+ * Maps a stream to the body that it was created from. If user code forwards the stream untouched, the original body is sent
+ * instead, because a stream has no length or trailers.
+ */
 export const received = new WeakMap<ReadableStream, Body>()
 
-/** What the constructors of `fetch` accept as a body. */
+/** Converts a body to a type that the `Request` and `Response` constructors accept. */
 export function contentOf(body: Body | null): Uint8Array<ArrayBuffer> | ReadableStream | null {
   if (body === null) return null
-  // The types of bodies exclude shared memory, which the bytes of calls never use.
+  // The cast is needed because the Fetch API's types exclude shared memory, which these bytes never use.
   const { bytes: whole } = body as Partial<BytesBody>
   if (whole !== undefined) return whole as Uint8Array<ArrayBuffer>
   const pull = async (controller: ReadableStreamDefaultController): Promise<void> => {
@@ -20,21 +23,22 @@ export function contentOf(body: Body | null): Uint8Array<ArrayBuffer> | Readable
 
 export function bodyOf({ body }: Pick<Response, 'body'>): Body | null {
   if (body === null) return null
-  // Throws if the body was read, as `fetch` does. Then the stream is locked.
+  // Like `fetch`, this throws if the body has already been read. It also locks the stream.
   const reader = body.getReader()
   return (
     received.get(body) ?? {
       length: undefined,
       read: async () => (await reader.read()).value ?? null,
-      // A failure of the source is reported by the reader of the body.
+      // An error in the source is reported by whoever reads the body.
       cancel: (reason) => void reader.cancel(reason).catch(() => undefined)
     }
   )
 }
 
 /**
- * Text and bytes that code gives as a body are one chunk, so their length is known. Some services read only bodies with a length.
- * @param isAwaited whether the first chunk is waited for, however late it comes
+ * Converts a body that consists of a single chunk into a body of known length. Strings and byte arrays from user code arrive as
+ * a single chunk, and some services accept only bodies with a Content-Length.
+ * @param isAwaited whether to wait for the first chunk, however long it takes
  */
 export async function wholeIfOneChunk(body: Body, isAwaited: boolean): Promise<Body> {
   const reading = Promise.resolve(body.read())
@@ -43,9 +47,9 @@ export async function wholeIfOneChunk(body: Body, isAwaited: boolean): Promise<B
   const begin: (Uint8Array | null | Promise<Uint8Array | null>)[] = [first ?? reading]
   if (first !== undefined) {
     const next = Promise.resolve(body.read())
-    // A failure is reported by the next read.
+    // An error is reported by the next read.
     const ended = await inThisTurn(next).catch(() => undefined)
-    // Only a body in chunks can have trailers.
+    // A body with trailers must stay chunked.
     if (ended === null && body.trailers === undefined) return new BytesBody(first)
     begin.push(next)
   }
@@ -59,7 +63,7 @@ export async function wholeIfOneChunk(body: Body, isAwaited: boolean): Promise<B
   }
 }
 
-/** Undefined if the promise is not settled before the next turn of the event loop. */
+/** Resolves like the promise, or to undefined if the promise is still pending at the next turn of the event loop. */
 function inThisTurn<T>(promise: Promise<T>): Promise<T | undefined> {
   return new Promise((resolve, reject) => {
     const turn = setImmediate(resolve, undefined)

@@ -1,21 +1,25 @@
 /**
- * Variables of a program that are no part of its bundle, since every peer gets that: each host has a file with their values (SPEC Y2).
- * Its format is that of systemd's `EnvironmentFile`.
+ * Reads a program's host-specific environment variables (SPEC Y2). They are not included in the bundle, because every peer
+ * receives the bundle. Instead, each host has a file with their values, in the format of systemd's `EnvironmentFile`.
  */
 
 import { readFileSync } from 'node:fs'
 import { hasCode } from '../../../src/error-codes.ts'
 import type { TransformProgram } from '../../../src/upgrade/program.ts'
 
-/** A comment, or a name with its value: parts in quotes, which may have several lines, and the rest of the line, where a backslash escapes. */
+/**
+ * Matches a comment or an assignment. A value consists of quoted parts, which may span several lines, followed by the rest of
+ * the line, in which a backslash is the escape character.
+ */
 const ENTRY =
   /[#;][^\r\n]*|([^\s=][^=\r\n]*)(?:=((?:[ \t]*(?:'[^']*'?|"(?:\\[\s\S]|[^"\\])*"?))*)[ \t]*((?:\\[\s\S]|[^\\\r\n])*))?|=[^\r\n]*/g
 const QUOTED = /'([^']*)'?|"((?:\\[\s\S]|[^"\\])*)"?/g
 const NAME = /^[A-Za-z_]\w*$/
 
 /**
- * @param reader systemd ignores a line that begins with `export`. Peers of all releases accept such lines, and the hosts of users may
- *   depend on that
+ * Parses an environment file.
+ * @param reader whose behaviour to follow. systemd ignores lines that start with `export`. Peers of all releases accept them,
+ * and existing hosts may rely on that.
  */
 export function parseVariables(text: string, reader: 'peer' | 'systemd' = 'peer'): Record<string, string> {
   const found: Record<string, string> = {}
@@ -30,11 +34,11 @@ export function parseVariables(text: string, reader: 'peer' | 'systemd' = 'peer'
   return found
 }
 
-/** The text of a file that systemd and peers read alike. */
+/** Formats variables as an environment file that systemd and peers parse identically. */
 export const formatVariables = (variables: Iterable<readonly [name: string, value: string]>): string =>
   [...variables].map(([name, value]) => `${name}="${value.replace(/[\\"$`]/g, String.raw`\$&`)}"\n`).join('')
 
-/** @throws Error that names the file and what is missing */
+/** Reads the program's environment file. @throws Error if the file cannot be read or does not set a required variable */
 export function hostVariables(environment: TransformProgram['environment']): Record<string, string> {
   if (environment === undefined) return {}
   const { file, names } = environment

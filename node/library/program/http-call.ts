@@ -1,4 +1,4 @@
-/** Makes the call that an HTTP request describes (SPEC Y7, Y11), for the gateway and for the calls of hosted programs. */
+/** Turns an HTTP request into a method call (SPEC Y7, Y11). It is used by the gateway and for the outgoing calls of hosted programs. */
 import type { IncomingHttpHeaders, IncomingMessage, ServerResponse } from 'node:http'
 import { Refusal } from '../../../src/errors.ts'
 import type { CallRequest, CallTarget, Value } from '../../../src/versions/author-api.ts'
@@ -7,7 +7,10 @@ import { fromJson, resultToJson, textOf } from './json-values.ts'
 export const MAX_BODY_BYTES = 8 * 1024 * 1024
 const CBOR = 'application/cbor'
 
-/** Passed by the gateway. If this module imported it, it would be most of each bundle with a program. */
+/**
+ * The CBOR codec, which the gateway passes in. Importing it here would greatly increase the size of every bundle that contains
+ * a program.
+ */
 interface Codec {
   encode(value: unknown): Uint8Array
   decode(bytes: Uint8Array): unknown
@@ -26,13 +29,13 @@ export const CALL_HEADERS = {
 
 export interface HttpCall {
   headers: IncomingHttpHeaders
-  /** An array of arguments in JSON or CBOR. */
+  /** The arguments, encoded as a JSON or CBOR array. */
   body: Uint8Array
   /** Aborted when the client disconnects. */
   signal: AbortSignal
 }
 
-/** @returns the result with its content type @throws CallError, Refusal */
+/** Performs the call. @returns the encoded result and its content type @throws CallError, Refusal */
 export async function performCall(
   called: Pick<CallRequest, 'class' | 'version' | 'method'>,
   call: (request: CallRequest) => Promise<Value>,
@@ -44,7 +47,7 @@ export async function performCall(
   return { type: 'application/json', body: resultToJson(value) }
 }
 
-/** Whether a client names CBOR and does not like JSON better (RFC 9110, "Quality Values"). */
+/** Whether the Accept header lists CBOR with a quality at least as high as that of JSON (RFC 9110, "Quality Values"). */
 function prefersCbor(accept = ''): boolean {
   const quality = (type: string): number | undefined => {
     const ranges = accept.toLowerCase().split(',')
@@ -55,7 +58,7 @@ function prefersCbor(accept = ''): boolean {
   return cbor > 0 && cbor >= (quality('application/json') ?? 0)
 }
 
-/** Aborted if the client disconnects before it has the whole answer. */
+/** Returns a signal that is aborted if the client disconnects before the response is complete. */
 export function disconnectSignal(response: ServerResponse): AbortSignal {
   const disconnected = new AbortController()
   response.once('close', () => {
@@ -65,8 +68,8 @@ export function disconnectSignal(response: ServerResponse): AbortSignal {
 }
 
 /**
- * Earlier releases ignore headers that they do not know, but they refuse a deadline with this suffix. A client adds the suffix to a call
- * that such a peer would misroute or change.
+ * A client appends this suffix to the deadline header if a peer of an earlier release would misroute or alter the call. Those
+ * peers ignore unknown headers, but they reject a deadline with this suffix.
  */
 const NEEDS_THIS_RELEASE = /;\s*needs=2$/
 
@@ -107,7 +110,10 @@ function targetOf(headers: IncomingHttpHeaders): CallTarget {
   return { to, ...(id === undefined ? {} : { id }), ...(deadline === undefined ? {} : { timeoutMs: Number(deadline) }) }
 }
 
-/** Reads a refused body to its end, too: many clients read the answer only after they have sent everything. */
+/**
+ * Reads the request body. Even a rejected body is read to the end, because many clients read the response only after they have
+ * sent everything.
+ */
 export async function readBody(request: IncomingMessage, refusal?: Error): Promise<Uint8Array> {
   const chunks: Uint8Array[] = []
   let size = 0

@@ -1,11 +1,11 @@
-/** HTTP requests to a hosted program: calls of methods (SPEC Y4), and requests that are passed on unchanged (Y8). */
+/** Sends HTTP requests to a hosted program. They are either method calls (SPEC Y4) or client requests that are forwarded unchanged (Y8). */
 import { CallError } from '../../../src/errors.ts'
 import { BytesBody, type HttpRequest, type HttpResponse } from '../../http1/message.ts'
 import { connectTo, type ServiceAddress } from '../../http1/service-address.ts'
 import { ServiceConnection } from '../../http1/service-connection.ts'
 import { ReusedConnections } from './reused-connections.ts'
 
-/** The size limit of a call. */
+/** The maximum size of a response, which is the size limit of a call. */
 const MAX_ANSWER_BYTES = 8 * 1024 * 1024
 
 export interface ProgramRequest {
@@ -16,14 +16,14 @@ export interface ProgramRequest {
 }
 export interface ProgramResponse {
   status: number
-  /** Content type. */
+  /** The content type. */
   type: string
   body: Uint8Array
 }
 
 /**
- * Calls a method of a program, or asks for its health.
- * @throws CallError OutcomeUnknown if the connection ended without an answer
+ * Sends a method call or a health check to a program, and reads the whole response.
+ * @throws CallError OutcomeUnknown if the connection closed without a complete response
  */
 export async function sendRequest(
   address: ServiceAddress,
@@ -55,9 +55,9 @@ const unanswered = (method: string, target: string, cause: unknown): CallError =
   })
 
 /**
- * Passes a request on as it was received. A body of unknown length is sent in chunks, which some services do not read.
- * @param connections without them the request has a connection of its own
- * @throws CallError OutcomeUnknown if the connection ended without an answer
+ * Forwards a request unchanged. A body of unknown length is sent with chunked encoding, which some services do not support.
+ * @param connections the connection pool. If it is omitted, the request uses a new connection.
+ * @throws CallError OutcomeUnknown if the connection closed without a response
  */
 export async function passRequest(
   address: ServiceAddress,

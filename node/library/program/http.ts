@@ -1,4 +1,4 @@
-/** 'upstart-peer/http': the base class for simulation objects of programs that serve HTTP (SPEC Y10). */
+/** The 'upstart-peer/http' entry point, which provides the base class for adapters of HTTP services (SPEC Y10). */
 import { AsyncLocalStorage } from 'node:async_hooks'
 import type { SimulationContext, Value } from '../../../src/versions/author-api.ts'
 import { type Body, bytesOf, type HttpRequest, type HttpResponse } from '../../http1/message.ts'
@@ -12,8 +12,8 @@ import { passedOn, ServedRequest } from './served-request.ts'
 export { bodyOf }
 
 /**
- * A simulation object that answers HTTP requests at its version. `next` sends a request to the object of the neighbouring
- * version. Bodies are streams. Read small ones as a whole, with `await response.json()`.
+ * An adapter that handles the HTTP requests of one version. Implement `fetch`, and call `next` to send a request to the
+ * adjacent version. Bodies are streams. A small body can be read all at once with `await response.json()`.
  *
  * @example
  * export default class PastNotes extends HttpSimulation {
@@ -27,7 +27,7 @@ export abstract class HttpSimulation {
   readonly context: SimulationContext
   readonly #answer = answerOf((request) => this.fetch(request))
   readonly #tunnels: HttpTunnels
-  /** Whether the neighbouring version answers requests that this process makes, without the pieces of calls. */
+  /** Whether the adjacent version accepts requests directly in this process, so that they need not be split into a series of calls. */
   #isNextNear: boolean | undefined
 
   constructor(context: SimulationContext) {
@@ -37,7 +37,10 @@ export abstract class HttpSimulation {
 
   abstract fetch(request: Request): Promise<Response>
 
-  /** The response of the neighbouring version. Its body is not compressed, so that it can be read and changed. */
+  /**
+   * Sends a request to the adjacent version and returns the response. The response body is uncompressed, so it can be read and
+   * modified.
+   */
   async next(request: Request): Promise<Response> {
     const client = serving.getStore()
     const passed = passedOn(request, client?.request)
@@ -50,7 +53,10 @@ export abstract class HttpSimulation {
     return new PassedResponse(await forward(asked, (step) => this.context.delegate.http(step), { inner: true }))
   }
 
-  /** Simulation objects and programs of earlier releases know only calls, and so may code of others. */
+  /**
+   * Asks whether the adjacent version accepts direct requests. Code packed by earlier releases supports only calls, and
+   * third-party code may too.
+   */
   async #findNext(): Promise<boolean> {
     this.#isNextNear = (await this.context.delegate.http({ step: 'accepts' }).catch(() => false)) === true
     return this.#isNextNear
@@ -82,13 +88,17 @@ export abstract class HttpSimulation {
       const taken = respond(isKnown ? answer : { ...answer, body: await wholeIfOneChunk(body, false) })
       if (taken !== undefined) await taken
     } finally {
-      // Code may have looked at the head of an answer only. What is there as a whole has no source that waits.
+      // Cancel the streams that user code left unread, for example because it only needed the headers. Fully buffered bodies
+      // hold no resources.
       for (const body of unread) if (bytesOf(body) === undefined) body.cancel(new Error('the request is over'))
     }
   }
 }
 
-/** Its reader is the code of another version, but what it reads is made by code that may use the context of its own call. */
+/**
+ * A body that is always read in the async context in which it was created. The reader belongs to another version, but the code
+ * that produces the bytes may need the context of its own call.
+ */
 class BodyInContext implements Body {
   readonly over: Promise<void>
   readonly #body: Body
@@ -126,17 +136,20 @@ class BodyInContext implements Body {
   }
 }
 
-/** The request that is being answered. */
+/** The client request that is currently being handled. */
 interface Serving {
   request: ServedRequest
-  /** Bodies that its code has received; undefined where the request is several calls. */
+  /** The response bodies that the handler has received. It is undefined if the request arrived as a series of calls. */
   unread: Body[] | undefined
 }
 
 const serving = new AsyncLocalStorage<Serving>()
 replaceResponseJson(() => serving.getStore() !== undefined)
 
-/** Has requests answered by code that is written for the classes of `fetch`. @param unread gets the bodies that the code receives */
+/**
+ * Wraps a Fetch API handler so that it accepts and returns this project's HTTP messages.
+ * @param unread collects the response bodies that the handler receives
+ */
 export const answerOf =
   (fetch: (request: Request) => Promise<Response>) =>
   async (received: HttpRequest, unread?: Body[]): Promise<HttpResponse> => {

@@ -1,17 +1,18 @@
 /**
- * Waits until a program has no work left (SPEC Y3). Many services answer first and write afterwards, and end at once at SIGTERM. That signal
- * follows their last answer closely, so it would cut the write, or leave a file that they rewrite in place empty.
+ * Waits until a program is idle (SPEC Y3). Many services respond first and write to disk afterwards, and they exit immediately
+ * on SIGTERM. Sending the signal right after their last response could interrupt that write, or leave a file empty if it is
+ * being rewritten in place.
  */
 import { readFileSync } from 'node:fs'
 import { setTimeout as delay } from 'node:timers/promises'
 import { familyOf, tasksOf, unlessGone } from '../../os/processes.ts'
 
 const POLL_MS = 2
-/** Running, waiting for a disk, or stopped by its limit of processors. */
+/** Matches a thread that is running, waiting for the disk, or paused by its CPU limit. */
 const BUSY = /^State:\s+[RDT]/m
 const SWITCHES = /ctxt_switches:\s+\d+/g
 
-/** Each thread of a process and its descendants, with how often it has left the processor; undefined if one of them is busy. */
+/** Returns the context-switch counts of all threads of a process and its descendants, or undefined if any thread is busy. */
 function sleepersOf(pid: number): string | undefined {
   let sleepers = ''
   for (const task of familyOf(pid).flatMap(tasksOf)) {
@@ -23,10 +24,10 @@ function sleepersOf(pid: number): string | undefined {
 }
 
 /**
- * Threads are read one after another while they hand work to each other. If none has run between two readings, all slept at one moment, and
- * only a timer or a request can wake them. Other systems than Linux do not tell, and nothing is waited for.
- *
- * @returns false if it is still busy after `boundMs`
+ * Waits until all threads of a process are asleep at the same time, so that only a timer or a request can wake them. One
+ * reading is not enough, because threads can hand work to each other while they are being read. Two identical readings prove
+ * that no thread ran in between. This works only on Linux. On other systems the function returns immediately.
+ * @returns false if the process is still busy after `boundMs`
  */
 export async function untilIdle(pid: number, boundMs: number): Promise<boolean> {
   for (const end = performance.now() + boundMs; performance.now() < end; await delay(POLL_MS)) {

@@ -1,6 +1,7 @@
 /**
- * The files of a program that travel as one archive (SPEC Y20, Y21): packages, and the directory of a service that stays as it is.
- * The archive is unpacked once for each state. This code is part of the bundle, so peers of earlier releases run it, too.
+ * Installs the files of a program that are included in the bundle as a single archive (SPEC Y20, Y21). These are the program's
+ * packages, or the whole directory of an unmodified service. The archive is unpacked once per state directory. This code is
+ * itself part of the bundle, so it also runs on peers of earlier releases.
  */
 import {
   constants,
@@ -26,30 +27,39 @@ import { removeFile, removeTree } from '../../files/removed-trees.ts'
 import { writeAtomically } from '../../files/whole-file.ts'
 
 export interface PackedFiles {
-  /** Path of the archive in the bundle. */
+  /** The path of the archive within the bundle. */
   archive: string
   sha256: string
-  /** Directories of packages, which are linked where the program runs, since copies of them would take long. */
+  /** The package directories. They are symlinked into the program's working directory, because copying them would be slow. */
   trees: readonly string[]
-  /** Other archives of the bundle that have the contents of some of its files. */
+  /** Other archives in the bundle that hold the contents of some of this archive's files. */
   lenders?: readonly string[]
 }
 
-/** The pax header of an entry whose contents are in another archive (SPEC X13). Its value is `[archive, offset, length]` in JSON. */
+/**
+ * The pax header that marks an entry whose contents are stored in another archive (SPEC X13). Its value is `[archive, offset,
+ * length]` as JSON.
+ */
 export const BORROWED = 'UPSTART.borrowed'
 
-/** Puts the files where a program starts. `place` is a directory for the unpacked archive, which later starts use again. */
+/**
+ * Installs a program's files in its working directory. `place` is the directory in which the unpacked archive is cached for
+ * later starts.
+ */
 export interface Installer {
-  /** For a program that starts in a temporary directory. */
+  /** Installs the files for a program that runs in a temporary directory. */
   copyTo(directory: string, place: string): Promise<void>
-  /** For a service that runs beside its data. */
+  /** Installs the files for a service that runs in the directory that holds its data. */
   installIn(directory: string, place: string): Promise<void>
 }
 
-/** Only modules whose program has such files import this, since the reader of archives is longer than all else in them. */
+/**
+ * Creates the installer. Only the modules of programs with an archive import it, because the tar reader is larger than all
+ * their other code.
+ */
 export const installerOf = (packed: PackedFiles, bundle: string): Installer => ({
   copyTo: async (directory, place) => {
-    // A place in the temporary directory is never used again, so a second copy there would only cost time and space.
+    // A cache inside the temporary directory would never be reused, so unpack the archive directly.
     if (dirname(place) === directory) await unpack(bundle, packed.archive, directory)
     else await copyFiles(await unpackOnce(bundle, packed, place), packed, directory)
   },
@@ -57,31 +67,34 @@ export const installerOf = (packed: PackedFiles, bundle: string): Installer => (
     await installService(await unpackOnce(bundle, packed, place), packed, directory)
 })
 
-/** In the directory of a service: the files that a version installed there, with their contents. */
+/** The file in a service's directory that lists the installed files and their fingerprints. */
 export const RECORD = '.upstart-files.json'
-/** Files written in parallel. */
+/** The number of files that are written concurrently. */
 const WIDTH = 16
 
 interface InstalledFiles {
   sha256: string
-  /** Path → fingerprint. */
+  /** The fingerprint of each file, by path. */
   files: Record<string, string>
-  /** The files of a server's installation that has begun. The next version may be a rollback, which has to replace them. */
+  /**
+   * The files of a server installation that is in progress. If it is interrupted, the next version (possibly a rollback) must
+   * replace them.
+   */
   pending?: Record<string, string>
 }
 
 /**
- * Unpacks the archive to `place`, unless that was done. The files are made durable while the program runs already. Until then
- * `complete` is missing, so the next start after a crash unpacks them again.
+ * Unpacks the archive into `place`, unless it is already there. The files are synced to disk in the background while the
+ * program runs. The `complete` marker is written only after that, so a crash causes the next start to unpack them again.
  */
 async function unpackOnce(bundle: string, packed: PackedFiles, place: string): Promise<string> {
   const { directory, synced } = await beginUnpacking(bundle, packed, place)
-  // A failure is reported by the next start, which has to unpack the archive again.
+  // An error is reported by the next start, which has to unpack the archive again.
   synced.catch(() => undefined)
   return directory
 }
 
-/** The same, but the files are durable on return. */
+/** Like `unpackOnce`, but waits until the files have been synced to disk. */
 export async function unpackDurably(bundle: string, packed: PackedFiles, place: string): Promise<string> {
   const { directory, synced } = await beginUnpacking(bundle, packed, place)
   await synced
@@ -105,19 +118,19 @@ async function beginUnpacking(
 async function unpack(bundle: string, archive: string, directory: string): Promise<void> {
   const extract = tarExtract()
   const reading = pipeline(createReadStream(join(bundle, archive)), extract)
-  // Its error also ends the loop, and is reported by the last line.
+  // An error also terminates the loop, and is reported by the final `await`.
   reading.catch(() => undefined)
   const made = new Set([directory])
   for await (const entry of extract) {
     const { name, type, mode, linkname } = entry.header
     const path = join(directory, name)
-    // A file that the author has named by itself comes without its directory.
+    // The archive has no directory entry for a file that the author listed individually.
     if (!made.has(dirname(path))) mkdirSync(dirname(path), { recursive: true })
     made.add(dirname(path))
     if (type === 'directory') mkdirSync(path, { recursive: true })
     else if (type === 'symlink') symlinkSync(linkname!, path)
     else {
-      // Calls that block take a third of the time, and the program does not run yet.
+      // Synchronous writes take a third of the time, and blocking is harmless because the program has not started yet.
       using file = new HeldFile(path, 'w', mode)
       for await (const chunk of entry as AsyncIterable<Uint8Array>) writeFileSync(file.descriptor, chunk)
       const borrowed = (entry.header as { pax?: Record<string, string> | null }).pax?.[BORROWED]
@@ -152,7 +165,7 @@ async function inParallel<T>(items: readonly T[], run: (item: T) => Promise<void
   await Promise.all(Array.from({ length: WIDTH }, work))
 }
 
-/** Copies the unpacked files to the directory of a program that starts, and links the packages. */
+/** Copies the unpacked files to a program's working directory, and symlinks the packages. */
 async function copyFiles(unpacked: string, { trees }: PackedFiles, directory: string): Promise<void> {
   const linked = new Set(trees.map((tree) => join(unpacked, tree)))
   const options = { recursive: true, force: true, verbatimSymlinks: true, filter: (path: string) => !linked.has(path) }
@@ -167,32 +180,32 @@ async function linkTree(unpacked: string, tree: string, directory: string): Prom
   await symlink(targetOf(unpacked, tree, directory), path)
 }
 
-/** Relative, since the state moves with each upgrade. */
+/** Returns the target for a package symlink. It is relative because the state directory moves with each upgrade. */
 const targetOf = (unpacked: string, tree: string, directory: string): string =>
   relative(dirname(join(directory, tree)), join(unpacked, tree))
 
-/** What the installation of one archive changes in a directory. Paths are relative to that directory. */
+/** The changes that installing an archive makes to a directory. Paths are relative to that directory. */
 export interface Installation {
   directories: string[]
   replaced: string[]
-  /** Files of the archive that are not installed, because the service has a different file of its own there. */
+  /** The archive's files that are not installed, because the service has its own, different file at that path. */
   kept: string[]
-  /** Files that an earlier version installed, and that the service has not changed. */
+  /** The files to delete. An earlier version installed them, the service has not modified them, and the new archive lacks them. */
   removed: string[]
   record: InstalledFiles
 }
 
-/** The hash of the archive whose files are installed in a directory; empty if there is none. */
+/** Returns the hash of the archive that is installed in a directory, or an empty string if there is none. */
 export function installedArchive(directory: string): string {
   return readRecord(directory).sha256
 }
 
-/** The symlinks among the installed files. */
+/** Returns the paths of the installed symlinks. */
 export function installedLinks(directory: string): string[] {
   return Object.entries(readRecord(directory).files).flatMap(([path, what]) => (what.startsWith('link ') ? [path] : []))
 }
 
-/** Changes nothing. @throws Error if both the service and the new version changed a file */
+/** Computes the changes without applying them. @throws Error if both the service and the new version have changed the same file */
 export function planInstallation(unpacked: string, { sha256, trees }: PackedFiles, directory: string): Installation {
   const before = readInstalled(directory)
   if (before.sha256 === sha256) return { directories: [], replaced: [], kept: [], removed: [], record: before }
@@ -218,10 +231,9 @@ export function planInstallation(unpacked: string, { sha256, trees }: PackedFile
 }
 
 /**
- * Installs the unpacked files in the directory where the service runs and writes its data. What the service has changed stays, and
- * files that an earlier version installed are removed. After a crash in the middle this starts again, with the same outcome.
- *
- * @throws Error if both the service and the new version changed a file
+ * Installs the unpacked files in the directory where the service runs and writes its data. Files that the service has modified
+ * are kept, and obsolete files of earlier versions are removed. Running it again after a crash gives the same result.
+ * @throws Error if both the service and the new version have changed the same file
  */
 async function installService(unpacked: string, packed: PackedFiles, directory: string): Promise<void> {
   if (installedArchive(directory) !== packed.sha256) {
@@ -232,7 +244,10 @@ async function installService(unpacked: string, packed: PackedFiles, directory: 
   for (const tree of packed.trees) await linkTree(unpacked, tree, directory)
 }
 
-/** The same for a server, whose unpacked files are durable already and are used for nothing else. */
+/**
+ * Like `installService`, but for a server. It uses hard links where it can, because the unpacked files are already synced and
+ * have no other use.
+ */
 export async function installByLinks(
   plan: Installation,
   unpacked: string,
@@ -242,7 +257,7 @@ export async function installByLinks(
   if (plan.replaced.length + plan.removed.length > 0)
     writeRecord(directory, { sha256: '', files: readInstalled(directory).files, pending: plan.record.files })
   await replaceFiles(plan, unpacked, directory, (from, to) => link(from, to).catch(() => copyDurably(from, to)))
-  // The commit is behind, so the record must not become durable before the names that it describes.
+  // The upgrade is already committed, so the record must not reach the disk before the directory entries that it describes.
   const changed = [...plan.directories, ...plan.replaced, ...plan.removed].map((path) => dirname(join(directory, path)))
   await inParallel([...new Set(changed)], syncOne)
   writeRecord(directory, plan.record)
@@ -257,7 +272,10 @@ async function replaceFiles(plan: Installation, unpacked: string, directory: str
   for (const path of plan.removed) removeFile(join(directory, path))
 }
 
-/** @param installed fingerprint of the file that the version before installed there */
+/**
+ * Whether the file at `path` should be replaced by the new version's file.
+ * @param installed the fingerprint of the file that the previous version installed there
+ */
 function isReplaced(path: string, found: string | null, wanted: string, installed: string | undefined): boolean {
   if (found === null || isCopiedLink(path, found, installed)) return true
   if (installed === wanted || installed === undefined) return false
@@ -268,8 +286,8 @@ function isReplaced(path: string, found: string | null, wanted: string, installe
 }
 
 /**
- * A transform has copied the link by the functions of node, which by default write the whole path of what it leads to: there, in the state
- * of the old version.
+ * Whether the file is an installed relative symlink that a transform function has copied. By default, Node's copy functions
+ * turn it into an absolute symlink that points into the old version's state.
  */
 const isCopiedLink = (path: string, found: string, installed = ''): boolean =>
   found.startsWith('link /') &&
@@ -281,7 +299,7 @@ function readRecord(directory: string): InstalledFiles {
   return existsSync(file) ? JSON.parse(readFileSync(file, 'utf8')) : { sha256: '', files: {} }
 }
 
-/** The record, with the files that an interrupted installation has put in place. */
+/** Reads the record, and adds the files that an interrupted installation has already put in place. */
 function readInstalled(directory: string): InstalledFiles {
   const { sha256, files, pending = {} } = readRecord(directory)
   const placed = Object.entries(pending).filter(([path, what]) => fingerprint(join(directory, path)) === what)
@@ -291,7 +309,7 @@ function readInstalled(directory: string): InstalledFiles {
 const writeRecord = (directory: string, record: InstalledFiles): void =>
   writeAtomically(join(directory, RECORD), JSON.stringify(record))
 
-/** Replaces a file at once, and only when its contents are durable. */
+/** Replaces a file atomically, after its new contents have been synced to disk. */
 async function install(from: string, to: string, place: Place): Promise<void> {
   const draft = `${to}.upstart-new`
   removeFile(draft)
@@ -306,7 +324,10 @@ async function copyDurably(from: string, to: string): Promise<void> {
   await syncOne(to)
 }
 
-/** Identifies the contents of a file or link, and whether it is executable; null if there is none. */
+/**
+ * Returns a string that identifies a file's contents and executable bit, or a symlink's target. Returns null if the path does
+ * not exist.
+ */
 function fingerprint(path: string): string | null {
   const status = lstatSync(path, { throwIfNoEntry: false })
   if (status === undefined) return null
@@ -321,7 +342,7 @@ interface Found {
   isDirectory: boolean
 }
 
-/** Everything below a directory except packages, a directory before its entries. */
+/** Lists a directory recursively, skipping the packages. Each directory comes before its entries. */
 function below(directory: string, trees: ReadonlySet<string>, prefix = ''): Found[] {
   return readdirSync(join(directory, prefix), { withFileTypes: true }).flatMap((entry) => {
     const path = `${prefix}${entry.name}`

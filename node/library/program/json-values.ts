@@ -1,42 +1,50 @@
 /**
- * JSON of plain values, for programs in other languages (SPEC Y4). Integers of any size are exact: those that a JavaScript number cannot
- * represent are bigints. What JSON or plain values would silently change is refused.
+ * Converts plain values to and from JSON, for programs written in other languages (SPEC Y4). Integers are preserved exactly,
+ * and become bigints if a JavaScript number cannot represent them. Values that the conversion would silently alter are
+ * rejected.
  */
 import { Refusal } from '../../../src/errors.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
 
-/** Methods of `JSON` that its types lack. */
+/** Features of `JSON` that are missing from TypeScript's type declarations. */
 const { parse, rawJSON } = JSON as unknown as {
   parse(text: string, reviver?: (key: string, value: unknown, context: { source?: string }) => unknown): unknown
   rawJSON(text: string): unknown
 }
 
-/** Longest integer, in digits. Converting one takes time that grows with the square of its length. */
+/** The maximum number of digits in an integer. Parsing time grows quadratically with the length. */
 const MAX_DIGITS = 2_400
-/** Only text with these needs a look at each value: long integers, exponents, and halves of surrogate pairs. */
+/** Matches long integers, exponents and escaped surrogates. JSON without any of them can be parsed without inspecting each value. */
 const UNUSUAL = /\d{16}|\d[eE]|\\u[dD][89a-fA-F]/
 
-/** @throws TypeError that names the value without a JSON form */
+/** @throws TypeError if part of the value cannot be represented in JSON. The message says which part. */
 export function toJson(value: Value, what: string): string {
   return JSON.stringify(plain(value, what, false)) ?? 'null'
 }
 
-/** The result of a call that has been executed. It is too late to refuse it, so values without a JSON form get their stand-ins. */
+/**
+ * Serializes the result of a call. The call has already run and cannot be rejected, so values that JSON cannot represent are
+ * replaced (see `standIn`).
+ */
 export const resultToJson = (value: Value): string => JSON.stringify(plain(value, 'the result', true)) ?? 'null'
 
-/** Bytes are `{ base64 }`, dates are ISO strings, and NaN and the infinities are their names. Other values stay as they are. */
+/**
+ * Replaces a value that JSON cannot represent. Bytes become `{ base64 }`, dates become ISO strings, and NaN and the infinities
+ * become their names as strings.
+ */
 function standIn(value: unknown): unknown {
   if (value instanceof Uint8Array) return { base64: Buffer.from(value).toString('base64') }
   if (value instanceof Date) return value.toJSON() ?? String(value)
   return typeof value === 'number' && !Number.isFinite(value) ? String(value) : value
 }
 
-/** JSON for people and for files, with stand-ins and with the sign of zero. @param numeral writes a bigint */
+/** Serializes a value for display or for a file. It applies `standIn` and preserves negative zero. @param numeral formats a bigint */
 export const readableJson = (value: unknown, numeral: (integer: bigint) => unknown, space?: number): string =>
   JSON.stringify(
     value,
     function (this: Record<string, unknown>, name) {
-      // The second argument is of no use: a Buffer or a Date has already replaced itself by its toJSON.
+      // Read the value from its holder, because the replacer's second argument has already been through the `toJSON` of a
+      // Buffer or Date.
       const one = standIn(this[name])
       if (typeof one === 'bigint') return numeral(one)
       if (typeof one !== 'number') return one
@@ -63,7 +71,10 @@ function plain(given: Value, what: string, hasStandIns: boolean): unknown {
   )
 }
 
-/** What `JSON.stringify` writes with all its digits: it refuses bigints, and rounds long integers. */
+/**
+ * Wraps a number so that `JSON.stringify` writes all of its digits. On its own, `JSON.stringify` rejects bigints and rounds
+ * large integers.
+ */
 export function withAllDigits(value: number | bigint): unknown {
   if (typeof value === 'bigint') return rawJSON(String(value))
   const isRounded = Number.isInteger(value) && !Number.isSafeInteger(value) && Math.abs(value) < 1e21
@@ -71,8 +82,9 @@ export function withAllDigits(value: number | bigint): unknown {
 }
 
 /**
- * Integers beyond ±(2⁵³ − 1) become bigints. Other numbers become the nearest double, as in every language that reads JSON.
- * @throws Refusal Malformed for a number that is too large, and for text that is not valid; SyntaxError
+ * Parses JSON. Integers beyond ±(2⁵³ − 1) become bigints, and other numbers are rounded to the nearest double as usual.
+ * @throws Refusal Malformed if a number is too large or a string is not valid Unicode
+ * @throws SyntaxError if the input is not JSON
  */
 export function fromJson(text: string): Value {
   if (!UNUSUAL.test(text)) return parse(text) as Value
@@ -103,8 +115,8 @@ function checkText(text: string): void {
 const shortened = (source: string): string => (source.length > 40 ? `${source.slice(0, 40)}…` : source)
 
 /**
- * The text of a body, by the charset that its content type declares. Default: UTF-8.
- * @throws Refusal Malformed if the bytes are not in that charset
+ * Decodes a body using the charset in its content type, or UTF-8 by default.
+ * @throws Refusal Malformed if the bytes are not valid in that charset
  */
 export function textOf(body: Uint8Array, contentType = ''): string {
   const charset = /;[\t ]*charset=[\t ]*"?([^\s";]+)/i.exec(contentType)?.[1] ?? 'utf-8'

@@ -1,6 +1,6 @@
 /**
- * An object that is a program in any language (SPEC Y2 to Y5). The program serves HTTP on a socket that its environment names.
- * A call of a method is a POST with the arguments as JSON. When the program ends, the object fails.
+ * Runs a program written in any language as an object (SPEC Y2 to Y5). The program serves HTTP on a socket that is named in its
+ * environment. Each method call becomes a POST request with the arguments as JSON. If the program exits, the object fails.
  */
 
 import { join, relative } from 'node:path'
@@ -27,22 +27,25 @@ import type { ReusedConnections } from './reused-connections.ts'
 const SOCKET = 'http.sock'
 const CALLS_SOCKET = 'calls.sock'
 const HEALTH = '/health'
-/** Tells a program that was started early that its state is complete (SPEC Y22). */
+/** Tells a program that was started early that its state is now ready (SPEC Y22). */
 const START_REQUEST = { method: 'POST', path: '/start', headers: {} }
 const HEALTH_REQUEST = { method: 'GET', path: HEALTH, headers: {} }
-/** Time for a program to start, a little less than the host allows, and the pauses between two health checks meanwhile. */
+/** The time that a program has to become healthy. It is slightly shorter than the host's own timeout. */
 const START_MS = 50_000
 const [FIRST_PAUSE_MS, MAX_PAUSE_MS] = [5, 100]
-/** Time for the health command, a little less than the host allows, so that its output can be reported. */
+/** The timeout of the health command. It is slightly shorter than the host's, so that the command's output can be reported. */
 const HEALTH_MS = 4_500
-/** Codes of a health check that this process could not send. EAGAIN is none of them: the program does not accept connections. */
+/**
+ * Error codes that mean this process lacked the resources to send a health check. EAGAIN is not included, because it means that
+ * the program is not accepting connections.
+ */
 const LIMITS: ReadonlySet<unknown> = new Set(['EMFILE', 'ENFILE', 'ENOMEM'])
-/** Time between SIGTERM and SIGKILL, and time of the whole stop, which is less than the host allows. */
+/** The delay between SIGTERM and SIGKILL, and the total time for stopping, which is shorter than the host's timeout. */
 const [KILL_MS, STOP_MS] = [4_000, 4_500]
-/** Longest wait before SIGTERM for a service that is still busy. */
+/** The maximum time to wait for a busy service to become idle before sending SIGTERM. */
 const IDLE_MS = 1_000
 
-/** A class whose objects run this program. @param bundle directory with the files of the program */
+/** Creates a class whose objects run the given program. @param bundle the directory that contains the program's files */
 export function objectOf(
   program: ObjectProgram,
   bundle: string,
@@ -73,9 +76,13 @@ export function objectOf(
   return ProgramOfClass
 }
 
-/** Concurrent, since only the program knows which requests change its state (SPEC Y8). */
+/** The method is declared concurrent because only the program knows which requests change its state (SPEC Y8). */
 const HTTP_METHODS = { http: { kind: 'mutator', concurrent: true } } as const
 
+/**
+ * Owns one program's process. It starts and stops the process, checks its health, and forwards calls to it. If the process
+ * exits unexpectedly, the hosted process exits too, and the host restarts both.
+ */
 class ProgramObject implements HostedObject {
   readonly #context: ObjectContext
   readonly #program: ObjectProgram
@@ -83,7 +90,7 @@ class ProgramObject implements HostedObject {
   readonly #installer: Installer | undefined
   readonly #tunnels: HttpTunnels
   readonly #outgoing: OutgoingCalls
-  /** Has started the program while the old version served. */
+  /** The instance that started the program early, while the old version was still serving. */
   readonly #early: ProgramObject | undefined
   #process: ProgramProcess | null = null
   #connections: ReusedConnections | undefined
@@ -123,10 +130,11 @@ class ProgramObject implements HostedObject {
     })
   }
 
-  /** Resolves when the program is healthy. One that starts early does not know its state yet. */
+  /** Starts the program and waits until it is healthy. A program that starts early does not have its state yet at this point. */
   async launch(): Promise<void> {
     const { command, files, listen, directory, early } = this.#program
-    // On a network that others use, too, the port of the service is mostly that of the listener for its clients.
+    // On a shared network, the service's usual port is normally taken by the peer's listener for its clients, so pick a free
+    // one.
     const port = listen === 'socket' ? null : await freePort(listen !== 'port' && hasOwnNetwork() ? listen : 0)
     const state = this.#context.directory
     const program = await ProgramProcess.start({
@@ -134,14 +142,14 @@ class ProgramObject implements HostedObject {
       files,
       bundle: this.#bundle,
       installer: this.#installer,
-      // Beside the state: packages are no part of it, and the next version has its own.
+      // Unpack next to the state directory, not inside it. Packages are not state, and the next version brings its own.
       ...(early ? {} : { unpackedIn: `${state}${PACKAGES}` }),
       service: directory === undefined ? undefined : state,
       environment: this.#environment(port),
       said: (line, stream) => this.#context.log(line, { stream })
     })
     this.#process = program
-    // A relative path, since the path of a socket may have only about 100 bytes.
+    // Use a relative path, because socket paths are limited to about 100 bytes.
     this.#address = port === null ? { socketPath: relative('', join(program.directory, SOCKET)) } : { port }
     this.#connections = reusedConnections(this.#address)
     if (!early) await this.#listenForCalls(program)
@@ -152,10 +160,10 @@ class ProgramObject implements HostedObject {
     if (this.#makesCalls) await this.#outgoing.listen(relative('', join(directory, CALLS_SOCKET)))
   }
 
-  /** @throws Error if the program cannot serve with its state */
+  /** Tells the program that its state is ready. @throws Error if the program cannot serve with that state */
   async #handOver(program: ProgramProcess): Promise<void> {
     const { status, body } = await sendRequest(this.#address, START_REQUEST).catch(async (error: Error) => {
-      // If the program has ended, its last words say more.
+      // If the program has exited, this throws a more useful error that includes its last output.
       await this.#waitUntilHealthy(program)
       throw error
     })
@@ -165,11 +173,12 @@ class ProgramObject implements HostedObject {
 
   async stop(): Promise<void> {
     this.#stopping = true
-    // Some programs end only when all their connections are closed.
+    // Some programs do not exit until all their connections are closed.
     this.#connections?.destroy()
     const end = performance.now() + STOP_MS
     const { directory, writesWithin } = this.#program
-    // Other programs are written for a peer, and store before they answer (SPEC Y5).
+    // Only existing services need this wait. Programs written for upstart-peer persist their data before they respond (SPEC
+    // Y5).
     if (directory !== undefined || writesWithin !== undefined) {
       const isIdle = await this.#process?.finishWrites(parseDuration(writesWithin ?? '0s')!, IDLE_MS)
       if (isIdle === false) this.#context.log('it is stopped while it is still busy; what it has not written is lost')
@@ -181,7 +190,7 @@ class ProgramObject implements HostedObject {
   async health(): Promise<void> {
     const { health } = this.#program
     if (health !== undefined) return await this.#process!.run(health, HEALTH_MS)
-    // On a connection of its own: a program that accepts no more is not healthy.
+    // Use a new connection, because a program that no longer accepts connections is unhealthy.
     const { status, body } = await sendRequest(this.#address, HEALTH_REQUEST).catch((error: Error) => {
       const code = errorCode(error.cause)
       throw LIMITS.has(code) ? new NotStarted(error.message) : error
@@ -194,7 +203,7 @@ class ProgramObject implements HostedObject {
     return this.#tunnels.receive(step)
   }
 
-  /** The host connects clients of its version directly to the program (SPEC Y8). */
+  /** The address at which the host connects clients of this version directly to the program (SPEC Y8). */
   get [PROGRAM_ADDRESS](): ServiceAddress | undefined {
     return this.#program.http ? this.#address : undefined
   }
@@ -227,14 +236,14 @@ class ProgramObject implements HostedObject {
     }
   }
 
-  /** For a service that listens on its own port, though another one was named. */
+  /** Returns advice for a service that seems to listen on its fixed port although PORT names a different one. */
   #portHint(): string {
     const { listen } = this.#program
     if (typeof listen !== 'number' || !('port' in this.#address) || this.#address.port === listen) return ''
     return `; it has port ${listen} for itself only in a sandbox without network: let it listen on the port that PORT names, or install bubblewrap`
   }
 
-  /** @throws Error with the last output of the program, if it ends or is not healthy in time */
+  /** @throws Error if the program exits or does not become healthy in time. If it exited, the message includes its last output. */
   async #waitUntilHealthy(program: ProgramProcess): Promise<void> {
     const end = performance.now() + START_MS
     for (let pauseMs = FIRST_PAUSE_MS; ; pauseMs = Math.min(2 * pauseMs, MAX_PAUSE_MS)) {
@@ -259,9 +268,9 @@ class ProgramObject implements HostedObject {
   }
 }
 
-/** Ends the hosted process with its program. Running calls fail with `OutcomeUnknown`, and the host restarts both. */
+/** Terminates the hosted process after its program has exited. Calls in progress fail with `OutcomeUnknown`, and the host restarts both. */
 async function endWith({ code, killer, reason }: Ending): Promise<void> {
-  // A service that exits without an error was asked to by a signal, which it handled.
+  // If a service exits with code 0, assume that it received a termination signal and handled it.
   const signal = killer ?? (code === 0 ? 'SIGTERM' : null)
   if (signal !== null) await endBy(signal, reason)
   process.stderr.write(`the program ended: ${reason}\n`)
@@ -284,7 +293,7 @@ function resultOf(method: string, { status, type, body }: ProgramResponse): Valu
   throw new CallError('ApplicationError', String(detail ?? title ?? (text || `HTTP status ${status}`)))
 }
 
-/** Some services declare JSON for every answer, and send something else with an error. */
+/** Parses an error body leniently. Some services declare JSON for every response, but send plain text or HTML for errors. */
 function problemIn(text: string): { title?: unknown; detail?: unknown } {
   try {
     return Object(JSON.parse(text))
@@ -293,7 +302,7 @@ function problemIn(text: string): { title?: unknown; detail?: unknown } {
   }
 }
 
-/** Names the method whose answer is refused. */
+/** Runs `read`, and adds the method's name to the error if the response is rejected. */
 function inAnswer<Result>(method: string, read: () => Result): Result {
   try {
     return read()
@@ -303,19 +312,19 @@ function inAnswer<Result>(method: string, read: () => Result): Result {
   }
 }
 
-/** @param wanted a port, or 0 for any; if it is taken, any other is returned */
+/** Returns `wanted` if that port is free, and any free port otherwise. @param wanted the preferred port, or 0 for no preference */
 async function freePort(wanted: number): Promise<number> {
   const found = await portAt('127.0.0.1', wanted)
-  // A service that listens on `localhost` may get the other family.
+  // Check IPv6 as well, because `localhost` may resolve to either address family.
   if (found !== null && (await portAt('::1', found)) !== null) return found
   return await freePort(0)
 }
 
-/** The port that can be opened there; null if another program has it. */
+/** Returns the port if it can be bound on `host`, or null if it is in use. */
 async function portAt(host: string, wanted: number): Promise<number | null> {
   const found = await probePort(wanted, host)
   if (typeof found === 'number') return found
   if (wanted === 0) throw found
-  // Some systems have one family only.
+  // Some systems support only one address family.
   return hasCode(found, 'EADDRNOTAVAIL', 'EAFNOSUPPORT') ? wanted : null
 }

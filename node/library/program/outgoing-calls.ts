@@ -1,17 +1,21 @@
-/** Calls of a hosted program to other objects (SPEC Y11), which it makes as HTTP requests on a Unix socket. */
+/** Lets a hosted program call other objects (SPEC Y11). The program sends each call as an HTTP request to a Unix socket. */
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { createServer, type Server } from 'node:http'
 import type { CallRequest, ObjectContext } from '../../../src/versions/author-api.ts'
 import { refusedProblem, sendProblem } from '../../http1/problem.ts'
 import { disconnectSignal, performCall, readBody } from './http-call.ts'
 
-/** Runs code in the async context of a call that the program serves. */
+/** Runs a function in the async context of a call that the program is handling. */
 type InContext = <T>(code: () => T) => T
 
+/**
+ * The server behind that socket. It tracks the incoming calls that the program is handling, so that each outgoing call runs in
+ * the context of the incoming call that caused it.
+ */
 export class OutgoingCalls {
   readonly #context: ObjectContext
   readonly #calls: Readonly<Record<string, number>>
-  /** Contexts of the calls that the program serves now, by their ids, the latest last. */
+  /** The contexts of the calls that the program is currently handling, by call id, oldest first. */
   readonly #running = new Map<string, InContext>()
   #server: Server | null = null
 
@@ -54,7 +58,7 @@ export class OutgoingCalls {
     this.#server?.closeAllConnections()
   }
 
-  /** Calls that the program makes meanwhile inherit the id, the deadline and the lock of this call. */
+  /** Runs `serve` for an incoming call. Outgoing calls that the program makes in the meantime inherit that call's id, deadline and lock. */
   async during<T>(callId: string, serve: () => Promise<T>): Promise<T> {
     const inContext = AsyncLocalStorage.snapshot()
     this.#running.set(callId, inContext)
@@ -65,7 +69,10 @@ export class OutgoingCalls {
     }
   }
 
-  /** Without the header `upstart-within` the latest call is assumed, which may hold the lock of the object (SPEC V6). */
+  /**
+   * Finds the incoming call named by the `upstart-within` header. Without the header, the most recent call is assumed, since it
+   * may hold the object's lock (SPEC V6).
+   */
   #contextOf(within: string | string[] | undefined): InContext {
     const known = within === undefined ? [...this.#running.values()].at(-1) : this.#running.get(String(within))
     return known ?? ((code) => code())

@@ -1,8 +1,11 @@
-/** The `Response` that a simulation object gets from the next version (SPEC Y10). */
+/** The `Response` that a simulation object receives from the adjacent version (SPEC Y10). */
 import { type Body, bytesOf, type HttpResponse } from '../../http1/message.ts'
 import { contentOf, received } from './fetch-bodies.ts'
 
-/** An answer that makes its headers and its stream only if code reads them, which takes longer than all the rest. */
+/**
+ * A response that creates its `Headers` and its body stream lazily, because creating them costs more than the rest of the
+ * request. As with any `Response`, the body can be consumed only once.
+ */
 export class PassedResponse extends Response {
   readonly #received: HttpResponse
   #headers: Response['headers'] | undefined
@@ -23,19 +26,19 @@ export class PassedResponse extends Response {
     return this.#headers
   }
 
-  /** The headers as the service wrote them; undefined if code may have changed them. */
+  /** The headers exactly as the service sent them, or undefined if user code has accessed and possibly modified them. */
   get unreadHeaders(): HttpResponse['headers'] | undefined {
     return this.#headers === undefined ? this.#received.headers : undefined
   }
 
-  /** The received body, for the answer to a client; undefined if code has read of it. As with `fetch` it can be used once. */
+  /** Consumes the original body so that it can be forwarded to the client. Returns undefined if user code has already accessed the body. */
   passOn(): Body | null | undefined {
     if (this.#read !== undefined || this.#isPassedOn) return undefined
     this.#isPassedOn = this.#received.body !== null
     return this.#received.body
   }
 
-  /** The whole body, if it is there and was not used. */
+  /** Consumes the body and returns its bytes. Returns undefined unless the body is fully buffered and still unused. */
   take(): Uint8Array | undefined {
     const { body } = this.#received
     const bytes = this.#read !== undefined || this.#isPassedOn || body === null ? undefined : bytesOf(body)
@@ -58,7 +61,10 @@ export class PassedResponse extends Response {
 }
 
 const UTF8 = new TextDecoder()
-/** Text that is there is read without a stream, which would take longer than all the rest of a small answer. */
+/**
+ * Builds a `text` or `json` method that reads a buffered body directly. For a small response, creating a stream would be the
+ * largest cost.
+ */
 const readsText = (name: 'text' | 'json', read: (text: string) => unknown) => ({
   async value(this: PassedResponse) {
     const bytes = this.take()
@@ -70,7 +76,10 @@ const reads = (read: (response: PassedResponse) => unknown) => ({
     return read(this)
   }
 })
-/** All methods, also those of later platforms: they would find no body in this object. */
+/**
+ * Delegates every method of `Response` to `whole`, including any that future Node versions add. The inherited methods would see
+ * an empty body.
+ */
 const methods: PropertyDescriptorMap = {}
 for (const [name, { value }] of Object.entries(Object.getOwnPropertyDescriptors(Response.prototype)))
   if (typeof value === 'function')

@@ -1,6 +1,6 @@
 /**
- * The process of a program (SPEC Y2, Y3). It starts in a temporary directory with its files, gets its configuration from the
- * environment, and ends with the hosted process that started it.
+ * Runs a program as a child process (SPEC Y2, Y3). The program starts in a temporary directory that contains its files, reads
+ * its configuration from the environment, and is killed when the hosted process that started it exits.
  */
 import { type ChildProcess, execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -17,26 +17,26 @@ import { isAtLimit, lacksSpace } from '../../os/system-errors.ts'
 import { untilIdle } from './idle.ts'
 import type { Installer } from './installation.ts'
 
-/** Fixed, whatever the PATH of the daemon is. The running node comes first. */
+/** The PATH of every program, independent of the daemon's own. The directory of the running Node binary comes first. */
 export const PATH = [dirname(process.execPath), '/usr/local/bin', '/usr/bin', '/bin'].join(delimiter)
-/** Time to read the rest of the output after the process has ended. */
+/** How long to wait for remaining output after the process has exited. */
 const OUTPUT_MS = 1000
 
-/** The variables that every program gets. */
+/** Returns the environment variables that every program receives. */
 export function basicEnvironment(home: string, temporary: string): Record<string, string> {
   return { PATH, HOME: home, TMPDIR: temporary, LANG: 'C.UTF-8' }
 }
 
 export interface Launch {
   command: readonly string[]
-  /** Files that it gets, as paths below `bundle`. */
+  /** The files to copy for the program, as paths relative to `bundle`. */
   files: readonly string[]
   bundle: string
-  /** For files that the bundle has as one archive. */
+  /** Installs the files that the bundle contains as an archive. */
   installer?: Installer | undefined
-  /** Where that archive is unpacked for later starts, too. @default in the temporary directory */
+  /** The directory in which the unpacked archive is cached for later starts. @default the temporary directory */
   unpackedIn?: string
-  /** The directory in which a service runs that writes beside its code. @default the temporary directory */
+  /** The working directory for a service that writes its data next to its code. @default the temporary directory */
   service?: string | undefined
   environment: Record<string, string>
   said(line: string, stream: 'stdout' | 'stderr'): void
@@ -44,16 +44,19 @@ export interface Launch {
 
 export interface Ending {
   code: number | null
-  /** The signal by which an operator, or a system without memory, killed it. Null if it ended by itself or was stopped from here. */
+  /**
+   * The signal with which an operator or the OOM killer terminated the program. It is null if the program exited by itself or
+   * was stopped by `stop`.
+   */
   killer: NodeJS.Signals | null
   signal: NodeJS.Signals | null
-  /** "exited with code 1", or "was killed by SIGKILL". */
+  /** For example, "exited with code 1" or "was killed by SIGKILL". */
   how: string
-  /** With the last line that the program wrote to stderr. */
+  /** The program's name and `how`, followed by the last line that it wrote to stderr. */
   reason: string
 }
 
-/** By signal, or by the exit code of a shell whose child was killed: 128 and the number of the signal. */
+/** Maps a signal name or an exit code to the signal. A shell whose child was killed exits with 128 plus the signal number. */
 const KILLERS: Readonly<Record<string, NodeJS.Signals>> = {
   SIGKILL: 'SIGKILL',
   137: 'SIGKILL',
@@ -63,17 +66,21 @@ const KILLERS: Readonly<Record<string, NodeJS.Signals>> = {
 const killerOf = (code: unknown, signal: unknown): NodeJS.Signals | null => KILLERS[String(signal ?? code)] ?? null
 
 /**
- * Ends this hosted process by the signal that killed its program. The daemon, in every release, then knows that the code is not at fault
- * (SPEC L20), and repeats the step. The promise never resolves.
+ * Terminates this hosted process with the signal that killed its program. Daemons of all releases then know that the code is
+ * not at fault (SPEC L20), and retry the step. The promise never resolves.
  */
 export async function endBy(killer: NodeJS.Signals, reason: string): Promise<never> {
   process.stderr.write(`the program ended: ${reason}\n`)
-  // The last lines of the program are written to the daemon before this callback.
+  // Wait one turn of the event loop, so that the program's last output is sent to the daemon first.
   await new Promise(setImmediate)
   process.kill(process.pid, killer)
   return await new Promise(() => undefined)
 }
 
+/**
+ * A running program. It forwards the program's output line by line. `ended` resolves once the program has exited and its
+ * temporary directory has been removed.
+ */
 export class ProgramProcess {
   readonly directory: string
   readonly ended: Promise<Ending>
@@ -82,7 +89,12 @@ export class ProgramProcess {
   readonly #options: { cwd: string; env: Record<string, string> }
   #isStopped = false
 
-  /** @throws NotStarted at a limit of the host, Refusal NoSpace, Error if the command cannot be run */
+  /**
+   * Installs the program's files and starts it.
+   * @throws NotStarted if the host has hit a resource limit
+   * @throws Refusal NoSpace if the disk is full
+   * @throws Error if the command cannot be run
+   */
   static async start(launch: Launch): Promise<ProgramProcess> {
     const directory = await mkdtemp(join(tmpdir(), 'program-'))
     const { installer, service, unpackedIn = join(directory, '.packed') } = launch
@@ -93,14 +105,14 @@ export class ProgramProcess {
       for (const file of launch.files) {
         const copy = join(directory, file)
         await cp(join(launch.bundle, file), copy)
-        // A bundle has no file modes, so every file is made executable.
+        // Bundles do not store file modes, so every file is made executable.
         await chmod(copy, 0o755)
       }
       if (service === undefined) await installer?.copyTo(directory, unpackedIn)
       else await installer?.installIn(service, unpackedIn)
       nameLoopback()
       const child = spawn(name!, args, { cwd, env, stdio: ['ignore', 'pipe', 'pipe'] })
-      // Node reports some failures by an event. The pipes exist only after a successful start.
+      // Node reports some spawn failures through an event, and the pipes exist only after a successful start.
       await once(child, 'spawn')
       return new ProgramProcess(launch, directory, child, { cwd, env })
     } catch (cause) {
@@ -126,7 +138,7 @@ export class ProgramProcess {
       if (!ASIDE.test(line)) lastLine = line.trim()
       said(line, 'stderr')
     })
-    // This process ends with the daemon, and the program must not outlive it.
+    // This process exits when the daemon does, and the program must not outlive it.
     const kill = () => void this.#process.kill('SIGKILL')
     process.once('exit', kill)
     this.ended = this.#watch(command[0]!, () => lastLine).finally(() => process.off('exit', kill))
@@ -148,7 +160,8 @@ export class ProgramProcess {
 
   /**
    * Runs another command with the same files and environment.
-   * @throws Error with its last output unless it exits with 0 in time, NotStarted if it was killed or could not be started
+   * @throws NotStarted if the command was killed from outside or hit a resource limit
+   * @throws Error with the command's last output if it fails or times out
    */
   async run(command: readonly string[], timeoutMs: number): Promise<void> {
     const [name, ...args] = command
@@ -172,15 +185,16 @@ export class ProgramProcess {
   }
 
   /**
-   * Lets it write what it has answered: waits for its timers, `lateMs`, and then until it is idle, at most `boundMs`.
-   * @returns false if it is still busy
+   * Gives the program time to finish writing data that it has already acknowledged. It waits `lateMs` for the program's timers,
+   * and then up to `boundMs` for the program to become idle.
+   * @returns false if the program is still busy
    */
   async finishWrites(lateMs: number, boundMs: number): Promise<boolean> {
     if (lateMs > 0) await Promise.race([this.ended, delay(lateMs)])
     return this.isOver || (await untilIdle(this.#process.pid!, boundMs))
   }
 
-  /** Sends the signal, and SIGKILL after `graceMs`. */
+  /** Sends the signal, followed by SIGKILL if the program is still running after `graceMs`. */
   async stop(graceMs: number, signal: NodeJS.Signals = 'SIGTERM'): Promise<Ending> {
     this.#isStopped = true
     this.#process.kill(signal)
@@ -190,19 +204,22 @@ export class ProgramProcess {
 }
 
 const HOSTS = '/etc/hosts'
-/** Name of the first process of the sandbox, or of the host. */
+/** The file that contains the name of process 1, which is 'bwrap' inside the sandbox. */
 const INIT = '/proc/1/comm'
 const isConfined = (): boolean => existsSync(INIT) && readFileSync(INIT, 'latin1').trim() === 'bwrap'
 
-/** Whether every port is free, since this process is in a sandbox without the network of its host. */
+/** Whether this process runs in a sandbox with its own network namespace, where every port is free. */
 export const hasOwnNetwork = (): boolean =>
   isConfined() &&
   Object.values(networkInterfaces())
     .flat()
     .every((one) => one!.internal)
 
-/** Without network a sandbox has no names of hosts, and services that listen on "localhost" would not start. */
+/**
+ * Adds "localhost" to the sandbox's hosts file. A sandbox without network access has no such file, so services that listen on
+ * "localhost" would fail to start.
+ */
 export function nameLoopback(): void {
-  // The root directory of the sandbox belongs to this process.
+  // The sandbox's root directory is private to this process, so this does not affect the host.
   if (isConfined() && !existsSync(HOSTS)) writeFileSync(HOSTS, '127.0.0.1 localhost\n')
 }

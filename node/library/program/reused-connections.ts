@@ -1,25 +1,26 @@
-/** Connections to a program (SPEC Y4). Requests that may be repeated use them again. */
+/** A pool of keep-alive connections to a program (SPEC Y4). Only requests that are safe to retry reuse a connection. */
 import type { Socket } from 'node:net'
 import { type HttpRequest, type HttpResponse, signalOf } from '../../http1/message.ts'
 import type { OnRead } from '../../http1/reused-buffer.ts'
 import { type ConnectionOwner, ServiceConnection, StaleConnection } from '../../http1/service-connection.ts'
 
-/** An idle connection is closed after this time, which is shorter than services wait for a next request. */
+/** An idle connection is closed after this time, which is shorter than the usual keep-alive timeout of services. */
 const IDLE_MS = 1_000
-/** A service that may serve one connection at a time is not left waiting for an idle one longer than this. */
+/** How long a trial keeps a connection idle. A service that serves one connection at a time is blocked for at most this long. */
 const TRIAL_MS = 20
-/** Pause between two trials. */
+/** The minimum interval between two trials. */
 const NEXT_TRIAL_MS = 10_000
 
 /**
- * Some services read only one connection until its end. So connections are left open only after an answer has arrived while another
- * connection was idle.
+ * The connection pool. Some services serve only one connection at a time, so an idle connection would block them. The pool
+ * therefore starts with trials, in which it briefly keeps a single connection idle. It keeps shared connections open only after
+ * a response has arrived on another connection during a trial.
  */
 export class ReusedConnections {
   readonly #connect: (onRead: OnRead) => Socket
-  /** The latest last. */
+  /** The idle shared connections, oldest first. */
   readonly #idle: { connection: ServiceConnection; since: number }[] = []
-  /** Idle ones that belong to a connection of a client. */
+  /** The idle connections that are each dedicated to one client connection. */
   readonly #ofClients = new Map<AbortSignal, { connection: ServiceConnection; since: number }>()
   readonly #all = new Set<ServiceConnection>()
   readonly #sweep: NodeJS.Timeout
@@ -32,7 +33,7 @@ export class ReusedConnections {
     this.#sweep = setInterval(() => this.#closeIdle(performance.now() - IDLE_MS), IDLE_MS / 2).unref()
   }
 
-  /** @throws Error */
+  /** Sends a request. If a reused connection turns out to be closed, the request is retried once on a new connection. */
   request(request: HttpRequest): Promise<HttpResponse> {
     const { method, body, client } = request
     const isRepeatable = body === null && (method === 'GET' || method === 'HEAD' || method === 'OPTIONS')
@@ -44,7 +45,7 @@ export class ReusedConnections {
     })
   }
 
-  /** An answer arrives on a connection that is not idle. */
+  /** Called when a response arrives. If a trial connection is idle at that moment, the service can serve connections concurrently. */
   #onAnswer(): void {
     if (this.#trial === null) return
     this.#isConcurrent = true
@@ -75,7 +76,10 @@ export class ReusedConnections {
     return connection
   }
 
-  /** The program sees a connection for each of a client, and for as long, as if the client were connected directly. */
+  /**
+   * Returns the connection dedicated to a client. The program sees one connection per client connection, closed when the
+   * client's is, as if the client had connected directly.
+   */
   #acquireFor(client: AbortSignal): ServiceConnection {
     const kept = this.#ofClients.get(client)
     this.#ofClients.delete(client)
@@ -85,7 +89,7 @@ export class ReusedConnections {
   #openFor(client: AbortSignal): ServiceConnection {
     const connection = this.#open({
       free: () => {
-        // Code may make several requests of one.
+        // An adapter may turn one client request into several concurrent requests. Keep only one of their connections.
         if (this.#ofClients.has(client)) connection.destroy()
         else this.#ofClients.set(client, { connection, since: performance.now() })
       },
@@ -100,7 +104,7 @@ export class ReusedConnections {
     return connection
   }
 
-  /** @param owner without `free` the connection is closed after its answer */
+  /** @param owner callbacks for the connection. If `free` is omitted, the connection is closed after the first response. */
   #open(owner: ConnectionOwner = {}): ServiceConnection {
     const connection = new ServiceConnection(this.#connect, {
       ...owner,

@@ -1,19 +1,25 @@
-/** The `Request` that a simulation object gets for that of a client, and the one that goes on to the next version (SPEC Y10). */
+/**
+ * Converts a client's request to the `Request` that a simulation object receives, and converts the `Request` that it passes to
+ * the adjacent version back again (SPEC Y10).
+ */
 import { type Headers as HeaderPairs, type HttpRequest, signalOf } from '../../http1/message.ts'
 import { bodyOf, contentOf, received, wholeIfOneChunk } from './fetch-bodies.ts'
 
-/** What code has not looked at is passed on as the client wrote it. */
+/**
+ * A `Request` that remembers the original message, so that the parts that user code never accessed are forwarded exactly as the
+ * client sent them.
+ */
 export class ServedRequest extends Request {
   readonly #received: HttpRequest
   #hasReadHeaders = false
 
   constructor(request: HttpRequest) {
     const { method, target, headers, body } = request
-    // Such a request has no body here, but may have a length of 0.
+    // `Request` forbids a body for these methods, but the client may have sent an empty one with Content-Length 0.
     const content = method === 'GET' || method === 'HEAD' ? null : contentOf(body)
     const init = content === null ? { method } : ({ method, body: content, duplex: 'half' } as RequestInit)
     super(`http://object${target}`, method === 'GET' ? undefined : init)
-    // Takes half as long as to give them to the constructor.
+    // Appending the headers is twice as fast as passing them to the constructor.
     const own = headersOf.call(this)
     for (const [name, value] of headers) own.append(name, value)
     this.#received = request
@@ -24,7 +30,7 @@ export class ServedRequest extends Request {
     return this.#received
   }
 
-  /** Undefined if code may have changed them. */
+  /** The original headers, or undefined if user code has accessed and possibly modified them. */
   get unreadHeaders(): HeaderPairs | undefined {
     return this.#hasReadHeaders ? undefined : this.#received.headers
   }
@@ -44,7 +50,7 @@ Object.defineProperties(ServedRequest.prototype, {
       return this.readHeaders()
     }
   },
-  // Given to the constructor, a signal would take five times as long as all the rest.
+  // Passing a signal to the constructor would take five times as long as the rest of the construction.
   signal: {
     get(this: ServedRequest) {
       return signalOf(this.received) ?? NEVER
@@ -53,7 +59,7 @@ Object.defineProperties(ServedRequest.prototype, {
 })
 const NEVER = new AbortController().signal
 
-/** What goes on to the next version. @param client the request that is being answered */
+/** Builds the request to send to the adjacent version. @param client the client request that is being handled */
 export function passedOn(request: Request, client: ServedRequest | undefined): HttpRequest | Promise<HttpRequest> {
   const headers = (request instanceof ServedRequest ? request.unreadHeaders : undefined) ?? [...request.headers]
   const passed: HttpRequest = {
@@ -73,7 +79,10 @@ const ENCODING = 'accept-encoding'
 const eitherOf = (own: AbortSignal, other: AbortSignal | undefined): AbortSignal =>
   other === undefined ? own : AbortSignal.any([own, other])
 
-/** URLs normalise paths and queries. What the simulation object has not changed is passed on as the client wrote it. */
+/**
+ * Returns the request target. `URL` normalizes paths and queries, so the client's original text is used for each part that the
+ * simulation object has not changed.
+ */
 function targetOf(request: Request, client: ServedRequest | undefined): string {
   if (request === client) return client.received.target
   const { pathname, search } = new URL(request.url)

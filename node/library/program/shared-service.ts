@@ -1,36 +1,45 @@
 /**
- * Versions of an HTTP service that are one release (SPEC Y23): a rollback brings version 1 back as version 3, and version 4 brings
- * version 2 again. Between the simulation objects of such a chain, requests of version 1 would be translated to version 2 and back, with
- * what is lost on the way. So each link asks those toward the object for one that is of its release, and hands its requests to that.
+ * Bypasses needless translation between versions of an HTTP service that run the same code (SPEC Y23).
+ *
+ * For example, a rollback restores version 1 as version 3, and version 4 reintroduces version 2. A request for version 1 would
+ * then be translated to version 2 and back, which can lose information. To avoid that, each simulation object looks for a link
+ * with the same code between itself and the current object, and hands its requests directly to that link.
  */
 import type { ObjectContext, SimulationContext, Value } from '../../../src/versions/author-api.ts'
 import { exactContext } from '../../../src/versions/exact-context.ts'
 import type { Step } from '../../http1/tunnel.ts'
 
-/** Asked by a link; earlier releases, and links that do not know, answer something else than true. */
+/**
+ * Asks whether a link, or any link closer to the current object, runs the same code as one of `versions`. Any response other
+ * than true means no. That includes the response of links that do not understand the question.
+ */
 interface Question {
   step: 'shares'
   versions: readonly number[]
 }
-/** The versions of the link that hands a step on. */
+/** A step that may be on its way to another link. `of` lists the versions of the link that handed it over. */
 type Handed = Step & { of?: readonly number[] }
 
 type ServiceClass = new (context: any) => { http(step: Step): Promise<Value> }
 
-/** Steps of the host to each link for itself. */
+/** The steps that the host addresses to each link individually. They are never handed over. */
 const OWN_STEPS: ReadonlySet<string> = new Set(['drain', 'cut', 'accepts'])
 
 /**
- * @param Class an object or a simulation object that serves HTTP
- * @param like versions that are the same release as its own
+ * Wraps a class so that it takes part in this bypass.
+ * @param Class the class of an object or simulation object that serves HTTP
+ * @param like the other versions that run the same code
  */
 export function sharedService(Class: ServiceClass, like: readonly number[]): ServiceClass {
-  // `pack` names what is wrong with it.
+  // `pack` reports an invalid class.
   if (typeof Class !== 'function' || typeof Class.prototype?.http !== 'function') return Class
   const Shared = class extends Class {
     readonly #versions: readonly number[]
     readonly #delegate: SimulationContext['delegate'] | undefined
-    /** Whether a link below is of the same release. Links below one stay as long as it runs. */
+    /**
+     * Whether a link closer to the current object runs the same code. It can be cached because those links do not change while
+     * this one runs.
+     */
     #isShared: boolean | undefined
 
     constructor(context: ObjectContext | SimulationContext) {

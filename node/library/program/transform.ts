@@ -1,4 +1,7 @@
-/** A transform function that is a program in any language (SPEC Y6). Its environment names the directories to read and to write. */
+/**
+ * Runs a program written in any language as a transform function (SPEC Y6). Environment variables tell the program which
+ * directories to read and write.
+ */
 
 import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -11,7 +14,7 @@ import type { Installer } from './installation.ts'
 import { fromJson, toJson } from './json-values.ts'
 import { endBy, ProgramProcess } from './process.ts'
 
-/** File with the entries of `context.state` as one JSON object, for programs to read and to write. */
+/** The file through which a program reads and writes the entries of `context.state`, as a single JSON object. */
 const ENTRIES = 'upstart-entries.json'
 const PROGRESS = /^progress (\d*\.?\d+)$/
 
@@ -61,7 +64,7 @@ function environmentOf({ from, to, peer, group, old, future, past, new: next, sk
   }
 }
 
-/** Writes to the directory, which is a private copy. */
+/** Writes the entries into the state's directory. This is safe because the directory is a private copy. */
 async function writeEntries({ directory, state }: LinkState): Promise<void> {
   const entries = Object.fromEntries(state.entries())
   if (Object.keys(entries).length > 0) await writeFile(join(directory, ENTRIES), toJson(entries, 'state'))

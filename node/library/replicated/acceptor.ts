@@ -1,21 +1,25 @@
 /**
- * A member's votes (SPEC E3 to E6). Every key is a register that a majority of the group agrees on by Paxos; this is
- * the acceptor. It neither waits nor does I/O: `Cells` keeps what must outlive a restart.
+ * The Paxos acceptor of a group member (SPEC E3 to E6). Each key, called a cell, is an independent register on whose value a
+ * majority of the group agrees. The acceptor is synchronous and does no I/O itself. Everything that must survive a restart is
+ * stored through `Cells`.
  */
 import { serialize } from 'node:v8'
 import { atTime, type Ballot, type Clock, higher, NO_BALLOT, timeOf } from './ballot.ts'
 
-/** What is agreed on for one key. Members keep fields that their version does not know as they came. */
+/** The value that the group agrees on for one key. Members preserve any fields that their version does not know. */
 export interface Entry {
-  /** Ballot of the change that made the value; survives repairs, which give the row a new ballot. */
+  /** The ballot of the change that produced the value. Repairs give the row a new ballot, but leave this one unchanged. */
   stamp: Ballot
 }
 
-/** The newest proposal that a member accepted. */
+/** The latest proposal that a member has accepted for a key. */
 export interface Row<E extends Entry = Entry> {
   ballot: Ballot
   entry: E
-  /** The member did not accept it itself: it took it over from another one when it filled itself, so it is no vote (E6). */
+  /**
+   * Set if the member copied the row from another member during recovery instead of accepting it. Such a row does not count as
+   * a vote (E6).
+   */
   heard?: true
 }
 
@@ -23,48 +27,52 @@ export type Vote<E extends Entry = Entry> = { yes: true; row: Row<E> | null } | 
 
 export interface PageQuery {
   prefix?: string
-  /** Cells after this one only. */
+  /** Restricts the page to cells that sort after this one. */
   after?: string
-  /** Rows with a higher ballot only. */
+  /** Restricts the page to rows whose ballot is higher than this one. */
   since?: Ballot
   limit?: number
 }
 export interface Page<E extends Entry = Entry> {
   rows: [cell: string, row: Row<E>][]
-  /** Where the next page starts, null at the end. */
+  /** The `after` value for the next page, or null if this is the last page. */
   next: string | null
-  /** Whether this member votes: rows of one that does not prove nothing. */
+  /** Whether the member votes. The rows of a member that does not vote may be incomplete. */
   joined: boolean
-  /** At least as high as every ballot that this member had seen or issued. */
+  /** A ballot at least as high as any that the member had seen or issued. */
   clock: Ballot
 }
 
-/** The durable part. Writes are durable before the reply that follows from them leaves the member. */
+/** The acceptor's durable storage. A write must be durable before the member sends any response that depends on it. */
 export interface Cells<E extends Entry = Entry> {
   get(cell: string): Row<E> | undefined
   put(cell: string, row: Row<E>): void
-  /** Ascending by cell. */
+  /** Lists the rows in ascending order of their cells. */
   rows(prefix: string, after: string): Iterable<[string, Row<E>]>
-  /** The member has promised and accepted no higher ballot (E4). */
+  /** An upper bound on all ballots that the member has promised or accepted (E4). */
   readonly reserved: Ballot
   reserve(ballot: Ballot): void
 }
 
-/** Ballots are reserved this far ahead, so that hardly a vote costs a write or a message of its own. Milliseconds. */
+/** How far ahead ballots are reserved, in milliseconds. Reserving ahead means that few votes need an extra write or message. */
 export const RESERVE_MS = 10_000
 const MAX_PROMISES = 50_000
 const MAX_PAGE_ROWS = 500
 const MAX_PAGE_BYTES = 512 * 1024
-/** Bounds the time of a page of which most rows are old. */
+/** The maximum number of rows scanned for one page. It bounds the time spent when `since` filters out most rows. */
 const MAX_SCANNED = 2_000
 
+/**
+ * Responds to prepare and accept requests. It never accepts a ballot lower than one that it has promised or accepted for the
+ * same cell, even across restarts.
+ */
 export class Acceptor<E extends Entry = Entry> {
   readonly #cells: Cells<E>
   readonly #clock: Clock
   readonly #promised = new Map<string, Ballot>()
   #floor: Ballot
 
-  /** Promises are volatile. After a restart the member assumes the highest possible one, `reserved`. */
+  /** Promises are kept only in memory. After a restart, the member assumes that it has promised the highest possible ballot, `reserved`. */
   constructor(cells: Cells<E>, clock: Clock) {
     this.#cells = cells
     this.#clock = clock
@@ -117,13 +125,13 @@ export class Acceptor<E extends Entry = Entry> {
     return { rows, next: null, clock: this.#clock.latest }
   }
 
-  /** Takes over what others accepted, while this member does not vote (E6). */
+  /** Copies rows that other members have accepted. This is allowed only while this member does not vote (E6). */
   adopt(rows: readonly [string, Row<E>][]): void {
     for (const [cell, { ballot, entry }] of rows)
       if (ballot > (this.#cells.get(cell)?.ballot ?? NO_BALLOT)) this.#cells.put(cell, { ballot, entry, heard: true })
   }
 
-  /** Promises to accept nothing up to this ballot, for any key. */
+  /** Promises, for all keys, to accept no ballot lower than this one. */
   refuse(ballot: Ballot): void {
     this.#clock.observe(ballot)
     this.#floor = higher(this.#floor, ballot)
@@ -138,7 +146,7 @@ export class Acceptor<E extends Entry = Entry> {
     return higher(this.#promised.get(cell) ?? NO_BALLOT, this.#floor)
   }
 
-  /** Bounds the memory: a higher promise than the real one is always safe. */
+  /** Frees memory by replacing all promises with their maximum. Assuming a higher promise than the real one is always safe. */
   #forgetPromises(): void {
     for (const ballot of this.#promised.values()) this.#floor = higher(this.#floor, ballot)
     this.#promised.clear()

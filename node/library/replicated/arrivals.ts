@@ -1,29 +1,32 @@
 /**
- * The keys that a member stored last, in the order of their arrival (SPEC E14). It is in memory only, so that a vote costs no further
- * write, and nothing on the disk can have a gap after an earlier release ran. With each start another log begins, under its own name.
+ * The arrival log, which lists the keys that a member has stored recently, in the order in which they arrived (SPEC E14).
+ *
+ * The log is kept only in memory. That saves a disk write per vote, and a stored log could have gaps after an earlier release
+ * had run. Each start begins a new log with a new random name.
  */
 import { randomUUID } from 'node:crypto'
 import { SLACK_MS } from './catch-up.ts'
 
-/** Keys that are remembered; readers with older positions list again. */
+/** The maximum number of keys in the log. A reader whose position is older than the log has to list all keys again. */
 const MAX_KEYS = 50_000
-/** Arrivals that newer ones of the same keys replaced are removed together, when there are this many more of them. */
+/** The log is compacted when its superseded arrivals outnumber its current arrivals by this amount. */
 const MAX_REPLACED = 1_000
 
 interface Arrival {
   readonly cell: string
   readonly position: number
-  /** ms, never less than that of the one before */
+  /** The arrival time in milliseconds. It never decreases from one arrival to the next. */
   readonly at: number
 }
 
+/** One arrival log. Positions increase by one with each arrival, and readers see only the latest arrival of each key. */
 export class Arrivals {
   readonly name = randomUUID().slice(0, 8)
   readonly #now: () => number
   #log: Arrival[] = []
   readonly #newest = new Map<string, Arrival>()
   #last = 0
-  /** What arrived up to here is not known completely any more. */
+  /** Arrivals up to this position may have been dropped from the log. */
   #floor = 0
 
   constructor(now: () => number) {
@@ -39,27 +42,28 @@ export class Arrivals {
     const at = Math.max(this.#now(), this.#log.at(-1)?.at ?? 0)
     const arrival = { cell, position: ++this.#last, at }
     this.#log.push(arrival)
-    // Deleted first, so that the map has the order of the log.
+    // Delete the key first, so that the map's insertion order matches the log.
     this.#newest.delete(cell)
     this.#newest.set(cell, arrival)
     if (this.#log.length > 2 * this.#newest.size + MAX_REPLACED) this.#log = [...this.#newest.values()]
     if (this.#newest.size > MAX_KEYS) this.#forgetOldest()
   }
 
-  /** 0 for a key that did not arrive, or long ago. */
+  /** Returns the position of a key's latest arrival, or 0 if the key is not in the log. */
   positionOf(cell: string): number {
     return this.#newest.get(cell)?.position ?? 0
   }
 
-  /** The keys that arrived after a position, oldest first; undefined if that is not known. */
+  /** Returns the arrivals after a position, oldest first, or undefined if the log does not cover that position. */
   since(position: number): Iterable<Readonly<Arrival>> | undefined {
     if (position < this.#floor || position > this.#last) return undefined
     return this.#after((arrival) => arrival.position > position)
   }
 
   /**
-   * The position for a reader that reads the values of the group next. A value that arrived here only, on its way to the others, may be agreed
-   * on after that: so the position lies before all that is not older than a proposal can be.
+   * Returns a safe starting position for a reader that is about to list the group's values. A value that has so far reached
+   * only this member may still be agreed on after the listing. The position therefore precedes all arrivals whose proposals
+   * could still be in flight.
    */
   settled(): number {
     const settledAt = this.#now() - SLACK_MS
@@ -67,7 +71,10 @@ export class Arrivals {
     return first === undefined ? this.#last : first.position - 1
   }
 
-  /** From the first arrival on for which `isLater` holds, as it does for all after it. */
+  /**
+   * Yields the current arrivals for which `isLater` is true. It uses binary search, so `isLater` must stay true once it has
+   * become true.
+   */
   *#after(isLater: (arrival: Arrival) => boolean): Iterable<Arrival> {
     const log = this.#log
     let [from, to] = [0, log.length]

@@ -1,11 +1,11 @@
-/** One message to every member of the group (SPEC E1). */
+/** Sends a message to every member of the group (SPEC E1). */
 import { CallError } from '../../../src/errors.ts'
 import type { ObjectContext } from '../../../src/versions/author-api.ts'
 
-/** A member that does not answer in time counts as away for this message. Milliseconds. */
+/** A member that does not respond to a message within this time is treated as down for that message. */
 export const PEER_TIMEOUT_MS = 2_000
 
-/** The peers of the newest roster. A peer without a group is a group of one. */
+/** Returns the peers in the latest roster. A peer that has no group is treated as a group of one. */
 export function membersOf({ group, peer, members }: ObjectContext): string[] {
   const known = members().map((member) => member.peer)
   if (known.length > 0) return known
@@ -13,7 +13,7 @@ export function membersOf({ group, peer, members }: ObjectContext): string[] {
   throw new CallError('OutcomeUnknown', `group ${group} has no roster yet; sign one with: upstart roster`)
 }
 
-/** As many promises as members, the own one first. */
+/** Calls `ask` for every member and returns the promises, with this member's promise first. */
 export function askAll<Answer>(context: ObjectContext, ask: (peer: string) => Promise<Answer>): Promise<Answer>[] {
   const own = (peer: string) => Number(peer === context.peer)
   return membersOf(context)

@@ -1,12 +1,13 @@
 /**
- * Ballots: hybrid logical time ⟨ms, counter, issuer⟩ as text that sorts by time (SPEC E2).
- * Text, because ballots are keys of maps, parts of files and, as the version of a value, seen by clients.
+ * Ballots, which are hybrid logical timestamps of the form ⟨milliseconds, counter, issuer⟩ (SPEC E2). They are encoded as
+ * strings that sort by time, because they are used as map keys, stored in files, and shown to clients as the version of a
+ * value.
  */
 import { randomUUID } from 'node:crypto'
 
 export type Ballot = string
 
-/** Lower than every ballot that is ever issued. */
+/** A ballot that is lower than any issued ballot. */
 export const NO_BALLOT: Ballot = ''
 
 const write = (ms: number, counter: number, issuer: string): Ballot =>
@@ -14,7 +15,7 @@ const write = (ms: number, counter: number, issuer: string): Ballot =>
 
 export const timeOf = (ballot: Ballot): number => Number(ballot.slice(0, 15))
 
-/** The lowest ballot of a moment: nothing was issued at it, everything of that millisecond is above it. */
+/** Returns the lowest ballot for a given time. It is never issued, and every ballot issued in that millisecond is higher. */
 export const atTime = (ms: number): Ballot => write(Math.max(0, ms), 0, '')
 
 export const higher = (a: Ballot, b: Ballot): Ballot => (a > b ? a : b)
@@ -22,15 +23,15 @@ export const higher = (a: Ballot, b: Ballot): Ballot => (a > b ? a : b)
 export const isBallot = (value: unknown): value is Ballot =>
   typeof value === 'string' && /^\d{15}\.\d{6}\.[\w.-]{0,200}$/.test(value)
 
-/** Issues ballots that grow, run ahead of every ballot it was shown, and that no other clock ever issues. */
+/** Issues ballots. Each ballot is globally unique, and higher than every ballot that this clock has issued or observed before. */
 export class Clock {
   latest: Ballot = NO_BALLOT
   readonly now: () => number
   readonly #issuer: string
 
   /**
-   * Past, current and future links of one node each have a clock, and a restarted one must not repeat itself: so the
-   * issuer is the peer, the version of the code, and a random part.
+   * The issuer consists of the peer, the version and a random part. Each version on a node has its own clock, and a restarted
+   * clock must not issue the same ballot again.
    */
   constructor(peer: string, version: number, now: () => number = () => Date.now(), unique = randomUUID().slice(0, 8)) {
     this.now = now

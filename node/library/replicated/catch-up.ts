@@ -1,20 +1,23 @@
-/** Brings a member that was away up to date with the others, by the votes of the group (SPEC E9). */
+/** Brings a member up to date after downtime, by running a Paxos round for each key that it has missed (SPEC E9). */
 import { CallError } from '../../../src/errors.ts'
 import type { Entry, Page, PageQuery } from './acceptor.ts'
 import { atTime, type Ballot, NO_BALLOT, timeOf } from './ballot.ts'
 
-/** The longest time that a proposal is in flight, ms. Rows older than this before a finished round need no further check. */
+/**
+ * The longest time that a proposal can be in flight. Rows that were older than this when a catch-up round ran need not be
+ * checked again.
+ */
 export const SLACK_MS = 60_000
 const AGREEMENTS_AT_ONCE = 16
 
 export interface CatchUpPort<E extends Entry> {
   others(): string[]
   page(peer: string, query: PageQuery): Promise<Page<E>>
-  /** Of the row that this member has. */
+  /** Returns the ballot of this member's row for a cell. */
   ballotOf(cell: string): Ballot
 }
 
-/** All pages of another member. */
+/** Fetches all pages of another member's rows whose ballots are higher than `since`. */
 export async function* pagesOf<E extends Entry>(
   { page }: Pick<CatchUpPort<E>, 'page'>,
   peer: string,
@@ -27,9 +30,10 @@ export async function* pagesOf<E extends Entry>(
   }
 }
 
+/** Runs catch-up rounds. It remembers how far it has caught up with each member, so that later rounds fetch only recent rows. */
 export class CatchUp<E extends Entry> {
   readonly #port: CatchUpPort<E>
-  /** By member: this one has all rows of it with lower ballots. */
+  /** For each other member, the ballot below which this member has already caught up with all of that member's rows. */
   readonly #since = new Map<string, Ballot>()
 
   constructor(port: CatchUpPort<E>) {
@@ -37,11 +41,10 @@ export class CatchUp<E extends Entry> {
   }
 
   /**
-   * Has the group agree on each key that another member holds newer, which brings every member that answers up to date. A member that
-   * votes may not simply take rows over, for it may have promised not to.
-   *
-   * @returns on how many keys
-   * @throws once all others were asked, if one of them could not be asked to the end
+   * Makes the group agree on each key for which another member has a newer row. This updates every member that responds. A
+   * voting member cannot simply copy the rows, because it may have promised not to accept their ballots.
+   * @returns the number of keys that were agreed on
+   * @throws CallError Unavailable if catching up with any member failed. The remaining members are still tried first.
    */
   async round(agree: (cell: string) => Promise<unknown>): Promise<number> {
     let count = 0
@@ -64,7 +67,7 @@ export class CatchUp<E extends Entry> {
     let isWhole = true
     for await (const page of pagesOf(this.#port, other, this.#since.get(other) ?? NO_BALLOT)) {
       seen ??= page.clock
-      // One that still fills itself takes over rows with any ballots.
+      // A member that is still recovering may later copy rows with arbitrarily old ballots, so its pages are not complete.
       isWhole &&= page.joined
       const missed = page.rows.filter(([cell, row]) => this.#port.ballotOf(cell) < row.ballot)
       for (let index = 0; index < missed.length; index += AGREEMENTS_AT_ONCE)

@@ -1,6 +1,7 @@
 /**
- * What has changed since a reader asked last (SPEC E14). The reader has a position in the log of each member. A value that the group
- * agreed on was accepted by a majority, so one of any majority that is asked has it after that position.
+ * Finds the keys that have changed since a reader's last request (SPEC E14). The reader holds a position in each member's
+ * arrival log. Every agreed value was accepted by a majority, so in any majority at least one member has logged it after the
+ * reader's position.
  */
 import { serialize } from 'node:v8'
 import { CallError } from '../../../src/errors.ts'
@@ -9,28 +10,37 @@ import { type Ballot, higher, NO_BALLOT } from './ballot.ts'
 import type { News, NewsQuery, PlacedRows, Positions } from './member.ts'
 import { majorityOf, poll } from './quorum.ts'
 
-/** Keys of one answer. */
+/** The maximum number of keys in one response. */
 const MAX_CHANGES = 500
 const ROWS_AT_ONCE = 100
-/** Of one answer, which callers get as the result of a call. That has 8 MiB at most. */
+/** The maximum size of one response. It is returned as the result of a call, which is limited to 8 MiB. */
 const MAX_BYTES = 4 * 1024 * 1024
-/** The others are waited for so long, so that the reader is up to date with all that run, and any of them may be away next. ms */
+/**
+ * How long to wait for all members before settling for a majority. Keeping a current position for every running member lets the
+ * reader continue when any one of them goes down.
+ */
 const PATIENCE_MS = 50
-/** A position takes some 100 bytes for each member. Callers pass on what their own clients sent, so it may be anything. */
+/**
+ * The maximum length of an encoded position, which needs about 100 bytes per member. Callers pass on positions from their own
+ * clients, so the input is untrusted.
+ */
 const MAX_POSITION_LENGTH = 16 * 1024
 
 export interface ChangesPort<E extends Entry> {
   members(): string[]
-  /** Members whose code an earlier release packed answer nothing to this and to the next question. */
+  /** Members whose code was packed by an earlier release return undefined for `askNews` and `askRows`. */
   askNews(query: NewsQuery): Promise<News | undefined>[]
   askRows(cells: string[]): Promise<PlacedRows<E> | undefined>[]
-  /** @param seen ballot of a row that a member has: the answer is what the group agreed on after it */
+  /**
+   * Reads the agreed entry.
+   * @param seen the ballot of a row that some member has. The result is read after that proposal has been decided.
+   */
   read(cell: string, seen: Ballot): Promise<E | null>
   pause(ms: number): Promise<void>
 }
 
 export interface ChangedCells<E extends Entry> {
-  /** Undefined: no majority knows the position. */
+  /** The changed cells, or undefined if fewer than a majority of the members recognize the position. */
   cells: [cell: string, entry: E | null][] | undefined
   more: boolean
   after: string
@@ -39,11 +49,11 @@ export interface ChangedCells<E extends Entry> {
 type KnownNews = News & Required<Pick<News, 'changed'>>
 
 const isKnown = (news: News | undefined): news is KnownNews => news?.votes === true && news.changed !== undefined
-/** Its log is new to the reader. */
+/** Whether the member has an arrival log in which the reader has no valid position yet. */
 const isNew = (news: News | undefined): news is News => hasLog(news) && !isKnown(news)
 const hasLog = (news: News | undefined): news is News => news?.votes === true && news.log !== null
 
-/** @param most keys that each member names */
+/** Returns the cells that have changed since the position `query.after`. @param most the maximum number of keys that each member reports */
 export async function changedCells<E extends Entry>(
   query: { prefix?: string | undefined; after?: string | undefined },
   port: ChangesPort<E>,
@@ -63,22 +73,27 @@ export async function changedCells<E extends Entry>(
     await poll(asked, hasLog)
     if (heard.length < majorityOf(asked.length))
       throw new CallError('OutcomeUnknown', 'no majority of the group answered; try again', { cause: failures[0] })
-    // The reader lists next, which may miss what arrived at one member only. So a known position stays where it is.
+    // The reader now lists all keys, and may miss a value that has reached only one member. So positions that are still valid
+    // are not advanced.
     return { cells: undefined, more: false, after: textOf(prefix, { ...known, ...positionsOf(heard.filter(isNew)) }) }
   }
-  // Members that answer later may have changes that are not looked at here.
+  // Take this snapshot now, because members that respond later may have changes that this call does not examine.
   const others = heard.filter(isNew)
   const cells = await entriesOf(news, known, port)
-  // Positions are known only for whole answers of members, so these have to be shorter.
+  // The response is too large. It cannot be truncated, because a position covers a member's whole response, so ask again for
+  // fewer keys.
   if (limit > 1 && cells.length > 1 && serialize(cells).length > MAX_BYTES)
     return changedCells(query, port, Math.floor(limit / 2))
   const more = news.some((one) => one.more)
-  // The reader has seen all that was agreed on before, so it may also go on at members whose logs are new to it.
+  // Once the reader has seen every agreed change, it can also take positions in the logs that are new to it.
   const reached = more ? news : [...news, ...others]
   return { cells, more, after: textOf(prefix, { ...known, ...positionsOf(reached) }) }
 }
 
-/** What the group agreed on for the keys that members name, without those that the reader knows from another member. */
+/**
+ * Returns the agreed entries for the keys that the members reported. It omits entries that the reader has already seen through
+ * another member.
+ */
 async function entriesOf<E extends Entry>(
   news: readonly KnownNews[],
   known: Positions,
@@ -88,7 +103,7 @@ async function entriesOf<E extends Entry>(
   for (const { changed } of news)
     for (const [cell, ballot] of changed) seen.set(cell, higher(seen.get(cell) ?? NO_BALLOT, ballot))
   const peers = new Set(news.map(({ peer }) => peer))
-  /** Whether the reader has asked this member since the row arrived there. */
+  /** Whether the reader's position at this member is already past the row's arrival. */
   const isKnownFrom = ({ peer, log, position }: { peer: string; log: string; position: number }): boolean =>
     peers.has(peer) && log === known[peer]![0] && position <= known[peer]![1]
   const entries: [string, E | null][] = []
@@ -117,7 +132,7 @@ async function entriesOf<E extends Entry>(
 const positionsOf = (news: readonly News[]): Positions =>
   Object.fromEntries(news.flatMap(({ peer, log }) => (log === null ? [] : [[peer, log]])))
 
-/** With its prefix, since the reader knows nothing of other keys. */
+/** Encodes the positions. The prefix is included because the positions are valid only for keys with that prefix. */
 const textOf = (prefix: string, positions: Positions): string =>
   Buffer.from(JSON.stringify([prefix, positions])).toString('base64url')
 
@@ -133,7 +148,7 @@ function positionsIn(text: string | undefined, prefix: string, members: readonly
       })
     )
   } catch {
-    // An unknown position, as if there were none.
+    // Treat a malformed position like a missing one.
     return {}
   }
 }

@@ -1,26 +1,29 @@
-/** The identity of replicated forms (SPEC E10): what `pack` reads from a class, and how it gives the forms their keys. */
+/**
+ * Identifies the forms of replicated classes (SPEC E10). `pack` uses this module to read a class's forms, and to assign each
+ * form the key under which its values are stored.
+ */
 import { type Form, keyOf, lineageOf } from './form.ts'
 
-/** Marks classes that store values under the keys of their forms. Code that earlier releases packed uses the numbers instead. */
+/** Marks classes that store values under form keys. Code packed by earlier releases uses form numbers instead. */
 export const USES_FORM_KEYS = Symbol.for('upstart-peer/replicated/uses-form-keys')
 
-/** One form of a class, as `pack` sees it. */
+/** The information that `pack` needs about one form of a class. */
 export interface FormFacts {
   key: string
   since: number | undefined
-  /** The source code of `from` and `to`, to notice that they were edited. */
+  /** The source code of `from` and `to`, which is used to detect edits. */
   code: string
 }
 
 export interface ReplicatedFacts {
   usesKeys: boolean
-  /** The first form first. */
+  /** The forms, oldest first. */
   forms: FormFacts[]
 }
 
 /**
- * The key of a form that a version introduces. It is a number above every form number, because code that earlier releases packed
- * keeps the values of other forms only under such keys.
+ * Returns the key for a form that a version introduces. It is a number higher than any form number, because code packed by
+ * earlier releases preserves the values of unknown forms only under such keys.
  */
 export const newFormKey = (version: number, number: number): string => String(version * 1000 + number)
 
@@ -29,7 +32,7 @@ interface WithForm {
   methods?: object
 }
 
-/** @returns undefined if the class is not replicated */
+/** Describes the forms of a class. Returns undefined if the class is not replicated. */
 export function replicatedFactsOf(Class: WithForm): ReplicatedFacts | undefined {
   const { form, methods } = Class
   if (typeof form?.number !== 'number' || !Object.hasOwn(Object(methods), 'replicaVote')) return undefined
@@ -42,7 +45,11 @@ export function replicatedFactsOf(Class: WithForm): ReplicatedFacts | undefined 
   return { usesKeys, forms }
 }
 
-/** Gives the forms of a class their keys. @param Class a subclass that `pack` has made @param keys the first form's first */
+/**
+ * Assigns keys to the forms of a class.
+ * @param Class a subclass created by `pack`
+ * @param keys the keys, starting with that of the oldest form
+ */
 export function withFormKeys<Class extends WithForm>(Class: Class, keys: readonly string[]): Class {
   if (!(USES_FORM_KEYS in Object(Class))) return Class
   const keyed = (form: Form): Form => ({

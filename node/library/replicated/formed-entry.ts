@@ -1,10 +1,11 @@
 /**
- * The value of one key in the forms of all versions (SPEC E10). Members and callers of several versions read and change the same keys,
- * and each version has the conversions of its own form and of the forms before it, but not those of later forms.
+ * Stores the value of one key in the forms of all versions (SPEC E10). Members and callers of several versions read and change
+ * the same keys. Each version knows the conversions of its own form and of earlier forms, but not those of later forms.
  *
- * An entry has one slot for each form, and keeps these invariants:
- * 1. A change writes the slots of its own form and of all forms before it, so every older version finds its value ready.
- * 2. Any other slot stays as it is, and collects the values that the form before it has had since. Its version converts them when it reads.
+ * An entry has one slot per form, with these invariants:
+ * 1. A change writes the slots of its own form and of all earlier forms, so older versions never need to convert.
+ * 2. Every other slot keeps its value, and collects the values that its preceding form has had since then. The slot's version
+ *   converts those values when it reads the entry.
  * 3. A deletion leaves no value in any slot.
  */
 import { CallError } from '../../../src/errors.ts'
@@ -16,23 +17,26 @@ import { type Form, keyOf, lineageOf } from './form.ts'
 import { thinned } from './passed-values.ts'
 
 interface Slot {
-  /** The slot is out of date if this is not the stamp of the entry. */
+  /** The stamp of the change that wrote this slot. If it differs from the entry's stamp, the slot is out of date. */
   stamp: Ballot
   value: Value
-  /** The key of the form before. Earlier releases leave it out, since their keys are consecutive numbers. */
+  /** The key of the preceding form. Earlier releases omit it, because their keys are consecutive numbers. */
   older?: string
-  /** The values that the form before has had since this slot was written, oldest first, without the value in that form's slot. */
+  /**
+   * The values that the preceding form has had since this slot was written, oldest first. The value that is now in that form's
+   * slot is not included.
+   */
   passed?: Value[]
-  /** Why the value could not be converted to the form before, which therefore has no slot. */
+  /** The error from converting the value to the preceding form. If it is set, that form has no current slot. */
   failure?: string
 }
 
 type Slots = Record<string, Slot>
 
 export interface FormedEntry extends Entry {
-  /** By the key of the form. */
+  /** The slots, by form key. */
   forms: Slots
-  /** Code that earlier releases packed collects its values here, and not in the slots. */
+  /** Code packed by earlier releases collects the intermediate values here instead of in the slots. */
   passed?: { form: number; values: Value[] }
 }
 
@@ -45,7 +49,7 @@ function converted(form: Form, which: 'from' | 'to', value: Value, last?: Value)
   return result
 }
 
-/** The values of the form `older` that a slot has not seen. @param history of that form */
+/** Returns the values of the form `older` that the slot has not yet incorporated. @param history the result of `historyOf` for that form */
 function missedBy(slot: Slot, older: string, history: Value[], { forms, passed }: FormedEntry): Value[] {
   return [
     ...(slot.passed ?? []),
@@ -54,7 +58,10 @@ function missedBy(slot: Slot, older: string, history: Value[], { forms, passed }
   ]
 }
 
-/** The values that a key has had in a form, from the value in its slot to the present value; undefined if the form cannot read it. */
+/**
+ * Returns the values that a key has had in a form, from the value in its slot up to the current value. Returns undefined if the
+ * form cannot read the entry.
+ */
 function historyOf(entry: FormedEntry, form: Form): Value[] | undefined {
   const slot = entry.forms[keyOf(form)]
   if (slot?.stamp === entry.stamp) return [slot.value]
@@ -67,18 +74,19 @@ function historyOf(entry: FormedEntry, form: Form): Value[] | undefined {
     try {
       history.push(converted(form, 'from', value, history.at(-1)))
     } catch (error) {
-      // A value that the older version has replaced since must not make the key unreadable.
+      // Skip an intermediate value that cannot be converted. It has since been overwritten, so it must not make the key
+      // unreadable.
       if (at === missed.length - 1) throw error
     }
   return history
 }
 
-/** The value of an entry; undefined where there is none. */
+/** Returns an entry's value in the given form, or undefined if the key has no value. */
 export function valueIn<State>(entry: FormedEntry, form: Form<State>): State | undefined {
   const history = historyOf(entry, form)
   if (history !== undefined) return history.at(-1) as State | undefined
   const slots = Object.values(entry.forms)
-  // The group can agree on an entry without any slot, to overrule a first change that reached only a minority.
+  // The group may agree on an entry without slots, to override a first write that reached only a minority.
   if (slots.length === 0) return undefined
   const failure = slots.find((slot) => slot.stamp === entry.stamp && slot.failure !== undefined)?.failure
   if (failure !== undefined)
@@ -89,14 +97,17 @@ export function valueIn<State>(entry: FormedEntry, form: Form<State>): State | u
   )
 }
 
-/** The slots of a form and of all forms before it. */
+/** Builds the slots for a form and for all earlier forms. */
 function slotsOf(value: Value, stamp: Ballot, form: Form): Slots {
   if (form.older === undefined) return { [keyOf(form)]: { stamp, value } }
   const slot = { stamp, value, older: keyOf(form.older.form) }
   return { [keyOf(form)]: slot, ...earlierSlotsOf(converted(form, 'to', value), stamp, form.older.form) }
 }
 
-/** The versions of the forms further back may be retired, so a value that they cannot express does not fail the change. */
+/**
+ * Like `slotsOf`, but records a conversion error instead of throwing it. The versions of much older forms may be retired, so a
+ * value that they cannot represent must not make the change fail.
+ */
 function earlierSlotsOf(value: Value, stamp: Ballot, form: Form): Slots {
   try {
     return slotsOf(value, stamp, form)
@@ -105,7 +116,7 @@ function earlierSlotsOf(value: Value, stamp: Ballot, form: Form): Slots {
   }
 }
 
-/** The slots of an entry after a change. */
+/** Returns the slots that an entry has after a change. */
 export function slotsAfter(value: Value, stamp: Ballot, form: Form, found: FormedEntry | null): Slots {
   const written = slotsOf(value, stamp, form)
   if (found === null || value === undefined) return written
@@ -122,7 +133,10 @@ export function slotsAfter(value: Value, stamp: Ballot, form: Form, found: Forme
   return { ...slots, ...written }
 }
 
-/** Code that earlier releases packed writes a value in two forms only. This adds the forms before these, for their callers. */
+/**
+ * Adds the missing slots of older forms, so that their callers can read the entry. Code packed by earlier releases writes each
+ * value in only two forms.
+ */
 export function withAllForms<E extends FormedEntry>(entry: E, form: Form): E {
   if (form.number <= 2 || entry.forms['1'] !== undefined) return entry
   const oldest = lineageOf(form).find((one) => entry.forms[keyOf(one)]?.stamp === entry.stamp)

@@ -1,4 +1,4 @@
-/** What authors import from 'upstart-peer/replicated': state that a group keeps (SPEC E). */
+/** The 'upstart-peer/replicated' entry point, for classes whose state is replicated across a group (SPEC E). */
 export { type Form, type FormChange, firstForm, nextForm } from './form.ts'
 export { amongMembers, mutator, observer, Replicated } from './replicated.ts'
 export { simulationOf } from './simulation.ts'

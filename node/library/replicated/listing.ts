@@ -1,4 +1,4 @@
-/** Pages of keys as the group has them (SPEC E8). */
+/** Lists the keys of a group by merging pages from a majority of its members (SPEC E8). */
 import { CallError } from '../../../src/errors.ts'
 import { compareKeys } from '../../../src/versions/key-order.ts'
 import type { Entry, Page, PageQuery, Row } from './acceptor.ts'
@@ -7,9 +7,11 @@ import { majorityOf, poll } from './quorum.ts'
 const MAX_LISTED = 500
 
 /**
- * Cells after `after` that have a value, in order. Where the members of a majority hold the same row, and it is `plain`,
- * that is the answer; otherwise the key is read as any other. One page of each member reaches only so far: beyond the
- * shortest reach the answer is not known yet, and the next pages are requested.
+ * Returns the cells after `after` that have a value, in key order.
+ *
+ * If a majority holds the same row and `plain` accepts its entry, that entry is used directly. Otherwise the key is read with
+ * `read`. The members' pages may end at different keys, so only keys up to the earliest end are used, and the next pages start
+ * from there.
  */
 export async function collect<E extends Entry>(
   query: { prefix?: string; after?: string; limit?: number },

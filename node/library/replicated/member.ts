@@ -1,6 +1,6 @@
 /**
- * One member of a replicated group: what it answers to the others, and how it comes to vote after a start (SPEC E4 to E6).
- * It knows neither peers nor disks: `MemberPort` sends, stores and waits.
+ * One member of a replicated group (SPEC E4 to E6). It responds to the other members, and decides when it is safe to vote again
+ * after a start. It does no network or disk I/O itself, but goes through `MemberPort`.
  */
 import { CallError } from '../../../src/errors.ts'
 import {
@@ -18,32 +18,34 @@ import { atTime, type Ballot, type Clock, higher, NO_BALLOT, timeOf } from './ba
 import { CatchUp, type CatchUpPort, pagesOf, SLACK_MS } from './catch-up.ts'
 import { majorityOf, poll } from './quorum.ts'
 
-/** By peer: no ballot above it was promised or accepted there (E4). */
+/** For each peer, an upper bound on the ballots that the peer has promised or accepted (E4). */
 export type Bounds = Record<string, Ballot>
 
 /**
- * The state of a member's disk. `empty`: it is new, or lost its disk. `founding`: all members were seen to be empty.
- * `joined`: it has voted, or may have.
+ * The stage that a member's stored state has reached.
+ * - `empty`: the member is new or has lost its disk.
+ * - `founding`: the member has seen that all members are empty.
+ * - `joined`: the member has voted, or may have voted.
  */
 export type Stage = 'empty' | 'founding' | 'joined'
 
 export interface MemberCells<E extends Entry> extends Cells<E> {
   readonly stage: Stage
   enter(stage: Stage): void
-  /** Those of the other members, as they told them. */
+  /** The bounds that the other members have reported. */
   readonly bounds: Bounds
   keep(bounds: Bounds): void
 }
 
-/** What members send each other to change something. */
+/** The requests between members that change the receiver's state. */
 export type Message<E extends Entry> =
   | { ask: 'prepare'; cell: string; ballot: Ballot }
   | { ask: 'accept'; cell: string; ballot: Ballot; entry: E }
-  /** Accept nothing up to this ballot: another member fills itself (E6). */
+  /** Tells the receiver to reject ballots below this one, because the sender is recovering its rows (E6). */
   | { ask: 'refuse'; ballot: Ballot }
   | { ask: 'bound'; peer: string; ballot: Ballot }
 
-/** What members only look up. */
+/** The read-only requests between members. */
 export type Question =
   | { ask: 'read'; cell: string }
   | { ask: 'page'; query: PageQuery }
@@ -51,24 +53,30 @@ export type Question =
   | { ask: 'news'; query: NewsQuery }
   | { ask: 'rows'; cells: string[] }
 
-/** By member: the name of its log of arrivals, and a position there (E14). */
+/** For each member, the name of its arrival log and a position in that log (E14). */
 export type Positions = Record<string, [log: string, position: number]>
 
 export interface NewsQuery {
   prefix: string
   after: Positions
-  /** Of keys in one answer. */
+  /** The maximum number of keys in the response. */
   limit: number
 }
 
 export interface News {
   peer: string
   votes: boolean
-  /** Where the next question begins here; null while the log is not complete. */
+  /**
+   * The log name and position for the next request to this member. It is null while the member is still rebuilding its log
+   * after a start.
+   */
   log: Positions[string] | null
-  /** Keys that arrived since, with their ballots; undefined if the position is not known. */
+  /**
+   * The keys that arrived after the requested position, with their ballots. It is undefined if the member does not recognize
+   * the position.
+   */
   changed?: [cell: string, ballot: Ballot][]
-  /** There are more than the limit allows. */
+  /** Whether the limit cut the list short. */
   more: boolean
 }
 
@@ -80,13 +88,13 @@ export interface Standing {
 
 export interface PlacedRows<E extends Entry> {
   peer: string
-  /** The name of its log of arrivals, which is another one if it has just restarted. */
+  /** The name of the member's arrival log, which changes with every restart. */
   log: string
-  /** In the order of the question, each with its position in the log of arrivals; 0: it is older than the log. */
+  /** The rows in the requested order, each with its position in the arrival log. Position 0 means that the row is older than the log. */
   rows: [row: Row<E> | null, position: number][]
 }
 
-/** A change of what this member stores. It is durable before the answer. */
+/** A change to this member's stored state. It is durable before the response is sent. */
 export type Write<E extends Entry> =
   | Message<E>
   | { ask: 'reserve'; ballot: Ballot }
@@ -94,37 +102,45 @@ export type Write<E extends Entry> =
   | { ask: 'tidy'; cells: string[] }
   | { ask: 'enter'; stage: Stage; bounds: Bounds }
 
-/** What entries hold for a time only. Members need not agree on its end, since no member looks for it any more. */
+/** Removes temporary data from entries. Members need not agree on when to remove it, because by then no member reads it any more. */
 export interface Expiry<E extends Entry> {
   readonly afterMs: number
-  /** The entry without what has expired; undefined if nothing has. */
+  /** Returns the entry without its expired data, or undefined if nothing has expired. */
   apply(entry: E, now: number): E | undefined
 }
 
 export interface MemberPort<E extends Entry> {
   readonly peer: string
   readonly expiry: Expiry<E>
-  /** All members of the group; throws while they are not known. */
+  /** Returns all members of the group. Throws if they are not known yet. */
   members(): string[]
   send(peer: string, message: Message<E>): Promise<Vote<E>>
-  /** @param timeoutMs bound on the answer, where the usual one is too long */
+  /** @param timeoutMs a timeout to use instead of the default */
   ask(peer: string, question: Question, timeoutMs?: number): Promise<any>
   store(write: Write<E>): Promise<Vote<E>>
 }
 
 /**
- * Ballots that lie further behind a member's bound are refused. So of a copy with the newest bound only votes above this can be
- * missing. Milliseconds.
+ * A member rejects ballots that are more than this far below its bound. A copy of its state that has the latest bound can
+ * therefore lack only votes within this window.
  */
 const HORIZON_MS = RESERVE_MS + 60_000
 
-/** Members that run answer at once. While this one asks it does not vote. */
+/**
+ * The timeout for the first attempt to join. It is short because running members respond immediately, and this member cannot
+ * vote while it waits.
+ */
 const FIRST_TIMEOUT_MS = 500
 
 const DONE = { yes: true, row: null } as const
 
 const unavailable = (reason: string): CallError => new CallError('Unavailable', reason, { retryAfterMs: 200 })
 
+/**
+ * A member's voting state. Before it votes for a ballot, a majority of the group has stored a bound for it that is at least as
+ * high. After a start, it compares those bounds with its own to detect whether its disk was lost or restored from an old copy.
+ * In that case it does not vote until it has recovered the rows from other members.
+ */
 export class Member<E extends Entry> {
   readonly #cells: MemberCells<E>
   readonly #acceptor: Acceptor<E>
@@ -133,16 +149,16 @@ export class Member<E extends Entry> {
   readonly #pages: CatchUpPort<E>
   readonly #catchUp: CatchUp<E>
   #votes = false
-  /** The highest bound that a majority has stored. */
+  /** The highest bound for this member that a majority has stored. */
   #bound: Ballot
   #raising: Promise<void> | undefined
   #attempts = 0
-  /** Why it does not vote yet. */
+  /** The reason why this member does not vote yet. */
   #waits = 'it has just started'
-  /** Rows with lower ballots have nothing that expires. */
+  /** Rows with ballots below this one contain no data that can expire. */
   #tidied: Ballot = NO_BALLOT
   readonly #arrivals: Arrivals
-  /** The log also has what this member had accepted shortly before it started. */
+  /** Whether the arrival log also covers the rows that this member accepted shortly before it started. */
   #hasRecent = false
 
   constructor(cells: MemberCells<E>, acceptor: Acceptor<E>, clock: Clock, port: MemberPort<E>) {
@@ -151,7 +167,7 @@ export class Member<E extends Entry> {
     this.#clock = clock
     this.#port = port
     this.#arrivals = new Arrivals(() => clock.now())
-    // Nothing below it is voted for any more, whether a majority has it or not.
+    // After a restart the acceptor rejects all lower ballots, so it does not matter whether a majority has stored this bound.
     this.#bound = cells.reserved
     this.#pages = {
       others: () => port.members().filter((one) => one !== port.peer),
@@ -168,7 +184,8 @@ export class Member<E extends Entry> {
   async receive(message: Message<E>): Promise<Vote<E>> {
     if (message.ask !== 'bound') {
       this.#mustVote()
-      // E4: raised before anything is promised, and again if another one was faster.
+      // Raise the bound before promising anything (E4). Loop, because a raise that was already in progress may not be high
+      // enough.
       while (message.ballot > this.#bound) await this.#raise(message.ballot)
     }
     return this.#port.store(message)
@@ -196,14 +213,14 @@ export class Member<E extends Entry> {
     }
   }
 
-  /** Without what readers do not need. */
+  /** Returns a row without its temporary data, which readers do not need. */
   #briefRow(cell: string): Row<E> | null {
     const row = this.#acceptor.read(cell)
     const entry = row && this.#port.expiry.apply(row.entry, Number.POSITIVE_INFINITY)
     return entry ? { ...row!, entry } : row
   }
 
-  /** E14. */
+  /** Reports the keys that have arrived since the reader's position (E14). */
   #newsSince({ prefix, after, limit }: NewsQuery): News {
     const { peer } = this.#port
     const { name, last } = this.#arrivals
@@ -221,7 +238,7 @@ export class Member<E extends Entry> {
     return { peer, votes, log: [name, last], changed, more: false }
   }
 
-  /** The part of a message, or of this member's own work, that changes its disk. It does not wait. */
+  /** Applies a change to the stored state, synchronously. The change comes from a message or from this member's own background work. */
   write(write: Write<E>): Vote<E> {
     switch (write.ask) {
       case 'prepare':
@@ -257,7 +274,7 @@ export class Member<E extends Entry> {
     return vote
   }
 
-  /** E5, E6: one attempt to come to vote after a start. Throws the reason why it does not vote yet. */
+  /** Makes one attempt to become a voting member after a start (E5, E6). If the member cannot vote yet, the error says why. */
   async join(): Promise<void> {
     if (this.#votes) return
     try {
@@ -283,18 +300,18 @@ export class Member<E extends Entry> {
     const { stage, reserved } = this.#cells
     const isNewest = stage === 'joined' && told <= reserved
     const withState = standings.filter((one) => one.stage === 'joined').map((one) => one.peer)
-    // An older copy is better than none.
+    // If no other member has any state, this member's outdated copy is better than none.
     if (isNewest || (stage === 'joined' && withState.length === 0)) withState.push(peer)
     const helpers = standings.filter(({ votes }) => votes)
     const majority = majorityOf(members.length)
-    // E6: so many that every majority that this member was part of has one of them.
+    // This many members are enough to overlap with every majority that this member was part of (E6).
     const needed = members.length - majority + 1
     if (others.length > 0 && helpers.length >= needed) {
       const since = isNewest ? horizonOf(reserved) : NO_BALLOT
       await this.#fill(helpers, needed, since, higher(told, reserved))
     } else if (isNewest) {
       const copies = withState.length
-      // One that is only late may be the one that knows of a later bound.
+      // Wait for a second attempt, because a member that is merely slow may be the only one that knows of a higher bound.
       if (silent.length > 0 && this.#attempts === 1) throw unavailable(`${silent.join(', ')} does not answer`)
       if (copies < majority)
         throw unavailable(
@@ -317,7 +334,7 @@ export class Member<E extends Entry> {
     this.#votes = true
   }
 
-  /** A node without a group has no member to compare its state with. */
+  /** Starts voting immediately. It is for a node without a group, which has no other members to compare its state with. */
   joinAlone(): void {
     this.#cells.enter('joined')
     this.#votes = true
@@ -328,7 +345,7 @@ export class Member<E extends Entry> {
     await this.#catchUp.round(agree)
   }
 
-  /** E11: takes out of this member's own rows what has expired. The first time it also completes the log of arrivals (E14). */
+  /** Removes expired data from this member's rows (E11). The first run also adds recent rows to the arrival log (E14). */
   async tidy(): Promise<void> {
     const now = this.#clock.now()
     const recent = atTime(timeOf(this.#cells.reserved) - HORIZON_MS - SLACK_MS)
@@ -338,7 +355,7 @@ export class Member<E extends Entry> {
       const cells = rows.flatMap(([cell, { entry }]) => (this.#port.expiry.apply(entry, now) ? [cell] : []))
       if (cells.length > 0) await this.#port.store({ ask: 'tidy', cells })
       after = next
-      // Calls go on between the pages of a large store.
+      // Yield between pages, so that a large store does not block calls.
       if (after !== null) await new Promise((turn) => setImmediate(turn))
     }
     this.#hasRecent = true
@@ -352,8 +369,8 @@ export class Member<E extends Entry> {
   }
 
   /**
-   * E5: a group begins when all its members are new. Each first notes that it saw this, and joins once all have noted it: so an empty
-   * member that sees another one joined knows that its emptiness is a loss.
+   * Founds a new group once all of its members are new (E5). Each member first records the stage `founding`, and joins only
+   * when all have recorded it. An empty member that sees a joined member therefore knows that it has lost its state.
    */
   async #found(others: readonly Standing[]): Promise<boolean> {
     const isBegun = others.some(({ stage }) => stage === 'joined')
@@ -374,7 +391,8 @@ export class Member<E extends Entry> {
   ): Promise<void> {
     const filled = await Promise.allSettled(
       helpers.map(async ({ peer }) => {
-        // What this member may have voted for, and forgotten, can no longer be accepted there: so the pages are complete.
+        // First make the helper reject every ballot that this member may have voted for and forgotten. After that, the helper's
+        // pages are complete.
         if (bound !== NO_BALLOT) await this.#port.send(peer, { ask: 'refuse', ballot: bound })
         for await (const { rows, joined } of pagesOf(this.#pages, peer, since)) {
           if (!joined) throw unavailable(`${peer} has stopped voting`)
@@ -400,7 +418,10 @@ export class Member<E extends Entry> {
     return this.#raising
   }
 
-  /** E4: its own disk has it first, so that it never takes an undamaged copy for an old one. */
+  /**
+   * Stores a new bound, first locally and then on a majority (E4). This order ensures that the member never mistakes its intact
+   * state for an outdated copy.
+   */
   async #raiseTo(ballot: Ballot): Promise<void> {
     const { peer } = this.#port
     const own = await this.#port.store({ ask: 'reserve', ballot })
@@ -419,15 +440,16 @@ export class Member<E extends Entry> {
   }
 
   /**
-   * The other members count it as away. The name of the error is one that peers of every release do not count against the version
-   * (SPEC S24): after each upgrade a member refuses votes until it has caught up.
+   * Throws unless this member votes, so that the other members treat it as down. The error is NotCommitted because no release
+   * counts that error against the version (SPEC S24). That matters because a member refuses to vote after every upgrade until
+   * it has caught up.
    */
   #mustVote(): void {
     if (!this.#votes) throw new CallError('NotCommitted', `${this.#port.peer} does not vote yet: ${this.#waits}`)
   }
 }
 
-/** What an operator can do about too few members that vote. */
+/** Returns advice for the operator when too few members vote. */
 function wayOn(silent: readonly string[], withState: readonly string[]): string {
   if (silent.length > 0) return `start ${silent.join(', ')}`
   if (withState.length === 0) return 'no member has state: start one on a copy of its data directory'

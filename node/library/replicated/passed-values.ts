@@ -1,17 +1,17 @@
 /**
- * Bounds the values that an entry keeps for a newer form while older versions write (SPEC E10).
+ * Limits the number of intermediate values that an entry keeps for a newer form while older versions write to it (SPEC E10).
  *
- * The newer version converts these values one after the other, so that an element that was removed and added again does not get its
- * earlier fields back. The writer cannot run that conversion, since it has only the older code. But a value matters to the conversion
- * only if it lacks something that was there at the start and has come back since. All other values can be dropped.
+ * The newer version converts these values in order, so that an element that was removed and added again does not regain its old
+ * fields. The writer cannot run that conversion, because it has only the older code. However, an intermediate value affects the
+ * result only if it lacks something that was present at the start and has reappeared since. All other values can be dropped.
  */
 import { serialize } from 'node:v8'
 import type { Value } from '../../../src/versions/author-api.ts'
 
-/** The values are sent with each change of the key. */
+/** The maximum number of intermediate values. It is limited because they are sent with every change of the key. */
 export const MAX_PASSED = 100
 const MAX_PASSED_BYTES = 256 * 1024
-/** So many values are kept whatever their size, as long as the entry fits into a call. */
+/** Up to this many values may exceed `MAX_PASSED_BYTES`. The higher limit `MAX_FEW_BYTES` ensures that the entry still fits into a call. */
 const FEW_PASSED = 16
 const MAX_FEW_BYTES = 1024 * 1024
 
@@ -22,11 +22,15 @@ function fits(values: readonly Value[]): boolean {
   )
 }
 
-/** @param values oldest first @param present the value that follows them @returns the values unchanged while they are few */
+/**
+ * Drops intermediate values until the rest fit within the limits. If they already fit, they are returned unchanged.
+ * @param values the intermediate values, oldest first
+ * @param present the current value, which follows them
+ */
 export function thinned(values: Value[], present: Value): Value[] {
   if (fits(values)) return values
   const [first, ...later] = values
-  // The parts of the first value that every value kept so far has.
+  // The parts of the first value that are present in every value kept so far.
   const intact = partsOf(first)
   const lacksMore = (value: Value): boolean => {
     const [parts, { size }] = [partsOf(value), intact]
@@ -35,12 +39,16 @@ export function thinned(values: Value[], present: Value): Value[] {
   }
   lacksMore(present)
   let kept = later.toReversed().filter(lacksMore).reverse()
-  // If even these are too many, the elements that came back longest ago get their earlier fields back. No field is lost.
+  // If there are still too many, drop the oldest. Elements that were re-added long ago then regain their old fields, but no
+  // field is lost.
   while (!fits([first, ...kept])) kept = kept.slice(Math.ceil(kept.length / 4))
   return [first, ...kept]
 }
 
-/** Each field and element of a value, both with its position in lists and without, since a conversion may match by either. */
+/**
+ * Returns a signature for each field and element of a value. Array elements are listed both with and without their index,
+ * because a conversion may match them either way.
+ */
 function partsOf(value: Value): Set<string> {
   const parts = new Set<string>()
   const counts = new Map<string, number>()

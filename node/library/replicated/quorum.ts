@@ -1,4 +1,4 @@
-/** Majorities, and answers of several members (SPEC E1). */
+/** Collects responses from the members of a group until a majority is reached (SPEC E1). */
 
 export const majorityOf = (members: number): number => Math.floor(members / 2) + 1
 
@@ -8,7 +8,10 @@ export interface Poll<T> {
   failures: unknown[]
 }
 
-/** Resolves as soon as the first has answered, and a majority has agreed or can no longer agree. Later answers are ignored. */
+/**
+ * Resolves once a majority of the responses is good, or once that has become impossible. It always waits for `answers[0]`,
+ * which is the local member's response. Later responses are ignored.
+ */
 export function poll<T>(answers: Promise<T>[], isGood: (answer: T) => boolean): Promise<Poll<T>> {
   const needed = majorityOf(answers.length)
   const { good, bad, failures }: Poll<T> = { good: [], bad: [], failures: [] }

@@ -1,6 +1,6 @@
 /**
- * The coordinator (SPEC E3, E7): any member reads and changes any key by asking the members of its group.
- * It runs without the lock of the object, so a slow member does not delay other calls.
+ * The Paxos proposer, or coordinator (SPEC E3, E7). Any member can read or change any key by contacting the members of its
+ * group. The coordinator does not hold the object's lock, so a slow member does not delay other calls.
  */
 import { CallError } from '../../../src/errors.ts'
 import type { Entry, Row, Vote } from './acceptor.ts'
@@ -8,8 +8,8 @@ import { type Ballot, type Clock, NO_BALLOT } from './ballot.ts'
 import { majorityOf, poll } from './quorum.ts'
 
 /**
- * Sends one message to every member of the group: as many promises as members, its own first. The own one is always
- * waited for, so that nothing of a call still runs at this member when it has ended.
+ * Sends a message to every member of the group. Each method returns one promise per member, with the local member's first. That
+ * promise is always awaited, so that no local work outlives the call.
  */
 export interface Electorate<E extends Entry> {
   prepare(cell: string, ballot: Ballot): Promise<Vote<E>>[]
@@ -17,7 +17,10 @@ export interface Electorate<E extends Entry> {
   read(cell: string): Promise<Row<E> | null>[]
 }
 
-/** What a change makes of the entry it found: another entry to agree on, or none to leave it; and the call's result. */
+/**
+ * The outcome of a change. `entry` is the new entry to propose, or undefined to leave the entry unchanged. `result` is returned
+ * to the caller.
+ */
 export interface Outcome<E extends Entry, R> {
   entry?: E
   result: R
@@ -29,12 +32,16 @@ const MAX_BACKOFF_MS = 100
 const newest = <E extends Entry>(rows: (Row<E> | null)[]): Row<E> | null =>
   rows.reduce<Row<E> | null>((best, row) => (row && row.ballot > (best?.ballot ?? NO_BALLOT) ? row : best), null)
 
-/** Whether all of them accepted the same proposal, or none: if they are a majority, that is what the group agrees on. */
+/** Whether all members have accepted the same proposal, or all have accepted none. If they form a majority, that is the agreed value. */
 const isAgreed = <E extends Entry>(rows: (Row<E> | null)[]): boolean =>
   rows.every((row) => row?.heard !== true && row?.ballot === rows[0]?.ballot)
 
+/**
+ * Provides linearizable reads and read-modify-write operations on single keys. It keeps no state of its own between operations,
+ * apart from the clock.
+ */
 export class Register<E extends Entry> {
-  /** How long a coordinator tries to win a majority: longer than a member takes to restart. Milliseconds. */
+  /** How long a coordinator keeps trying to reach a majority. It is longer than a member needs to restart. */
   static patienceMs = 4_000
   readonly #clock: Clock
   readonly #electorate: Electorate<E>
@@ -42,8 +49,8 @@ export class Register<E extends Entry> {
   readonly #pause: (maxMs: number) => Promise<void>
 
   /**
-   * @param absent the entry of a key that has no value
-   * @param pause waits for a random part of this time, which separates coordinators that outbid each other
+   * @param absent creates the entry for a key that has no value
+   * @param pause waits for a random time up to `maxMs`, so that competing coordinators stop pre-empting each other
    */
   constructor(
     clock: Clock,
@@ -58,9 +65,9 @@ export class Register<E extends Entry> {
   }
 
   /**
-   * E7: one round where a majority agrees already; otherwise the group is made to agree first.
-   *
-   * @param seen ballot of a row that some member has: it is agreed on by then, or never will be (E14)
+   * Reads a key (E7). This takes one round trip if a majority already agrees. Otherwise it first runs a full Paxos round.
+   * @param seen the ballot of a row that some member has. When the read returns, that proposal has either been agreed on or
+   * never will be (E14).
    */
   async read(cell: string, seen: Ballot = NO_BALLOT): Promise<E | null> {
     const answers = this.#electorate.read(cell)
@@ -71,14 +78,14 @@ export class Register<E extends Entry> {
     return this.agree(cell)
   }
 
-  /** Brings a majority, and every member that answers, to the newest entry, and gives it. */
+  /** Writes the latest entry back to a majority and to every other member that responds, and returns the entry. */
   agree(cell: string): Promise<E | null> {
     return this.change(cell, (found) => (found ? { entry: found, result: found } : { result: null }))
   }
 
   /**
-   * Applies `change` to the entry exactly once, or ends `OutcomeUnknown`: nothing is promised about a change that no
-   * majority said yes to, and after this error hosts let clients retry with the same id.
+   * Applies `change` to the entry exactly once, or throws `OutcomeUnknown`. A change that no majority has confirmed may or may
+   * not take effect, so hosts let clients retry it with the same call id.
    */
   async change<R>(cell: string, change: Change<E, R>): Promise<R> {
     const givesUpAt = this.#clock.now() + Register.patienceMs
@@ -94,7 +101,8 @@ export class Register<E extends Entry> {
       }
       const found = newest(promises.rows)
       const outcome = change(found?.entry ?? null, ballot)
-      // An earlier attempt's proposal may lie at a member that did not answer now: only a newer one buries it.
+      // A proposal from an earlier attempt may be stored on a member that did not respond this time. Only a newer proposal can
+      // supersede it.
       if (!outcome.entry && isAgreed(promises.rows) && !proposed) return outcome.result
       const entry = outcome.entry ?? found?.entry ?? this.#absent(ballot)
       if (entry !== found?.entry) proposed = true
@@ -107,7 +115,10 @@ export class Register<E extends Entry> {
     throw new CallError('OutcomeUnknown', text, { cause: failure })
   }
 
-  /** The rows of a majority that accepted. Otherwise the attempt failed, and the clock moves past the higher ballot. */
+  /**
+   * Returns the rows of a majority that voted yes. Without a majority it returns the failure, and advances the clock past any
+   * competing ballot.
+   */
   async #ask(answers: Promise<Vote<E>>[]): Promise<{ rows: (Row<E> | null)[] } | { failure: unknown }> {
     const { good, bad, failures } = await poll(answers, (vote) => vote.yes)
     if (good.length >= majorityOf(answers.length)) return { rows: good.map((vote) => (vote.yes ? vote.row : null)) }

@@ -1,33 +1,39 @@
-/** The calls that changed a key last, by which a repetition is recognised (SPEC E11). They travel with each change of the key. */
+/**
+ * Remembers the most recent calls that changed a key, so that retries can be deduplicated (SPEC E11). The list is part of the
+ * entry, so it is sent with every change of the key.
+ */
 import { createHash } from 'node:crypto'
 import { serialize } from 'node:v8'
 import { CallError } from '../../../src/errors.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
 
-/** A repetition of a call comes sooner than this after its first time: calls end after 10 s where callers say nothing else. */
+/** How long a call is remembered. Retries arrive well within this time, since the default deadline of a call is 10 s. */
 export const REPETITION_MS = 5 * 60_000
 const MAX_CALLS = 1_000
-/** These are kept whatever their age, since another member's clock may be ahead. */
+/** This many recent calls are kept regardless of their age, because another member's clock may be ahead. */
 const LAST_CALLS = 16
-/** Bounds of the results: of all, and of the last ones, which are kept longest. An entry is one argument of a call, of 8 MiB at most. */
+/**
+ * The size limits for the stored results. The higher limit applies when only `LAST_CALLS` or fewer remain. An entry is sent as
+ * an argument of a call, which is limited to 8 MiB.
+ */
 const MAX_BYTES = 256 * 1024
 const MAX_LAST_BYTES = 4 * 1024 * 1024
-/** An id of a result that is no longer kept is at most as long as its hash. */
+/** The length of a hashed call id. Longer ids are replaced by their hash when their result is dropped. */
 const HASH_LENGTH = 43
 
 export interface RememberedCall {
   id: string
   result: Value
-  /** By the stamp that the call gave to the entry, ms. */
+  /** The time of the stamp that the call gave to the entry, in milliseconds. */
   at: number
 }
 
 export interface RememberedCalls {
-  /** Oldest first. */
+  /** The calls whose results are kept, oldest first. */
   calls: RememberedCall[]
   /**
-   * Older ones, whose results took too much. A field of its own, since code that was packed by earlier releases answers what it finds in
-   * `calls`; it passes this one on.
+   * Older calls whose results were dropped to save space. They need a separate field, because code packed by earlier releases
+   * returns any result that it finds in `calls`. That code preserves this field unchanged.
    */
   executed?: [id: string, at: number][]
 }
@@ -35,7 +41,7 @@ export interface RememberedCalls {
 const shortId = (id: string): string =>
   id.length <= HASH_LENGTH ? id : createHash('sha256').update(id).digest('base64url')
 
-/** The answer that a call was given before; undefined if it has not changed the key. */
+/** Returns the outcome for a retried call, or undefined if no remembered call with this id has changed the key. */
 export function repetitionOf(
   { calls, executed }: RememberedCalls,
   id: string,
@@ -50,7 +56,7 @@ export function repetitionOf(
   return { error: new CallError('ApplicationError', text) }
 }
 
-/** With one more, and without those that are too many, too old or too large. */
+/** Adds a call to the list, and drops calls or results that exceed the limits on count, age and size. */
 export function remember({ calls, executed = [] }: RememberedCalls, call: RememberedCall): RememberedCalls {
   const times = [...executed.map(([, at]) => at), ...calls.map(({ at }) => at)]
   const young = times.filter((at) => call.at - at < REPETITION_MS).length
@@ -69,7 +75,10 @@ const last = <T>(count: number, list: T[]): T[] => list.slice(Math.max(0, list.l
 const listed = (calls: RememberedCall[], executed: [string, number][]): RememberedCalls =>
   executed.length === 0 ? { calls } : { calls, executed }
 
-/** The last ones whose results may be kept. Halved, so that not each change has to measure them several times. */
+/**
+ * Returns the most recent calls whose results fit within the size limits. The list is halved at each step, so that most changes
+ * serialize it only once.
+ */
 function fitting(calls: RememberedCall[]): RememberedCall[] {
   let kept = calls
   for (let bytes = serialize(kept).length; kept.length > 0; bytes = serialize(kept).length) {
@@ -80,7 +89,7 @@ function fitting(calls: RememberedCall[]): RememberedCall[] {
   return kept
 }
 
-/** Without those that no repetition follows any more; undefined if there are none. */
+/** Removes the calls that are too old to be retried. Returns undefined if there are no such calls. */
 export function withoutExpired({ calls, executed = [] }: RememberedCalls, now: number): RememberedCalls | undefined {
   const isYoung = (at: number): boolean => now - at < REPETITION_MS
   const kept = listed(

@@ -1,11 +1,12 @@
 /**
- * A class whose state its group keeps: a majority of the members agrees on every change of a key, so nothing that was acknowledged
- * is lost, or read as it was before, while a minority is down, cut off, or has lost its disk (SPEC E).
+ * The base class for objects whose state is replicated across a group (SPEC E). A majority of the members agrees on every
+ * change of a key. As long as only a minority is down, partitioned or has lost its disk, no acknowledged write is lost and no
+ * read is stale.
  *
- * Members of several versions agree by one method, `replicaVote`, which stays as it is in every version: a class names in `calls`,
- * for itself, the oldest version that a member may run, and votes are about values that the voter need not understand. Votes that go
- * through simulation objects would have to be translated, and a translation that loses a detail loses it for the whole group. What
- * differs between versions is in the values, which are written in the form of each (formed-entry.ts).
+ * Members of different versions vote through one method, `replicaVote`, which is identical in every version. A class lists
+ * itself in `calls` with the oldest version that any member may run, and voters do not need to understand the values that they
+ * vote on. Votes must not be translated by simulation objects, because a lossy translation would lose data for the whole group.
+ * Instead, each value is stored in the form of every version (see formed-entry.ts).
  */
 import { CallError } from '../../../src/errors.ts'
 import type { Access } from '../../../src/upgrade/access-control.ts'
@@ -38,21 +39,24 @@ import {
   Values
 } from './values.ts'
 
-/** Declarations for methods that read and that change what the group keeps. They hold no lock while they ask the others. */
+/**
+ * Declarations for methods that read (`observer`) or change (`mutator`) the replicated state. Such methods do not hold the
+ * object's lock while they contact other members.
+ */
 export const observer: MethodDeclarationInput = { kind: 'observer', concurrent: true, idempotent: true }
 export const mutator: MethodDeclarationInput = { kind: 'mutator', concurrent: true, idempotent: true }
 
-/** The `access` of a class upgrade by which only the members themselves, and no other caller, can vote and store. */
+/** Returns the `access` rules for a class upgrade that allow only the group's own members to call the replication methods. */
 export const amongMembers = (className: string): Access =>
   Object.fromEntries(Object.keys(Replicated.methods).map((method) => [method, { classes: [className] }]))
 
 const MAX_KEY_BYTES = 512
 const MESSAGES: ReadonlySet<string> = new Set(['prepare', 'accept', 'refuse', 'bound'])
-/** While a member does not vote the group has one less. */
+/** The maximum delay between attempts to join. It is short because the group is one voter short until this member joins. */
 const MAX_JOIN_RETRY_MS = 250
 const LOGGED_FAILURE = 20
 
-/** The members' part of this node: of the object it is its own, of a simulation object that of its delegate. */
+/** The replication methods of the local member. The current object implements them itself, and a simulation object uses its delegate's. */
 interface Keeper {
   replicaVote(message: Message<StoredEntry>): Promise<Vote<StoredEntry>>
   replicaLook(question: Question): Promise<unknown>
@@ -60,15 +64,19 @@ interface Keeper {
   replicaRound(): Promise<void>
 }
 
+/**
+ * The base class for a key-value state that is replicated across a group. Subclasses access it with `read`, `change`, `list`
+ * and `changes`.
+ */
 export abstract class Replicated<State = any> implements HostedObject {
-  /** For the members among themselves. A class adds its own methods to them. */
+  /** The methods that members call on each other. A subclass adds its own methods to these. */
   static methods: Record<string, MethodDeclarationInput> = {
     replicaVote: mutator,
     replicaLook: observer,
     replicaRound: mutator,
     replicaStore: 'mutator'
   }
-  /** First the class itself, by the name and the oldest version that a member of the group may run. */
+  /** The first entry must be the class's own name, with the oldest version that any member of the group may run. */
   static calls: Record<string, number> = {}
   static form: Form = firstForm
 
@@ -85,7 +93,8 @@ export abstract class Replicated<State = any> implements HostedObject {
     const [className] = Object.keys(calls)
     if (className === undefined) throw new Error(`${name} has to name itself first in its static calls`)
     const { state } = context
-    // The context itself is changed, since the constructor of the author's class holds it, too. A frozen one is extended instead.
+    // Modify the context in place, because the subclass's constructor has a reference to it too. If it is frozen, extend it
+    // instead.
     const guarded = { value: withoutReservedKeys(state), enumerable: true, writable: true, configurable: true }
     this.context = Reflect.defineProperty(context, 'state', guarded)
       ? context
@@ -135,7 +144,7 @@ export abstract class Replicated<State = any> implements HostedObject {
       },
       (error) => {
         failures += 1
-        // The first ones are ordinary: the object is still being proved, or others start, too.
+        // The first failures are expected, because the object may not be committed yet or other members may still be starting.
         if (failures === LOGGED_FAILURE) context.log('could not catch up with the group', { error: String(error) })
       },
       () => (member.votes ? IDLE_MS : MAX_JOIN_RETRY_MS),
@@ -160,16 +169,15 @@ export abstract class Replicated<State = any> implements HostedObject {
     this.#rounds?.stop()
   }
 
-  /** The value of a key, as the last acknowledged change left it; undefined if there is none. */
+  /** Returns the value of a key as of the last acknowledged change, or undefined if the key has no value. */
   protected async read(key: string): Promise<State | undefined> {
     return this.#values.read(checked(key))
   }
 
   /**
-   * Changes the value of a key into what `change` makes of it, at one instant: no other change comes between. `change` may run several
-   * times, and does nothing else. A repetition of the call is recognised by its id, and answered as the first time.
-   *
-   * @param step where one call changes the same key more than once: a name for each
+   * Atomically replaces the value of a key with the value that `change` computes. `change` may run several times, so it must
+   * not have side effects. A retry of the call is recognized by its id and returns the original result.
+   * @param step a distinct name for each change, if one call changes the same key more than once
    */
   protected async change<Result>(
     key: string,
@@ -180,7 +188,10 @@ export abstract class Replicated<State = any> implements HostedObject {
     return this.#values.change(step === '' ? id : `${id}/${step}`, checked(key), change)
   }
 
-  /** Keys that have a value, with it, ascending: at most 500, so go on `after` the last one until none come. Each is read at an instant of its own. */
+  /**
+   * Lists keys and their values in ascending order, at most 500 at a time. To get more, pass the last key as `after` until the
+   * result is empty. The listing is not a snapshot, because each key is read separately.
+   */
   protected async list(query: KeyQuery = {}): Promise<[key: string, value: State][]> {
     return this.#values.list(query, (page) =>
       askAll(this.context, (peer) => this.#askPeer(peer, { ask: 'page', query: page }))
@@ -188,8 +199,9 @@ export abstract class Replicated<State = any> implements HostedObject {
   }
 
   /**
-   * The keys that have changed since an earlier answer, with their values, which costs nothing where none has. Without `after`, or with
-   * one that is too old, `listAgain` is true: then list the keys, and go on from the `after` of this answer.
+   * Returns the keys that have changed since an earlier response, with their values. It is cheap if nothing has changed. If
+   * `after` is missing or too old, `listAgain` is true. In that case, list all keys and then continue from this response's
+   * `after`.
    */
   protected async changes(query: ChangesQuery = {}): Promise<Changes<State>> {
     const ask = (question: Question) => askAll(this.context, (peer) => this.#askPeer(peer, question))
@@ -210,12 +222,12 @@ export abstract class Replicated<State = any> implements HostedObject {
     return this.#keeper.replicaLook(question)
   }
 
-  /** Of the object itself: what it stores in one transaction. */
+  /** Internal. The object calls this method on itself to apply a write in one transaction. */
   replicaStore(write: Write<StoredEntry>): Vote<StoredEntry> | Promise<Vote<StoredEntry>> {
     return this.#keeper.replicaStore(write)
   }
 
-  /** Of the object itself: comes to vote, and fetches what it missed. */
+  /** Internal. The object calls this method on itself to join the group and to catch up on missed changes. */
   replicaRound(): Promise<void> {
     return this.#keeper.replicaRound()
   }

@@ -1,4 +1,7 @@
-/** What becomes of the votes in a copy that is restored (SPEC E13). Its member has forgotten what it promised and accepted since. */
+/**
+ * Makes a member's state safe to use after it has been restored from a backup (SPEC E13). A restored member has forgotten
+ * everything that it promised and accepted after the backup was taken.
+ */
 import type { KeyValueStore } from '../../../src/versions/author-api.ts'
 import type { Entry, Row } from './acceptor.ts'
 import { type Ballot, higher, NO_BALLOT } from './ballot.ts'
@@ -6,29 +9,28 @@ import type { Bounds, MemberCells } from './member.ts'
 import { groupsIn, StateCells } from './state-cells.ts'
 
 /**
- * Has a member take its copy for an old one, whatever the others know of it: those that vote fill it before it votes itself. Two
- * members that are restored while the third one is away would else hold what they have for the newest state.
+ * Marks a member's state as outdated, so that it recovers from voting members before it votes again. Otherwise, two members
+ * that are restored while the third is down would believe that they have the latest state.
  */
 export function distrust(cells: Pick<MemberCells<Entry>, 'reserve'>): void {
-  // Any bound of this member that another one has heard of is above this one (E5).
+  // Any bound that another member has stored for this member is higher than this, which marks the state as outdated (E5).
   cells.reserve(NO_BALLOT)
 }
 
 /**
- * Takes over what copies of the other members have newer, for a group of which no member has its state left. A member that has the sum of
- * all copies may vote: what a majority had acknowledged before the oldest of them was made is in it.
- *
- * @returns number of rows that came from other copies
+ * Merges newer rows from the other members' backups, for a group in which every member has lost its state. A member with the
+ * union of all backups may vote, because it has everything that was acknowledged before the oldest backup was taken.
+ * @returns the number of rows that were taken from other backups
  */
 export function merge<E extends Entry>(own: MemberCells<E>, copies: readonly MemberCells<E>[]): number {
   const all = [own, ...copies]
-  // Else the group has yet to begin.
+  // If no member has joined, the group was never founded and there is nothing to merge.
   if (!all.some(({ stage }) => stage === 'joined')) return 0
   let taken = 0
   for (const copy of copies)
     for (const [cell, { ballot, entry }] of copy.rows('', '')) {
       if (ballot <= (own.get(cell)?.ballot ?? NO_BALLOT)) continue
-      // This member has not accepted it, so it is no vote (E6).
+      // This member did not accept the row itself, so the row does not count as a vote (E6).
       const heard: Row<E> = { ballot, entry, heard: true }
       own.put(cell, heard)
       taken += 1
@@ -36,7 +38,7 @@ export function merge<E extends Entry>(own: MemberCells<E>, copies: readonly Mem
   const bounds: Bounds = {}
   for (const { bounds: known } of all)
     for (const [peer, ballot] of Object.entries(known)) bounds[peer] = higher(bounds[peer] ?? NO_BALLOT, ballot)
-  // Above all that any of them promised or accepted, as far as a copy knows of it.
+  // Reserve a ballot at least as high as any that a member has promised or accepted according to the backups.
   const told: Ballot[] = [...all.map(({ reserved }) => reserved), ...Object.values(bounds)]
   own.keep(bounds)
   own.reserve(told.reduce(higher, NO_BALLOT))
@@ -44,7 +46,7 @@ export function merge<E extends Entry>(own: MemberCells<E>, copies: readonly Mem
   return taken
 }
 
-/** The same of all that an object keeps with its groups. @returns the groups whose members have to fill it */
+/** Applies `distrust` to every group in an object's store. @returns the groups from whose members the object has to recover */
 export function distrustCopy(state: KeyValueStore): string[] {
   const groups = groupsIn(state).filter((group) => new StateCells(state, group).stage === 'joined')
   for (const group of groups) distrust(new StateCells(state, group))

@@ -1,13 +1,20 @@
-/** When a new roster asks a member to catch up (SPEC E1): a write may lie only at members that the next roster leaves out. */
+/**
+ * Schedules catch-up rounds after the group's roster has changed (SPEC E1). They are needed because a write may be stored only
+ * on members that the next roster removes.
+ */
 
-/** Calls that began before a member had the new roster have ended after this. Milliseconds. */
+/** Calls that started under the old roster have finished after this time. */
 const OLD_CALLS_MS = 10_000
 
+/** Detects roster changes by polling, and tracks the two catch-up rounds that each change requires. */
 export class RosterWatch {
   readonly #members: () => readonly string[]
   readonly #now: () => number
   #known = ''
-  /** When rounds are due, ascending: at once, which is soon enough for nearly all writes, and after the last of the old calls. */
+  /**
+   * The times at which rounds are due, in ascending order. The first round runs immediately and covers almost all writes. The
+   * second runs after the calls under the old roster have finished.
+   */
   #due: number[] = []
 
   constructor(members: () => readonly string[], now: () => number) {
@@ -25,13 +32,13 @@ export class RosterWatch {
     return this.#due.length > 0 && this.#due[0]! <= now
   }
 
-  /** Runs a round. Answers whether it was the last one that the roster asked for, so that the next roster may come. */
+  /** Runs a round. Returns true if it was the last round that the roster change required, so that the roster may safely change again. */
   async during(round: () => Promise<unknown>): Promise<boolean> {
     this.isDue()
     const startedAt = this.#now()
     const awaited = this.#due.length
     await round()
-    // A roster that came during the round asks for rounds of its own.
+    // If the roster changed during the round, the new roster needs its own rounds.
     this.isDue()
     this.#due = this.#due.filter((at) => at > startedAt)
     return awaited > 0 && this.#due.length === 0

@@ -1,9 +1,13 @@
-/** Runs work soon, again with back-off while it fails, when it is due, and every minute otherwise: one timer, never two. */
+/** Schedules a member's recurring background work. */
 
 export const IDLE_MS = 60_000
 const FIRST_RETRY_MS = 100
 const LOOK_MS = 1_000
 
+/**
+ * Runs a task right after `start`, then once a minute, or sooner when it is due. A failed run is retried with exponential
+ * backoff. There is at most one timer, so runs never overlap.
+ */
 export class Rounds {
   readonly #work: () => Promise<void>
   readonly #onFailure: (error: unknown, retryMs: number) => void
@@ -12,7 +16,7 @@ export class Rounds {
   #timer: NodeJS.Timeout | undefined
   #stopped = false
 
-  /** @param isDue whether the work cannot wait for its minute; asked every second */
+  /** @param isDue returns true if the work should run now instead of at the next full interval. It is polled every second. */
   constructor(
     work: () => Promise<void>,
     onFailure: (error: unknown, retryMs: number) => void,
@@ -25,7 +29,7 @@ export class Rounds {
     this.#isDue = isDue
   }
 
-  /** Later, since an object cannot make calls while it starts. */
+  /** Schedules the first run. It is deferred because an object cannot make calls while it is starting. */
   start(): void {
     this.#again(0, FIRST_RETRY_MS)
   }

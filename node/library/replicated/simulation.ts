@@ -1,11 +1,11 @@
-/** A replicated class as a simulation object of its own version (SPEC E15). */
+/** Uses a replicated class as the simulation object for its own version (SPEC E15). */
 import { Replicated } from './replicated.ts'
 
 type AnyReplicated = new (...args: any[]) => Replicated
 
 /**
- * The class of another version as a simulation object: it answers as it always did, and leaves its timers to the object. What its author
- * wrote in `start` and `stop` does not run.
+ * Turns the replicated class of another version into an adapter. The adapter handles calls exactly as the class does, but
+ * leaves background work to the current object. The class's own `start` and `stop` are not run.
  */
 export function simulationOf<Class extends AnyReplicated>(Answering: Class): Class {
   const Simulation = class extends Answering {

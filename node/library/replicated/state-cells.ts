@@ -1,4 +1,4 @@
-/** Where a replicated class keeps its rows: in the host's key-value store, whose transactions make each vote durable. */
+/** Stores the rows of a replicated class in the host's key-value store, whose transactions make each vote durable. */
 import type { KeyValueStore, Value } from '../../../src/versions/author-api.ts'
 import { checkUnreserved } from '../../../src/versions/state-store.ts'
 import type { Entry, Row } from './acceptor.ts'
@@ -6,23 +6,26 @@ import { type Ballot, NO_BALLOT } from './ballot.ts'
 import type { Bounds, MemberCells, Stage } from './member.ts'
 
 const CHUNK = 256
-/** The author's own keys are beside it. */
+/** The prefix of all replication data. The author's own keys are in the same store. */
 const PREFIX = 'replicated/'
 const STAGES = `${PREFIX}stage/`
 
-/** No group has it. */
+/** The group name for a node without a group. No real group has an empty name. */
 const ALONE = ''
 
-/** The groups of which an object has values. */
+/** Returns the groups for which an object has stored state. */
 export const groupsIn = (state: KeyValueStore): string[] =>
   [...state.entries({ prefix: STAGES })].map(([key]) => key.slice(STAGES.length)).filter((space) => space !== ALONE)
 
-/** Whether a key belongs to what a replicated class keeps, and not to its author. */
+/** Whether a key holds replication data rather than the author's own data. */
 export const isOfGroups = (key: string): boolean => key.startsWith(PREFIX)
 
 const RESERVED_PREFIXES = ['row', 'stage', 'reserved', 'bounds'].map((part) => `${PREFIX}${part}/`)
 
-/** The store as the author's code gets it: a write to a member's rows would change a vote that the group relies on. */
+/**
+ * Wraps the store for the author's code, rejecting writes to replication data. Such a write could change a vote that the group
+ * relies on.
+ */
 export function withoutReservedKeys(state: KeyValueStore): KeyValueStore {
   const checked = (key: string): string => {
     checkUnreserved(key)
@@ -38,6 +41,10 @@ export function withoutReservedKeys(state: KeyValueStore): KeyValueStore {
   }
 }
 
+/**
+ * The stored rows, stage and bounds of one member in one group. It caches nothing, so it stays correct when a transaction is
+ * rolled back.
+ */
 export class StateCells<E extends Entry> implements MemberCells<E> {
   readonly #state: KeyValueStore
   readonly #space: string
@@ -45,9 +52,9 @@ export class StateCells<E extends Entry> implements MemberCells<E> {
   readonly #complete: (entry: E) => E
 
   /**
-   * @param group null: a node without one. Each has rows of its own: what a node agreed on elsewhere says nothing about this group,
-   * and would replace what the others have agreed on (E5).
-   * @param complete adds to a stored entry what readers need and its writer has left out
+   * @param group the group, or null if the node has none. Each group has separate rows, because values that were agreed on in
+   * another group would overwrite the values of this group (E5).
+   * @param complete adds any data that readers need but the writer of a stored entry omitted
    */
   constructor(state: KeyValueStore, group: string | null, complete: (entry: E) => E = (entry) => entry) {
     this.#complete = complete
@@ -56,7 +63,7 @@ export class StateCells<E extends Entry> implements MemberCells<E> {
     this.#rows = `${PREFIX}row/${this.#space}/`
   }
 
-  /** Other groups of which this node has values; null: those from a time without a group. */
+  /** Returns the other groups for which this node has stored state. Null stands for state from a time when the node had no group. */
   others(): (string | null)[] {
     return [...this.#state.entries({ prefix: STAGES })]
       .map(([key]) => key.slice(STAGES.length))

@@ -1,4 +1,7 @@
-/** The values of a group's keys, as one version reads and changes them (SPEC E7, E8, E10, E11). */
+/**
+ * Reads and changes a group's values on behalf of one version (SPEC E7, E8, E10, E11). This layer adds form conversion and
+ * retry deduplication to the Paxos register.
+ */
 import { isDeepStrictEqual } from 'node:util'
 import type { Value } from '../../../src/versions/author-api.ts'
 import { describeInexact, findInexact, fixForInexact } from '../../../src/versions/exact-values.ts'
@@ -26,32 +29,35 @@ export const expiry: Expiry<StoredEntry> = {
   }
 }
 
-/** The new value, undefined to delete it, and what the call answers. A value equal to the one found changes nothing. */
+/**
+ * The new value (or undefined to delete the key), and the result of the call. If the new value equals the old value, nothing is
+ * written.
+ */
 export type Changed<State, Result> = readonly [next: State | undefined, result: Result]
 
 export interface KeyQuery {
   prefix?: string
-  /** Keys after this one only. */
+  /** Restricts the result to keys that sort after this one. */
   after?: string
-  /** @default 500, which is also the most */
+  /** The maximum number of keys to return. It cannot exceed 500. @default 500 */
   limit?: number
 }
 
 export interface ChangesQuery {
   prefix?: string | undefined
-  /** That of the last answer for the same prefix. */
+  /** The `after` of the previous response for the same prefix. */
   after?: string | undefined
 }
 
-/** What has changed since a position. */
+/** The changes since a given position. */
 export interface Changes<State> {
-  /** The position for the next question. */
+  /** The position to pass in the next request. */
   after: string
-  /** The position is not known any more: list the keys, and go on from the one of this answer. */
+  /** True if the requested position is no longer known. List all keys, and then continue from this response's `after`. */
   listAgain: boolean
-  /** There are more changes than one answer has: ask again at once. */
+  /** True if there are more changes than fit in one response. Request the rest right away. */
   more: boolean
-  /** Keys with their present values. One may come that has not changed. */
+  /** The changed keys with their current values. The list may also include keys that have not changed. */
   changed: [key: string, value: State][]
   deleted: string[]
 }
@@ -63,7 +69,10 @@ function checkedChange<Result>(changed: Changed<unknown, Result>): [next: Value,
   return [storable(changed[0], 'a new value'), changed[1]]
 }
 
-/** Without this check every member would refuse or change the entry, and the caller would be told to retry. */
+/**
+ * Checks that the store can keep a value, and returns a copy. Without this check, every member would reject or alter the entry,
+ * and the caller would be told to retry in vain.
+ */
 function storable(value: unknown, what: string): Value {
   const found = findInexact(value)
   if (found === undefined) return copied(value)
@@ -86,12 +95,12 @@ export class Values<State> {
     return entry === null ? undefined : this.#valueIn(entry)
   }
 
-  /** A copy, since a member may hold the same entry in memory. */
+  /** Returns a copy of the value, because a member may hold the same entry in memory. */
   #valueIn(entry: StoredEntry): State | undefined {
     return copied(valueIn(entry, this.#form)) as State | undefined
   }
 
-  /** @param id of the call: a change that was made already is answered as the first time */
+  /** @param id the call id. If a call with this id has already changed the key, its original result is returned. */
   async change<Result>(
     id: string,
     key: string,
@@ -109,7 +118,7 @@ export class Values<State> {
         const forms = slotsAfter(next, stamp, this.#form, found)
         return { entry: { ...kept, stamp, ...calls, forms }, result: { result } }
       } catch (error) {
-        // Thrown below, once no earlier try of this change can come up again.
+        // The error is thrown below, once no earlier attempt of this change can still take effect.
         return { result: { error } }
       }
     })

@@ -1,6 +1,6 @@
 /**
- * What authors import from 'upstart-peer/voting': the parts of a replicated class, for one that stores its rows in a way of its own
- * (examples/kv). Others extend `Replicated`.
+ * The 'upstart-peer/voting' entry point. It exposes the building blocks of replication for classes that store their rows in
+ * their own way (see examples/kv). Other classes should extend `Replicated` instead.
  */
 import { compareKeys } from '../../../src/versions/key-order.ts'
 
@@ -21,7 +21,7 @@ export { type Change, type Electorate, type Outcome, Register } from './register
 export { RosterWatch } from './roster-watch.ts'
 export { Rounds } from './rounds.ts'
 
-/** The order of keys: by code point, as UTF-8 sorts, on every member and in every store. */
+/** Compares keys by code point, which is the same as UTF-8 byte order. All members and stores use this order. */
 export function compare(a: string, b: string): number {
   return compareKeys(a, b)
 }
