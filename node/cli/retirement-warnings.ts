@@ -19,7 +19,7 @@ export function neededBy(target: string, status: Status): string | undefined {
   if (entry === undefined) return undefined
   if (entry.evidence === null)
     return `version ${entry.version} is the newest, so the next version would refuse its callers from the start; retire an older one`
-  const needs = [...new Set(needsOf(entry, status).map(({ text, fix }) => `${text}; ${fix}`))]
+  const needs = [...new Set(needsOf(entry, status, (peer) => peer).map(({ text, fix }) => `${text}; ${fix}`))]
   return needs.length === 0 ? undefined : needs.join('. Also, ')
 }
 
@@ -72,10 +72,11 @@ function endedVersions({ version, classes }: LoggedUpgrade, { log }: Status): st
   })
 }
 
-function needsOf(entry: LoggedUpgrade, status: Status): Need[] {
+/** @param nameOf how a peer that runs or calls the version is named. A refusal has the whole id, which scripts may read. */
+function needsOf(entry: LoggedUpgrade, status: Status, nameOf = (peer: string) => namesIn(status, [peer])): Need[] {
   const { callers = [] } = entry.evidence ?? {}
   const classes = callers.map((one) => {
-    const where = one.peer === null ? 'which is in force' : `which runs at ${namesIn(status, [one.peer])}`
+    const where = one.peer === null ? 'which is in force' : `which runs at ${nameOf(one.peer)}`
     const text = `class ${one.class} of version ${one.version}, ${where}, calls ${one.calls} at version ${one.at}`
     return { text, fix: 'upgrade that class first' }
   })
@@ -83,14 +84,14 @@ function needsOf(entry: LoggedUpgrade, status: Status): Need[] {
     text: `${listener} had clients within the last day`,
     fix: 'move these clients to a newer version and remove the listener first'
   }))
-  return [...classes, ...peersBehind(entry, status), ...listeners]
+  return [...classes, ...peersBehind(entry, nameOf), ...listeners]
 }
 
-function peersBehind({ version, evidence }: LoggedUpgrade, status: Status): Need[] {
+function peersBehind({ version, evidence }: LoggedUpgrade, nameOf: (peer: string) => string): Need[] {
   const { behind = [] } = evidence ?? {}
   const [last] = behind
   if (last === undefined) return []
-  const name = namesIn(status, [last.peer])
+  const name = nameOf(last.peer)
   const who = behind.length === 1 ? `${name} still runs` : `${name} and ${behind.length - 1} more still run`
   const older = behind.some((one) => one.version !== last.version) ? `versions up to ${version}` : last.version
   return [{ text: `${who} ${last.object} ${older}`, fix: 'wait until it has upgraded' }]

@@ -203,7 +203,7 @@ export interface RootStatus {
 /**
  * `down`: it does not serve, and no upgrade is under way. `crashing`: it crashed several times in a row. `worse`: more of its calls
  * fail than before the upgrade. `restarting`: its process ended several times within a day. `failing`: many of its calls fail,
- * or more than usually. `slow`: its p99 latency is several times what it was.
+ * or more than usually. `slow`: its latency is several times what it was.
  */
 export type Symptom = 'down' | 'crashing' | 'worse' | 'restarting' | 'failing' | 'slow'
 
