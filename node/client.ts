@@ -1,6 +1,7 @@
 /**
- * The client of programs that are no peers (SPEC N16). It opens no port, uses a temporary key, and knows the fleet by its root.
- * It starts with the given addresses, and learns those of other peers from the status of the first one that answers.
+ * A client for programs that use a fleet without being a peer (SPEC N16). It opens no port, uses a temporary key, and
+ * identifies the fleet by its root.json. It starts with the given addresses, and discovers other peers from the status of the
+ * first peer that responds.
  */
 import { createHash } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
@@ -27,43 +28,41 @@ import type { PeerStatus, Status } from './operator/status.ts'
 import { unreadable } from './os/system-errors.ts'
 
 export interface ClientInit {
-  /** Contents or path of the root.json of the fleet. */
+  /** The contents or the path of the fleet's root.json. */
   root: Uint8Array | string
-  /** Addresses of at least one peer, each ending in /p2p/⟨peer⟩. */
+  /** The addresses of one or more peers, each ending in /p2p/⟨peer⟩. */
   peers: readonly string[]
-  /** For a private fleet (SPEC A7). */
+  /** The credentials for a private fleet (SPEC A7). */
   credentials?: Credentials | undefined
 }
 
 export interface Credentials {
-  /** Contents or path of the signed ticket. */
+  /** The contents or the path of the signed ticket. */
   ticket: Uint8Array | string
-  /** Path of the private key that belongs to the ticket. */
+  /** The path of the private key that belongs to the ticket. */
   key: string
 }
 
-/** A signed upgrade, of which single pieces can be read. */
+/** A signed upgrade whose bundle can be read piece by piece. */
 export type UpgradeParts = Pick<UpgradeFile, 'envelope' | 'piece'>
 
 export interface Client {
-  /** Calls a method, of the class and version that this program was written for. Rejects with CallError. */
+  /** Calls a method of the class and version that this program was written for. Rejects with CallError. */
   call(request: CallRequest): Promise<Value>
   /**
-   * An object with the methods and types of a class, given as `typeof Seats`; each call is one of `call`. It costs nothing: make one
-   * for each target, id or time limit.
-   *
-   * @param version that this program was written for
+   * Returns a typed proxy whose methods use `call`. Pass the class as the type argument, such as `typeof Seats`. Proxies are
+   * cheap, so create one for each target, call id or timeout.
+   * @param version the version that this program was written for
    */
   object<Class = any>(className: string, version: number, target?: CallTarget): Declared<Class>
-  /** The status of the first peer that answers. */
+  /** Returns the status of the first peer that responds. */
   status(): Promise<Status>
-  /** The history of the first peer that answers. */
+  /** Returns the history of the first peer that responds. */
   history(): Promise<History>
   /**
-   * Sends an upgrade to one peer, with the pieces that the peer lacks. Resolves when the upgrade is durable there.
-   *
-   * @param file path or contents of a signed upgrade file, or what `upgrade` gave
-   * @throws Refusal, before anything is sent: `Malformed` or `WrongBundle` for a damaged file
+   * Sends an upgrade to one peer, with the pieces that the peer lacks. Resolves when the peer has stored the upgrade durably.
+   * @param file the path or contents of a signed upgrade file, or the result of `upgrade`
+   * @throws Refusal `Malformed` or `WrongBundle` if the file is damaged. Nothing is sent in that case.
    */
   injectUpgrade(
     file: string | Uint8Array | UpgradeParts,
@@ -73,31 +72,31 @@ export interface Client {
   upgrade(hash: string): Promise<UpgradeParts>
   injectStatement(bytes: Uint8Array): Promise<string>
   injectRoot(bytes: Uint8Array): Promise<string>
-  /** The trust of the fleet, by the given root and the later ones that a peer has. */
+  /** Returns the fleet's current trusted keys, by applying the newer roots that a peer has to the given root. */
   trust(): Promise<Trust>
-  /** The entries and statements of the peer, with the keys that signed them. */
+  /** Returns the peer's upgrade log entries and statements, with the keys that signed them. */
   signed(): Promise<SignedItem[]>
-  /** For programs on the host of a peer: locks its upgrades, or releases the lock with null (SPEC S26). */
+  /** Locks the upgrades of a peer, or releases the lock if `change` is null (SPEC S26). It is meant for programs on the peer's host. */
   lock(token: string, name: string, change: LockChange | null): Promise<string>
-  /** Numbers of calls, by class, version, method and outcome. */
+  /** Returns the number of calls by class, version, method and outcome. */
   counts(): CallCount[]
-  /** Number of attempts that were refused without being executed, and then repeated. */
+  /** Returns the number of attempts that were refused without being executed, and then retried. */
   refusals(): number
   close(): Promise<void>
 }
 
-/** A call refreshes a status that is older than this. */
+/** A call triggers a refresh of the cached status if it is older than this. */
 const STALE_MS = 5_000
-/** The same while no known peer serves the version of the call. */
+/** The maximum age of the status while no known peer serves the version of the call. */
 const UNSERVED_STALE_MS = 200
-/** Rosters never change, but a second statement may dispute one. */
+/** The maximum age of the cached rosters. A roster never changes, but a conflicting statement may dispute it. */
 const ROSTERS_STALE_MS = 60_000
-/** The same while a call waits for a roster that is not known. */
+/** The maximum age of the cached rosters while a call is waiting for an unknown roster. */
 const UNKNOWN_ROSTER_STALE_MS = 1_000
-/** Pieces sent at once, so that the network and the disk of the peer work in parallel. */
+/** The number of pieces that are sent concurrently, so that the network and the peer's disk work in parallel. */
 const PIECES_IN_FLIGHT = 4
 
-/** The fields that this client uses. Others are passed on unchanged. */
+/** Validates only the fields that this client uses. Other fields are passed on unchanged. */
 const statusSchema = z.looseObject({
   fleet: hashSchema,
   peer: peerIdSchema,
@@ -114,7 +113,7 @@ const statusSchema = z.looseObject({
 
 const historySchema = z.looseObject({ peer: peerIdSchema, items: z.array(z.looseObject({ kind: z.string() })) })
 
-/** Makes a client without connecting yet. Throws Refusal, `Usage` for a wrong address. */
+/** Creates a client, which connects on first use. @throws Refusal `Usage` if an address is invalid */
 export async function createClient(init: ClientInit): Promise<Client> {
   const root = typeof init.root === 'string' ? await readFile(init.root) : init.root
   const trust = openTrust(root)
@@ -131,7 +130,7 @@ export async function createClient(init: ClientInit): Promise<Client> {
   return new LightClient(wires, createCalls({ wires, ticket }), seeds, trust, ticket, close)
 }
 
-/** The connections of a program that opens no port. @param seed its private key. @default a temporary key */
+/** Opens a transport that only makes outgoing connections. @param seed the private key. A temporary key is used by default. */
 export async function openWires(fleet: string, seed?: Uint8Array): Promise<{ wires: Wires; close(): Promise<void> }> {
   const transport = new Libp2pTransport(await createNode({ key: await createPeerKey(seed), listen: [] }, () => false))
   return { wires: wiresOf(fleet, transport), close: () => transport.close() }
@@ -170,6 +169,10 @@ function wiresOf(fleet: string, transport: Libp2pTransport): Wires {
 
 const isNotAdmitted = (error: unknown): error is Refusal => error instanceof Refusal && error.code === 'NotAdmitted'
 
+/**
+ * Routes calls using a cached status and cached rosters, which it refreshes in the background. At most one request for each of
+ * the two is in flight. Administrative requests share one control connection, which is reopened when it closes.
+ */
 class LightClient implements Client {
   readonly #wires: Wires
   readonly #calls: Calls
@@ -183,9 +186,9 @@ class LightClient implements Client {
   #statusAt = Number.NEGATIVE_INFINITY
   #hostingCache: { status: Status | undefined; className: string; to: unknown; known: Candidate[] } | undefined
   #requestedStatus: Promise<Status> | undefined
-  /** Why no status has come. */
+  /** The error from the last failed status request. */
   #refusal: unknown
-  /** By group; undefined until a call needs them. */
+  /** The rosters by group. They are not fetched until a call needs them. */
   #rosters: ReadonlyMap<string, Rosters> | undefined
   #rostersAt = Number.NEGATIVE_INFINITY
   #requestedRosters: Promise<void> | undefined
@@ -217,7 +220,7 @@ class LightClient implements Client {
   call(request: CallRequest): Promise<Value> {
     const { to } = request
     const needsRosters = typeof to === 'object' && 'group' in to && to.roster !== undefined
-    // Only the first call waits for a status, or for rosters. Later calls use the last ones while they are refreshed.
+    // Only the first call waits for the status or the rosters. Later calls use the cached values while those are refreshed.
     if (this.#status !== undefined && (!needsRosters || this.#rosters !== undefined)) return this.#router.call(request)
     const requested = [this.#refreshStatus(), ...(needsRosters ? [this.#refreshRosters()] : [])]
     return Promise.all(requested).then(() => this.#router.call(request))
@@ -251,7 +254,7 @@ class LightClient implements Client {
   ): Promise<string> {
     if (typeof file !== 'string' && !(file instanceof Uint8Array))
       return await this.#ask((control) => this.#sendUpgrade(control, file, progress))
-    // Most programs inject nothing.
+    // Imported lazily, because most programs never inject an upgrade.
     const { openUpgradeFile } = await import('./bundles/upgrade-file.ts')
     await using opened = await openUpgradeFile(file)
     await opened.verify()
@@ -311,7 +314,7 @@ class LightClient implements Client {
     return await this.#ask((control) => control.injectRoot(bytes))
   }
 
-  /** If a peer withholds newer roots, other peers refuse what is signed by the old ones. */
+  /** A peer could withhold newer roots. That is safe, because other peers would refuse anything that is signed with the outdated keys. */
   async trust(): Promise<Trust> {
     for (;;) {
       const known = this.#trust
@@ -350,9 +353,9 @@ class LightClient implements Client {
     return known
   }
 
-  /** From the history, since the status has the newest rosters only. */
+  /** Fetches the rosters from the history, because the status contains only the newest ones. */
   #refreshRosters(): Promise<void> {
-    // A failure is reported by the call, which then does not know the roster.
+    // A failure is reported by the call that needs the roster, as an unknown roster.
     this.#requestedRosters ??= this.#requestRosters()
       .catch(() => undefined)
       .finally(() => {
@@ -364,7 +367,7 @@ class LightClient implements Client {
 
   async #requestRosters(): Promise<void> {
     const { items } = await this.history()
-    // Few programs need it.
+    // Imported lazily, because few programs use rosters.
     const { readRosters } = await import('../src/statements/statement-set.ts')
     const { statementBodySchema } = await import('../src/statements/statement.ts')
     const stated = items.flatMap((item) => {
@@ -375,7 +378,7 @@ class LightClient implements Client {
     this.#rosters = new Map([...groups].map(([group, some]) => [group, readRosters(some)]))
   }
 
-  /** A failure is reported by the call, which then tries the peers that were given. */
+  /** Refreshes the status without throwing. After a failure, calls fall back to the configured peers and report their own errors. */
   async #refreshStatus(): Promise<void> {
     await this.status().catch((error: unknown) => {
       this.#refusal = error
@@ -396,7 +399,10 @@ class LightClient implements Client {
     return this.#status
   }
 
-  /** Repeats a request whose wire the peer closed as idle at the same moment. All requests are idempotent. */
+  /**
+   * Sends a control request. It retries once if the peer closed the idle connection at the same moment, which is safe because
+   * all requests are idempotent.
+   */
   async #ask<T>(request: (control: Control) => Promise<T>): Promise<T> {
     const previous = this.#control
     const control = await this.#openControl()
@@ -410,7 +416,10 @@ class LightClient implements Client {
     }
   }
 
-  /** A control wire to the first peer that accepts one, the given peers first. @throws Refusal */
+  /**
+   * Returns the open control connection, or connects to the first peer that accepts, starting with the configured peers.
+   * @throws Refusal if no peer accepts
+   */
   async #openControl(): Promise<Control> {
     if (this.#control?.open) return this.#control
     const others = (this.#status?.peers ?? []).map(({ peer, addresses }) => [peer, addresses] as const)
@@ -431,7 +440,7 @@ class LightClient implements Client {
     throw new Refusal(worst.code, failures.map(({ message }) => message).join('; '), { cause: worst })
   }
 
-  /** By the upgrades in the status. */
+  /** Explains why a class or version does not exist, according to the upgrade log in the cached status. */
   #absence(className: string, version: number): string | undefined {
     const { log = [], fork = [] } = this.#status ?? {}
     if (fork.length > 0) return undefined
@@ -443,21 +452,21 @@ class LightClient implements Client {
     const known = this.#hosting(className, to)
     // While no known peer serves the version, each round of the router refreshes the status.
     const served = known.some(({ serving, serves }) => serving && serves[0] <= version && version <= serves[1])
-    // A long call also learns new addresses of peers.
+    // Refreshing here lets a call that retries for a long time learn the new addresses of peers.
     const ageMs = performance.now() - this.#statusAt
     if (ageMs > STALE_MS || (!served && ageMs > UNSERVED_STALE_MS)) void this.#refreshStatus()
     if (known.length > 0) return known
     if (typeof to === 'object' && 'group' in to) {
-      // Only a status names members, and those who are not admitted get none.
+      // Only the status lists the members of a group, and a client that is not admitted to the fleet gets no status.
       if (this.#status !== undefined || !isNotAdmitted(this.#refusal)) return known
       throw new CallError('Forbidden', `${this.#refusal.message}; not executed`)
     }
-    // Without a status of the peer, the given ones may still serve the version.
+    // The status names no suitable peer, but the configured peers may still serve the version.
     const given = [...this.#seeds].filter(([peer]) => typeof to !== 'object' || peer === to.peer)
     return given.map(([peer, addresses]) => ({ peer, addresses, serving: true, serves: [version, version] as const }))
   }
 
-  /** Cached, since it is the same for every call until the status changes. */
+  /** Lists the peers that host a class. The last result is cached, because it stays the same until the status changes. */
   #hosting(className: string, to: NonNullable<CallTarget['to']>): Candidate[] {
     const status = this.#status
     const last = this.#hostingCache
@@ -476,7 +485,8 @@ class LightClient implements Client {
     const hosted = peer.objects[lineage]
     if (hosted !== undefined)
       return [{ peer: name, addresses, serving: hosted.serving, serves: [hosted.lowest, hosted.highest] }]
-    // The class may have another name there. The router asks such peers last, and they answer Unavailable if they have none.
+    // The peer may host the class under another name. The router tries such peers last, and they respond with Unavailable if
+    // they do not host it.
     return own === undefined && Object.keys(peer.objects).length > 0
       ? [{ peer: name, addresses, serving: false, serves: [0, 0] }]
       : []

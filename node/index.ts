@@ -1,4 +1,4 @@
-/** For programs that embed a peer, or that call a fleet without being a peer. */
+/** The API for programs that embed a peer, or that call a fleet without being a peer. */
 import { readFile } from 'node:fs/promises'
 import { type Logger, pino } from 'pino'
 import { Refusal } from '../src/errors.ts'
@@ -31,19 +31,19 @@ export type {
 } from './operator/status.ts'
 
 export interface CreatePeerOptions extends Partial<Omit<Configuration, 'data' | 'root'>> {
-  /** Data directory of this peer alone. */
+  /** The data directory, which must not be shared with another peer. */
   data: string
-  /** Contents or path of the root.json of the fleet. */
+  /** The contents or the path of the fleet's root.json. */
   root: Uint8Array | string
-  /** @default no log */
+  /** The logger for the peer. @default no logging */
   log?: Logger
-  /** Address of the peer's page, as for `upstart-peer --http`. @default 'off' */
+  /** The address of the peer's dashboard, as for `upstart-peer --http`. @default 'off' */
   http?: string
 }
 
 /**
- * Starts a peer in this process. Its objects run in child processes, as with `upstart-peer`.
- * With `joinTimeoutMs` the promise resolves when the peer has joined its fleet.
+ * Starts a peer in this process. Its objects run in child processes, as they do with `upstart-peer`. If `joinTimeoutMs` is set,
+ * the promise resolves only after the peer has joined its fleet.
  * @throws Refusal Usage, WrongFleet, Locked, DamagedStore, NotJoined, …
  */
 export async function createPeer(options: CreatePeerOptions): Promise<RunningPeer> {

@@ -1,6 +1,7 @@
 /**
- * Runs the check that needs no specification (SPEC Q39 to Q42) for each class of a packed upgrade. The author's code gets generated
- * arguments there, so it runs in a child process that cannot write outside of its directory, start programs or use the network.
+ * Runs the check that needs no specification for each class of a packed upgrade (SPEC Q39 to Q42). The check calls the author's
+ * code with generated arguments, so it runs in a child process that cannot write outside its directory, start programs or use
+ * the network.
  */
 import { fork } from 'node:child_process'
 import { mkdir, realpath } from 'node:fs/promises'
@@ -25,7 +26,7 @@ export interface ChainReport extends InvisibilityReport {
 export interface ChainEffort {
   histories: number
   seed: number
-  /** CPU time after which one call counts as an endless loop, ms. @default 3,000 */
+  /** The CPU time in milliseconds after which a call is treated as an infinite loop. @default 3,000 */
   stuckMs?: number
 }
 
@@ -33,7 +34,7 @@ type Progress = (text: string, share: number) => void
 
 const CHILD = join(import.meta.dirname, `chain-child${extname(import.meta.filename)}`)
 const STUCK_MS = 3_000
-/** The check starts again without a method that loops, but only so often. */
+/** When a method loops, the check restarts without that method. This is the maximum number of such restarts. */
 const MAX_EXCLUDED = 3
 const NOTHING = { histories: 0, compared: 0, comparedWithRollback: 0, methods: [], findings: [], intended: [] }
 
@@ -80,10 +81,10 @@ async function runChild(work: ChainWork, progress: (share: number) => void) {
   if (cache !== undefined) confinement.push(`--allow-fs-write=${dirname(cache)}`)
   const child = fork(CHILD, [], {
     execArgv: [...confinement, ...LOADING],
-    // Like a hosted process, the code does not get the variables of the caller, which may hold credentials.
+    // Like a hosted process, the child does not inherit the environment variables, which may hold credentials.
     env: cache === undefined ? {} : { NODE_COMPILE_CACHE: dirname(cache) },
     cwd: work.directory,
-    // Thousands of calls may each print a line.
+    // The output is discarded, because each of thousands of calls may print a line.
     stdio: ['ignore', 'ignore', 'ignore', 'ipc'],
     serialization: 'advanced'
   })
@@ -94,7 +95,7 @@ async function runChild(work: ChainWork, progress: (share: number) => void) {
     (how) => resolve({ failed: `the code ended the process of the check (${how})` }),
     reject
   )
-  // If this fails the process has ended, which is reported above.
+  // Sending fails only if the process has exited, which is reported above.
   child.send(work, () => undefined)
   return await withProcesses(kill, async () => {
     try {

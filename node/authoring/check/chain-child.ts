@@ -1,4 +1,7 @@
-/** The process in which generated calls run (SPEC Q42). `chain-check.ts` starts it for one class, and kills it when it has answered. */
+/**
+ * The child process that runs generated calls (SPEC Q42). `chain-check.ts` starts it for one class, and kills it once it has
+ * sent its report.
+ */
 import fs from 'node:fs'
 import { flushCompileCache, syncBuiltinESMExports } from 'node:module'
 import { join } from 'node:path'
@@ -19,9 +22,9 @@ export interface ChainWork {
   directory: string
   histories: number
   seed: number
-  /** `method@version` → why it is not called. */
+  /** The methods that must not be called. Maps `method@version` to the reason. */
   excluded: Map<string, string>
-  /** CPU time after which one step counts as an endless loop. */
+  /** The CPU time in milliseconds after which a step is treated as an infinite loop. */
   stuckMs: number
 }
 
@@ -29,18 +32,19 @@ export type ChainMessage = { share: number } | { report: InvisibilityReport } | 
 
 /** A history takes 10 to 40 ms of CPU time. Code that takes much longer, such as a password hash, gets fewer histories. */
 const CPU_MS_PER_HISTORY = 250
-/** The same limit for code that waits. */
+/** The corresponding limit in elapsed time, for code that waits instead of using the CPU. */
 const WAITING_MS_PER_HISTORY = 5_000
-/** Code that keeps files is slower, and gets this share of the histories. */
+/** Code that uses files is slower, so it runs only this fraction of the histories. */
 const SHARE_WITH_FILES = 0.4
-/** The longest chains get this share. */
+/** Longer chains run fewer histories, but never less than this fraction. */
 const LEAST_SHARE = 0.5
-/** A check of so few histories ends before the optimizing compiler has paid for itself. */
+/** A check with at most this many histories is too short to benefit from the optimizing compiler. */
 const FEW_HISTORIES = 200
 
 /**
- * The permission model of node forbids these functions. Syncs are skipped, because the files of a check do not have to survive a crash.
- * The copier's changes of modes and times are made by path instead, where the permission model checks them.
+ * Replaces the file functions that Node's permission model forbids. Syncs become no-ops, because the files of a check do not
+ * have to survive a crash. Modes and timestamps are changed by path instead of by descriptor, so that the permission model can
+ * check the access.
  */
 async function replaceForbidden(): Promise<void> {
   const pathOf = (file: number): Buffer => fs.readlinkSync(`/proc/self/fd/${file}`, 'buffer')
@@ -72,7 +76,7 @@ async function run(work: ChainWork, send: (message: ChainMessage) => void): Prom
     const [cpuMs, waitedMs] = [(user + system) / 1000, process.uptime() * 1000]
     return cpuMs > work.histories * CPU_MS_PER_HISTORY || waitedMs > work.histories * WAITING_MS_PER_HISTORY
   }
-  // A call passes more adapters in a longer chain, and the effort has to stay the same.
+  // In a longer chain each call passes through more adapters. Running fewer histories keeps the total cost about the same.
   const histories = Math.ceil(work.histories * Math.max(LEAST_SHARE, 2 / (plan.target + 1)))
   const check = (files: string | undefined, histories: number) =>
     checkInvisibility({
@@ -97,13 +101,14 @@ async function run(work: ChainWork, send: (message: ChainMessage) => void): Prom
 
 process.once('message', async (work: ChainWork) => {
   const send = (message: ChainMessage) => void process.send!(message)
-  // The process is killed at the end, so the code under check, whose paths are new each time, stays out of the cache.
+  // Save the compile cache now. The process is killed at the end, so the code under check, whose paths change with every run,
+  // is never cached.
   flushCompileCache()
   if (work.histories <= FEW_HISTORIES)
     for (const flag of ['--no-turbofan', '--no-maglev-inlining']) setFlagsFromString(flag)
   // Many generated calls throw, and no report shows a stack.
   Error.stackTraceLimit = 0
-  // A timer of the code may throw for generated input. A peer would restart the object, which is no reason to end the check.
+  // Generated input may make one of the code's timers throw. A real peer would just restart the object, so the check continues.
   const strays = new Set<string>()
   process.on('uncaughtException', (error) => strays.add(textOf(error)))
   process.on('disconnect', () => process.kill(process.pid, 'SIGKILL'))

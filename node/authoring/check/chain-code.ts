@@ -1,4 +1,4 @@
-/** Loads the packed code of a chain, and records which of that code each call runs (SPEC Q39). */
+/** Loads the packed code of all versions of a class, and records which code each call runs (SPEC Q39). */
 import { hash } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { registerHooks } from 'node:module'
@@ -17,7 +17,7 @@ import { DERIVED, isStateForm, type StateForm } from '../../library/forms/form.t
 import { adaptersOf } from '../../library/forms/older-adapters.ts'
 import type { ChainPlan, PlannedVersion } from './chain-input.ts'
 
-/** A module with this query is a new instance, and so are the modules that it imports. */
+/** Importing a module with this query string creates a new instance of the module and of everything that it imports. */
 const INSTANCE = '?instance='
 let instances = 0
 
@@ -31,22 +31,25 @@ registerHooks({
   }
 })
 
-/** A migration threw. */
+/** Wraps an error that a migration threw. */
 export class MigrationFailed extends Error {}
 
 /**
- * The code of all versions of one class. The links that it makes always use the modules that were loaded last, so `load` takes
- * effect at the next start of an object.
+ * Holds the code of all versions of one class. Objects are always constructed from the most recently loaded modules, so a call
+ * to `load` takes effect the next time that an object starts.
  */
 export class ChainCode {
-  /** The code that has run since this list was emptied. */
+  /** The names of the methods that have run since the caller last cleared this list. */
   readonly route: string[] = []
-  /** The versions whose derived SOs run a hand-written adapter, which a later link of the running chain has brought. */
+  /**
+   * The versions for which a later link of the running chain supplies a hand-written adapter. The derived simulation objects of
+   * these versions run that adapter.
+   */
   readonly adapted = new Set<number>()
-  /** Is added to the number that the code finds in `context.version`. */
+  /** An offset that is added to the version number that the code sees in `context.version`. */
   renumbered = 0
   readonly #plan: ChainPlan
-  /** Path of a module → its default export. */
+  /** The default export of each module, by path. */
   readonly #exports = new Map<string, any>()
   readonly #hashes = new Map<string, string>()
 
@@ -54,7 +57,7 @@ export class ChainCode {
     this.#plan = plan
   }
 
-  /** @param isFresh whether the modules run again from the top, as in a new process */
+  /** Imports the modules of all versions. @param isFresh whether to evaluate the modules again, as a new process would */
   async load(isFresh = false): Promise<void> {
     const query = isFresh ? INSTANCE + ++instances : ''
     for (const [level, { directory, upgrade, ways }] of this.#plan.versions.entries()) {
@@ -68,7 +71,7 @@ export class ChainCode {
     }
   }
 
-  /** One class upgrade for each version but the first. */
+  /** One class upgrade for each version except the first. */
   get codes(): CheckedCode[] {
     const { versions } = this.#plan
     return versions.slice(1).map((next, at) => {
@@ -123,7 +126,7 @@ export class ChainCode {
     }
   }
 
-  /** The methods that the form of the new version sends through the new class. */
+  /** The methods that the new version's form lists under `through`, whose calls are served by the new class. */
   get through(): string[] {
     const [old, next] = this.#lastTwo.map((one) => this.#formOf(one))
     return next === undefined || next.number === old?.number ? [] : Object.keys(next.through)
@@ -147,10 +150,13 @@ export class ChainCode {
     return isStateForm(form) ? form : undefined
   }
 
-  /** Is equal for versions whose class is the same code: it was packed again unchanged, or a rollback has brought it back. */
+  /**
+   * Returns an identifier for the code of a version's class. Two versions have the same identifier if the class was repacked
+   * unchanged, or if a rollback restored it.
+   */
   #identityOf(planned: PlannedVersion): string {
     const [earlier] = versionsLike(this.#classOf(planned))
-    // A version that brings a replaced one `again` has corrected its code.
+    // Replaced versions are skipped, because a version that reintroduces one with `again` contains corrected code.
     const original = this.#plan.versions.find(({ version, isReplaced }) => version === earlier && !isReplaced)
     if (original !== undefined && original !== planned) return this.#identityOf(original)
     const path = join(planned.directory, planned.upgrade.object)
@@ -164,7 +170,7 @@ export class ChainCode {
     return { className: to, ...this.#link(join(planned.directory, object), declared, () => identity) }
   }
 
-  /** @param served the version whose callers it serves */
+  /** Builds a simulation object for the check. @param served the version whose callers the simulation object serves */
   #simulation({ directory }: PlannedVersion, simulation: Simulation, served: PlannedVersion): CheckedSimulation {
     const path = join(directory, simulation.module)
     const identity = this.#identityOf(served)
@@ -175,7 +181,7 @@ export class ChainCode {
     return { ...simulation, ...this.#link(path, simulation.interface, nameOf) }
   }
 
-  /** @param nameOf names the code that a method runs */
+  /** Builds a link whose method calls are recorded in `route`. @param nameOf returns the name of the code that a method runs */
   #link(path: string, declared: Interface, nameOf: (method: string) => string) {
     const methods = Object.keys(withoutFormMethods(declared.methods))
     const construct = (context: any) => {
@@ -199,14 +205,20 @@ export class ChainCode {
   }
 }
 
-/** Whether this method of an SO runs the class of its version. An SO that extends a derived one may override some methods. */
+/**
+ * Returns whether a method of a simulation object is derived from a form, and therefore runs the class of its own version. A
+ * hand-written subclass of a derived simulation object may override some methods.
+ */
 function isDerived(Class: object | null, method: string): boolean {
   for (let one: any = Class; one?.prototype !== undefined; one = Object.getPrototypeOf(one))
     if (Object.hasOwn(one.prototype, method)) return Object.hasOwn(one, DERIVED)
   return false
 }
 
-/** Adds the name of each called method to the route. Calls of the object to its own methods do not pass the proxy. */
+/**
+ * Wraps an object so that the name of each called method is appended to `route`. Calls that the object makes to its own methods
+ * bypass the proxy.
+ */
 function recorded(instance: object, names: ReadonlyMap<string, string>, route: string[]): object {
   return new Proxy(instance, {
     get: (target, key) => {
@@ -214,7 +226,8 @@ function recorded(instance: object, names: ReadonlyMap<string, string>, route: s
       if (typeof member !== 'function') return member
       return (...args: unknown[]) => {
         const name = names.get(key as string)
-        // A function as the argument is the request of a derived SO for the state.
+        // A derived simulation object passes a function as the first argument when it asks for the state. Such calls are not
+        // recorded.
         if (name !== undefined && typeof args[0] !== 'function') route.push(name)
         return member.apply(target, args)
       }

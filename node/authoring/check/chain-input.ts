@@ -1,4 +1,4 @@
-/** Unpacks the code of all versions that a peer may serve after an upgrade, and that of the rollback (SPEC Q39). */
+/** Unpacks the code of every version that a peer may serve after an upgrade, and the code of the rollback (SPEC Q39). */
 import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -12,13 +12,13 @@ import { loadRollback } from '../pack/stored-rollback.ts'
 import { methodsForClients, typesFile } from '../types/client-plan.ts'
 import { signaturesIn } from '../types/method-types.ts'
 
-/** An upgrade that is packed, and not yet written. */
+/** An upgrade that has been packed but not yet written to a file. */
 export interface ChainInput {
   upgrade: Hashed
   bundle: Uint8Array
   /** The upgrade files of earlier versions. */
   parents: readonly string[]
-  /** Name of a class in the new version → its methods that change on purpose. */
+  /** The methods whose behaviour changes on purpose, by the name of their class in the new version. */
   changes: Readonly<Record<string, readonly string[]>>
   /** The newest version that the fleet has retired. */
   retired: number
@@ -27,11 +27,14 @@ export interface ChainInput {
 export interface PlannedVersion {
   version: number
   upgrade: ClassUpgrade
-  /** The unpacked bundle. */
+  /** The directory of the unpacked bundle. */
   directory: string
   /** The methods that callers use, with their types if the bundle has them. */
   methods: Record<string, Signature | null>
-  /** Version → the module of the TF for a peer that runs it and skips the versions after it. */
+  /**
+   * The transform functions for peers that skip versions. Each pair has the version that the peer runs and the module that
+   * converts its state.
+   */
   ways: [version: number, transform: string | null][]
   isReplaced: boolean
 }
@@ -39,12 +42,12 @@ export interface PlannedVersion {
 export interface ChainPlan {
   className: string
   version: number
-  /** Ascending. Empty if the class cannot be run. */
+  /** The versions in ascending order. The list is empty if the check cannot run the class. */
   versions: PlannedVersion[]
-  /** The index of the new version. */
+  /** The index of the new version in `versions`. */
   target: number
   changes: readonly string[]
-  /** What is left out, and why. */
+  /** Descriptions of what the check does not cover, each with the reason. */
   gaps: string[]
 }
 
@@ -58,7 +61,7 @@ interface Link {
   upgrade: ClassUpgrade
 }
 
-/** Whether this release of node can deny the network to a process. */
+/** Whether this release of Node can deny a process access to the network. */
 const CAN_DENY_NETWORK = process.allowedNodeEnvironmentFlags.has('--allow-net')
 
 const isProgram = ({ object }: ClassUpgrade): boolean => object.endsWith('.object.js')
@@ -87,7 +90,7 @@ async function rollbackOf(own: Source, directory: string): Promise<Source | unde
   return sourceOf({ hash: 'rollback', content }, directory, unpack)
 }
 
-/** @param directory gets the code @returns a plan for each class that replaces another one */
+/** Returns a plan for each class that replaces an earlier class. @param directory the directory into which the code is unpacked */
 export async function planChains(input: ChainInput, directory: string): Promise<ChainPlan[]> {
   const { upgrade: entry, bundle, changes, retired } = input
   const parents = await Promise.all(input.parents.map((path) => parentOf(path, directory)))
@@ -116,12 +119,12 @@ export async function planChains(input: ChainInput, directory: string): Promise<
   return plans
 }
 
-/** The versions of a class, from the oldest one that a peer may still serve. */
+/** Lists the versions of a class, starting with the oldest version that a peer may still serve. */
 function lineageOf(newest: Link, parents: readonly Source[], retired: number): { links: Link[]; gaps: string[] } {
   const links = [newest]
   for (let source: Source | undefined = newest.source; ; ) {
     const { from, past } = links[0]!.upgrade
-    // Peers upgrade from the version before the new one, whether its callers are served or not.
+    // The previous version is always included, even if its callers are no longer served, because peers upgrade from it.
     const isOlder = links.length > 1
     if (from === null || (isOlder && past === null)) return { links, gaps: [] }
     const { parent, version }: Manifest = source.content
@@ -157,7 +160,7 @@ async function plannedVersion({ source, upgrade }: Link, links: readonly Link[])
   const directory = await source.unpacked()
   const types = join(directory, typesFile(upgrade.to))
   let signatures = existsSync(types) ? signaturesIn(await readFile(types, 'utf8'), upgrade.to) : undefined
-  // A rollback has no declarations of its own. Its methods are those of the version that it brings back.
+  // A rollback has no type declarations of its own, so it uses the declarations of the version that it restores.
   const undone = links.findIndex((one) => source.content.replaces?.includes(one.source.hash))
   if (signatures === undefined && undone > 0)
     signatures = (await plannedVersion(links[undone - 1]!, links)).methods as Record<string, Signature>

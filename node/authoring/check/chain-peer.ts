@@ -1,4 +1,4 @@
-/** A peer in memory that runs packed code with a fixed clock and seeded random numbers (SPEC Q39). */
+/** An in-memory peer that runs packed code with a fixed clock and seeded random numbers (SPEC Q39). */
 
 import { subscribe } from 'node:diagnostics_channel'
 import { hasCode } from '../../../src/error-codes.ts'
@@ -20,21 +20,21 @@ export interface PeerSurroundings {
   code: ChainCode
   codes: readonly CheckedCode[]
   watchdog: Watchdog
-  /** The peer's files go into this directory. Without it, code that asks for its directory ends the check with NeedsDirectory. */
+  /** The directory for the peer's files. If it is undefined, code that asks for its directory aborts the check with NeedsDirectory. */
   directory: string | undefined
 }
 
-/** The timer of the machine. The global one is replaced by that of the code's clock. */
+/** The real `setTimeout`, saved before the check replaces the global function with a simulated one. */
 const { setTimeout: realTimeout } = globalThis
-/** A step that has not ended after so long waits for something that the check never provides. */
+/** A step that is still running after this long is assumed to be waiting for something that the check never provides. */
 const PATIENCE_MS = 2_000
-/** A call may wait for timers of up to this length, which run at once. */
+/** When a call waits for a timer of up to this length, the timer fires immediately. */
 const HURRIED_MS = 1_000
-/** After so many rounds of these timers time begins to pass, so that a call which retries reaches its deadline. */
+/** After this many rounds of firing timers early, the clock starts to advance, so that a call that keeps retrying reaches its deadline. */
 const HURRIED_ROUNDS = 10
 const MAX_ROUNDS = 70
 
-/** The first error of a conversion during the present step. Forms publish it even if the class goes on to catch it. */
+/** The first conversion error of the current step. Forms publish the error even if the class then catches it. */
 let conversionError: { error: unknown } | undefined
 subscribe('upstart-peer:conversion-failed', (error) => {
   conversionError ??= { error }
@@ -44,15 +44,19 @@ const RETRIED: ReadonlySet<string> = new Set(['Unavailable', 'OutcomeUnknown', '
 
 class Waits extends Error {}
 
+/**
+ * Runs one object through the steps of a history: upgrades, calls and the passing of time. A level is an index into the
+ * versions of the class. Steps run one at a time under the watchdog, and errors of the author's code are turned into responses.
+ */
 export class MemoryPeer implements ChainPeer {
   readonly #around: PeerSurroundings
   readonly #options: PeerOptions
-  /** The version of each level. */
+  /** The version number at each level. */
   readonly #versions: readonly number[]
   #node: MemoryNode | undefined
   #level = 0
   #hasCalledOut = false
-  /** Whether the object runs, and no call is pending. */
+  /** Whether the object is running and no call is pending. */
   #isIdle = false
 
   constructor(around: PeerSurroundings, options: PeerOptions = {}) {
@@ -70,7 +74,7 @@ export class MemoryPeer implements ChainPeer {
     this.#level = level
     const start = async () => {
       await (this.#node === undefined ? this.#install(level) : this.#node.advance(upgrades))
-      // An object may finish its start in the background.
+      // An object may finish starting in the background.
       await codeClock.hurry(HURRIED_MS)
     }
     const response = await this.#step(`the start of version ${this.#versions[level]}`, seed, start, 'start')
@@ -81,7 +85,8 @@ export class MemoryPeer implements ChainPeer {
   #install(level: number): Promise<void> {
     const { codes, directory } = this.#around
     const last = codes.at(-1)!
-    // A node runs the old class of its first upgrade, so the newest version needs an upgrade to itself.
+    // A MemoryNode starts with the old class of its first upgrade, so installing the newest version needs an upgrade from that
+    // version to itself.
     const ahead = level < codes.length ? codes.slice(level) : [{ ...last, from: last.to, old: last.new }]
     const outward = async (): Promise<Value> => {
       this.#hasCalledOut = true
@@ -126,7 +131,10 @@ export class MemoryPeer implements ChainPeer {
     if (directory !== undefined) removeTreeSync(directory)
   }
 
-  /** @param failure what an error of the code means. @default it is a response */
+  /**
+   * Runs one step and describes its outcome.
+   * @param failure the obstacle to report if the code throws. By default an error counts as a normal response.
+   */
   async #step(what: string, seed: number, run: () => Promise<unknown>, failure?: Obstacle): Promise<Response> {
     const { code, watchdog } = this.#around
     code.route.length = 0
@@ -174,14 +182,14 @@ function responseTo(error: unknown, route: string, failure: Obstacle | undefined
   if (error instanceof Waits) return none('waits')
   if (error instanceof MigrationFailed) return conversionFailure(error.cause)
   if (failure !== undefined) return none(failure)
-  // An error that the class throws in the same turn is not wrapped yet.
+  // An error that the class throws synchronously has not been wrapped yet.
   const { name } = causes[0] ?? {}
   if (name === 'Disallowed' && route.length > 0) return none('refused')
   if (route.length === 0 && (name === 'Unavailable' || name === 'Retired')) return none('unserved')
   // Callers retry after these errors, so they are not the response of the call.
   if (causes.some((one) => RETRIED.has(one.name)))
     return { kind: 'none', obstacle: 'unavailable', text: textOf(error), mayHaveEffect: true }
-  // The chain adds the name of the link, which differs between the versions.
+  // Unwrap the error, because the chain adds the name of the link, which differs between versions.
   const own = name === 'ApplicationError' && causes[0]!.cause !== undefined ? causes[0]!.cause : error
   const text = `${own instanceof Error && own.name !== 'Error' ? `${own.name}: ` : ''}${textOf(own)}`
   return { kind: 'error', label: /^[A-Z]\w*(?=:)/.exec(text)?.[0] ?? '', text, route }
@@ -189,7 +197,11 @@ function responseTo(error: unknown, route: string, failure: Obstacle | undefined
 
 const usesDisk = (): boolean => process.getActiveResourcesInfo().some((name) => /^(FSReq|CloseReq)/.test(name))
 
-/** Waits for a step, and runs the timers that it waits for. @param hasFiles whether to wait for its background writes too @throws Waits */
+/**
+ * Waits for a step to finish, firing the timers that it is waiting for.
+ * @param hasFiles whether to wait for its background writes as well
+ * @throws Waits if the step does not finish
+ */
 async function settled<Result>(step: Promise<Result>, hasFiles: boolean): Promise<Result> {
   let isSettled = false
   let wake = (): void => undefined

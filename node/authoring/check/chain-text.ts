@@ -1,4 +1,4 @@
-/** The report of the check without a specification as text (SPEC Q42). It says what was compared, and what was not. */
+/** Formats the report of the check that needs no specification (SPEC Q42). The report says what was compared and what was not. */
 import type { Finding } from '../../../src/spec/findings.ts'
 import type { MethodEvidence } from '../../../src/spec/invisibility.ts'
 import { table } from '../../os/text-layout.ts'
@@ -10,7 +10,7 @@ export const failuresOf = ({ findings }: ChainReport, isStrict: boolean): Findin
 
 const counted = (count: number, one: string, many = `${one}s`): string => `${count} ${count === 1 ? one : many}`
 
-/** `get, put at versions 1, 2; has at version 2` */
+/** Lists methods by version, for example `get, put at versions 1, 2; has at version 2`. */
 function methodsText(methods: readonly MethodEvidence[]): string {
   const versions = [...Map.groupBy(methods, ({ method }) => method)].map(([method, some]) => {
     return { method, at: `version${some.length === 1 ? '' : 's'} ${some.map(({ version }) => version).join(', ')}` }
@@ -20,7 +20,7 @@ function methodsText(methods: readonly MethodEvidence[]): string {
     .join('; ')
 }
 
-/** A long history mostly repeats one call. Its start and its end show the fault. */
+/** A long history mostly repeats one call, so only its first and last rows are printed. */
 const MAX_ROWS = 24
 
 function historyLines({ history }: Finding): string[] {
@@ -57,7 +57,7 @@ export function findingLines(report: ChainReport, finding: Finding): string[] {
   ]
 }
 
-/** What was exercised, and what was not. */
+/** Returns the lines that say which methods the check exercised and which it did not. */
 export function evidenceLines(report: ChainReport): string[] {
   const { methods, compared, comparedWithRollback, histories, changes, intended } = report
   const exercised = methods.filter(({ gap }) => gap === null)
@@ -87,7 +87,10 @@ export const chainLines = (report: ChainReport): string[] => [
   ...evidenceLines(report)
 ]
 
-/** The conclusion of a check that has not failed, with the evidence that it rests on. @param specified whether a specification was used */
+/**
+ * Returns the verdict of a check that did not fail, with the evidence behind it.
+ * @param specified returns whether a class was checked against a specification
+ */
 export function verdictText(
   reports: readonly ChainReport[],
   specified: (className: string) => boolean

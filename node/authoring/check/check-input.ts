@@ -1,6 +1,6 @@
 /**
- * The input of a check (SPEC Q11): the author's modules, built as for a bundle, and the code of the old object from its upgrade
- * file. All of it is in one temporary directory.
+ * Prepares the input of a check in one temporary directory (SPEC Q11). It builds the author's modules as it would for a bundle,
+ * and unpacks the old object's code from its upgrade file.
  */
 import { mkdir, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -28,22 +28,22 @@ export interface ClassPlan {
   past: { interface: Interface; intercepts: string[]; module: string } | 'subtype' | null
   transform: string | null
   needs: Needs | undefined
-  /** Methods that objects of the class call among themselves. */
+  /** The methods that only other objects of the same class may call. */
   internal: string[]
-  /** The built specification. */
+  /** The path of the built specification, or null if the class has none. */
   spec: string | null
 }
 
 export interface CheckPlan {
   version: number
-  /** Holds the code, and the files of the check. */
+  /** The directory that holds the code and the working files of the check. */
   directory: string
   classes: ClassPlan[]
   /** New classes, which have no earlier version to compare with. */
   added: string[]
 }
 
-/** Runs `use` with a plan, and removes its directory afterwards. */
+/** Runs `use` with a plan, and removes the plan's directory afterwards. */
 export async function withPlan<Result>(
   source: string,
   parents: readonly string[],
@@ -83,7 +83,7 @@ async function buildNew(
   parents: readonly string[],
   retired: number
 ): Promise<{ classes: readonly ClassDefinition[]; upgrades: ClassUpgrade[] }> {
-  // A check covers only the step from the version before.
+  // The check covers only the upgrade from the previous version, so `ways` is dropped.
   const steps = { ...definition, classes: definition.classes.map((one) => ({ ...one, ways: [] })) }
   const before = new Map([...old].map(([name, { inForce }]) => [name, inForce]))
   const { classes, declared, modules } = await buildUpgrade(steps, source, before, parents, retired)

@@ -1,6 +1,6 @@
 /**
- * Runs checks in a child process (SPEC Q11), since the code of authors may loop, print or exit. `runChecks` is the side of the
- * parent; started as a program, this file is the child.
+ * Runs checks in a child process, because the author's code may loop, print or exit (SPEC Q11). The parent calls `runChecks`,
+ * which starts this same file as the child.
  */
 import { fork } from 'node:child_process'
 import { flushCompileCache, getCompileCacheDir } from 'node:module'
@@ -37,17 +37,17 @@ export type { ClassReport }
 
 interface Work {
   classes: ClassPlan[]
-  /** For states of peers that keep files; the caller of the child removes it, since the child may be killed. */
+  /** The directory for the state of peers whose code uses files. The parent removes it, because the child may be killed. */
   stateDirectory?: string
-  /** For the files of the check; the caller removes it. */
+  /** The directory for the working files of the check. The caller removes it. */
   directory: string
   effort: Effort
   suggest: boolean
-  /** Histories that failed before. */
+  /** Histories that failed in earlier checks. */
   known?: readonly KeptHistory[]
-  /** Only this history is played, with a trace. */
+  /** If set, only this history is replayed, with a trace. */
   replay?: KeptHistory
-  /** Time limit of a call, ms. @default 30,000 */
+  /** The time limit for one call, in milliseconds. @default 30,000 */
   stuckMs?: number
 }
 
@@ -57,26 +57,32 @@ type Message =
   | { replay: Replay }
   | { failed: { name: string; message: string } }
 
-/** Histories of this size show most violations. */
+/** Histories of this size are enough to reveal most violations. */
 const SUGGEST_BOUNDS = { mutators: 4, alike: 1 }
 
-/** With a disk a call takes about 30 times as long as in memory, so such a check makes fewer calls and histories. */
+/** A call takes about 30 times as long on disk as in memory, so a check on disk runs fewer calls and histories. */
 const DISK_CALLS_DIVISOR = 10
 const DISK_HISTORIES_DIVISOR = 30
 const MIN_DISK_HISTORIES = 10
 const DISK_STEPS = 60
 
 const COMPILE_CACHE = 'NODE_COMPILE_CACHE'
-/** The child has the compile cache of this command. Code under check must stay out of it: its paths are new each time. */
+/**
+ * This flag tells the child that it shares the parent's compile cache. The code under check must not be cached, because its
+ * paths change with every run.
+ */
 const LENT = '--lent-cache'
 
-/** Nearly all that a history allocates dies with it: a young generation that grows at once needs few collections, and no threads. */
+/**
+ * Almost everything that a history allocates is garbage when the history ends. If the young generation grows quickly, few
+ * collections are needed, and they need no helper threads.
+ */
 const HEAP_FLAGS = ['--semi-space-growth-factor=16', '--no-parallel-scavenge']
-/** A check of so few calls ends before the best compiler has paid for itself. Without it the process takes a fifth less. */
+/** A check with at most this many calls is too short to benefit from the optimizing compiler. Disabling it saves about 20% of the time. */
 const FEW_CALLS = 20_000
 const FEW_CALLS_FLAGS = ['--no-turbofan', '--no-maglev-inlining']
 
-/** @throws Refusal naming what cannot be checked */
+/** Checks each class and returns the reports. @throws Refusal if something cannot be checked */
 export async function runChecks(work: Work, progress: (text: string, share: number) => void): Promise<ClassReport[]> {
   const ended = await withTemporaryDirectory(join(await parentDirectory(), 'upstart-states-'), (stateDirectory) =>
     runChild({ ...work, stateDirectory }, progress)
@@ -84,7 +90,7 @@ export async function runChecks(work: Work, progress: (text: string, share: numb
   return (ended as { reports: ClassReport[] }).reports
 }
 
-/** Plays one history, and tells what each link does in it. */
+/** Replays one history, and returns a trace of what each link did. */
 export async function replay(work: Omit<Work, 'effort' | 'suggest'> & { replay: KeptHistory }): Promise<Replay> {
   const effort = { calls: 0, histories: 0, killed: 0, seed: 0 }
   const ended = await withTemporaryDirectory(join(await parentDirectory(), 'upstart-states-'), (stateDirectory) =>
@@ -99,10 +105,10 @@ async function runChild(work: Work, progress: (text: string, share: number) => v
   const compiled = process.env[COMPILE_CACHE] === undefined ? getCompileCacheDir() : undefined
   const child = fork(import.meta.filename, ['--check', ...(compiled === undefined ? [] : [LENT])], {
     execArgv: [...LOADING],
-    // Node adds a folder for its own version.
+    // Node appends a subdirectory for its own version, so pass the parent directory.
     env: compiled === undefined ? process.env : { ...process.env, [COMPILE_CACHE]: dirname(compiled) },
     stdio: ['ignore', 2, 2, 'ipc'],
-    // JSON has no bigints, dates and infinities, which arguments may be.
+    // Arguments may be bigints, dates or infinities, which JSON cannot represent.
     serialization: 'advanced'
   })
   const kill = () => child.kill('SIGKILL')
@@ -131,7 +137,10 @@ const arities = (code: { prototype?: Record<string, unknown> }, names: readonly 
     })
   )
 
-/** An author who added a method to the class, and not to the model, would take it for checked. */
+/**
+ * Returns a note that lists the methods that the specification does not model. Without it, an author who added a method only to
+ * the class would assume that it had been checked.
+ */
 function notModelled({ from, to, old, new: next, internal }: ClassPlan, spec: Specification): string[] {
   const sides = [
     { version: from, offered: old.interface, model: spec.old },
@@ -161,7 +170,7 @@ async function checkClass(
   const report = (pass: string, share: number) =>
     progress(`${plan.old.className} → ${plan.new.className}: ${pass}`, share)
   const found = spec === null ? null : await checkInStage(spec, code, stages, { ...effort, known: failed }, report)
-  // No refusal helps a group.
+  // Disallowing a method cannot fix a violation in a replica group, so such violations get no suggestion.
   const isViolated = found?.report.passes.some(({ violation }) => violation && !isOfGroup(stepsOf(violation))) === true
   const canSuggest = isAsked && isViolated && found?.stage === stages.memory(code).name
   const suggested = canSuggest && spec !== null ? await suggestionsFor(spec, code, stages) : {}
@@ -194,7 +203,10 @@ async function suggestionsFor(
   return { suggestion, suggestionGaveUp, interceptors: suggestInterceptors(spec, interceptionsOf(code)) }
 }
 
-/** In memory, where the trace has all that links do; on a disk the answers only. */
+/**
+ * Replays a history in memory, where the trace shows everything that the links do. Code that uses files is replayed on disk,
+ * where the trace shows only the responses.
+ */
 async function play(plan: ClassPlan, work: Work, { steps }: KeptHistory, watchdog: Watchdog): Promise<Replay> {
   if (plan.spec === null) throw new Refusal('Malformed', `class ${plan.new.className} has no specification any more`)
   const [spec, code] = [await specOf(plan.spec), await loadCode(plan)]
@@ -235,9 +247,9 @@ async function play(plan: ClassPlan, work: Work, { steps }: KeptHistory, watchdo
 }
 
 interface Stages {
-  /** Of one class upgrade, or of several in sequence. */
+  /** Returns the in-memory stage for one class upgrade, or for several consecutive ones. */
   memory(codes: CheckedCode | readonly CheckedCode[]): Stage
-  /** Undefined unless the class is replicated. */
+  /** Returns the stage for a replica group, or undefined if the class is not checked in a group. */
   group(code: CheckedCode): Stage | undefined
   disk: Stage
   processes: Stage
@@ -265,12 +277,12 @@ function stagesOf(
     group: (code) =>
       isReplicated(code) && spec?.inGroup !== false ? watchdog.wrap(new GroupStage(code, around)) : undefined,
     disk: watchdog.wrap(new DiskStage(code, { ...shared, parent: stateDirectory })),
-    // Calls to processes have a time limit of their own.
+    // This stage needs no watchdog, because calls to processes have their own time limit.
     processes: new ProcessStage(code, directory, [...new Set(directories)], others)
   }
 }
 
-/** Checks in memory. Code that uses files is checked with a disk. */
+/** Runs the check in memory, and falls back to a smaller check on disk if the code uses files. */
 async function checkInStage(
   spec: Specification,
   code: CheckedCode,
@@ -306,7 +318,7 @@ async function specOf(path: string): Promise<Specification> {
 if (process.argv[2] === '--check' && process.argv[1] === import.meta.filename && process.send !== undefined) {
   const send = (message: Message) => process.send!(message)
   process.once('message', async (work: Work) => {
-    // The parent kills this process at the end, which would discard the compile cache.
+    // Save the compile cache now, because the parent kills this process at the end.
     flushCompileCache()
     for (const flag of [...HEAP_FLAGS, ...(work.effort.calls <= FEW_CALLS ? FEW_CALLS_FLAGS : [])])
       setFlagsFromString(flag)
@@ -328,7 +340,7 @@ if (process.argv[2] === '--check' && process.argv[1] === import.meta.filename &&
       const isOurs = typeof (error as Refusal).code === 'string' && (error as Refusal).code === name
       send({ failed: { name: isOurs ? name : 'Malformed', message: isOurs ? message : `${name}: ${message}` } })
     } finally {
-      // It waits to be killed: an exit would add the code under check to the compile cache.
+      // Stay alive until the parent kills this process. A normal exit would add the code under check to the compile cache.
       process.channel?.ref()
     }
   })

@@ -1,6 +1,6 @@
 /**
- * Time as the code under check sees it (SPEC Q37): it stands still, and goes on when the history says so. Timers that are due then run
- * at once, each at its own time.
+ * The simulated clock that the code under check sees (SPEC Q37). Time stands still until a history advances it. The timers that
+ * become due then fire immediately and in order, and each sees its own due time.
  */
 import { AsyncLocalStorage, AsyncResource } from 'node:async_hooks'
 import { syncBuiltinESMExports } from 'node:module'
@@ -10,13 +10,16 @@ import promises from 'node:timers/promises'
 import { promisify } from 'node:util'
 import type { CodeProcess, GroupClock } from '../../../src/spec/group-stage.ts'
 
-/** Every history begins at this time, so that one which depends on the hour or the day can be played again. */
+/** Every history starts at this time, so that a history that depends on the hour or the day can be replayed. */
 const BEGINNING_MS = Date.parse('2026-07-01T07:00:00Z')
-/** After so many looks in one call time goes on, so that code which waits for a time comes to it. */
+/** If one call reads the clock more often than this, the clock starts to advance, so that a busy-wait loop terminates. */
 const MAX_LOOKS = 1_000
-/** Timers that run at their exact time in one clock step. A timer of a second would run millions of times in a month. */
+/**
+ * The number of timers that fire at their exact time while the clock advances once. Without a limit, a one-second interval
+ * would fire millions of times in a simulated month.
+ */
 const EXACT_RUNS = 64
-/** After these, intervals and timers that are set anew skip this share of the time that is left. */
+/** Beyond that limit, each interval or newly set timer skips this fraction of the remaining time. */
 const SKIPPED_SHARE = 0.25
 
 interface Timer {
@@ -24,19 +27,19 @@ interface Timer {
   delayMs: number
   isInterval: boolean
   run(): void
-  /** Ends the timer of node that stands beside it. */
+  /** Cancels the real Node timer that backs this simulated timer. */
   cancel(): void
   owner: CodeProcess | undefined
 }
 
-/** Undefined while the code has the time of the machine. */
+/** The simulated time, or undefined while the code sees the real clock. */
 let present: { nowMs: number; looks: number } | undefined
-/** The clock step that runs. */
+/** The call of `elapse` that is in progress, if any. */
 let passing: { endMs: number; runs: number } | undefined
 const waiting = new Map<unknown, Timer>()
 const owners = new AsyncLocalStorage<CodeProcess>()
 
-/** The present of the code, if it is not that of the machine. */
+/** Returns the simulated time, or undefined if the code sees the real clock. */
 export function codeTime(): number | undefined {
   codeClock.isRead = true
   if (present === undefined) return undefined
@@ -45,9 +48,9 @@ export function codeTime(): number | undefined {
   return present.nowMs
 }
 
-/** Resolves when no promise has anything left to run. No timer of the machine runs meanwhile. */
+/** Resolves when all pending promise callbacks have run. No real timer fires in the meantime. */
 async function idle(): Promise<void> {
-  // Only a tick that is asked for in a microtask comes after all others of them.
+  // A `nextTick` callback runs after all microtasks only if it was scheduled from a microtask.
   await undefined
   await new Promise((resolve) => process.nextTick(resolve))
 }
@@ -112,7 +115,7 @@ function fire(key: unknown, timer: Timer): void {
   else timer.owner.run(timer.run)
 }
 
-/** Timers of a process that has ended must not run by the time of the machine either. */
+/** Cancels the matching timers. Their real timers are cancelled too, so that they cannot fire after their process has stopped. */
 function cancel(isEnded: (timer: Timer) => boolean): void {
   for (const [key, timer] of waiting) {
     if (!isEnded(timer)) continue
@@ -136,11 +139,11 @@ function note(key: unknown, ms: unknown, timer: Pick<Timer, 'isInterval' | 'run'
 
 type Callback = (...args: unknown[]) => void
 
-/** The longest delay of a timer of node. */
+/** The longest delay that a Node timer supports. */
 const NEVER_MS = 2 ** 31 - 1
 let isDetached = false
 
-/** From now on, timers of the code run only when its own clock moves. A run then does not depend on the speed of the machine. */
+/** Makes the code's timers fire only when the simulated clock advances, so that a run does not depend on the speed of the machine. */
 export function detachTimers(): void {
   isDetached = true
 }
@@ -148,7 +151,7 @@ export function detachTimers(): void {
 const machineDelay = (ms: number | undefined): number | undefined =>
   isDetached && present !== undefined ? NEVER_MS : ms
 
-/** Replaces the timers of node. They also run by the time of the machine, since a call may wait for one. */
+/** Replaces Node's timer functions. Each simulated timer is backed by a real timer, because a call may be waiting for it. */
 export function interceptTimers(): void {
   const { setTimeout, setInterval, clearTimeout, clearInterval } = timers
   const once = (callback: Callback, ms?: number, ...args: unknown[]) => {
@@ -185,7 +188,10 @@ export function interceptTimers(): void {
 
 type Sleep = <Value>(ms?: number, value?: Value, options?: TimerOptions) => Promise<Value>
 
-/** A promise that is also fulfilled when the time of the code has come. That of a process which has ended never settles. */
+/**
+ * Wraps the promise-based `setTimeout` so that it also resolves when the simulated time is reached. If the simulated process
+ * stops first, the promise never settles.
+ */
 const sleeping =
   (original: typeof promises.setTimeout): Sleep =>
   async (ms, value, options = {}) => {

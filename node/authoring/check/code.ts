@@ -1,6 +1,6 @@
 /**
- * The code of a class upgrade under check (SPEC Q5): as imported classes for the stage in memory, as links for the stages with
- * a disk and with processes. These two also share how they repeat calls.
+ * Loads the code of the class upgrade under check (SPEC Q5). The in-memory stage gets imported classes. The disk and process
+ * stages get link plans, and share the retry logic at the end of this file.
  */
 import { setTimeout } from 'node:timers/promises'
 import type { CheckedCode } from '../../../src/spec/stage.ts'
@@ -40,7 +40,7 @@ export interface LinkedCode {
 export function linkedCode(plan: ClassPlan): LinkedCode {
   const link = (role: LinkPlan['role'], version: number, className: string) => ({ role, version, className })
   const { old, new: next, future } = plan
-  // For a subtype the host passes every call on, without a module.
+  // With `past: 'subtype'` the host forwards every call unchanged, so the link has no module.
   const past = plan.past === 'subtype' ? { interface: old.interface, intercepts: [], module: null } : plan.past
   return {
     old: { ...link('current', plan.from, old.className), ...old, intercepts: [] },
@@ -52,16 +52,16 @@ export function linkedCode(plan: ClassPlan): LinkedCode {
   }
 }
 
-/** The chain of a peer before or after its upgrade, with the future SO if it was started. */
+/** Returns the chain that a peer runs before or after its upgrade, including the future simulation object if it has been started. */
 export function linksOf(code: LinkedCode, isUpgraded: boolean, isSimulated: boolean): LinkPlan[] {
   const { old, new: next, past, future } = code
   if (isUpgraded) return past === null ? [next] : [past, next]
   return isSimulated && future !== null ? [old, future] : [old]
 }
 
-/** Errors after which a client repeats a call with the same id (SPEC N14, Q25). */
+/** The errors after which a client retries a call with the same id (SPEC N14, Q25). */
 const RETRIABLE: ReadonlySet<string> = new Set(['Unavailable', 'OutcomeUnknown'])
-/** 100 tries, 5 ms apart, are enough for an object that calls itself while it starts. */
+/** 100 retries, 5 ms apart, are enough for an object that calls itself while it starts. */
 const MAX_RETRIES = 100
 const RETRY_DELAY_MS = 5
 

@@ -1,6 +1,6 @@
 /**
- * A peer under check with a real state directory (SPEC Q5), for code that keeps files. It uses the runtime of hosted
- * processes within this process, and is some thirty times slower than the stage in memory.
+ * Runs the peer under check with a real state directory, for code that uses files (SPEC Q5). It uses the runtime of hosted
+ * processes inside this process, and is about 30 times slower than the in-memory stage.
  */
 import { access, constants, mkdtemp, readdir, readFile, statfs } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -25,15 +25,15 @@ import { SimulatedProcess } from './file-crash-points.ts'
 
 const PEER = 'peer-under-check'
 const STOP_MS = 1_000
-/** A call whose files are in memory takes less time than this. */
+/** A call finishes within this time if its files are on an in-memory file system. */
 const PATIENCE_MS = 25
 
 export interface DiskSurroundings {
-  /** Directory for the states of peers. @default in memory, where there is room */
+  /** The directory in which state directories are created. @default an in-memory file system, if it has enough space */
   parent?: string | undefined
   rerun?: RerunConditions
   others?: OtherClasses | undefined
-  /** For histories in which time passes. @default the code has the time of the machine */
+  /** The simulated clock for histories in which time passes. @default the code sees the real clock */
   clock?: CodeClock
 }
 
@@ -64,10 +64,13 @@ export class DiskStage implements Stage {
   }
 }
 
-/** Free space that a file system in memory must have for the states of small histories. */
+/** The free space that an in-memory file system needs to hold the state of small histories. */
 const MIN_FREE_BYTES = 256 * 1024 * 1024
 
-/** Files in memory survive the kill of a process, which is all that a check does, and need no sync. */
+/**
+ * Chooses where to create state directories. It prefers an in-memory file system, where syncs cost nothing. That is safe
+ * because a check only kills processes and never simulates a power loss.
+ */
 export async function parentDirectory(): Promise<string> {
   const memory = '/dev/shm'
   try {
@@ -79,11 +82,15 @@ export async function parentDirectory(): Promise<string> {
   }
 }
 
+/**
+ * The peer that one history runs against. It owns a temporary directory with one subdirectory for each upgrade attempt, and
+ * runs at most one object at a time.
+ */
 class DiskSubject implements Subject {
   readonly #code: LinkedCode
   readonly #directory: string
   readonly #hooks: Hooks
-  /** Null after a failed upgrade. */
+  /** The running object, or null if it is stopped, as it is after a failed upgrade. */
   #runtime: ObjectRuntime | null = null
   #process: SimulatedProcess
   #attempt = 1
@@ -113,7 +120,7 @@ class DiskSubject implements Subject {
     this.#calls += 1
     const call = { version, method, args: passed(args) as Value[], callId: `call-${this.#calls}`, held: false }
     const process = this.#process
-    // A caller that was killed with the callee does not retry.
+    // If the simulated process was killed, the caller died with it and does not retry.
     const mayRetry = () => this.#process === process && isIdempotent(this.#code, version, method)
     return passed(await withRetries(mayRetry, () => process.run(async () => await this.#running.call(call))))
   }
@@ -155,7 +162,7 @@ class DiskSubject implements Subject {
   async close(): Promise<void> {
     this.#clock?.release()
     await this.#stop()
-    // Asynchronous removal takes longer than most histories.
+    // Remove the directory synchronously, because asynchronous removal takes longer than most histories.
     removeTreeSync(this.#directory)
   }
 
@@ -184,7 +191,7 @@ class DiskSubject implements Subject {
     return this.#runtime
   }
 
-  /** @returns the new attempt */
+  /** Runs the transform function into a new attempt directory, and returns the number of that attempt. */
   async #transform(): Promise<number> {
     const { old, new: next, transform } = this.#code
     const attempts = (await readdir(this.#directory)).map(Number)
@@ -207,7 +214,7 @@ class DiskSubject implements Subject {
     return attempt
   }
 
-  /** The state of an attempt: spaces of the store, and files by their paths. */
+  /** Reads the complete state of an attempt: the key spaces of its store, and its files by path. */
   async #contents(attempt: number): Promise<Map<string, unknown>> {
     const contents = new Map<string, unknown>()
     const directory = this.#at(attempt)

@@ -1,7 +1,9 @@
 /**
- * A process of the code under check, simulated within the process of the check (SPEC Q23). Before each change of a file, and in
- * the middle of each write, a call can be held or the process be killed. AsyncLocalStorage attributes changes to the process
- * that makes them. Changes by native code, such as a database that the object opens itself, are not intercepted.
+ * Simulates a process of the code under check inside the checker's own process (SPEC Q23). The check can suspend a call or kill
+ * the simulated process before each file change and in the middle of each write.
+ *
+ * AsyncLocalStorage attributes each change to the process that makes it. Changes by native code, such as a database that the
+ * object opens itself, are not intercepted.
  */
 import { AsyncLocalStorage } from 'node:async_hooks'
 import fs from 'node:fs'
@@ -13,13 +15,17 @@ type Operation = (...args: any[]) => any
 type Operations = Record<string, Operation>
 
 const processes = new AsyncLocalStorage<SimulatedProcess>()
-/** Promise for the code of a killed process. */
+/** Returns a promise that never settles. Code of a killed process awaits it and so never continues. */
 const never = (): Promise<never> => new Promise(() => undefined)
 
+/**
+ * Tracks the file operations and open handles of one simulated process. After the process has been killed, it starts no further
+ * file changes.
+ */
 export class SimulatedProcess {
   readonly #hooks: Hooks
   #isKilled = false
-  /** Operations that the system has not answered yet. */
+  /** The operations that the operating system has not completed yet. */
   readonly #pending = new Set<Promise<unknown>>()
   readonly #open = new Set<FileHandle>()
 
@@ -28,26 +34,26 @@ export class SimulatedProcess {
     interceptFileChanges()
   }
 
-  /** Attributes to this process the changes of files that `work` makes, now or later. */
+  /** Runs `work` as part of this process, including any file changes that it makes asynchronously. */
   run<Result>(work: () => Result): Result {
     return processes.run(this, work)
   }
 
-  /** Kills the process. Resolves when the operations that it had begun are done. */
+  /** Kills the process. Resolves when the operations that it had already started are complete. */
   async end(): Promise<void> {
     this.#isKilled = true
     await Promise.allSettled(this.#pending)
-    // Node ends the real process when it collects an open handle.
+    // Node crashes the real process if it garbage-collects an open handle.
     for (const handle of this.#open) if (handle.fd !== -1) await handle.close()
     this.#open.clear()
   }
 
-  /** Waits where a check may hold the call, then performs the operation. */
+  /** Performs a file change, after giving the check a chance to suspend the call. */
   async change<Result>(perform: () => Promise<Result>): Promise<Result> {
     if (this.#isKilled) return await never()
     await this.#hooks.point?.()
     if (this.#isKilled) return await never()
-    // Operations that node's own code makes for this one belong to it.
+    // Leave the async context, so that operations that Node makes internally for this change are not intercepted again.
     const running = processes.exit(perform)
     this.#pending.add(running)
     try {
@@ -69,11 +75,11 @@ export class SimulatedProcess {
   }
 }
 
-/** Operations of node:fs that change files by name. */
+/** The functions of node:fs that change files by path. */
 const CHANGES = ['copyFile', 'cp', 'link', 'mkdir', 'rename', 'rm', 'rmdir', 'symlink', 'truncate', 'unlink'] as const
-/** The forms without promises: also those that change an open file. */
+/** The callback and synchronous APIs also have functions that change an open file. */
 const PLAIN_CHANGES = [...CHANGES, 'appendFile', 'ftruncate', 'write', 'writeFile', 'writev'] as const
-/** What writes whole files, with the flag by which it opens them. */
+/** The functions that write a whole file, with the flag that each uses to open it. */
 const WHOLE_WRITES = { writeFile: 'w', appendFile: 'a' } as const
 
 let isIntercepting = false
@@ -130,7 +136,7 @@ const interceptCallback = (original: Operation, isChange = (..._args: unknown[])
     void process.change(perform).then((results) => callback(...results))
   }
 
-/** Whether `open` with these flags may make or empty a file. */
+/** Returns whether `open` with these flags may create or truncate a file. */
 function changesFile(_path: unknown, flags: unknown): boolean {
   if (typeof flags === 'number') return (flags & (fs.constants.O_CREAT | fs.constants.O_TRUNC)) !== 0
   return typeof flags === 'string' && /^[wa]/.test(flags)
@@ -146,7 +152,10 @@ const interceptOpen = (original: Operation): Operation =>
     return handle
   }
 
-/** Opens the file, which creates or empties it, and then writes: a kill may come between the two. */
+/**
+ * Splits `writeFile` into opening the file, which creates or truncates it, and writing to it. The process can then be killed
+ * between the two steps.
+ */
 const interceptWriteFile = (original: Operation, openFile: Operation, defaultFlag: string): Operation =>
   async function (this: unknown, file, content, options) {
     const process = processes.getStore()
@@ -169,7 +178,7 @@ const interceptWriteFile = (original: Operation, openFile: Operation, defaultFla
     }
   }
 
-/** The same without promises: the file is created or emptied, then half of the bytes are written, then the rest. */
+/** Splits `writeFileSync` into three steps: creating or truncating the file, writing the first half, and writing the second half. */
 const interceptWriteFileSync = (original: Operation, defaultFlag: string): Operation =>
   function (this: unknown, file, content, options) {
     const process = processes.getStore()
@@ -193,7 +202,10 @@ function bytesOf(content: unknown, encoding: unknown): Buffer | null {
 
 let areHandlesIntercepted = false
 
-/** Node does not export the class of file handles, so it is taken from the first one. */
+/**
+ * Intercepts the methods of FileHandle. Node does not export that class, so its prototype is taken from the first handle that
+ * is opened.
+ */
 function interceptHandles(handle: FileHandle): void {
   if (areHandlesIntercepted) return
   areHandlesIntercepted = true
@@ -202,7 +214,7 @@ function interceptHandles(handle: FileHandle): void {
   for (const name of ['writeFile', 'appendFile']) replace(prototype, name, writeInHalves)
 }
 
-/** A kill may leave half of the bytes written. */
+/** Splits a write in two, so that a kill can leave only half of the bytes written. */
 const writeInHalves = (original: Operation): Operation =>
   async function (this: FileHandle, content, options) {
     const process = processes.getStore()

@@ -1,4 +1,7 @@
-/** The report of a check as one static web page: matrix, coverage, and violations as sequence diagrams. */
+/**
+ * Renders the report of a check as one static web page, with the method matrix, the coverage, and a sequence diagram for each
+ * violation.
+ */
 import type { CoverageRow } from '../../../src/spec/coverage.ts'
 import type { Line, Violation } from '../../../src/spec/steps.ts'
 import type { CheckPlan } from './check-input.ts'
@@ -80,7 +83,7 @@ function classSection(report: ClassReport, replay: string): string {
   return parts.join('\n')
 }
 
-/** Calls served and refused, by method and phase. Methods that were never called are highlighted. */
+/** Renders the number of served and refused calls by method and phase. Methods that were never called are highlighted. */
 function coverageTable(coverage: readonly CoverageRow[], { from, to }: ClassReport): string {
   const most = Math.max(1, ...coverage.map((row) => row.served + row.refused))
   const cell = (row: CoverageRow | undefined): string => {
@@ -104,7 +107,10 @@ function coverageTable(coverage: readonly CoverageRow[], { from, to }: ClassRepo
 const LANES = { old: 90, node: 330, new: 570 } as const
 const ROW = 34
 
-/** From top to bottom: callers of the old version at the left, the peer in the middle, callers of the new version at the right. */
+/**
+ * Draws a history as a sequence diagram. Callers of the old version are on the left, the peer is in the middle, and callers of
+ * the new version are on the right.
+ */
 function diagram({ lines: all, expected }: Violation, versions: ClassReport): string {
   const lines = shownLines(all)
   const height = ROW * (lines.length + 1) + 30

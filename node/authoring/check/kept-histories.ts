@@ -1,6 +1,6 @@
 /**
- * Histories that failed, beside the author's sources (SPEC Q33): the next check tries them first, and `--replay` plays one of them.
- * They are for the author alone: git ignores their directory.
+ * Saves failing histories next to the author's sources (SPEC Q33). The next check runs them first, and `--replay` replays one
+ * of them. Their directory is ignored by git, because they are only meant for local use.
  */
 
 import { createHash } from 'node:crypto'
@@ -18,13 +18,13 @@ const DIRECTORY = '.upstart-check'
 const SUFFIX = '.json'
 const ID_LENGTH = 8
 
-/** Errors of a directory in which nothing can be written, such as that of another user. */
+/** The error codes for a directory that is not writable, for example because it belongs to another user. */
 const READ_ONLY: ReadonlySet<string | undefined> = new Set(['EACCES', 'EPERM', 'EROFS'])
 
 export class KeptHistories {
   readonly #directory: string
 
-  /** @param sources directory of `upgrade.ts` */
+  /** @param sources the directory that contains `upgrade.ts` */
   constructor(sources: string) {
     this.#directory = join(sources, DIRECTORY)
   }
@@ -53,7 +53,11 @@ export class KeptHistories {
     throw new Refusal('Usage', `--replay ${id}: there is no such history; ${this.#directory} has ${known}`)
   }
 
-  /** Keeps what failed, and drops what has not failed again. Reports name the file of what failed again. @returns class → id of its history */
+  /**
+   * Saves the histories that failed, and deletes the saved histories of classes that now pass. If a saved history failed again,
+   * its path is added to the report.
+   * @returns the id of the failing history for each class
+   */
   async update(reports: readonly ClassReport[], before: readonly KeptHistory[]): Promise<Map<string, string>> {
     const ids = new Map<string, string>()
     for (const report of reports) {
@@ -78,7 +82,7 @@ export class KeptHistories {
     return ids
   }
 
-  /** @returns whether it can be written there */
+  /** Writes a history file. Returns false if the directory is not writable. */
   async #write(name: string, text: string): Promise<boolean> {
     try {
       await mkdir(this.#directory, { recursive: true })

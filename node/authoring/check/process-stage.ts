@@ -1,6 +1,6 @@
 /**
- * A peer under check with the processes that it has in a fleet (SPEC Q5): object and transform function run in processes of
- * their own, which histories kill with SIGKILL. It is slow, so it runs only a few histories.
+ * Runs the peer under check with real processes, as in a fleet (SPEC Q5). The object and the transform function each get their
+ * own process, which a history can kill with SIGKILL. This stage is slow, so it runs only a few histories.
  */
 import { mkdtemp } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -17,26 +17,29 @@ import { isIdempotent, type LinkedCode, linksOf, withRetries } from './code.ts'
 
 const PEER = 'peer-under-check'
 const STOP_MS = 5_000
-/** As long as the watchdog waits in memory, so that a busy machine makes no violation. */
+/**
+ * The timeout of a call. It is as long as the watchdog's limit for in-memory calls, so that a busy machine does not cause a
+ * false violation.
+ */
 const CALL_MS = 300_000
 
 export class ProcessStage implements Stage {
   readonly name = 'in processes'
   readonly #code: LinkedCode
   readonly #directory: string
-  /** Shared by all histories, with its cache of compiled code. */
+  /** All histories share one host, and therefore its cache of compiled code. */
   readonly #host: ProcessHost
   readonly #outward: Outward
 
   /**
-   * @param directory for the files of the check; the caller removes it
-   * @param codeDirectories readable by sandboxed processes
+   * @param directory the directory for the working files of the check, which the caller removes
+   * @param codeDirectories the directories that sandboxed processes may read
    */
   constructor(code: LinkedCode, directory: string, codeDirectories: string[], others?: OtherClasses) {
     this.#outward = outwardOf(others)
     this.#code = code
     this.#directory = directory
-    // The author runs the check, so the code gets everything that it asks for.
+    // Authors run the check on their own code, so the code is granted everything that it asks for.
     this.#host = new ProcessHost({
       directory: join(directory, 'host'),
       allowed: listNeeds(code.needs),
@@ -52,6 +55,7 @@ export class ProcessStage implements Stage {
   }
 }
 
+/** The peer that one history runs against. Attempt 1 holds the state before the upgrade, and attempt 2 holds the state after it. */
 class ProcessSubject implements Subject {
   readonly #code: LinkedCode
   readonly #host: ProcessHost

@@ -1,6 +1,6 @@
 /**
- * Random numbers and time that can be had again (SPEC Q30). A TF may give what it makes an id or a date. Run again under the same
- * conditions it makes the same ones, and any other difference is its fault.
+ * Makes random numbers and time deterministic (SPEC Q30). A transform function may generate ids or timestamps. Under the same
+ * conditions it generates the same values again, so any remaining difference between two runs is a bug in the function.
  */
 import crypto from 'node:crypto'
 import { syncBuiltinESMExports } from 'node:module'
@@ -11,7 +11,7 @@ type Fill = <View extends ArrayBufferView>(view: View) => View
 
 interface Conditions {
   draws: Generator
-  /** Grows with each look, so that code which waits for a time comes to it. */
+  /** The current time. It advances on every read, so that a busy-wait loop terminates. */
   nowMs: number
 }
 
@@ -19,8 +19,10 @@ let conditions: Conditions | undefined
 let isIntercepting = false
 const BEGAN_MS = Date.now()
 
-/** Runs with the same random numbers and times as every other run. Not for several at once, nor for code that was loaded before
- * `interceptChance`. */
+/**
+ * Calls `run` with random numbers and times that are the same on every run with this seed. Calls must not overlap. Code that
+ * was loaded before `interceptChance` may still see the real functions.
+ */
 export async function repeatably<Result>(run: () => Promise<Result>, seed = 1): Promise<Result> {
   interceptChance()
   conditions = { draws: new Generator(seed), nowMs: BEGAN_MS }
@@ -32,14 +34,15 @@ export async function repeatably<Result>(run: () => Promise<Result>, seed = 1): 
 }
 
 function now(original: () => number): number {
-  // In a history in which time passes a TF has that time, which stands still: it may drop what has expired.
+  // If the history uses the simulated clock, the transform function must see that clock too, because it may drop expired
+  // entries.
   const standing = codeTime()
   if (standing !== undefined || conditions === undefined) return standing ?? original()
   conditions.nowMs += 1
   return conditions.nowMs
 }
 
-/** Replaces the functions of node that make random numbers and tell the time, for code that is loaded from now on. */
+/** Replaces Node's sources of randomness and time. This affects code that is loaded afterwards. */
 export function interceptChance(): void {
   if (isIntercepting) return
   isIntercepting = true
@@ -58,7 +61,7 @@ export function interceptChance(): void {
   interceptRandom(crypto, fill)
 }
 
-/** The functions of `node:crypto`, and those of `globalThis.crypto`. */
+/** Replaces the random functions of `node:crypto` and `globalThis.crypto`. */
 function interceptRandom(module: typeof crypto, fill: Fill): void {
   const bytesOf = (length: number) => fill(Buffer.alloc(length))
   const uuid = (): string => {
@@ -68,7 +71,7 @@ function interceptRandom(module: typeof crypto, fill: Fill): void {
   const replace = (owner: object, name: string, repeated: (...args: any[]) => unknown) => {
     const original = Reflect.get(owner, name) as (...args: unknown[]) => unknown
     const value = (...args: unknown[]) =>
-      // With a callback it is left as it is.
+      // Calls that pass a callback still go to the original function.
       conditions === undefined || typeof args.at(-1) === 'function' ? original.apply(owner, args) : repeated(...args)
     Object.defineProperty(owner, name, { value, configurable: true, writable: true })
   }

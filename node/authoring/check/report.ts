@@ -1,4 +1,4 @@
-/** What a check says of one class upgrade, as plain data, and how it writes the steps of histories. */
+/** Defines the report of a check for one class upgrade, and formats the steps of a history. */
 import { exactDuration } from '../../../src/schedule/duration.ts'
 import type { CheckReport } from '../../../src/spec/check.ts'
 import type { Difference, MatrixRow } from '../../../src/spec/method-matrix.ts'
@@ -12,24 +12,24 @@ export interface ClassReport {
   to: number
   matrix: MatrixRow[]
   differences: Difference[]
-  /** 'in memory' or 'on a disk'; null without a specification. */
+  /** Where the check ran: 'in memory' or 'on a disk'. It is null if the class has no specification. */
   stage: string | null
   check: CheckReport | null
-  /** File of the history that failed, if an earlier check had found it. */
+  /** The file of the failing history, if an earlier check had already found that history. */
   failedBefore?: string
-  /** With `suggest`, for a violation: refusals that prevent it; null if none of those tried does. */
+  /** The calls that could be disallowed to prevent the violation, or null if no candidate prevents it. It is set only with `suggest`. */
   suggestion?: readonly SuggestedRefusal[] | null
-  /** There are more refusals than were tried. */
+  /** Whether the search for a suggestion stopped before it had tried all candidates. */
   suggestionGaveUp?: boolean
-  /** What SOs could intercept in place of a refusal. */
+  /** The methods that simulation objects could intercept instead of disallowing a call. */
   interceptors?: readonly Interceptors[]
 }
 
-/** One step of a history that is played again, and what the code and the model did. */
+/** One step of a replayed history, with what the code did and the resulting states of the model. */
 export interface TracedStep {
   step: string
   got: string
-  /** Of a step that violates the specification. */
+  /** The expected result, if this step violates the specification. */
   must: string
   did: string[]
   old: string
@@ -43,14 +43,14 @@ export interface Replay {
 /** A history that failed. */
 export interface KeptHistory {
   id: string
-  /** Name of the class in the new version. */
+  /** The name of the class in the new version. */
   className: string
   steps: readonly Step[]
 }
 
 export type Versions = Pick<ClassReport, 'from' | 'to'>
 
-/** Without the start of a future SO where the next call implies it. */
+/** Returns the lines to print. The start of a future simulation object is omitted if the next call implies it. */
 export const shownLines = (lines: readonly Line[]): Line[] =>
   lines.filter(
     ({ step }, at) => step.do !== 'simulate' || callsOf(lines[at + 1]?.step ?? step).every(({ side }) => side === 'old')
@@ -58,7 +58,7 @@ export const shownLines = (lines: readonly Line[]): Line[] =>
 
 const HOURS = { d: 24, h: 1 }
 
-/** Exactly, in the longest unit of which it is a whole number. */
+/** Formats a duration exactly, in the largest unit that gives a whole number. */
 function durationText(ms: number): string {
   const hours = ms / 3_600_000
   const unit = Object.entries(HOURS).find(([, one]) => Number.isInteger(hours / one))

@@ -1,4 +1,4 @@
-/** The report of a check as text: the matrix of methods, faults of the specification, the passes, and a table for each violation. */
+/** Formats the report of a check as text: the method matrix, errors in the specification, the passes, and a table for each violation. */
 
 import { formatPercent } from '../../../src/format.ts'
 import type { CheckReport, PassReport } from '../../../src/spec/check.ts'
@@ -52,7 +52,7 @@ function suggestionLines({ suggestion: refusals, suggestionGaveUp, interceptors 
 
 const quoted = (value: unknown): string => (typeof value === 'string' ? JSON.stringify(value) : argumentText(value))
 
-/** Mutators of the longest histories that were all tried; null for random histories. */
+/** Returns the largest number of mutators for which a pass tried every history, or null for a pass of random histories. */
 const wholeLength = ({ mutators, share }: PassReport): number | null =>
   mutators === null || share === 1 ? mutators : mutators - 1
 
@@ -68,7 +68,7 @@ function passLine(pass: PassReport, stage: string): string {
   return `${verdict}: ${name} (${where}): ${histories} histories, ${calls} calls${more}`
 }
 
-/** The weakest of all passes, which is what "nothing wrong was found" is worth. */
+/** Describes how far the least thorough pass went. A successful check guarantees no more than that. */
 export function extentText(reports: readonly ClassReport[]): string | null {
   const passes = reports.flatMap(({ check }) => check?.passes ?? [])
   const weakest = passes
@@ -83,13 +83,13 @@ export function extentText(reports: readonly ClassReport[]): string | null {
 
 const isViolated = ({ passes }: CheckReport): boolean => passes.some((pass) => pass.violation !== null)
 
-/** What no SO of this design could know. */
+/** Lists the results that no simulation object could determine with the chosen interceptions. */
 function causeLines(check: CheckReport): string[] {
   const cause = isViolated(check) ? 'possible cause' : 'shown by no history that was tried'
   return check.undecided.map((one) => `${cause}: ${undecidedText(one)}`)
 }
 
-/** What the check has found beside violations. */
+/** Returns the findings of a check other than violations. */
 export const hintLines = (check: CheckReport): string[] => [...causeLines(check), ...refusalLines(check)]
 
 function refusalLines(check: CheckReport): string[] {
@@ -126,7 +126,7 @@ function checkLines(check: CheckReport, report: ClassReport, stage: string, repl
   return lines
 }
 
-/** Several passes may find the same violation, with other arguments. */
+/** Removes duplicate violations. Several passes may find the same violation with different arguments. */
 export function distinct({ passes }: CheckReport): Violation[] {
   const found = new Map<string, Violation>()
   for (const { violation } of passes) {
@@ -138,9 +138,9 @@ export function distinct({ passes }: CheckReport): Violation[] {
   return [...found.values()]
 }
 
-/** Runs of calls of one method that are longer are cut. */
+/** More than this many consecutive calls of the same method are abbreviated. */
 const MAX_RUN = 8
-/** Rows that stand for a run: at its beginning. */
+/** The number of calls that are shown at the start of an abbreviated run. */
 const SHOWN_OF_RUN = 3
 
 function violationLines({ rule, lines: all, expected, text, remedy }: Violation, versions: Versions): string[] {
@@ -167,7 +167,7 @@ function violationLines({ rule, lines: all, expected, text, remedy }: Violation,
   ]
 }
 
-/** The first line of the run of calls of one method to which a line belongs. */
+/** Returns the index of the first line in the run of consecutive calls to the same method that includes line `at`. */
 function runOf(lines: readonly Line[], at: number): number {
   const nameAt = (at: number) => {
     const step = lines[at]?.step
@@ -185,7 +185,7 @@ function refusalText({ phase, method, args }: Droppable): string {
   return `the refusal of ${which} ${phase} the upgrade`
 }
 
-/** The first violation in one line, or the first method that an SO lacks. */
+/** Describes the first violation in one line. If there is none, it names the first method that a simulation object lacks. */
 export function historyText(report: ClassReport): string {
   const violation = report.check?.passes.find((pass) => pass.violation !== null)?.violation
   if (violation !== undefined && violation !== null) {
@@ -198,7 +198,7 @@ export function historyText(report: ClassReport): string {
   return `the simulation object of version ${version} lacks ${method}`
 }
 
-/** One history, step by step: what was called, what the code did for it, and the states that the model has then. */
+/** Formats a replayed history. Each step shows the call, what the code did for it, and the resulting states of the model. */
 export function replayText({ steps, violates }: Replay, versions: Versions): string {
   const { from, to } = versions
   const parts = steps.map(({ step, got, must, did, old, next }, at) => [

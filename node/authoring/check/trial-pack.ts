@@ -8,7 +8,11 @@ import { withTemporaryDirectory } from '../../files/temporary-directories.ts'
 import type { FinishedUpgrade } from '../pack/pack.ts'
 import { packWithRollback } from '../pack/pack-rollback.ts'
 
-/** @param files upgrade files of earlier versions @returns the result of `use`, or the refusal of `pack` */
+/**
+ * Packs the upgrade into a temporary file and passes it to `use`.
+ * @param files the upgrade files of earlier versions
+ * @returns the result of `use`, or the Refusal that packing threw
+ */
 export async function withTrialPack<Result>(
   source: string,
   files: readonly string[],

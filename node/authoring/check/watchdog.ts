@@ -1,7 +1,7 @@
 /**
- * Finds the call that keeps a check from ending (SPEC Q11). Code in an endless loop cannot report itself, so a thread watches
- * it and kills the process. Code that waits for a promise that never settles ends with its process. In both cases the name of
- * the call is written to a file.
+ * Identifies the call that makes a check hang (SPEC Q11). Code in an infinite loop cannot report itself, so a worker thread
+ * watches it and kills the process. Code that awaits a promise that never settles makes the process exit by itself. In both
+ * cases the name of the call is written to a file.
  */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { flushCompileCache } from 'node:module'
@@ -10,15 +10,15 @@ import { isMainThread, Worker, workerData } from 'node:worker_threads'
 import type { Member, Stage, Subject } from '../../../src/spec/stage.ts'
 
 /**
- * Limit of a call in processor time, so that a busy machine ends no check. Checks make thousands of calls a second in memory, and
- * hundreds with a disk.
+ * The time limit for one call. It counts CPU time, so that a busy machine does not fail a check. For comparison, a check makes
+ * thousands of calls per second in memory, and hundreds on disk.
  */
 export const STUCK_MS = 30_000
-/** A call that takes less processor time, since it waits, ends after so many times the limit. */
+/** A call that waits without using the CPU is stopped after this multiple of the time limit. */
 const WAITING = 10
-/** The thread polls so often within the time limit. */
+/** The number of times that the thread polls within one time limit. */
 const POLLS = 10
-/** Shared memory: a counter of notes, the length of the text, the text. */
+/** The shared memory holds an update counter, the length of the current call's name, and the name itself, which starts at this offset. */
 const TEXT_AT = 8
 const TEXT_BYTES = 256
 
@@ -30,12 +30,16 @@ interface Watched {
 
 const fileIn = (directory: string): string => join(directory, 'stuck')
 
-/** The call that kept the check from ending, and how; null if it was none. */
+/** Returns which call made the check hang and how, or null if no call did. */
 export function stuckIn(directory: string): string | null {
   const file = fileIn(directory)
   return existsSync(file) ? readFileSync(file, 'utf8') : null
 }
 
+/**
+ * Publishes the name of the most recently started call in shared memory, and clears it when no call is running. The worker
+ * thread at the end of this file kills the process if that memory stays unchanged for too long during a call.
+ */
 export class Watchdog {
   readonly #shared = new SharedArrayBuffer(TEXT_AT + TEXT_BYTES)
   readonly #numbers = new Int32Array(this.#shared, 0, 2)
@@ -48,7 +52,7 @@ export class Watchdog {
     process.once('beforeExit', () => report(watched, 'waits for a promise that never settles'))
   }
 
-  /** A stage whose calls are watched. */
+  /** Returns a stage whose calls are watched. */
   wrap(stage: Stage): Stage {
     const { name, patience } = stage
     return {
@@ -87,7 +91,7 @@ export class Watchdog {
     }
   }
 
-  /** @param what names the code in the report if it does not end */
+  /** Runs a call under the watchdog. @param what the name under which the call is reported if it hangs */
   watch<Result>(what: string, run: () => Promise<Result>): Promise<Result> {
     const running = this.#running
     running.calls += 1
@@ -101,7 +105,7 @@ export class Watchdog {
     return result
   }
 
-  /** Calls of a killed object never end. */
+  /** Stops tracking the running calls. It is used when an object is killed, because its calls never finish. */
   forget(): void {
     this.#running = { calls: 0 }
     this.#note('')
@@ -113,7 +117,10 @@ export class Watchdog {
   }
 }
 
-/** Does nothing without a running call: a specification may take long. @returns whether there was one */
+/**
+ * Writes the name of the running call to the file, and returns whether a call was running. Time between calls is not reported,
+ * because evaluating a specification may legitimately take long.
+ */
 function report({ shared, file }: Watched, how: string): boolean {
   const [, length = 0] = new Int32Array(shared, 0, 2)
   if (length > 0) writeFileSync(file, `${Buffer.from(shared, TEXT_AT, length).toString()} ${how}`)
@@ -121,7 +128,7 @@ function report({ shared, file }: Watched, how: string): boolean {
 }
 
 if (!isMainThread && workerData?.shared !== undefined) {
-  // The thread ends with its process, which is killed.
+  // Save the compile cache now, because this thread runs until its process is killed.
   flushCompileCache()
   const watched = workerData as Watched
   const numbers = new Int32Array(watched.shared, 0, 1)

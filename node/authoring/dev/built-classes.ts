@@ -1,4 +1,4 @@
-/** The classes of an upgrade, built for `upstart dev` (SPEC C34). Their source maps name the author's files where they are. */
+/** Builds the classes of an upgrade for `upstart dev` (SPEC C34). The source maps point to the author's original files. */
 import { createHash } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { mkdir, writeFile } from 'node:fs/promises'
@@ -17,21 +17,24 @@ import { olderLinks, readParents, sourcePastText } from './past-links.ts'
 export interface BuiltClass {
   name: string
   version: number
-  /** Ascending by version: the past SOs, and the object. */
+  /** The past simulation objects and then the object, in ascending order of version. */
   links: LinkPlan[]
-  /** So many of the last links are the author's own modules. The class also runs if a link before them does not start. */
+  /**
+   * The number of links at the end of the list that the author wrote and that must start. The class runs even if an earlier
+   * link fails to start.
+   */
   required: number
 }
 
 export interface BuiltClasses {
   classes: BuiltClass[]
-  /** Directories of the author's own sources. */
+  /** The directories of the author's own sources. */
   sources: string[]
-  /** Changes with the built code. */
+  /** A hash of the built code. */
   hash: string
 }
 
-/** Names the author's files in a source map by their addresses, for debuggers. @param file the path that it was made for */
+/** Rewrites the source paths in a source map as file URLs, for debuggers. @param file the path for which the map was generated */
 function withAddresses(map: Uint8Array, file: string): { bytes: Uint8Array; files: string[] } {
   const parsed = JSON.parse(new TextDecoder().decode(map)) as { sources: string[] }
   const files = parsed.sources.map((source) => (source.includes(':') ? source : resolve(dirname(file), source)))
@@ -60,8 +63,8 @@ async function buildAlone({ classes: defined, programs }: UpgradeDefinition, dir
 }
 
 /**
- * @param work each build gets a directory of its own there
- * @param paths upgrade files of earlier versions; with them the adapters are those that `pack` would make
+ * Builds the classes into a subdirectory of `work` that is named after the hash of the build.
+ * @param paths the upgrade files of earlier versions. If they are given, the adapters are the same as `pack` would generate.
  */
 export async function buildClasses(source: string, work: string, paths: readonly string[] = []): Promise<BuiltClasses> {
   const upgrade = await findUpgrade(source)
@@ -101,7 +104,11 @@ export async function buildClasses(source: string, work: string, paths: readonly
   return { classes, sources: [...new Set(read.map((file) => dirname(file)))].filter(isOwn), hash: basename(built) }
 }
 
-/** @param former undefined without upgrade files @param directory of the built modules */
+/**
+ * Returns the links for the object and for its past simulation object, if it has one.
+ * @param former the previous version of the class, or undefined if no upgrade files were given
+ * @param directory the directory of the built modules
+ */
 function linksOf(
   { from, to, object, past }: ClassDefinition,
   version: number,

@@ -1,4 +1,4 @@
-/** A copy of real state for `upstart dev` (SPEC C34), as the version under development finds it after its upgrade. */
+/** Prepares real state for `upstart dev` by running the upgrade under development on a copy of that state (SPEC C34). */
 import { join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { move } from '../../files/directories.ts'
@@ -8,18 +8,22 @@ import { rehearse } from '../rehearse/rehearse.ts'
 import { readParents } from './past-links.ts'
 
 export interface ConvertedStateInit {
-  /** Directory of `upgrade.ts`. */
+  /** The directory that contains `upgrade.ts`. */
   source: string
-  /** Data directory of a stopped peer, or a backup. */
+  /** The data directory of a stopped peer, or a backup. */
   state: string
-  /** Upgrade files of the versions before. */
+  /** The upgrade files of earlier versions. */
   parents: readonly string[]
   work: string
-  /** Told of each step. */
+  /** Prints a line of progress. */
   say(line: string): void
 }
 
-/** Runs the upgrade on a copy. @param place where the state of a class goes @throws Refusal with what has failed */
+/**
+ * Runs the upgrade on a copy of the state.
+ * @param place returns the directory to which the new state of a class is moved
+ * @throws Refusal if a step of the upgrade fails
+ */
 export async function convertState(
   { source, state, parents, work, say }: ConvertedStateInit,
   place: (className: string) => string

@@ -1,6 +1,6 @@
 /**
- * `upstart dev` (SPEC C34): the classes of an upgrade's directory on one peer without a fleet, for their author. The process, the runtime
- * and the way to call them are those of a peer. Whatever it opens is on the loopback.
+ * Implements `upstart dev`, which runs the classes of an upgrade locally, without a fleet (SPEC C34). It uses the same
+ * processes, runtime and HTTP routes as a real peer. All of its ports listen on loopback only.
  */
 import { existsSync, type FSWatcher, mkdirSync, watch } from 'node:fs'
 import type { Server } from 'node:http'
@@ -25,21 +25,24 @@ import { type BuiltClass, buildClasses } from './built-classes.ts'
 import { PEER, RunningClass } from './running-class.ts'
 
 export interface DevInit {
-  /** Directory of `upgrade.ts`. */
+  /** The directory that contains `upgrade.ts`. */
   source: string
-  /** For the state of the objects. @default a temporary one */
+  /** The directory for the state of the objects. @default a temporary directory */
   data: string | undefined
-  /** A copy of real state to begin with, which the upgrade converts first. @default none */
+  /** Real state to start from. A copy of it is upgraded first. @default none */
   state?: { directory: string; parents: readonly string[] } | undefined
-  /** Upgrade files of earlier versions, whose callers are then served, too. @default those of `state` */
+  /** The upgrade files of earlier versions, whose callers are then served too. @default `state.parents` */
   parents?: readonly string[] | undefined
-  /** Port for calls to the first class; the next ones follow. @default 4400, or free ones */
+  /** The port for calls to the first class. Further classes get consecutive ports. @default 4400, or any free port */
   port: number | undefined
-  /** Port of the debugger of the first class; the next ones follow. Every user of the host reaches them. @default no debugger */
+  /**
+   * The debugger port of the first class. Further classes get consecutive ports. Every user of the host can connect to them.
+   * @default no debugger
+   */
   inspector: number | undefined
-  /** What the objects print, and what happens to them. */
+  /** Prints a line of an object's output, or a message about an object. */
   say(line: string): void
-  /** Called when a class can be called. */
+  /** Called when a version of a class is ready to accept calls. */
   ready(listener: DevListener): void
 }
 
@@ -47,23 +50,23 @@ export interface DevListener {
   class: string
   version: number
   url: string
-  /** Those for callers; none for a service, whose clients send requests to the address. */
+  /** The methods that callers can use. The list is empty for an HTTP service, whose clients send requests directly to `url`. */
   methods: string[]
-  /** Port of the debugger, if there is one. */
+  /** The debugger port, or null if there is no debugger. */
   inspector: number | null
 }
 
 const LOOPBACK = '127.0.0.1'
 const FIRST_PORT = 4400
 const HEADERS_MS = 10_000
-/** Editors write a file in several steps. */
+/** The delay between a file change and the rebuild. Editors save a file in several steps. */
 const SETTLE_MS = 100
-/** What node says of its inspector, which is told already. */
+/** Matches Node's own messages about the inspector. They are hidden, because `dev` prints the debugger port itself. */
 const OF_INSPECTOR = /^(Debugger (listening|attached|ending)|For help, see: |Waiting for the debugger to disconnect)/
 
 const add = (port: number | undefined, at: number): number | undefined => (port === undefined ? undefined : port + at)
 
-/** The given port, else the preferred one, or a free one where another program has that. */
+/** Returns the given port. If none is given, it returns the preferred port, or any free port if the preferred one is in use. */
 async function portFor(given: number | undefined, preferred: number): Promise<number> {
   if (given !== undefined) return given
   for (const port of [preferred, 0]) {
@@ -83,7 +86,8 @@ export async function dev(init: DevInit): Promise<void> {
       async () => {
         try {
           const isStarted = await Promise.race([session.start().then(() => true), interrupted.then(() => false)])
-          // What starts may hang, such as a transform. It ends with this process, and so do its files.
+          // Startup may hang, for example in a migration, so do not wait for it. Exiting kills its processes and removes its
+          // files.
           if (!isStarted) process.exit(0)
           await interrupted
         } finally {
@@ -94,11 +98,15 @@ export async function dev(init: DevInit): Promise<void> {
   })
 }
 
+/**
+ * One run of `upstart dev`. It owns the running classes and their ports, and rebuilds the classes when a source file changes.
+ * Reloads run one at a time, and ports stay open across them.
+ */
 class Session {
   readonly #init: DevInit
   readonly #work: string
   readonly #running = new Map<string, RunningClass>()
-  /** CLASS@VERSION of each port. */
+  /** The versions that have an open port, as CLASS@VERSION. */
   readonly #opened = new Set<string>()
   readonly #servers: Server[] = []
   readonly #services: Gateway[] = []
@@ -205,7 +213,7 @@ class Session {
     await this.#open(running, running.versions.slice(0, built.required))
   }
 
-  /** Opens a port for each of the versions that has none yet. */
+  /** Opens a port for each of the given versions that does not have one yet. */
   async #open(running: RunningClass, versions: readonly number[]): Promise<void> {
     for (const version of versions) {
       const link = `${running.name}@${version}`
@@ -223,7 +231,7 @@ class Session {
     }
   }
 
-  /** Opens the same routes as `--gateway` of a peer. */
+  /** Opens a port with the same routes as a peer's `--gateway`, and returns its URL. */
   async #listen(running: RunningClass, version: number): Promise<string> {
     const at = this.#servers.length + this.#services.length
     const place = { host: LOOPBACK, port: await portFor(add(this.#init.port, at), FIRST_PORT + at) }

@@ -16,13 +16,16 @@ export interface Parent {
   envelope: Envelope<Manifest>
 }
 
-/** @returns ascending by version */
+/** Reads the given upgrade files, and returns them in ascending order of version. */
 export async function readParents(paths: readonly string[]): Promise<Parent[]> {
   const parents = await Promise.all(paths.map(async (path) => ({ path, envelope: await readEntry(path) })))
   return parents.sort((a, b) => a.envelope.content.version - b.envelope.content.version)
 }
 
-/** Without upgrade files, the adapter runs the class that the form names. An inherited form says nothing about the version before. */
+/**
+ * Returns the source of the past adapter for when no upgrade files are given. The adapter runs the former class that the form
+ * names. An inherited form is ignored, because it does not describe the previous version.
+ */
 export const sourcePastText = (object: string): string => `import Class from '${object}'
 import { pastOf } from 'upstart-peer/forms'
 const hasForm = Object.hasOwn(Class, 'form') && typeof Class.form?.former === 'function'
@@ -32,9 +35,9 @@ export default isServed ? pastOf(Class) : class { static methods = {} }
 `
 
 /**
- * The packed adapters that a class has in the version before, ascending by version. They need the upgrade files of all earlier versions.
- *
- * @param work the bundles are unpacked there
+ * Returns the packed adapters that the previous version of a class runs, in ascending order of version. The result is empty
+ * unless the upgrade files of all earlier versions are given.
+ * @param work the directory into which the bundles are unpacked
  */
 export async function olderLinks(
   { upgrade, entry }: ClassInForce,

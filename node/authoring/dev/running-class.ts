@@ -1,4 +1,4 @@
-/** One class under development (SPEC C34): its object in a process with an inspector, which changes its code and keeps its state. */
+/** Runs one class for `upstart dev`, in a process that a debugger can attach to (SPEC C34). */
 import { chmodSync, mkdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -11,21 +11,25 @@ import type { BuiltClass } from './built-classes.ts'
 
 export interface RunningClassInit {
   built: BuiltClass
-  /** For its state, which outlives changes of the code. */
+  /** The directory for the object's state, which survives reloads. */
   data: string
-  /** For files of its processes. */
+  /** The directory for the working files of the processes. */
   work: string
-  /** Port of its debugger, on the loopback. */
+  /** The debugger port on loopback. */
   inspector: number | undefined
   outward: Outward
 }
 
 const PRIVATE = 0o700
 const STOP_MS = 2000
-/** Before an object that ended by itself is started again. */
+/** The delay before an object that exited by itself is restarted. */
 const RESTART_MS = 1000
 export const PEER = 'dev'
 
+/**
+ * Supervises the process of one object. It restarts the process when the code changes or the process exits, always with the
+ * same state directory. The old process stops before the new one starts, and calls wait in between.
+ */
 export class RunningClass {
   readonly name: string
   readonly version: number
@@ -33,10 +37,10 @@ export class RunningClass {
   readonly #init: RunningClassInit
   readonly #host: ProcessHost
   #built: BuiltClass
-  /** The links that run. */
+  /** The links that are currently running. */
   #links: LinkPlan[]
   #process: Promise<ObjectProcess>
-  /** Processes that are not ready yet. */
+  /** The number of processes that are still starting. */
   #starting = 0
   #isClosed = false
 
@@ -48,23 +52,23 @@ export class RunningClass {
     this.#init = init
     this.#built = built
     this.#links = built.links
-    // The code is its author's, who may want to debug it or to reach other programs, so it is not confined.
+    // Authors run their own code here, and may want to debug it or let it reach other programs, so it is not sandboxed.
     const debugged = inspector === undefined ? {} : { inspector }
     this.#host = new ProcessHost({ directory: join(work, built.name), sandbox: 'none', ...debugged })
     this.#process = this.#start(built)
   }
 
-  /** That of the newest code. */
+  /** The process that runs the newest code. */
   get process(): Promise<ObjectProcess> {
     return this.#process
   }
 
-  /** Throws what kept the object from starting. */
+  /** Waits until the object has started, and rejects if it fails to start. */
   async started(): Promise<void> {
     await this.#process
   }
 
-  /** The versions that it serves, the newest first. */
+  /** The versions that are served, newest first. */
   get versions(): number[] {
     return this.#links.map((link) => link.version).reverse()
   }
@@ -73,7 +77,7 @@ export class RunningClass {
     return this.#links.find((link) => link.version === version)?.interface
   }
 
-  /** Waits while the code changes. */
+  /** Calls the object. During a reload, the call waits for the new process. */
   async call(call: HostCall): Promise<Encoded> {
     const process = await this.#process.catch((error: Error) => {
       throw new CallError('Unavailable', `${this.name} does not run: ${error.message}`)
@@ -81,13 +85,13 @@ export class RunningClass {
     return await process.call(call)
   }
 
-  /** Stops the object, and starts it with other code; if that does not start, with the code that it had. */
+  /** Restarts the object with new code. If the new code fails to start, it restarts the previous code and throws. */
   async reload(built: BuiltClass): Promise<void> {
     const [before, former] = [this.#process, this.#built]
     const changed = (async () => {
       await before.then(
         (process) => process.stop(STOP_MS),
-        () => undefined // reported by `reload` or `started`, when it did not start
+        () => undefined // a failure to start was already reported by `reload` or `started`
       )
       return await this.#start(built)
     })()
@@ -105,18 +109,19 @@ export class RunningClass {
 
   async close(): Promise<void> {
     this.#isClosed = true
-    // One that starts may take a minute, and has answered no call yet.
+    // A process that is still starting is not stopped gracefully. It may take a minute to start, and has not served any call
+    // yet.
     if (this.#starting === 0) await Promise.allSettled([this.#process.then((process) => process.stop(STOP_MS))])
     await this.#host.close()
   }
 
-  /** Kills its process at once. */
+  /** Kills the process immediately. */
   kill(): void {
     this.#isClosed = true
     void this.#host.close()
   }
 
-  /** Leaves out the oldest adapters while it does not start with them, since their versions may be retired. */
+  /** Starts the object. If that fails, it drops the oldest adapter and tries again, because the versions of old adapters may be retired. */
   async #start({ links, required }: BuiltClass): Promise<ObjectProcess> {
     this.#starting += 1
     const reasons: string[] = []
@@ -139,7 +144,7 @@ export class RunningClass {
   async #startWith(links: LinkPlan[]): Promise<ObjectProcess> {
     const { data, outward } = this.#init
     const attemptDirectory = join(data, this.name)
-    // Other users of the host must not read the state, whatever the rights of the directory above are.
+    // Other users of the host must not be able to read the state, whatever the permissions of the parent directory are.
     mkdirSync(attemptDirectory, { recursive: true, mode: PRIVATE })
     chmodSync(attemptDirectory, PRIVATE)
     const process = await this.#host.warm(
@@ -158,7 +163,7 @@ export class RunningClass {
     return process
   }
 
-  /** Starts it again, unless it was stopped for other code. */
+  /** Restarts the object after its process has exited, unless the process was stopped on purpose. */
   async #onEnd(process: ObjectProcess, reason: string): Promise<void> {
     const [current] = await Promise.allSettled([this.#process])
     if (this.#isClosed || current.status === 'rejected' || current.value !== process) return

@@ -1,4 +1,7 @@
-/** Ports for clients of a service under development (SPEC C34): one for each version that its process answers, as `--proxy` opens them. */
+/**
+ * Opens the ports for clients of an HTTP service under `upstart dev` (SPEC C34). Each version that the process serves gets one
+ * port, as it would with `--proxy`.
+ */
 import { pino } from 'pino'
 import { CallError } from '../../../src/errors.ts'
 import { type Gateway, openGateway } from '../../http/gateway/gateway.ts'
@@ -8,7 +11,7 @@ import { PEER, type RunningClass } from './running-class.ts'
 export interface ServicePort {
   running: RunningClass
   version: number
-  /** HOST:PORT */
+  /** The address to listen on, as HOST:PORT. */
   place: string
 }
 
@@ -29,7 +32,10 @@ export async function openServicePort({ running, version, place }: ServicePort):
   )
 }
 
-/** Waits while the code changes. Its requests end when it does. */
+/**
+ * Connects clients to the current process. New connections wait during a reload, and requests in flight are dropped when the
+ * old process stops.
+ */
 const serviceOf = (running: RunningClass, version: number): Service => ({
   connect: async () => await (await running.process).connect(version),
   begin: () => undefined,

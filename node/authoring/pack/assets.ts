@@ -1,6 +1,7 @@
 /**
- * Files that modules read beside themselves (SPEC U9). Those that the code names travel with it: at the same place, as seen from the
- * built module. Whatever it finds in other ways is not in the bundle.
+ * Finds the files that modules read relative to their own location, and adds them to the bundle (SPEC U9). A file is included
+ * if the code names it with a string literal, and it keeps its path relative to the built module. Files that the code locates
+ * in other ways are not included.
  */
 import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
@@ -10,17 +11,17 @@ import { pathSchema } from '../../../src/names.ts'
 import { findFiles, packageOf } from './file-trees.ts'
 import { isPublished, secretIn } from './secrets.ts'
 
-/** The way for code that needs its files, or a native addon. */
+/** The advice for code that needs its own files or a native addon. */
 export const AS_PROGRAM =
   "run the class as a program, which brings its packages as files: object: { command: ['node', './server.ts'], files: ['./node_modules'], … } (docs/programs.md)"
 /** Packages whose only purpose is to load native addons. */
 const ADDON_LOADERS: ReadonlySet<string | undefined> = new Set(['bindings', 'node-gyp-build', '@mapbox/node-pre-gyp'])
 
-/** A source file that names its own place, and the files that it reads from there. */
+/** Describes a source file that refers to its own location, for example with `__dirname`. */
 interface PlacedCode {
-  /** Paths relative to the source file. */
+  /** The files that it reads, relative to the source file. */
   names: string[]
-  /** It also uses its place in ways that this program does not understand. */
+  /** Whether it also reads files from paths that `pack` cannot work out. */
   isUnclear: boolean
 }
 
@@ -28,12 +29,12 @@ const OWN_PLACE = /\b__dirname\b|\b__filename\b|\bimport\.meta\.(url|dirname|fil
 const READING = /\b(readFile|readdir|createReadStream|open)(Sync)?\b/
 const DIRECTORY = String.raw`(?:\b__dirname|\bimport\.meta\.dirname)`
 const TEXT = String.raw`(?:'[^'\\\n]*'|"[^"\\\n]*")`
-/** `dirname(fileURLToPath(import.meta.url))`, `fileURLToPath(new URL('.', import.meta.url))`. */
+/** Matches `dirname(fileURLToPath(import.meta.url))` and `fileURLToPath(new URL('.', import.meta.url))`. */
 const OWN_DIRECTORY = String.raw`[\w.]*\b(?:dirname\(\s*[\w.]*\bfileURLToPath\(\s*import\.meta\.url|fileURLToPath\(\s*new URL\(\s*['"]\.\/?['"]\s*,\s*import\.meta\.url)\s*\)\s*\)`
-/** `const here = ` one of these, or a shorter form. */
+/** Matches a variable that holds the module's directory, such as `const here = __dirname`. */
 const ALIAS = new RegExp(String.raw`\b(?:const|let|var)\s+(\w+)\s*=\s*(?:${OWN_DIRECTORY}|${DIRECTORY}\b)`, 'g')
 const REQUIRE = /\bcreateRequire\(\s*import\.meta\.url\s*\)/g
-/** Each captures one text, or several between commas. */
+/** Patterns for paths relative to the module. Each captures one string, or several strings separated by commas. */
 const REFERENCES = [
   /\bnew URL\(\s*('[^'\\\n]*'|"[^"\\\n]*")\s*,\s*import\.meta\.url\s*\)/g,
   new RegExp(String.raw`\b(?:join|resolve)\(\s*${DIRECTORY}\s*((?:,\s*${TEXT}\s*)+)\)`, 'g'),
@@ -41,7 +42,7 @@ const REFERENCES = [
   new RegExp(String.raw`\$\{${DIRECTORY}\}([^\`$\\\n]+)`, 'g')
 ]
 
-/** @returns undefined for code that reads nothing from its own place */
+/** Finds the files that a source file reads relative to its own location. Returns undefined if there are none. */
 function placedCode(source: string): PlacedCode | undefined {
   if (!OWN_PLACE.test(source)) return undefined
   const aliases = [...source.matchAll(ALIAS)].map(([, name]) => name!)
@@ -61,9 +62,8 @@ function placedCode(source: string): PlacedCode | undefined {
 const isTypeScript = (name: string): boolean => /\.[cm]?tsx?$/.test(name)
 
 /**
- * Why a file does not travel, which every peer of the fleet would get.
- *
- * @param below its path in the directory that code names; empty for a file that code names itself
+ * Returns why a file is left out of the bundle, or undefined if it is included.
+ * @param below the file's path inside a directory that the code names, or an empty string if the code names the file itself
  */
 function reasonToStay(below: string): string | undefined {
   if (/(^|\/)\./.test(below)) return 'hidden'
@@ -71,18 +71,17 @@ function reasonToStay(below: string): string | undefined {
 }
 
 interface NamedFiles {
-  /** Path in the bundle → contents. */
+  /** The contents of each file, by its path in the bundle. */
   files: Map<string, Uint8Array>
-  /** Path beside `upgrade.ts` → why it does not travel. */
+  /** The reason why each omitted file was left out, by its path relative to `upgrade.ts`. */
   left: Map<string, string>
 }
 
 /**
- * The files that a name stands for. Undefined if they cannot have the same place in the bundle.
- *
- * @param directory of `upgrade.ts`
- * @param source the module that names them, relative to it
- * @param built its path in the bundle
+ * Collects the file or directory that a module names. Returns undefined if it cannot have the same relative path in the bundle.
+ * @param directory the directory that contains `upgrade.ts`
+ * @param source the module's source file, relative to `directory`
+ * @param built the module's path in the bundle
  */
 async function filesNamed(
   directory: string,
@@ -99,7 +98,7 @@ async function filesNamed(
     const below = file.path.slice(path.length)
     const contents = file.type === 'file' ? await readFile(join(directory, file.path)) : undefined
     const secret = contents === undefined ? undefined : secretIn(file.path, contents)
-    // Packages are published with their files, whatever these are called.
+    // The files of a published package are public, so a suspicious name alone does not make them secret.
     const isSecret = secret?.kind === 'key' || !isPublished(file.path)
     const reason = (isSecret ? secret?.what : undefined) ?? reasonToStay(below)
     if (reason !== undefined) {
@@ -112,26 +111,27 @@ async function filesNamed(
   return found
 }
 
-/** Whether a directory has one of these files, at any depth. Paths are relative to one place. */
+/** Returns whether the directory `path` contains one of the files, at any depth. All paths are relative to the same directory. */
 const holdsAny = (path: string, files: readonly string[]): boolean =>
   files.some((file) => !/^(\.\.(\/|$)|$)/.test(relative(path, file)))
 
 export interface Asset {
   contents: Uint8Array
-  /** The package that reads it; undefined for the author's own code. */
+  /** The package that reads the file, or undefined if the author's own code reads it. */
   reader: string | undefined
 }
 
 export interface FilesBeside {
-  /** Path in the bundle → file. */
+  /** The files to include, by their path in the bundle. */
   assets: Map<string, Asset>
-  /** What is taken along, and what code will probably not find. */
+  /** Notes on which files were included, and on code that will probably not find its files. */
   warnings: string[]
 }
 
 /**
- * @param left files that do not travel, with the reason
- * @param shared modules that name a directory of code
+ * Returns warnings about files that are not included.
+ * @param left the omitted files, with the reason for each
+ * @param shared the modules that name a directory that contains source code
  */
 function whatStays(left: ReadonlyMap<string, string>, shared: ReadonlySet<string>): string[] {
   const warnings: string[] = []
@@ -150,9 +150,10 @@ function whatStays(left: ReadonlyMap<string, string>, shared: ReadonlySet<string
 }
 
 /**
+ * Finds the files that the built modules read relative to their own location.
  * @param outputs the built modules, by their paths in the bundle
- * @param taken paths that other files of the bundle have
- * @param programs sources of programs, which have their files beside them
+ * @param taken the paths that other files already use in the bundle
+ * @param programs the sources of programs, which are skipped because programs list their own files
  */
 export async function filesBeside(
   directory: string,
@@ -161,7 +162,7 @@ export async function filesBeside(
   programs: ReadonlySet<string>
 ): Promise<FilesBeside> {
   const assets = new Map<string, Asset>()
-  /** Modules of one upgrade share most of their sources. */
+  /** Caches the analysis of each source file, because the modules of an upgrade share most of their sources. */
   const known = new Map<string, PlacedCode | undefined>()
   const [found, lacking, loaders] = [new Map<string, Set<string>>(), new Set<string>(), new Set<string>()]
   const [left, shared] = [new Map<string, string>(), new Set<string>()]
@@ -175,7 +176,8 @@ export async function filesBeside(
       const placed = known.get(input)
       if (placed?.isUnclear === true) lacking.add(reader ?? input)
       for (const name of placed?.names ?? []) {
-        // What else lies in a directory of code, such as keys and configuration, was not meant.
+        // Never include a whole source directory. It may also contain keys or configuration that the author did not mean to
+        // ship.
         if (holdsAny(join(dirname(input), name), sources)) {
           if (reader === undefined) shared.add(`${input} names '${name}'`)
           else lacking.add(reader)
@@ -188,7 +190,7 @@ export async function filesBeside(
           lacking.add(reader ?? input)
           continue
         }
-        // Declarations are for compilers: no code misses them.
+        // Type declarations are not needed at run time, so leaving them out needs no warning.
         for (const [path, reason] of named.left) if (!path.endsWith('.d.ts')) left.set(path, reason)
         const ofReader = found.get(reader ?? input) ?? new Set()
         for (const [path, contents] of named.files) {

@@ -1,4 +1,4 @@
-/** The modules that an author writes for an upgrade: `upgrade.ts`, and those that it names (SPEC U9). */
+/** Finds and reads the modules that the author writes for an upgrade: `upgrade.ts` and the modules that it names (SPEC U9). */
 import { mkdir, stat, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { basename, dirname, join, resolve } from 'node:path'
@@ -49,7 +49,7 @@ export async function readDefinition(upgrade: string): Promise<UpgradeDefinition
   return definition as UpgradeDefinition
 }
 
-/** Module → the interface that it declares. */
+/** The interface that each class declares, by module name. */
 export type Declared = Map<string, DeclaredClass & { statics: Statics }>
 
 export async function readDeclarations(
@@ -76,7 +76,7 @@ export async function readDeclarations(
   return declared
 }
 
-/** The modules that class upgrades name, each once. */
+/** Lists the modules that the class upgrades name, without duplicates. */
 export function modulesOf(classes: readonly ClassDefinition[]): string[] {
   const named = classes.flatMap(({ object, transform, ways, future, past, ...scheduled }) => [
     ...[object, transform, future, past],
@@ -88,7 +88,7 @@ export function modulesOf(classes: readonly ClassDefinition[]): string[] {
 
 const isModule = (named: string | null): named is string => named !== null && named !== 'subtype' && named !== 'form'
 
-/** Modules of the custom conditions in the schedules. */
+/** Lists the modules of the custom conditions in a class's schedules. */
 function schedulesIn({ schedule, simulate }: Pick<ClassDefinition, 'schedule' | 'simulate'>): string[] {
   const conditions = [combinedCondition(schedule), ...(simulate === null ? [] : [simulate])]
   return conditions

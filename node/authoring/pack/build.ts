@@ -1,7 +1,7 @@
 /**
- * Builds the modules of an author into self-contained ES modules (SPEC U9), with esbuild. Packages are included, so a peer needs
- * nothing but the bundle. `upstart-peer` resolves to this package under names that do not depend on the machine, so that the same
- * sources give the same bytes everywhere.
+ * Builds the author's modules into self-contained ES modules with esbuild (SPEC U9). Dependencies are included, so a peer needs
+ * nothing but the bundle. Imports of `upstart-peer` resolve to machine-independent names, so that the same sources build to the
+ * same bytes everywhere.
  */
 import { readFile } from 'node:fs/promises'
 import { basename, dirname, extname, join, relative, resolve } from 'node:path'
@@ -19,8 +19,9 @@ export const EXTENSION = extname(import.meta.filename)
 const CORE = resolve(import.meta.dirname, '../../../src')
 
 /**
- * How a built module gets `upstart-peer`. `copied`, for bundles: the code that it uses is included. `linked`, for modules that
- * only this process reads: it imports the running package, which takes a tenth of the time.
+ * How a built module gets the code of `upstart-peer`.
+ * - `copied` includes the code in the module. Bundles need this.
+ * - `linked` imports the running package, which builds ten times faster. It only works for modules that are used locally.
  */
 type Own = 'copied' | 'linked'
 
@@ -60,7 +61,7 @@ const ownPackage = (own: Own): Plugin => ({
   }
 })
 
-/** Generates the modules that stand for programs (SPEC Y1). */
+/** An esbuild plugin that generates the wrapper module for each program (SPEC Y1). */
 const programModules = (programs: PackedPrograms['programs']): Plugin => ({
   name: 'programs',
   setup({ onResolve, onLoad }) {
@@ -71,11 +72,11 @@ const programModules = (programs: PackedPrograms['programs']): Plugin => ({
   }
 })
 
-/** Modules whose text is not the author's. What they import is relative to the directory of `upgrade.ts`. */
+/** Modules whose source is generated. Their imports are resolved relative to the directory that contains `upgrade.ts`. */
 export interface GeneratedModules {
-  /** Module → text. The module itself may exist, and be imported by its text. */
+  /** The source of each generated module, by name. If a real file has the same name, the generated source can import that file. */
   texts: Readonly<Record<string, string>>
-  /** Files that the text imports from beside the built module, where they are already built. @default none */
+  /** Imports that are not bundled, because they refer to files that are already built and sit next to the module. @default none */
   beside?: ReadonlySet<string>
 }
 
@@ -94,11 +95,11 @@ const generatedModules = ({ texts, beside }: GeneratedModules, directory: string
   }
 })
 
-/** First line of every built module: packages in CommonJS call `require`, which ES modules do not have. */
+/** The first line of every built module. It defines `require`, which CommonJS packages call but ES modules lack. */
 export const BANNER =
   "import { createRequire as __createRequire } from 'node:module'; const require = __createRequire(import.meta.url);"
 
-/** The path of a module in the bundle, without `./` and with the extension of JavaScript. */
+/** Returns the path of a module in the bundle, without `./` and with the extension `.js`. */
 export function bundledPath(module: string): string {
   const path = module.replace(/^\.\//, '').replace(/\.[cm]?[jt]s$/, '.js')
   if (!pathSchema.safeParse(path).success || !path.endsWith('.js')) {
@@ -110,7 +111,7 @@ export function bundledPath(module: string): string {
   return path
 }
 
-/** A file of the bundle, with its bytes from the author's own sources and from each package. */
+/** A file in the bundle, with the number of bytes that come from the author's sources and from each package. */
 export interface BuiltFile {
   path: string
   bytes: number
@@ -119,10 +120,10 @@ export interface BuiltFile {
 }
 
 /**
- * @param directory of `upgrade.ts`
- * @param modules paths relative to it
- * @param programs the modules that stand for programs, whose files are included
- * @returns path in the bundle → contents
+ * Builds modules, and returns the contents of the resulting files by their path in the bundle.
+ * @param directory the directory that contains `upgrade.ts`
+ * @param modules the paths of the modules, relative to `directory`
+ * @param programs the programs, by the name of their wrapper module. Their files are included too.
  */
 export async function buildModules(
   directory: string,
@@ -134,19 +135,19 @@ export async function buildModules(
 }
 
 export interface Built {
-  /** Path in the bundle → contents. */
+  /** The contents of each file, by its path in the bundle. */
   modules: Map<string, Uint8Array>
-  /** Those that no module imports, and that may be large. */
+  /** The paths of the program archives. No module imports them, and they may be large. */
   archives: ReadonlySet<string>
-  /** With the origin of their bytes, largest first. */
+  /** The size of each file and where its bytes come from, largest file first. */
   files: BuiltFile[]
-  /** Sources whose private keys are in the modules → what they have. */
+  /** The source files whose private keys ended up in the built modules, each with a description of the key. */
   keys: ReadonlyMap<string, string>
-  /** Files that are taken along for the code that names them, and code that will probably not find its files. */
+  /** Notes on files that were included because the code names them, and on code that will probably not find its files. */
   warnings: string[]
 }
 
-/** The same, with what is to be said of the files. */
+/** Like `buildModules`, but also returns file sizes, warnings, and the private keys that were found. */
 export async function buildFiles(
   directory: string,
   modules: readonly string[],
@@ -211,7 +212,11 @@ export async function buildFiles(
 const outputPath = (directory: string, path: string): string =>
   relative(directory, resolve(directory, path)).replaceAll('\\', '/')
 
-/** @param packages whether packages are included, or imported from files that travel beside */
+/**
+ * Runs esbuild.
+ * @param packages whether dependencies are bundled, or imported from a `node_modules` directory that is shipped with the
+ * program
+ */
 async function bundled(
   directory: string,
   entries: readonly (readonly [path: string, module: string])[],
@@ -223,11 +228,11 @@ async function bundled(
     return await build({
       absWorkingDir: directory,
       entryPoints: entries.map(([path, module]) => ({ in: module, out: path.replace(/\.js$/, '') })),
-      // Source maps then name the author's files as they lie beside upgrade.ts.
+      // With this output directory, source maps name the author's files relative to upgrade.ts.
       outdir: directory,
       allowOverwrite: true,
       write: false,
-      // Positions only: comments of the author do not travel.
+      // Source maps contain positions only, so that the author's comments are not sent to peers.
       sourcemap: hasMaps ? 'linked' : false,
       sourcesContent: false,
       metafile: true,
@@ -263,7 +268,7 @@ const fixOf = (module: string): string =>
     ? 'correct the path'
     : `install it ("npm install ${module.split('/', module.startsWith('@') ? 2 : 1).join('/')}"), or correct its name`
 
-/** The first error of a failed build, with its position and fix. */
+/** Describes the first error of a failed build, with its position and a suggested fix. */
 function firstError(cause: unknown): string {
   const [first] =
     (cause as { errors?: { text: string; location: { file: string; line: number } | null }[] }).errors ?? []

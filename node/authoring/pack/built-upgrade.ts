@@ -1,4 +1,4 @@
-/** Builds the modules of an upgrade, and those that follow from the forms of its classes (SPEC U9, U13). */
+/** Builds the modules of an upgrade, including the modules that are derived from the forms of its classes (SPEC U9, U13). */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { ClassDefinition, UpgradeDefinition } from '../../../src/upgrade/define.ts'
@@ -21,33 +21,40 @@ import { isService, releasesOf, sharedClassText, sharedServiceText, sharedSimula
 import { checkKeys } from './secrets.ts'
 
 export interface BuiltUpgrade extends Built {
-  /** With the modules that follow from forms. */
+  /** The class definitions, updated to name the derived modules. */
   classes: readonly ClassDefinition[]
   declared: Declared
-  /** The code of the classes that have a new form, as it was before, by their old names */
+  /** The previous code of each class that has a new form, by the old name of the class. */
   former: ReadonlyMap<string, BundledFiles>
-  /** New names of classes whose TF their author has written. */
+  /** The new names of the classes that have a hand-written transform function. */
   convertedByHand: ReadonlySet<string>
-  /** New name of a class → older versions whose derived SOs cannot start on it, so that they have to be retired first. */
+  /**
+   * The older versions that must be retired before this upgrade, because their derived simulation objects cannot run on it. The
+   * key is the new name of the class.
+   */
   stranded: ReadonlyMap<string, readonly number[]>
-  /** The version that this one brings again. */
+  /** The rolled-back version that this version reintroduces. */
   again?: number | undefined
-  /** New name of a class → notes on forms that were tried on no value. */
+  /** Notes on forms that could not be tested for lack of example values, by the new name of the class. */
   untried: ReadonlyMap<string, readonly string[]>
-  /** New name of a class → the built TF of its rollback, which its author has written. */
+  /** The built transform function that the author wrote for the rollback, by the new name of the class. */
   undo: ReadonlyMap<string, BuiltTransform>
 }
 
 export interface BuiltTransform {
-  /** In the bundle. */
+  /** The path of the module in the bundle. */
   module: string
   files: BundledFiles
 }
 
-/** Old name of a class → the class in force, which the upgrade replaces. */
+/** The classes that the upgrade replaces, by their old names. */
 export type ClassesBefore = ReadonlyMap<string, ClassInForce>
 
-/** @param files upgrade files of earlier versions @param retired versions up to this one are not served any more */
+/**
+ * Builds all modules of an upgrade.
+ * @param files the upgrade files of earlier versions
+ * @param retired the newest retired version. It and all older versions are no longer served.
+ */
 export async function buildUpgrade(
   definition: UpgradeDefinition,
   directory: string,
@@ -62,7 +69,7 @@ export async function buildUpgrade(
   const modules = modulesOf(classes)
   const built = await buildFiles(directory, modules, 'copied', programsIn(definition, modules), { texts })
   built.warnings.push(...formNotes)
-  // Without it, a package.json above the bundle would decide whether modules are ES modules.
+  // Without this file, a package.json in some parent directory would decide whether the modules are ES modules.
   built.modules.set('package.json', PACKAGE)
   const declared = await readDeclarations(classes, codeOf(built))
   const isProgram = (module: string): boolean => definition.programs[module] !== undefined
@@ -114,7 +121,7 @@ export async function buildUpgrade(
   return derived.length === 0 ? found : await withDerived(directory, found, derived)
 }
 
-/** New name of a class → its versions so far, newest first, and those that it brings again. */
+/** For each class, by its new name: its earlier versions, newest first, and the versions that it reintroduces with `again`. */
 type Earlier = ReadonlyMap<string, { lineage: readonly ClassInForce[]; again: readonly number[] }>
 
 async function earlierVersions(
@@ -133,7 +140,7 @@ async function earlierVersions(
 
 function addTypes({ modules, files, warnings }: Built, types: BundledTypes): void {
   for (const [path, contents] of types.files) {
-    // A file that the author's code names stays.
+    // Do not overwrite a file of the same name that the author's code reads.
     if (modules.has(path)) continue
     modules.set(path, contents)
     files.push({ path, bytes: contents.length, sources: contents.length, packages: {} })
@@ -144,7 +151,10 @@ function addTypes({ modules, files, warnings }: Built, types: BundledTypes): voi
 const programsIn = ({ programs }: UpgradeDefinition, modules: readonly string[]): UpgradeDefinition['programs'] =>
   Object.fromEntries(Object.entries(programs).filter(([module]) => modules.includes(module)))
 
-/** Builds the TFs of the rollback. They are no part of the upgrade itself. @param keys gets what is found in their sources */
+/**
+ * Builds the transform functions for the rollback, which are not part of the upgrade itself.
+ * @param keys receives the private keys that are found in their sources
+ */
 async function buildUndo(
   definition: UpgradeDefinition,
   directory: string,
@@ -161,7 +171,7 @@ async function buildUndo(
   return undo
 }
 
-/** Where the author of a class has written how its state is converted back. */
+/** Returns the module that converts the state of a class back, or null if the author has not written one. */
 function undoOf({ from, undo }: ClassDefinition, directory: string): string | null {
   if (undo !== undefined || from === null) return undo ?? null
   return ['./undo/transform.ts', './undo/transform.js'].find((path) => existsSync(join(directory, path))) ?? null
@@ -171,8 +181,9 @@ const codeOf = ({ modules, archives }: Built): Map<string, Uint8Array> =>
   new Map([...modules].filter(([path]) => !archives.has(path)))
 
 /**
- * Every object gets the methods on which the next version can rest. Programs keep their state elsewhere. Past simulation objects of
- * services find out what the later versions above them are.
+ * Generates the wrappers around the author's modules. Each class gets the methods that the next version's derived simulation
+ * objects call. Programs do not, because they keep their state elsewhere. The past simulation objects of HTTP services are
+ * wrapped so that they can recognize later versions with the same code.
  */
 function linkedTexts(
   { classes, programs }: UpgradeDefinition,
@@ -226,7 +237,7 @@ async function derivedFor(
   return { derived, former: files }
 }
 
-/** Builds an upgrade whose modules are all generated. @param copied built files that they import */
+/** Builds an upgrade whose modules are all generated. @param copied the already built files that the generated modules import */
 export async function buildTexts(
   directory: string,
   { classes }: UpgradeDefinition,
@@ -258,7 +269,7 @@ async function withDerived(directory: string, first: BuiltUpgrade, derived: read
   const classes = first.classes.map(
     (one) => derived.find(({ definition }) => definition.to === one.to)?.definition ?? one
   )
-  // What is written by hand is part of what follows from the form.
+  // The derived modules already include the hand-written modules that they wrap, so drop the separate copies.
   const named = new Set(modulesOf(classes).map(bundledPath))
   for (const one of first.classes)
     for (const module of [one.transform, one.future])

@@ -1,7 +1,7 @@
 /**
- * Derives the modules of a rollback from its plan and from the packed upgrade (SPEC U14). The rollback has the previous code as peers have
- * it, and the simulation objects of the upgrade in exchanged roles. For a class with a form, its callers share their state with the callers
- * of the version that it brings back.
+ * Generates the modules of a rollback from its plan and the packed upgrade (SPEC U14). The rollback reuses the previous
+ * version's code exactly as peers have it, and swaps the roles of the upgrade's future and past simulation objects. For a class
+ * with a form, callers of the rollback share their state with callers of the version that it restores.
  */
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -25,28 +25,29 @@ export interface DerivedRollback {
   build(): Promise<BuiltUpgrade>
 }
 
-/** A class that an upgrade changes, with what its rollback is made of. */
+/** A class that the upgrade changes, with the inputs for its rollback. */
 interface ChangedClass {
   upgrade: ClassUpgrade
   replaced: ClassInForce
-  /** How the new modules import the object of the version before. */
+  /** The path by which the generated modules import the previous version's object. */
   former: string
   built: BuiltUpgrade
   undo: BuiltTransform | undefined
 }
 
-/** The modules of a rollback: those that are generated, and built files that they import. */
+/** The modules of a rollback: generated sources, and the already built files that they import. */
 interface Parts {
   texts: Record<string, string>
   copied: Map<string, Uint8Array>
 }
 
-/** `pack` gives modules that start programs such names. */
+/** Returns whether a module is the wrapper of a program, which `pack` marks with this suffix. */
 const isProgram = (module: string): boolean => module.endsWith('.object.js')
 
 /**
+ * Defines the rollback of an upgrade, and returns a function that builds it.
  * @param undone the hash of the upgrade that is rolled back
- * @param paths upgrade files of earlier versions, which have their code
+ * @param paths the upgrade files of earlier versions, from which the previous code is taken
  */
 export async function deriveRollback(
   { version, description, classes: planned }: RollbackPlan,
@@ -71,7 +72,7 @@ export async function deriveRollback(
   return { definition, build }
 }
 
-/** A class that is a server, or was one (SPEC X11). It gets the previous version's module as peers have it. */
+/** Defines the rollback of a class that is a server in either version (SPEC X11). It reuses the previous version's module unchanged. */
 function serverBack({ upgrade, replaced, former, undo }: ChangedClass, parts: Parts): ClassDefinition {
   const old = replaced.upgrade
   const server = findServer(old)
@@ -88,12 +89,12 @@ function serverBack({ upgrade, replaced, former, undo }: ChangedClass, parts: Pa
     future: null,
     past: null,
     schedule: { when, constraints: server === undefined ? constraints : [...constraints, server] },
-    // The migration back reads the data of the undone version, so it may need the programs and settings of that version.
+    // The reverse migration reads the data of the undone version, so it may need the programs and settings of that version.
     needs: bothNeeds(old.needs, undo && { files: upgrade.needs?.files ?? [] })
   }
 }
 
-/** A class whose author has described the change by a form. */
+/** Defines the rollback of a class whose change is described by a form. */
 function formedBack(
   { upgrade, replaced, former, built, undo }: ChangedClass,
   { texts, copied }: Parts
@@ -135,7 +136,7 @@ export default ${text}
     ways: [{ from: replaced.entry.hash, transform: skipped() }],
     future: module('future', `simulationOf({ Class: Former, form, as: 'older', role: 'future', sameAs: ${since} })`),
     past: module('past', "simulationOf({ Class: Newer, form, as: 'newer', role: 'past' })"),
-    // The code of both versions runs.
+    // The rollback runs code from both versions, so it needs the permissions of both.
     needs: bothNeeds(replaced.upgrade.needs, needs)
   }
 }
@@ -149,7 +150,7 @@ const commonFields = ({ from, to }: ClassUpgrade, { upgrade }: ClassInForce) => 
   spec: null
 })
 
-/** A class or program whose simulation objects are written by hand. They change places. */
+/** Defines the rollback of a class or program with hand-written simulation objects. The future and past simulation objects swap roles. */
 function exchangedBack(changed: ChangedClass, parts: Parts): ClassDefinition {
   const { upgrade, replaced, former, undo } = changed
   const { from } = upgrade
@@ -165,12 +166,12 @@ function exchangedBack(changed: ChangedClass, parts: Parts): ClassDefinition {
     ways: [{ from: replaced.entry.hash, transform: handOver(changed, parts) }],
     future: servedBefore(changed, parts),
     past: passingForms(servedAfter(changed, parts), changed, parts),
-    // What serves the other version ran beside this very code before, so it needs no more.
+    // The simulation object for the undone version already ran alongside the restored code, so the old permissions are enough.
     needs: old.needs ?? null
   }
 }
 
-/** Copies the author's TF. Its module keeps its place, as seen from its files. */
+/** Copies the author's reverse transform function and its files, keeping their relative paths. */
 const copyUndo = (from: string, { module, files }: BuiltTransform, copied: Parts['copied']): string =>
   copyModule(`${from}.undo`, module, files, copied)
 
@@ -182,7 +183,10 @@ function writtenTransform(from: string, isCommand: boolean, undo: BuiltTransform
 
 const again = (module: string): string => `export { default } from '${module}'\n`
 
-/** Serves the code that comes back on peers that still run this version, whose past SO does the same. */
+/**
+ * Generates the rollback's future simulation object, which serves the restored version on peers that have not rolled back yet.
+ * The upgrade's past simulation object does the same job, so it is reused.
+ */
 function servedBefore({ upgrade, replaced, built }: ChangedClass, { texts, copied }: Parts): string | null {
   const { past, from, to } = upgrade
   if (past === null) return null
@@ -195,7 +199,10 @@ function servedBefore({ upgrade, replaced, built }: ChangedClass, { texts, copie
   return name
 }
 
-/** Serves callers of this version on the code that comes back, as its future SO did. */
+/**
+ * Generates the rollback's past simulation object, which serves callers of the undone version on top of the restored code. It
+ * reuses the upgrade's future simulation object if there is one.
+ */
 function servedAfter({ upgrade, replaced, built }: ChangedClass, { texts, copied }: Parts): string {
   const { future, past, from, to, interface: own } = upgrade
   const name = `./${from}.past.js`
@@ -217,7 +224,10 @@ function servedAfter({ upgrade, replaced, built }: ChangedClass, { texts, copied
   return name
 }
 
-/** Derived SOs of older versions reached the state through `past: 'subtype'`. After the rollback this SO is on their way as well. */
+/**
+ * With `past: 'subtype'`, the derived simulation objects of older versions reached the state directly. After the rollback their
+ * requests pass through this simulation object, so it has to forward them.
+ */
 function passingForms(past: string, { upgrade, replaced }: ChangedClass, { texts }: Parts): string {
   if (upgrade.past !== 'subtype' || !hasFormMethods(replaced.upgrade.interface.methods)) return past
   const name = `./${upgrade.from}${PASSING_PAST}`
@@ -226,7 +236,10 @@ function passingForms(past: string, { upgrade, replaced }: ChangedClass, { texts
   return name
 }
 
-/** For a service without a future simulation object: its clients are asked to come again, for the corrected version. */
+/**
+ * The past simulation object for an HTTP service that had no future simulation object. It tells clients to retry later, when a
+ * corrected version may be running.
+ */
 const AWAY = `import { HttpSimulation } from 'upstart-peer/http'
 export default class Away extends HttpSimulation {
   async fetch() {
@@ -235,7 +248,7 @@ export default class Away extends HttpSimulation {
 }
 `
 
-/** A simulation object that passes on the methods that its delegate has, and refuses the others. */
+/** Returns the source of a simulation object that forwards the methods that its delegate has, and refuses the others. */
 function passingText(name: string, methods: Interface['methods'], served: Interface['methods']): string {
   const bodies = Object.keys(methods).map((method) =>
     Object.hasOwn(served, method)
@@ -251,7 +264,10 @@ ${bodies.join('\n')}
 `
 }
 
-/** Peers that skip this version keep their state, and hand over whatever its future SO has stored for callers. */
+/**
+ * Generates the transform function for peers that never ran the undone version. They keep their state, and hand over whatever
+ * that version's future simulation object has stored for its callers.
+ */
 function handOver({ upgrade: { from, future } }: ChangedClass, { texts }: Parts): string | null {
   if (future === null) return null
   const name = `./${from}.skipped.js`

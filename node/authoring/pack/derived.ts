@@ -1,6 +1,6 @@
 /**
- * Derives simulation objects and transform functions from the forms of classes (SPEC U13): which of them a class upgrade gets, why
- * others are missing, and the modules that `pack` adds for them.
+ * Derives simulation objects and transform functions from the form of a class (SPEC U13). It decides which of them can be
+ * derived, explains why the others cannot, and generates the modules that `pack` adds.
  */
 import { posix } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
@@ -12,41 +12,44 @@ import { acceptsRequests, carriersOf } from '../../library/forms/requests.ts'
 import { type BundledFiles, type ClassInForce, ownText, usesFiles } from './former-code.ts'
 import type { Statics } from './module-exports.ts'
 
-/** A class upgrade with the class that it replaces. */
+/** A class upgrade together with the class that it replaces. */
 export interface Succession {
   definition: ClassDefinition
-  /** Declared by the module of the new object. */
+  /** What the module of the new object declares. */
   object: { interface: Interface; statics: Statics }
-  /** Of SOs that are written by hand. */
+  /** The static fields of the hand-written future simulation object, or null if there is none. */
   future: Statics | null
   before: ClassInForce
   former: { files: BundledFiles; form: Statics['form'] }
-  /** Versions that were rolled back, and that this one brings again. @default none */
+  /** The rolled-back versions that this version reintroduces. @default none */
   again?: readonly number[]
 }
 
 export interface Derived {
   definition: ClassDefinition
-  /** Module → text. */
+  /** The source of each generated module, by name. */
   texts: Record<string, string>
-  /** Built files that these import. */
+  /** The already built files that the generated modules import. */
   files: Map<string, Uint8Array>
   notes: string[]
-  /** A note if no value of the form is known, which counts unless the class was checked. */
+  /** A note if the form has no example values to test. It is shown unless the class passed a check against its specification. */
   untried: string[]
 }
 
-/** Whether the class has a form of its own, and does not only keep that of the version before. */
+/** Returns whether the class declares a new form, rather than inheriting the form of the previous version. */
 export const hasNewForm = (own: Statics['form'], former: Statics['form']): boolean =>
   own !== undefined && own.number > (former?.number ?? 1)
 
-/** Copies the module of an object and its files to a directory of their own. @returns how other modules of the bundle import it */
+/**
+ * Copies the module of an object and its files into their own directory in the bundle. Returns the path by which other modules
+ * import it.
+ */
 export function copyModule(name: string, module: string, files: BundledFiles, into: Map<string, Uint8Array>): string {
   for (const [path, contents] of files) into.set(posix.join(name, path), contents)
   return `./${posix.join(name, module)}`
 }
 
-/** What follows from the form of a class. Parts that the author has written stay. */
+/** Generates the modules that can be derived from the form of a class. Hand-written modules take precedence. */
 export function derive(succession: Succession): Derived {
   const { definition, before, former, again = [] } = succession
   const { to, object, future, past, transform } = definition
@@ -98,17 +101,23 @@ export function derive(succession: Succession): Derived {
   }
 }
 
-/** Imports the author's class. What is derived from it, also in modules of the author, finds on it which versions it brings again. */
+/**
+ * Returns source that imports the author's class and marks it with the versions that it reintroduces. Anything that is derived
+ * from the class reads that mark, even in the author's own modules.
+ */
 const classText = (object: string, again: readonly number[]): string =>
   `import Class from '${object}'\n${again.length === 0 ? '' : `import { sameRelease } from 'upstart-peer/forms/linked'\nsameRelease(Class, [${again.join(', ')}])\n`}`
 
 const codeOf = ({ upgrade }: ClassInForce, files: BundledFiles): string =>
   Buffer.from(files.get(upgrade.object)!).toString()
 
-/** Whether an SO that is written by hand extends one that follows from a form. */
+/** Returns whether a hand-written simulation object extends a derived one. */
 const isDerived = (future: Statics | null): boolean => future !== null && hasFormMethods(Object(future.methods))
 
-/** It is told how to reach an object whose interface does not list the methods for that. */
+/**
+ * Returns the source of the future simulation object. `restingOn` tells it how to reach the state of an old object whose
+ * interface does not list the methods for that purpose.
+ */
 function futureText({ definition: { future }, before: { upgrade, entry } }: Succession): string {
   const base = { version: entry.content.version, ...carriersOf(upgrade.interface.methods) }
   const Future =
@@ -118,7 +127,7 @@ function futureText({ definition: { future }, before: { upgrade, entry } }: Succ
   return `${Future}import { restingOn } from 'upstart-peer/forms/linked'\nexport default restingOn(Future, ${JSON.stringify(base)})\n`
 }
 
-/** Why a simulation object cannot be derived, with the way out. */
+/** Explains, for the past and the future simulation object, why it cannot be derived and what the author can do. */
 function whyNot({ definition, object, before, former }: Succession): { past?: string; future?: string } {
   const { needs, past, transform } = definition
   const { upgrade, entry } = before
@@ -145,7 +154,10 @@ function whyNot({ definition, object, before, former }: Succession): { past?: st
   return why
 }
 
-/** @throws Refusal for methods that do not exist, or differ in kind */
+/**
+ * Validates the form's `through` field.
+ * @throws Refusal if a method does not exist, or if an observer is mapped to a mutator or vice versa
+ */
 function checkThrough(
   { to }: ClassDefinition,
   { interface: next, statics }: Succession['object'],
@@ -166,7 +178,10 @@ function checkThrough(
   }
 }
 
-/** @throws Refusal CheckFailed if the form breaks a law */
+/**
+ * Returns a note for each example value that changes in a round trip.
+ * @throws Refusal CheckFailed if the form breaks one of the laws of forms
+ */
 function lawNotes({ definition: { to }, object, before }: Succession): string[] {
   const { broken, changed } = object.statics.form!.laws
   if (broken.length > 0)
@@ -185,20 +200,20 @@ function untriedNotes({ definition: { to }, object }: Succession): string[] {
     : [`${to}: not checked, since no values are known: the form of ${names}; add "examples" to it, or a specification`]
 }
 
-// The author's module may lack its default export, which is reported like that of other modules.
+// The wrappers below use `import *`, so that a missing default export is reported in the usual way and not as a build error.
 
-/** Adds to the module of a class the mark that it was built from sources, so that its values are checked (SPEC H16). */
+/** Marks a class as built from sources, which turns on the validation of its values (SPEC H16). */
 export const withExactValues = (module: string, text: string): string =>
   `import * as own from '${module}'\nimport { exact } from 'upstart-peer/forms/linked'\nexact(own.default)\n${text}`
 
-/** For a class without a new form, whose state may have side rows all the same. */
+/** Wraps the transform function of a class without a new form. Its state may still contain side rows from earlier forms. */
 export const linkedTransformText = (transform: string): string =>
   `import * as module from '${transform}'\nimport { linkedTransform } from 'upstart-peer/forms/linked'\nexport default linkedTransform(module.default)\n`
 
-/** The module of a simulation object that is written by hand. */
+/** Wraps a hand-written simulation object. */
 export const linkedSimulationText = (simulation: string): string =>
   `import * as module from '${simulation}'\nimport { withContext } from 'upstart-peer/forms/linked'\nexport default withContext(module.default)\n`
 
-/** The module of an object with the methods that derived simulation objects use. */
+/** Wraps an object, adding the methods that derived simulation objects call. */
 export const linkedObjectText = (object: string): string =>
   `import * as module from '${object}'\nimport { linkedClass } from 'upstart-peer/forms/linked'\nexport default linkedClass(module.default)\n`

@@ -1,6 +1,6 @@
 /**
- * What an upgrade has to know of versions before the one that it follows (SPEC U13, C45): which of them it brings again, and which are
- * served by simulation objects that follow from forms and need its entries.
+ * Examines the versions before the one that an upgrade replaces (SPEC U13, C45). It finds the versions that the upgrade
+ * reintroduces, and checks that the derived simulation objects of older versions can still read the stored entries.
  */
 import { Refusal } from '../../../src/errors.ts'
 import type { ClassDefinition } from '../../../src/upgrade/define.ts'
@@ -11,10 +11,10 @@ import { PACKAGE, withModules } from './author-modules.ts'
 import { type BundledFiles, type ClassInForce, formerCode } from './former-code.ts'
 import { inspect, type Statics } from './module-exports.ts'
 
-/** The past SO of a rollback that passes the requests of derived SOs on. */
+/** The file suffix of a rollback's past simulation object that forwards the requests of derived simulation objects. */
 export const PASSING_PAST = '.passing-past.js'
 
-/** The versions of a class as far back as their upgrade files are given, newest first. */
+/** Lists the versions of a class, newest first, as far back as the given upgrade files reach. */
 export async function lineageOf(last: ClassInForce, paths: readonly string[]): Promise<ClassInForce[]> {
   const entries = new Map<string, ClassInForce['entry']>()
   for (const path of paths) {
@@ -39,7 +39,10 @@ export async function staticsIn(module: string, files: BundledFiles): Promise<St
 const packedStatics = async (module: string, { upgrade, entry }: ClassInForce, paths: readonly string[]) =>
   await staticsIn(module, await formerCode({ upgrade: { ...upgrade, object: module }, entry }, paths))
 
-/** A correction can be rolled back as well. @returns `again`, and all other versions that brought it again or that it brought again */
+/**
+ * Returns `again` together with all rolled-back versions that reintroduced it or that it reintroduced. There can be several,
+ * because a corrected version can be rolled back too.
+ */
 export async function editionsOf(
   again: number,
   lineage: readonly ClassInForce[],
@@ -57,16 +60,16 @@ export async function editionsOf(
   return [...editions]
 }
 
-/** A version whose past SO follows from a form. */
+/** A version whose past simulation object is derived from a form. */
 interface DerivedVersion {
   version: number
-  /** The upgrade that brought the SO. */
+  /** The upgrade that introduced the simulation object. */
   next: ClassInForce
   module: string
   methods: Interface['methods']
 }
 
-/** Versions whose SOs run on the entries of the newest version of the lineage, newest first. */
+/** Lists the versions whose derived simulation objects run on the entries of the newest version, newest first. */
 function derivedVersions(lineage: readonly ClassInForce[]): DerivedVersion[] {
   const found: DerivedVersion[] = []
   for (const [at, next] of lineage.entries()) {
@@ -80,10 +83,10 @@ function derivedVersions(lineage: readonly ClassInForce[]): DerivedVersion[] {
 }
 
 export interface OlderVersionsInit {
-  /** As its author wrote it. */
+  /** The class definition as the author wrote it. */
   definition: ClassDefinition
   object: Statics
-  /** Of a past SO that its author wrote. */
+  /** The static fields of the hand-written past simulation object, if there is one. */
   past: Statics | undefined
   hasNewForm: boolean
   lineage: readonly ClassInForce[]
@@ -93,7 +96,7 @@ export interface OlderVersionsInit {
 }
 
 export interface OlderVersions {
-  /** Versions whose SOs cannot start on this upgrade, so that it succeeds only where they are retired. */
+  /** The versions whose simulation objects cannot start on this upgrade. The upgrade succeeds only after they have been retired. */
   stranded: number[]
   notes: string[]
 }
@@ -104,7 +107,10 @@ const listed = (versions: readonly DerivedVersion[]): string =>
 const adaptersText = (versions: readonly DerivedVersion[]): string =>
   `withOlderAdapters(Past, { ${versions.map(({ version }) => `${version}: Version${version}`).join(', ')} })`
 
-/** @throws Refusal if the class of an older version would run on entries that are not its own */
+/**
+ * Checks that older versions can still be served after the upgrade.
+ * @throws Refusal if the class of an older version would run on entries in a format that it does not know
+ */
 export async function checkOlderVersions(init: OlderVersionsInit): Promise<OlderVersions> {
   const { definition, past, lineage, paths, retired } = init
   const derived = derivedVersions(lineage).filter(({ version }) => version > retired)
@@ -120,7 +126,10 @@ export async function checkOlderVersions(init: OlderVersionsInit): Promise<Older
   return { stranded: stranded.map(({ version }) => version), notes: [note] }
 }
 
-/** With `past: 'subtype'` the SOs of older versions get the entries of the new version, as if they were those of the version before. */
+/**
+ * Checks an upgrade with `past: 'subtype'`. The simulation objects of older versions then read the new version's entries as if
+ * they were the previous version's, which is only safe if the format is unchanged.
+ */
 function subtypeNotes(
   { definition: { to, transform }, object: { form }, hasNewForm }: OlderVersionsInit,
   derived: readonly DerivedVersion[]

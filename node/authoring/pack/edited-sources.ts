@@ -1,6 +1,6 @@
 /**
- * Notices that the sources of a released version were edited (SPEC U22). Peers run the packed code, so such an edit does not reach
- * them. It does reach a later version that imports those sources, whose class then rests on code that never ran.
+ * Detects edits to the sources of a version that has already been packed (SPEC U22). Peers run the packed code, so the edit
+ * does not affect them. However, a later version that imports those sources would build on code that never ran.
  */
 import { existsSync } from 'node:fs'
 import { dirname, join, relative, resolve } from 'node:path'
@@ -12,9 +12,9 @@ import { findUpgrade, readDefinition } from './author-modules.ts'
 import { buildModules, bundledPath } from './build.ts'
 import { formerCode } from './former-code.ts'
 
-/** The compiler keeps some comments, each on lines of its own. */
+/** Matches the comments that the bundler keeps, which are always on their own lines. */
 const COMMENTS = /^\s*(\/\/.*|\/\*(?:(?!\*\/)[\s\S])*\*\/)$/gm
-/** The compiler numbers names that several modules of a bundle use, and those modules differ between releases of this package. */
+/** Matches the digits that the bundler appends to clashing names. They can differ between releases of this package. */
 const NUMBERING = /(?<=\b[A-Za-z_$][\w$]*?)\d+\b/g
 
 const comparable = (code: string): string =>
@@ -22,7 +22,10 @@ const comparable = (code: string): string =>
 
 const decoded = (bytes: Uint8Array | undefined): string => new TextDecoder().decode(bytes)
 
-/** @param paths upgrade files of earlier versions @returns a note for each version whose sources no longer build its code */
+/**
+ * Returns a note for each earlier version whose sources no longer build to its packed code.
+ * @param paths the upgrade files of earlier versions
+ */
 export async function editedSources(
   source: string,
   { classes }: Manifest,
@@ -49,7 +52,7 @@ export async function editedSources(
   return notes
 }
 
-/** @returns the source files whose code differs from that in the upgrade file */
+/** Returns the source files whose built code differs from the code in the upgrade file. */
 async function editedIn(
   directory: string,
   path: string,

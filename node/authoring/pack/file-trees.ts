@@ -1,6 +1,6 @@
 /**
- * Directories of files that travel as one archive (SPEC Y20): any names, executable files, links. Equal trees give equal bytes, so
- * that only what changed in them travels.
+ * Packs a directory tree into one archive, which can hold arbitrary file names, executables and symlinks (SPEC Y20). Identical
+ * trees produce identical bytes, so peers only have to download the parts that changed.
  */
 import { lstat, readdir, readFile, readlink, stat } from 'node:fs/promises'
 import { basename, dirname, join, matchesGlob, relative, resolve } from 'node:path'
@@ -12,25 +12,25 @@ import { sayBytes } from '../../os/text-layout.ts'
 import type { FileRange } from './shared-files.ts'
 
 export interface FoundFile {
-  /** Relative to the directory of `upgrade.ts`. */
+  /** The path relative to the directory that contains `upgrade.ts`. */
   path: string
   type: 'file' | 'directory' | 'symlink'
   bytes: number
   mode: number
-  /** Of a link. */
+  /** The target, if this is a symlink. */
   target?: string
-  /** It is reached by a link that leads out of the tree, to this target. Its contents travel in place of the link. */
+  /** The target, if this path is a symlink that points outside the tree. The target's contents are packed instead of the symlink. */
   outside?: string
-  /** The outermost directory of packages that has it; null for the author's own files. */
+  /** The outermost `node_modules` directory or Python environment that contains the file, or null for the author's own files. */
   tree: string | null
 }
 
-/** The history of version control, which no program reads, and the private keys of `upstart fleet new`, which no peer may get. */
+/** Directories that are never packed: version control history, and the private keys that `upstart fleet new` creates. */
 const NEVER_PACKED: ReadonlySet<string> = new Set(['.git', '.hg', '.svn', '.upstart'])
-/** Links to programs of the system, which a Python environment has, stay links. */
+/** Symlinks to system programs, such as the interpreter of a Python environment, are packed as symlinks. */
 const SYSTEM = /^\/(usr|bin|sbin|lib|lib64)\//
 const PYTHON_ENVIRONMENT = 'pyvenv.cfg'
-/** Archives have no owners, times, or rights of other users to write, since these differ between copies of one tree. */
+/** Archives omit owners, timestamps and the write permission of other users, because these differ between copies of the same tree. */
 const FIXED = { uid: 0, gid: 0, uname: '', gname: '', mtime: new Date(0) } as const
 const MODES = 0o755
 
@@ -41,7 +41,7 @@ const isExcluded = (path: string, patterns: readonly string[]): boolean =>
     return matchesGlob(plain.includes('/') ? path : basename(path), plain)
   })
 
-/** Finds a file, or everything below a directory, in a fixed order; a directory comes before its entries. */
+/** Lists a file, or everything below a directory, in a deterministic order. A directory comes before its entries. */
 export async function findFiles(directory: string, root: string, exclude: readonly string[]): Promise<FoundFile[]> {
   const top = resolve(directory, root)
   const find = async (path: string, tree: string | null, within: readonly string[]): Promise<FoundFile[]> => {
@@ -52,7 +52,7 @@ export async function findFiles(directory: string, root: string, exclude: readon
     const status = await stat(full).catch(unreadable(path))
     const found = { path, mode: status.mode & MODES, tree, ...(link === null ? {} : { outside: link.target }) }
     if (status.isFile()) return [{ ...found, type: 'file', bytes: status.size }]
-    // Sockets and FIFOs belong to the process that made them.
+    // Skip sockets and FIFOs, which are only meaningful to the process that created them.
     if (!status.isDirectory()) return []
     const identity = `${status.dev}/${status.ino}`
     if (within.includes(identity))
@@ -69,7 +69,10 @@ export async function findFiles(directory: string, root: string, exclude: readon
   return await find(root, null, [])
 }
 
-/** Whether a link works wherever the tree is unpacked, or its contents must be packed; null if there is no link. */
+/**
+ * Reads a symlink, or returns null if the path is not one. `isKept` says whether the symlink works wherever the tree is
+ * unpacked. If it does not, its target has to be packed instead.
+ */
 async function linkAt(path: string, top: string): Promise<{ target: string; isKept: boolean } | null> {
   if (!(await lstat(path).catch(unreadable(path))).isSymbolicLink()) return null
   const target = await readlink(path)
@@ -79,7 +82,7 @@ async function linkAt(path: string, top: string): Promise<{ target: string; isKe
   return { target: relative(dirname(path), whole) || '.', isKept: true }
 }
 
-/** Links by which a tree depends on what lies outside of it, for the author. */
+/** Returns notes for the author about symlinks that point outside the tree. */
 export function outwardLinks(files: readonly FoundFile[]): string[] {
   const say = (found: readonly (readonly [path: string, target: string])[]): string =>
     found.map(([path, target]) => `${path} → ${target}`).join(', ')
@@ -91,7 +94,7 @@ export function outwardLinks(files: readonly FoundFile[]): string[] {
   ]
 }
 
-/** Stands for bytes of a name that are no text. */
+/** The replacement character that Node substitutes for bytes of a file name that are not valid UTF-8. */
 const UNKNOWN = '\ufffd'
 
 const unreadable = (path: string) => (cause: NodeJS.ErrnoException) => {
@@ -104,8 +107,10 @@ const unreadable = (path: string) => (cause: NodeJS.ErrnoException) => {
 }
 
 /**
- * @param below the paths in the archive are relative to this directory
- * @param borrow where another archive of the bundle has these contents; the entry then only refers to them
+ * Creates a tar archive of the files.
+ * @param below the directory to which the paths in the archive are relative
+ * @param borrow returns where another archive in the bundle already has the given contents. The entry then holds only a
+ * reference.
  */
 export async function createTreeArchive(
   directory: string,
@@ -143,23 +148,23 @@ export async function createTreeArchive(
   return new Uint8Array(buffer, byteOffset, byteLength)
 }
 
-/** Whether a path lies in the directory. Both are absolute. */
+/** Returns whether a path is inside the directory. Both paths must be absolute. */
 export function isInside(directory: string, path: string): boolean {
   const inner = relative(directory, path)
   return inner !== '' && !/^\.\.(\/|$)/.test(inner)
 }
 
-/** Name of the innermost package that has the file. */
+/** Returns the name of the innermost package that contains the file. */
 export const packageOf = (path: string): string | undefined =>
   /.*(?:node_modules|site-packages)\/((?:@[^/]+\/)?[^/]+)\//.exec(path)?.[1]
 
-/** The largest files that a refusal names, of those that have at least this share of all. */
+/** The size error lists at most SHOWN paths, and omits paths below the fraction LEAST of the total size. */
 const SHOWN = 5
 const LEAST = 0.01
-/** A directory is named by its largest entry if that has at least this share of it. */
+/** If one entry accounts for at least this fraction of a directory, the error names the entry instead of the directory. */
 const MOST = 0.8
 
-/** Refuses files that no bundle can hold, before any is read. @throws Refusal Oversize with the largest ones */
+/** Checks that the files fit into a bundle, before any of them is read. @throws Refusal Oversize, which lists the largest files */
 export function checkSizes(files: readonly FoundFile[]): void {
   const total = files.reduce((sum, { bytes }) => sum + bytes, 0)
   if (total <= MAX_BUNDLE_BYTES) return
@@ -186,7 +191,7 @@ function largestOf(files: readonly FoundFile[]): [path: string, bytes: number][]
     const [largest] = [...(entries.get(path) ?? [])].sort(bySize)
     return largest !== undefined && sizes.get(largest)! >= MOST * sizes.get(path)! ? inner(largest) : path
   }
-  // The directories that a program names have to travel, so their entries are listed.
+  // The top-level directories cannot be excluded, because the program names them, so list their entries instead.
   const roots = [...entries.get('.')!].flatMap((root) => [...(entries.get(root) ?? [root])])
   return roots
     .sort(bySize)

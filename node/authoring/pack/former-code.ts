@@ -1,4 +1,4 @@
-/** The code of a class from the upgrade file of an earlier version, with the files that it needs (SPEC U13). */
+/** Extracts the code of a class, and the files that it needs, from the upgrade file of an earlier version (SPEC U13). */
 import { readdir, readFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { basename, dirname, join } from 'node:path'
@@ -9,16 +9,16 @@ import { unpackBundle } from '../../bundles/archive.ts'
 import { openUpgradeFile } from '../../bundles/upgrade-file.ts'
 import { withTemporaryDirectory } from '../../files/temporary-directories.ts'
 
-/** A class in force, and the entry that brought it. */
+/** The current version of a class, and the upgrade log entry that introduced it. */
 export interface ClassInForce {
   upgrade: ClassUpgrade
   entry: Pick<Envelope<Manifest>, 'hash' | 'content'>
 }
 
-/** Path in the bundle → contents. The module is `upgrade.object`. */
+/** File contents by their path in the bundle. */
 export type BundledFiles = ReadonlyMap<string, Uint8Array>
 
-/** The classes in force after the given entries, by name. */
+/** Returns the current version of each class after the given entries, by class name. */
 export function classesInForce(parents: readonly Envelope<Manifest>[]): Map<string, ClassInForce> {
   const classes = new Map<string, ClassInForce>()
   for (const entry of parents) {
@@ -28,7 +28,11 @@ export function classesInForce(parents: readonly Envelope<Manifest>[]): Map<stri
   return classes
 }
 
-/** @param paths upgrade files @throws Refusal UnknownClass if none of them has the class */
+/**
+ * Returns the built module of a class, at the path `upgrade.object`, and the files that it needs.
+ * @param paths the upgrade files to search
+ * @throws Refusal UnknownClass if none of them contains the class
+ */
 export async function formerCode({ upgrade, entry }: ClassInForce, paths: readonly string[]): Promise<BundledFiles> {
   for (const path of paths) {
     await using file = await openUpgradeFile(path)
@@ -55,7 +59,7 @@ async function allFiles(directory: string): Promise<Map<string, Uint8Array>> {
   return files
 }
 
-/** A built module, and all files beside it whose names occur in its text, as in theirs. */
+/** Returns a built module together with every file that it mentions by name, directly or through other modules. */
 export function filesOf(module: string, all: BundledFiles): BundledFiles {
   const found = new Map<string, Uint8Array>()
   const left = [module]
@@ -73,22 +77,21 @@ export function filesOf(module: string, all: BundledFiles): BundledFiles {
 
 const BOUNDS = ['/', "'", '"', '`']
 
-/** The author's part of a built module. The compiler names the source of each part in a line before it. */
+/** Returns the part of a built module that the author wrote. The bundler precedes each part with a comment that names its source file. */
 export function ownText(module: string): string {
   const parts = module.split(/^\/\/ (?=\S+:?\S*\.[cm]?[jt]s$)/m)
   return parts.filter((part) => !/^(upstart-peer:|generated:|\S*node_modules\/)/.test(part)).join('')
 }
 
 /**
- * Whether a class seems to use `context.directory`. This guess only chooses a scaffold and a hint. What happens to files is decided on
- * peers, from the files that exist.
- *
- * @param text its own part of the built module
+ * Guesses whether a class uses `context.directory`. The guess only selects a scaffold and a hint. Peers decide what happens to
+ * files from the files that actually exist.
+ * @param text the author's part of the built module
  */
 export const usesFiles = (text: string): boolean =>
   /\.directory\b|\{[^}]*\bdirectory\b[^}]*\} = this\.context\b/.test(text)
 
-/** Whether code names a file, or a directory with it. */
+/** Returns whether the code mentions a file, or a directory that contains the file. */
 function isNamed(text: string, path: string, from: string): boolean {
   const below = from === '.' ? path : path.startsWith(`${from}/`) ? path.slice(from.length + 1) : path
   if (/\.js(\.map)?$/.test(path)) return text.includes(below)

@@ -1,6 +1,6 @@
 /**
- * Checks the interfaces of a class upgrade (SPEC U10). It knows only this version and the one before it. Faults that do not show
- * in interfaces are found by the check of specifications.
+ * Checks the interfaces of a class upgrade against those of the previous version (SPEC U10). Bugs that do not show in the
+ * interfaces are left to `upstart check`.
  */
 import { z } from 'zod'
 import { explain } from '../../../src/canonical-json.ts'
@@ -29,11 +29,11 @@ const staticsSchema = z.object({
 export interface DeclaredClass {
   interface: Interface
   intercepts: string[]
-  /** Whether it reports the effects of calls that do not pass it (SPEC V14). */
+  /** Whether the class has an `effects` method, which reports the effects of calls that bypass it (SPEC V14). */
   effects?: boolean
 }
 
-/** @throws Refusal that names the module and the wrong static field */
+/** Validates the static fields of a class. @throws Refusal that names the module and the invalid field */
 export function readStatics(module: string, statics: Statics): DeclaredClass {
   if (statics.methods === undefined) {
     throw new Refusal('Malformed', `${module}: the class lacks "static methods = { name: 'observer' | 'mutator', … }"`)
@@ -55,7 +55,7 @@ export function readStatics(module: string, statics: Statics): DeclaredClass {
   return { interface: found.data, intercepts: parsed.data.intercepts ?? [], ...effects }
 }
 
-/** Methods of `old` that `next` does not have, or has as the other kind. */
+/** Describes the methods of `old` that are missing in `next`, or that changed between observer and mutator. */
 export function broken(old: Interface, next: Interface): string[] {
   return Object.entries(withoutFormMethods(old.methods)).flatMap(([name, { kind }]) => {
     const found = next.methods[name]
@@ -64,11 +64,14 @@ export function broken(old: Interface, next: Interface): string[] {
   })
 }
 
-/** Methods that may run at the caller's peer (SPEC G3). */
+/** Lists the stateless methods, which may run on the caller's peer (SPEC G3). */
 const statelessIn = ({ methods }: Interface): string[] =>
   Object.keys(methods).filter((name) => methods[name]!.stateless === true)
 
-/** A simulation object has every method of its version. Further methods are its own, called through `context.self`. */
+/**
+ * Checks that a simulation object has every method of its version. It may have additional methods, which it calls through
+ * `context.self`.
+ */
 function checkSimulation(which: string, simulation: Simulation, simulated: Interface, delegate: Interface): void {
   const missing = broken(simulated, simulation.interface)
   if (missing.length > 0) {
@@ -76,7 +79,8 @@ function checkSimulation(which: string, simulation: Simulation, simulated: Inter
       fix: 'a simulation object needs every method of its version; one that it cannot serve throws Disallowed'
     })
   }
-  // Calls to its delegate do not pass its own interceptions, so its mutators must write its state themselves (SPEC G3).
+  // A simulation object does not intercept its own calls to its delegate, so its mutators must update its state themselves
+  // (SPEC G3).
   const stateless = statelessIn(simulation.interface).find(
     (name) => simulation.interface.methods[name]!.kind === 'mutator'
   )
@@ -90,7 +94,7 @@ function checkSimulation(which: string, simulation: Simulation, simulated: Inter
   checkInterception(which, simulation, delegate)
 }
 
-/** Only mutators of the delegate can be intercepted. */
+/** Checks that a simulation object intercepts only mutators of its delegate. */
 export function checkInterception(which: string, { intercepts }: Pick<Simulation, 'intercepts'>, delegate: Interface) {
   const wrong = intercepts.find((name) => delegate.methods[name]?.kind !== 'mutator')
   if (wrong === undefined) return
@@ -104,7 +108,7 @@ export function checkInterception(which: string, { intercepts }: Pick<Simulation
   )
 }
 
-/** @returns warnings for methods that an adapter forwards although its delegate cannot take them */
+/** Returns a warning for each method that an adapter forwards although its delegate cannot accept the call. */
 export function forwardingWarnings(
   which: string,
   { statics: { forwarded = [] }, interface: { methods } }: { statics: Statics; interface: Interface },
@@ -120,7 +124,10 @@ export function forwardingWarnings(
   })
 }
 
-/** Calls that do not pass a simulation object may change what it must answer, so it needs to be told of them. @returns warnings */
+/**
+ * Returns warnings about missing interceptions. A simulation object with its own state has to intercept the calls that bypass
+ * it, because they may change what it must return.
+ */
 export function interceptionWarnings(
   which: string,
   { intercepts, implemented, writesState }: Pick<Statics, 'intercepts' | 'implemented' | 'writesState'>,
@@ -140,7 +147,10 @@ export function interceptionWarnings(
   ]
 }
 
-/** Simulation objects of the version before stack on the new ones, and the new future one on the old one (SPEC V14). */
+/**
+ * Checks that the simulation objects of consecutive versions can be stacked (SPEC V14). The previous version's past simulation
+ * object runs on top of the new one, and the new future simulation object runs on top of the previous one.
+ */
 function checkStack(
   { past: module, future: next, from, to }: ClassDefinition,
   before: NonNullable<ClassInterfaces['before']>,
@@ -172,12 +182,12 @@ function checkStack(
   return notes
 }
 
-/** From a form. */
+/** Returns whether a simulation object is derived from a form. */
 const isDerived = (simulation: Simulation | 'subtype' | null): boolean =>
   simulation !== null && simulation !== 'subtype' && hasFormMethods(simulation.interface.methods)
 
 export interface ClassInterfaces {
-  /** The class of the version before; null for a new class. */
+  /** The previous version of the class, or null for a new class. */
   before: Pick<ClassUpgrade, 'interface' | 'future' | 'past'> | null
   object: Interface
   future: Simulation | null
@@ -186,7 +196,7 @@ export interface ClassInterfaces {
   callers?: string[]
 }
 
-/** @returns warnings @throws Refusal if callers would break */
+/** Checks the interfaces of a class upgrade, and returns warnings. @throws Refusal if existing callers would break */
 export function checkClass(
   definition: ClassDefinition,
   version: number,

@@ -1,6 +1,6 @@
 /**
- * Reads the exports of built modules in a child process, since the modules of authors may keep handles open, print or loop.
- * `inspect` is the side of the parent; started as a program, this file is the child.
+ * Reads the exports of built modules in a child process, because the author's modules may keep handles open, print or loop. The
+ * parent calls `inspect`, which starts this same file as the child.
  */
 import { type ChildProcess, fork } from 'node:child_process'
 import { serialize } from 'node:v8'
@@ -17,68 +17,71 @@ import { ended } from '../../os/process-exit.ts'
 import { statusOf } from '../../os/processes.ts'
 import { LOADING } from '../../startup/package.ts'
 
-/** Decides what the default export of a module must be. */
+/** The role of a module, which determines what its default export must be. */
 export type ModuleRole = 'upgrade' | 'class' | 'transform' | 'schedule' | 'specification'
 
-/** Static fields of a class, not validated. */
+/** The static fields of a class, before validation. */
 export interface Statics {
   methods: unknown
   calls: unknown
   intercepts: unknown
-  /** Why `context.metrics` cannot count what "static metrics" names. The static itself may be anything, also what cannot be sent. */
+  /** Why `static metrics` is invalid, if it is. The child validates the field, because its value may not be serializable. */
   metricsFault?: string | undefined
-  /** Methods that the prototype has. */
+  /** The methods that the class implements or inherits. */
   implemented: string[]
-  /** Methods that it passes to its delegate unchanged (`adapterOf`). */
+  /** The methods that the class forwards to its delegate unchanged (see `adapterOf`). */
   forwarded?: string[]
   /** The forms of a replicated class. */
   replicated?: ReplicatedFacts | undefined
-  /** Whether its code seems to write to `context.state`. This is a guess, and only good for a hint to the author. */
+  /** Whether the code seems to write to `context.state`. This is a guess, and is only used for a hint to the author. */
   writesState?: boolean
-  /** Earlier versions that are the same release. */
+  /** The earlier versions that this version restores or reintroduces. */
   sameAs?: readonly number[]
-  /** Of a past SO: older version → the methods of the adapter that it brings for that version. */
+  /** For a past simulation object, the methods of each adapter that it supplies for an older version, by that version. */
   adapters?: Record<number, string[]>
-  /** Whether it follows from a form, and can run such an adapter in place of its class. */
+  /** Whether this is a derived simulation object that can run such an adapter instead of its own class. */
   takesAdapter?: boolean
-  /** How its state differs from that of the version before (`upstart-peer/forms`); absent if it has no form. */
+  /** How the state differs from the previous version's state (see `upstart-peer/forms`). It is absent if the class has no form. */
   form?: Pick<StateForm, 'number' | 'through'> & { prefixes: string[]; laws: FormReport }
 }
 
 interface Question {
   role: ModuleRole
-  /** Absolute path of a built module. */
+  /** The absolute path of a built module. */
   path: string
-  /** Name in messages. */
+  /** The name of the module in error messages. */
   name: string
 }
 
 type Outcome = { ok: true; found: unknown } | { ok: false; name: string; message: string }
-/** `isBusy`: a module has left handles open, so the process cannot be reused. */
+/** The child's response. `isBusy` is true if a module has left handles open, in which case the process cannot be reused. */
 type Answer = Outcome & { isBusy: boolean }
 
-/** As for code under check: a loop is told by its processor time, so that a busy machine is not taken for one. */
+/** The CPU time after which an import is treated as an infinite loop. Elapsed time would give false alarms on a busy machine. */
 const LOOPING_MS = 30_000
 const WAITING_MS = 300_000
 const POLL_MS = 1_000
-/** Of `/proc`, on every Linux. */
+/** The unit of the CPU times in `/proc`, which is the same on every Linux system. */
 const TICK_MS = 10
 
-/** 0 where the system does not tell. */
+/** Returns the CPU time that a child has used, in milliseconds, or 0 if the system does not report it. */
 const processorMsOf = ({ pid }: ChildProcess): number =>
   process.platform === 'linux' && pid !== undefined ? (statusOf(pid)?.ticks ?? 0) * TICK_MS : 0
 
 interface Reader {
   child: ChildProcess
-  /** Exit code or signal, in words. */
+  /** Resolves with a description of the exit code or signal. */
   ended: Promise<string>
 }
 
-/** Packing needs two to five answers, and starting a process takes longer than most of them, so one process is reused. */
+/**
+ * A child that is waiting for the next request. Packing makes two to five requests, and starting a process takes longer than
+ * most of them.
+ */
 let idle: Reader | undefined
 
 function start(): Reader {
-  // Modules may print while they are imported. Stdout is reserved for the answer of the command.
+  // Modules may print while they are imported. Send that to stderr, because stdout is reserved for the command's own output.
   const child = fork(import.meta.filename, ['--inspect'], { execArgv: [...LOADING], stdio: ['ignore', 2, 2, 'ipc'] })
   const reader = { child, ended: ended(child) }
   const drop = () => {
@@ -88,7 +91,10 @@ function start(): Reader {
   return reader
 }
 
-/** @returns one answer for each question, in order @throws Refusal that names the module and its fault */
+/**
+ * Imports the given modules in the child, and returns one result for each, in order.
+ * @throws Refusal that names the module and its problem
+ */
 export async function inspect(questions: readonly Question[]): Promise<unknown[]> {
   const reader = idle ?? start()
   idle = undefined
@@ -99,7 +105,7 @@ export async function inspect(questions: readonly Question[]): Promise<unknown[]
     const answer = await answerOf(reader, questions)
     if (!answer.isBusy && idle === undefined) {
       idle = reader
-      // An idle process does not keep this one from exiting, and exits with it.
+      // An idle child must not keep this process alive. The child exits when this process does.
       child.unref()
       child.channel?.unref()
     }
@@ -131,7 +137,7 @@ async function answerOf({ child, ended }: Reader, questions: readonly Question[]
       ),
     reject
   )
-  // A failure to send means that the process has ended, which is reported above.
+  // Sending fails only if the process has exited, which is reported above.
   child.send(questions, () => undefined)
   try {
     return await promise
@@ -150,7 +156,10 @@ function implementedBy(prototype: object | null): string[] {
   return [...own, ...implementedBy(Object.getPrototypeOf(prototype))]
 }
 
-/** Also in classes that it extends. The state of what follows from a form is known to the transform function. */
+/**
+ * Guesses whether a class or one of its base classes writes to `context.state`. Derived classes are ignored, because the
+ * transform function already handles their state.
+ */
 function writesState(exported: unknown): boolean {
   if (typeof exported !== 'function' || exported === Function.prototype || Object.hasOwn(exported, DERIVED))
     return false
@@ -170,7 +179,7 @@ async function answerTo({ role, path, name }: Question): Promise<unknown> {
   }
   if (role === 'specification') {
     const { observersOf } = await import('../../../src/spec/judge.ts')
-    // JSON would lose bytes and large integers.
+    // JSON cannot represent byte arrays and bigints.
     return serialize(observersOf(exported)).toString('base64')
   }
   if (typeof exported !== 'function') {
@@ -183,7 +192,7 @@ async function answerTo({ role, path, name }: Question): Promise<unknown> {
   return role === 'class' ? staticsOf(exported) : null
 }
 
-/** @param exported a class */
+/** Collects the static fields of a class, and other facts about it that `pack` needs. */
 export function staticsOf(exported: any): Statics {
   const { methods, calls, intercepts, metrics } = exported
   const implemented = implementedBy(exported.prototype)
@@ -237,7 +246,7 @@ async function answerAll(questions: Question[]): Promise<Outcome> {
   return { ok: true, found }
 }
 
-/** Resources of a process without work: its channel and its outputs. */
+/** The resources that an idle child still has: its IPC channel and its output streams. */
 const IDLE_RESOURCES: ReadonlySet<string> = new Set(['PipeWrap', 'TTYWrap'])
 
 if (process.argv[2] === '--inspect' && process.argv[1] === import.meta.filename && process.send !== undefined) {

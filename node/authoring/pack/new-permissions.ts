@@ -1,6 +1,6 @@
 /**
- * What a new version of a class allows that the last one did not (SPEC C29): access lists that are shorter or gone, and further needs
- * of its code. Nothing else would show it to those who sign.
+ * Lists what a new version of a class permits that the previous version did not: looser access rules, and additional `needs`
+ * (SPEC C29). The people who sign the upgrade would not otherwise notice these changes.
  */
 import { type Access, describeCallers } from '../../../src/upgrade/access-control.ts'
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
@@ -9,7 +9,7 @@ import { withoutFormMethods } from '../../../src/versions/form-methods.ts'
 
 type Permitted = Pick<ClassUpgrade, 'access' | 'interface' | 'needs'>
 
-/** The callers that `next` names and `old` does not. */
+/** Returns the callers that `next` allows and `old` does not. */
 function furtherCallers(old: Access[string], next: Access[string]): Access[string] {
   const added = (before: readonly string[] = [], now: readonly string[] = []) =>
     now.filter((one) => !before.includes(one))
@@ -20,7 +20,7 @@ function furtherCallers(old: Access[string], next: Access[string]): Access[strin
   }
 }
 
-/** @returns one sentence for each */
+/** Returns one sentence for each new permission. */
 export function newPermissions(before: Permitted, after: Permitted): string[] {
   const { access: old = {} } = before
   const { access = {} } = after
@@ -28,7 +28,7 @@ export function newPermissions(before: Permitted, after: Permitted): string[] {
     const [was, is] = [old, access].map((one) => (Object.hasOwn(one, method) ? one[method] : undefined))
     const isNew = before.interface.methods[method] === undefined
     if (was === undefined) {
-      // Where nothing was restricted an open method is no surprise.
+      // A new unrestricted method is only worth reporting if the class restricts other methods.
       const isSurprise = isNew && is === undefined && Object.keys(old).length > 0
       return isSurprise ? [`every caller may call ${method}, which is new`] : []
     }

@@ -23,13 +23,13 @@ import { storeRollback } from './stored-rollback.ts'
 const DIRECTORY = 'undo'
 
 interface WrittenRollback {
-  /** Directory of its sources. */
+  /** The directory of the rollback's sources. */
   source: string
-  /** Why it is left out; undefined if it is complete. */
+  /** Why the rollback is not packed, or undefined if it is complete. */
   lack: string | undefined
 }
 
-/** The hand-written rollback of the upgrade with these sources; undefined if there is none. */
+/** Finds the hand-written rollback of an upgrade. Returns undefined if there is none. */
 async function findWrittenRollback(source: string): Promise<WrittenRollback | undefined> {
   const upgrade = await findUpgrade(source)
   const directory = join(dirname(upgrade), DIRECTORY)
@@ -59,7 +59,7 @@ export async function packWithRollback(options: PackOptions): Promise<Packed> {
       const { files = [], parents } = options
       if (files.length > 0) {
         const { tryRollback } = await import('./rollback-trial.ts')
-        // A second copy of a server must never run, because it could join its cluster.
+        // Servers are never test-started, because a second copy could join the real cluster.
         const before = new Map([...classesInForce(parents)].filter(([, one]) => findServer(one.upgrade) === undefined))
         const classes = packed.manifest.classes.filter((one) => findServer(one) === undefined)
         await tryRollback({ path: packed.path, manifest: { ...packed.manifest, classes }, before, files })
@@ -69,7 +69,7 @@ export async function packWithRollback(options: PackOptions): Promise<Packed> {
       throw ofRollback(source, error)
     }
   }
-  // The rollback follows the upgrade, so it may need the upgrade's code as well as that of the parents.
+  // The rollback is the version after the upgrade, so it may need the upgrade's code as well as the code of earlier versions.
   const beside: PackOptions['beside'] = (upgrade, built, writeTo) =>
     withTemporaryDirectory(join(tmpdir(), 'upstart-undo-'), async (work) => {
       const own = join(work, 'this.upgrade')
@@ -82,7 +82,10 @@ export async function packWithRollback(options: PackOptions): Promise<Packed> {
   return { ...packed, lack, warnings: [...packed.warnings, lack] }
 }
 
-/** Runs `use` with the sources of the rollback, and with the upgrade as a file, against which they are checked. */
+/**
+ * Calls `use` with the sources of the hand-written rollback and a temporary upgrade file to check them against. Returns
+ * undefined if there is no complete hand-written rollback.
+ */
 export async function withRollback<Result>(
   source: string,
   parents: readonly string[],
@@ -95,14 +98,15 @@ export async function withRollback<Result>(
   earlier.sort((a, b) => a.content.version - b.content.version)
   return await withTemporaryDirectory(join(tmpdir(), 'upstart-undo-'), async (work) => {
     const out = join(work, 'this.upgrade')
-    // Version 1 has no rollback, and `pack` says so.
+    // Without earlier versions the fleet is unknown, so a placeholder is used. `pack` itself reports that version 1 cannot have
+    // a rollback.
     const fleet = earlier[0]?.content.fleet ?? THIS_UPGRADE
     await pack({ source, fleet, parents: earlier, files: parents, retired, expiresMs: 0, out })
     return await use(found.source, out)
   })
 }
 
-/** Packs an upgrade together with the rollback that follows from it, where nothing is missing for that. */
+/** Packs an upgrade together with a derived rollback. If the rollback cannot be derived, the upgrade is packed without one. */
 async function packWithDerived(options: PackOptions): Promise<Packed> {
   const notes: string[] = []
   let lack: string | undefined
@@ -128,7 +132,10 @@ async function packWithDerived(options: PackOptions): Promise<Packed> {
   return { ...packed, lack, warnings: [...packed.warnings, ...notes] }
 }
 
-/** @returns the files of the rollback, or why there is none @throws Refusal if its author has written a part of it */
+/**
+ * Builds the derived rollback. Returns its files, or the reason why it cannot be built.
+ * @throws Refusal instead of returning a reason, if the author has written a reverse migration
+ */
 async function derivedFiles(
   plan: RollbackPlan,
   upgrade: Envelope<Manifest>,
@@ -148,10 +155,10 @@ async function derivedFiles(
   }
 }
 
-/** An archive is a little larger than its files. */
+/** The limit for the total size of the files. It leaves room for the archive's headers. */
 const MOST_BYTES = 0.99 * MAX_BUNDLE_BYTES
 
-/** @param name of its sources, in messages */
+/** Packs a rollback, and returns the files that store it in the upgrade's bundle. @param name what error messages call the rollback */
 async function packRollback(
   packIt: (init: PackOptions) => Promise<Packed>,
   upgrade: Envelope<Manifest>,
@@ -172,7 +179,7 @@ async function packRollback(
   })
 }
 
-/** Names what an error of the inner upgrade is about, and how to do without. */
+/** Extends an error to say that it concerns the rollback, and how to pack the upgrade without one. */
 function ofRollback(source: string, error: unknown): unknown {
   if (!(error instanceof Refusal)) return error
   const fix = `this is the rollback, for "upstart undo"; to pack the upgrade without one, remove ${source}`

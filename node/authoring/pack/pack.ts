@@ -1,3 +1,4 @@
+/** Packs an upgrade: builds its modules, checks them against the earlier versions, and writes the signed upgrade file. */
 import { dirname } from 'node:path'
 import { didYouMean } from '../../../src/did-you-mean.ts'
 import { Refusal } from '../../../src/errors.ts'
@@ -27,36 +28,44 @@ import { adviseServer, checkServerUpgrade } from './server-checks.ts'
 export { findUpgrade, readDefinition } from './author-modules.ts'
 
 export interface PackOptions {
-  /** `upgrade.ts`, or its directory. */
+  /** The path of `upgrade.ts`, or of its directory. */
   source: string
-  /** Hash of the fleet. */
+  /** The hash that identifies the fleet. */
   fleet: string
   /**
-   * Earlier entries, ascending; the last one is the parent. The parent alone is enough if it has every class that this upgrade
-   * changes. An upgrade that replaces others needs all entries from version 1.
+   * The earlier entries in ascending order, ending with the parent. The parent alone is enough if it contains every class that
+   * this upgrade changes. An upgrade that replaces other upgrades needs all entries from version 1.
    */
   parents: readonly Envelope<Manifest>[]
   /** Entries on other branches of a fork, which this upgrade replaces. @default none */
   rivals?: readonly Envelope<Manifest>[]
-  /** Last time of its first injection, Unix ms. */
+  /** The deadline for injecting the upgrade into the fleet for the first time, in Unix milliseconds. */
   expiresMs: number
   /** The upgrade file to write. */
   out: string
-  /** Record of a successful check (SPEC Q12). @default none */
+  /** The record of a successful check (SPEC Q12). @default none */
   checked?: Manifest['checked']
-  /** @default none */
+  /** The keys that sign the upgrade. @default none */
   signers?: readonly Signer[]
-  /** Further files of the bundle, which are made of the upgrade as it is without them. `writeTo` makes an unsigned file of that. @default none */
+  /**
+   * Returns additional files for the bundle, such as the rollback. It receives the upgrade as packed without those files, and
+   * `writeTo` saves that upgrade as an unsigned file.
+   * @default none
+   */
   beside?: (
     upgrade: Envelope<Manifest>,
     built: BuiltUpgrade,
     writeTo: (path: string) => Promise<void>
   ) => Promise<ReadonlyMap<string, Uint8Array>>
-  /** Upgrade files of the parents, which have the code that classes with a form follow. @default none */
+  /** The upgrade files of the parents. Classes with a form need the previous code from them. @default none */
   files?: readonly string[]
-  /** The newest version that the fleet has retired. Its callers need not be served. @default none */
+  /** The newest version that the fleet has retired. Its callers no longer have to be served. @default none */
   retired?: number | undefined
-  /** A derived rollback has its ways by construction, so it can be packed without the whole log. @default false */
+  /**
+   * Whether this is a derived rollback. Its `ways` are correct by construction, so it can be packed without the whole upgrade
+   * log.
+   * @default false
+   */
   isDerived?: boolean
   /** Tests the finished upgrade before its file is written, and throws to refuse it. @default none */
   verify?: (finished: FinishedUpgrade) => Promise<void>
@@ -65,7 +74,7 @@ export interface PackOptions {
 export interface FinishedUpgrade {
   upgrade: Envelope<Manifest>
   bundle: Uint8Array
-  /** Name of a class in the new version → its methods that change on purpose. */
+  /** The methods whose behaviour changes on purpose, by the name of their class in the new version. */
   changes: Record<string, readonly string[]>
 }
 
@@ -73,15 +82,15 @@ export interface Packed {
   path: string
   hash: string
   manifest: Manifest
-  /** Likely mistakes. */
+  /** Descriptions of likely mistakes. */
   warnings: string[]
-  /** Files of the bundle, largest first. */
+  /** The files in the bundle, largest first. */
   contents: BuiltFile[]
-  /** Why it was packed without a rollback, if its author can change that. */
+  /** Why the upgrade was packed without a rollback, if the author can change that. */
   lack?: string | undefined
 }
 
-/** Classes that call `name` and that the upgrade does not change. */
+/** Describes the classes that call the class `name` and that the upgrade does not change. */
 function callersOf(name: string, definitions: readonly ClassDefinition[], before: Map<string, ClassInForce>): string[] {
   const named = new Set(definitions.map(({ from }) => from))
   return [...before].flatMap(([caller, { upgrade }]) => {
@@ -130,7 +139,7 @@ function checkParents(version: number, fleet: string, parents: readonly Envelope
   return parent.hash
 }
 
-/** The earlier upgrade with this version, or with this beginning of its hash. */
+/** Finds an earlier upgrade by its version number or by a prefix of its hash. */
 function entryNamed(name: string, earlier: readonly Envelope<Manifest>[]): Envelope<Manifest> {
   const isVersion = /^\d{1,7}$/.test(name)
   const found = earlier.filter((one) => (isVersion ? String(one.content.version) === name : one.hash.startsWith(name)))
@@ -146,7 +155,10 @@ function entryNamed(name: string, earlier: readonly Envelope<Manifest>[]): Envel
   })
 }
 
-/** Callers of a version that still runs somewhere cannot be those of another one. */
+/**
+ * Checks that `again` names a rolled-back version. The callers of a version that may still be running cannot be handed to
+ * another version.
+ */
 function checkAgain(again: number, earlier: readonly Envelope<Manifest>[]): void {
   const { hash } = entryNamed(String(again), earlier)
   if (earlier.some(({ content }) => content.replaces?.includes(hash) === true)) return
@@ -155,7 +167,7 @@ function checkAgain(again: number, earlier: readonly Envelope<Manifest>[]): void
   })
 }
 
-/** The upgrade of a class that rolled a version back. */
+/** Finds the class upgrade in the rollback of version `again`. */
 function rollbackOf(
   again: number,
   { from }: ClassUpgrade,
@@ -166,7 +178,7 @@ function rollbackOf(
   return rollback?.content.classes.find(({ to }) => to === from)
 }
 
-/** Makes the check of peers for upgrades that replace others (SPEC R2), which needs the whole log. */
+/** Runs the validation that peers apply to an upgrade that replaces other upgrades (SPEC R2). It needs the whole upgrade log. */
 function checkReplaced(
   { content, hash, bytes }: Envelope<Manifest>,
   options: PackOptions,
@@ -187,8 +199,9 @@ function checkReplaced(
 }
 
 /**
- * The interface of an object. Earlier releases would refuse simulation objects written by hand for a class with methods that its author
- * does not know, so those for derived ones are in it only if such an SO, perhaps of an earlier release, calls them.
+ * Returns the interface of an object as the manifest lists it. The generated methods for derived simulation objects are listed
+ * only if such a simulation object calls them. Otherwise earlier releases would reject a hand-written simulation object for
+ * lacking methods that its author has never seen.
  */
 function listed(own: Interface, former: Interface | undefined, past: ClassUpgrade['past']): Interface {
   const called = asCalled(own)
@@ -207,7 +220,7 @@ export function classUpgrade(
   const simulation = (module: string | null): Simulation | null => {
     if (module === null) return null
     const { statics: _, ...found } = declared.get(module)!
-    // The module of an object can also be that of an SO, which then has only the methods of its author.
+    // The object's module can double as a simulation object, which then offers only the methods that the author wrote.
     const own = module === definition.object ? withoutFormMethods(found.interface.methods) : found.interface.methods
     return { module: bundledPath(module), ...found, interface: { ...found.interface, methods: own } }
   }
@@ -234,7 +247,10 @@ export function classUpgrade(
   }
 }
 
-/** Checks the interfaces of one class upgrade. @returns likely mistakes @throws Refusal if callers would break */
+/**
+ * Checks the interfaces of one class upgrade, and returns descriptions of likely mistakes.
+ * @throws Refusal if existing callers would break
+ */
 function warningsOf(
   one: ClassDefinition,
   upgrade: ClassUpgrade,
@@ -249,7 +265,7 @@ function warningsOf(
   if (ofServer !== undefined) return ofServer
   const faults = checkClass(one, version, { before: former, object, future, past, callers })
   faults.push(...adviseServer(upgrade))
-  // Classes for earlier releases may have a static of this name for themselves.
+  // This is only a warning, because classes written for earlier releases may use `static metrics` for their own purposes.
   const { metricsFault } = declared.get(one.object)!.statics
   if (metricsFault !== undefined) faults.push(`${one.object}: "context.metrics" counts nothing: ${metricsFault}`)
   if (former === null) return faults
@@ -268,7 +284,7 @@ function warningsOf(
   ]
 }
 
-/** @throws Refusal if `changes` names a method that no version of its class has */
+/** Returns the `changes` of each class. @throws Refusal if `changes` names a method that no version of the class has */
 function changesOf(
   definitions: readonly ClassDefinition[],
   upgrades: readonly ClassUpgrade[],
@@ -288,7 +304,10 @@ function changesOf(
   return Object.fromEntries(definitions.map(({ to, changes = [] }) => [to, changes]))
 }
 
-/** @throws Refusal that names the file and the fix */
+/**
+ * Builds and validates an upgrade from its sources, signs it, and writes the upgrade file.
+ * @throws Refusal that names the faulty file and the fix
+ */
 export async function pack(options: PackOptions): Promise<Packed> {
   const upgrade = await findUpgrade(options.source)
   const definition = await readDefinition(upgrade)
@@ -300,7 +319,7 @@ export async function pack(options: PackOptions): Promise<Packed> {
 const writeWith = (path: string, entry: Uint8Array, bundle: Uint8Array): Promise<void> =>
   writeUpgradeFile(path, entry, [bundle], bundle.length)
 
-/** The same for an upgrade that is built in another way. @param build is given the classes that the upgrade replaces */
+/** Like `pack`, but the caller supplies the definition and the build step. @param build receives the classes that the upgrade replaces */
 export async function packBuilt(
   options: PackOptions,
   { version, description, replaces, again, classes: defined }: UpgradeDefinition,

@@ -1,6 +1,6 @@
 /**
- * Programs in other languages that an upgrade names instead of modules (SPEC Y1): their files, and the modules that start them.
- * Packages, and files that a bundle cannot have one by one, travel as one archive, which the program's module unpacks (SPEC Y20).
+ * Packs the external programs that an upgrade names instead of modules, and generates the wrapper modules that start them (SPEC
+ * Y1). Packages, and files that a bundle cannot hold individually, go into one archive that the wrapper unpacks (SPEC Y20).
  */
 
 import { createHash } from 'node:crypto'
@@ -18,27 +18,30 @@ import { checkCommands } from './server-checks.ts'
 import { SharedFiles } from './shared-files.ts'
 import { adviseOnHostCode } from './started-program.ts'
 
-/** Name of the module in the upgrade → the program. */
+/** The programs of an upgrade, by the name of their wrapper module. */
 export type Programs = Readonly<Record<string, Program>>
 
 type PackedProgram = Program & { packed?: PackedFiles }
 
 export interface PackedPrograms {
-  /** With the paths of their files in the bundle. */
+  /** The programs, with their file names changed to paths in the bundle. */
   programs: Readonly<Record<string, PackedProgram>>
-  /** TypeScript files, which are built like other modules: './server.ts'. */
+  /** The TypeScript files of the programs, such as './server.ts'. They are built like other modules. */
   sources: string[]
-  /** The same, of programs whose packages travel as files: these are not included. */
+  /** The TypeScript files of programs that ship their own packages. They are built without bundling those packages. */
   linked: string[]
-  /** Path in the bundle → contents. */
+  /** The contents of each file, by its path in the bundle. */
   files: Map<string, Uint8Array>
-  /** Path of an archive in the bundle → the packages in it, with their bytes. */
+  /** The size in bytes of each package in an archive, by the archive's path in the bundle. */
   packages: Map<string, Record<string, number>>
-  /** What its author has to know of its files. */
+  /** Notes for the author about the programs' files. */
   warnings: string[]
 }
 
-/** More files than this travel as an archive, since a bundle has a limited number, and peers compare them one by one. */
+/**
+ * If there are more files than this, they are packed as an archive. A bundle can hold only a limited number of files, and peers
+ * compare them one by one.
+ */
 const MAX_PLAIN_FILES = MAX_FILES / 4
 
 const isSource = (file: string): boolean => /\.[cm]?ts$/.test(file) && !/\.d\.[cm]?ts$/.test(file)
@@ -70,7 +73,8 @@ export async function packPrograms(directory: string, programs: Programs): Promi
     warnings
   }
   const changed: Record<string, PackedProgram> = {}
-  // Migrations borrow files from the archives before them. The archive of an object stays complete, because rollbacks and exports copy it.
+  // Objects are packed first, so that migrations can refer to files in their archives. An object's archive must be
+  // self-contained, because rollbacks and exports copy it.
   const shared = new SharedFiles()
   const [migrations, objects] = [true, false].map((is) =>
     Object.entries(programs).filter(([, { role }]) => (role === 'transform') === is)
@@ -82,7 +86,7 @@ export async function packPrograms(directory: string, programs: Programs): Promi
     for (const one of found.get(module)!) {
       const isSingle = service === undefined && isPlain(one) && (!areMany || isSource(one.path))
       if (!isSingle) packed.push(one)
-      // A program may run any of the files that are packed one by one.
+      // Individually packed files are all executable, so this file has to be executable in the archive too.
       else if (await isShared(directory, one, lenders)) packed.push({ ...one, mode: 0o755 })
       else single.push(`./${one.path}`)
     }
@@ -126,7 +130,7 @@ function secretNotes(left: ReadonlyMap<string, string>): string[] {
   ]
 }
 
-/** The program with the paths that its files have in the bundle. */
+/** Returns the program with its file names changed to paths in the bundle. */
 function withBundledNames({ exclude: _, ...program }: Program, single: ReadonlySet<string>): Program {
   if (program.role === 'server') return { ...program, files: [] }
   const shippedWords = (words: readonly string[]) =>
@@ -137,7 +141,7 @@ function withBundledNames({ exclude: _, ...program }: Program, single: ReadonlyS
   return { ...changed, health: shippedWords(changed.health) }
 }
 
-/** Stacks of a program that was built from TypeScript name the lines of its sources. */
+/** Enables source maps for a program that was built from TypeScript, so that stack traces point to the original lines. */
 const withSourceMaps = (command: readonly string[], shipped: readonly string[]): string[] =>
   command[0] === 'node' && shipped.some((word, at) => word !== command[at])
     ? ['node', '--enable-source-maps', ...shipped.slice(1)]
@@ -162,7 +166,7 @@ async function filesFor(directory: string, program: Program): Promise<FoundFile[
   return [...found.values()]
 }
 
-/** Adds the archive of these files to the bundle. @param below the directory that the program sees as its own */
+/** Adds an archive of the given files to the bundle. @param below the directory that becomes the root of the archive */
 async function packTrees(
   directory: string,
   module: string,
@@ -199,7 +203,10 @@ function bytesByPackage(files: readonly FoundFile[]): Record<string, number> {
   return packages
 }
 
-/** A server's module has no code of its own, because the peer runs the recipe (`node/server`). Only a peer that was downgraded constructs it. */
+/**
+ * Returns the module for a server, which only holds the recipe that the peer runs (see `node/server`). Only a peer that was
+ * downgraded to a release without servers calls the constructor.
+ */
 const serverText = (recipe: object): string => `export default class Server {
   static methods = {}
   static server = { recipe: ${JSON.stringify(recipe)}, bundle: import.meta.dirname }
@@ -209,7 +216,7 @@ const serverText = (recipe: object): string => `export default class Server {
 }
 `
 
-/** The source of the module that stands for a program. @param module its name */
+/** Returns the source of a program's wrapper module. @param module the name of the wrapper module */
 export function moduleOf({ role, packed, ...program }: PackedProgram, module: string): string {
   if (role === 'server') return serverText({ ...program, packed })
   const make = `${role}Of`

@@ -1,7 +1,7 @@
 /**
- * Gives the forms of replicated classes their identity (SPEC E10). The position of a form does not identify it, since the version after
- * a rollback can have a different form at the same position. So a form is stored under a key that names the version that introduced it,
- * and later versions take that key from the bundle of the version before.
+ * Assigns a key to each form of a replicated class (SPEC E10). The position of a form does not identify it, because the version
+ * after a rollback can have a different form at the same position. The key therefore names the version that introduced the
+ * form, and later versions copy it from the previous version's bundle.
  */
 import { Refusal } from '../../../src/errors.ts'
 import type { ClassDefinition, UpgradeDefinition } from '../../../src/upgrade/define.ts'
@@ -12,20 +12,20 @@ import { buildModules, bundledPath } from './build.ts'
 import { staticsIn } from './earlier-versions.ts'
 import { type BundledFiles, type ClassInForce, formerCode } from './former-code.ts'
 
-/** What decides the keys of a replicated class in one upgrade. */
+/** The inputs that determine the form keys of one replicated class in one upgrade. */
 export interface FormStep {
   name: string
   upgrade: Pick<UpgradeDefinition, 'version' | 'replaces' | 'again'>
-  /** The version that brought the class before. */
+  /** The previous version of the class. */
   former: Pick<Manifest, 'version' | 'replaces'>
-  /** The forms that the class had in an earlier version; undefined if no given upgrade file has the class at that version. */
+  /** Returns the forms that the class had in an earlier version, or undefined if no given upgrade file has the class at that version. */
   formsAt(version: number): Promise<FormFacts[] | undefined>
   notes: string[]
 }
 
 /**
- * @param texts the generated modules of the upgrade; those of replicated classes get the keys
- * @returns notes for the author
+ * Adds the form keys to the generated modules of replicated classes, and returns notes for the author.
+ * @param texts the generated modules of the upgrade, which are changed in place
  */
 export async function addFormKeys(
   texts: Record<string, string>,
@@ -80,7 +80,7 @@ async function packedForms(
   return undefined
 }
 
-/** @param inForce the forms of the version before */
+/** Returns the key of each form. @param inForce the forms of the previous version */
 export async function formKeysOf(
   forms: readonly FormFacts[],
   inForce: readonly FormFacts[],
@@ -95,13 +95,13 @@ export async function formKeysOf(
     const { since } = form
     if (since === version) known = []
     else if (since !== undefined && known[at]?.since !== since) known = await declaredForms(since, at, step)
-    // A form that rests on another form than before is another form, too.
+    // A form can keep its key only if the form that it builds on has kept its key too.
     const same = known[at - 1]?.key === keys[at - 1] ? known[at] : undefined
     if (same === undefined && since === undefined) noteRollback(step)
     const isDeclared = since !== undefined && since !== same?.since
     const isInherited = same !== undefined && known === inForce && !isDeclared
     if (isInherited && isEdited(form, same)) noteEdit(form, at, step)
-    // The text of the conversions does not show an edited helper or constant.
+    // Comparing the source of the conversions misses edits to helper functions and constants, so remind the author.
     else if (isInherited && step.upgrade.replaces.length > 0 && at === inForce.length - 1)
       step.notes.push(
         `${step.name}: its form ${at + 1} is taken to be that of the version that it replaces; if it stores its values differently, write "since: ${version}" next to "from"`
@@ -128,7 +128,10 @@ const withoutRenaming = (code: string): string =>
 const isEdited = (one: FormFacts, other: FormFacts): boolean =>
   withoutRenaming(one.code) !== withoutRenaming(other.code)
 
-/** Only the author knows whether edited conversions still store the same values. Where a version is replaced, both are usual. */
+/**
+ * Reports edited conversions. Only the author knows whether they still store the same values. When a version is replaced,
+ * either case is likely, so the author has to say which one applies.
+ */
 function noteEdit({ since }: FormFacts, at: number, { name, upgrade, former, notes }: FormStep): void {
   const { version } = former
   const problem = `${name}: the conversions of its form ${at + 1} differ from those of version ${version}`

@@ -1,4 +1,4 @@
-/** Turns the rollback in the bundle of an upgrade into an upgrade file of its own, for `upstart undo` (SPEC U12, C37). */
+/** Extracts the rollback from the bundle of an upgrade and writes it as a separate upgrade file, for `upstart undo` (SPEC U12, C37). */
 import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -14,31 +14,34 @@ import { openUpgradeFile, readEntry, type UpgradeFile, writeUpgradeFile } from '
 import { withTemporaryDirectory, withUnfinishedFile } from '../../files/temporary-directories.ts'
 import { loadRollback } from './stored-rollback.ts'
 
-/** An upgrade, and its bundle. */
+/** An upgrade and its bundle. */
 export interface PackedUpgrade {
   upgrade: Envelope<Manifest>
   bundle: AsyncIterable<Uint8Array>
 }
 
 export interface RollbackInit extends PackedUpgrade {
-  /** The version before, if this one replaced it. Its rollback serves where this one has none, and only corrected the code. */
+  /**
+   * The previous version, if this upgrade replaced it. Its rollback is used if this upgrade only corrected the code and has no
+   * rollback of its own.
+   */
   replaced?: PackedUpgrade | undefined
   /** The upgrade file to write. */
   out: string
   expiresMs: number
-  /** Called once it is known that there is a rollback. */
+  /** Returns the signing keys. It is called only if there is a rollback. */
   signers(): Promise<readonly Signer[]>
-  /** Throws if the signed entry is of no use: then no file is written. */
+  /** Validates the signed entry. If it throws, no file is written. */
   check?: (entry: Uint8Array) => void
 }
 
 interface FoundRollback {
   manifest: Manifest
-  /** Its bundle. */
+  /** The bundle of the rollback. */
   code: Uint8Array
 }
 
-/** The rollback that was packed with an upgrade. */
+/** Returns the rollback that was packed with an upgrade, or undefined if there is none. */
 async function packedRollback(
   { upgrade, bundle }: PackedUpgrade,
   unpacked: string
@@ -49,7 +52,10 @@ async function packedRollback(
   return { manifest, code: await loadRollback(unpacked, manifest) }
 }
 
-/** The rollback of a version, for one that replaced it with the same state and methods. Peers may hold either. */
+/**
+ * Adapts the rollback of a version to the upgrade that replaced it with the same state format and methods. Peers may be running
+ * either of the two versions.
+ */
 function inherited(
   { manifest, code }: FoundRollback,
   replaced: Envelope<Manifest>,
@@ -64,7 +70,7 @@ function inherited(
   return { manifest: { ...manifest, version: version + 1, parent: upgrade.hash, replaces, classes }, code }
 }
 
-/** Whether an upgrade is the rollback of the version before it. */
+/** Returns whether an upgrade is the rollback that was packed with the previous version. */
 export async function isRollback({ content }: Envelope<Manifest>, before: PackedUpgrade): Promise<boolean> {
   const found = await withTemporaryDirectory(join(tmpdir(), 'upstart-undo-'), (work) =>
     packedRollback(before, join(work, 'bundle'))
@@ -72,7 +78,7 @@ export async function isRollback({ content }: Envelope<Manifest>, before: Packed
   return found !== undefined && isSameRollback(found.manifest, content)
 }
 
-/** The rollback of an upgrade: its own, or the one that it inherits. */
+/** Returns the upgrade's own rollback, or else the rollback that it inherits from the version that it replaced. */
 function findRollback({
   upgrade,
   bundle,
@@ -87,7 +93,7 @@ function findRollback({
   })
 }
 
-/** Writes the rollback of an upgrade as an upgrade file. The result is undefined if the upgrade has no rollback. */
+/** Writes the rollback of an upgrade as an upgrade file. Returns its manifest, or undefined if the upgrade has no rollback. */
 export async function writeRollback(init: RollbackInit): Promise<Manifest | undefined> {
   const { out, expiresMs, signers, check } = init
   const found = await findRollback(init)
@@ -103,7 +109,10 @@ export async function writeRollback(init: RollbackInit): Promise<Manifest | unde
   return manifest
 }
 
-/** The entry of the same rollback, if others have begun to sign it in this file: their signatures stay. */
+/**
+ * Returns the entry in the file if it is the same rollback and is still valid, so that signatures that other people have
+ * already added are kept.
+ */
 async function signedBefore(
   path: string,
   manifest: Manifest,
@@ -115,7 +124,7 @@ async function signedBefore(
   return isSame && !(attempt(() => check?.(bytes)) instanceof Refusal) ? bytes : undefined
 }
 
-/** Whether `upstart undo` can roll back an upgrade file. @param parent the upgrade file of the version before it */
+/** Returns whether `upstart undo` can roll back an upgrade file. @param parent the upgrade file of the previous version */
 export async function hasRollback(path: string, parent: string | undefined): Promise<boolean> {
   const [own, before] = [await openUpgradeFile(path), parent === undefined ? undefined : await openUpgradeFile(parent)]
   const packed = ({ envelope, bundle }: UpgradeFile): PackedUpgrade => ({ upgrade: envelope, bundle: bundle() })

@@ -1,6 +1,6 @@
 /**
- * The plan of a rollback (SPEC U12, U14, X11): which classes it brings back, what their author has to supply, and its schedule. `pack` derives
- * a rollback from the plan or checks a hand-written one against it, and `init --undo` writes sources for it.
+ * Plans a rollback: which classes it restores, what the author has to supply, and its schedule (SPEC U12, U14, X11). `pack`
+ * derives a rollback from the plan or checks a hand-written rollback against it, and `init --undo` generates sources from it.
  */
 import { Refusal } from '../../../src/errors.ts'
 import { rollbackSchedule } from '../../../src/schedule/rollback-schedule.ts'
@@ -16,7 +16,7 @@ import { isService } from './same-release.ts'
 /** A class that the undone version changes. */
 export interface ClassRollback {
   upgrade: ClassUpgrade
-  /** The class that comes back. */
+  /** The version of the class that the rollback restores. */
   replaced: ClassInForce
   /** Whether either version is a server. Its rollback then has no simulation objects. */
   isServer: boolean
@@ -25,11 +25,11 @@ export interface ClassRollback {
 export interface RollbackPlan {
   version: number
   description: string
-  /** A class that the undone version introduced has no earlier code, and stays as it is. */
+  /** The classes to restore. A class that the undone version introduced is not listed, because it has no earlier code. */
   classes: ClassRollback[]
 }
 
-/** @param before the classes in force before the undone version */
+/** Plans the rollback of a version. @param before the classes as they were before the undone version */
 export function planRollback(
   undone: Pick<Manifest, 'version'> & { classes: readonly ClassUpgrade[] },
   before: ReadonlyMap<string, ClassInForce>
@@ -48,10 +48,10 @@ export const describeRollback = (undone: number): string => `back to the code be
 export const forbidsRollback = (classes: readonly { schedule: Schedule }[]): boolean =>
   classes.some((one) => findServer(one)?.undo === 'never')
 
-/** Its only method takes requests. */
+/** Returns whether a class is an HTTP service that has no other methods. */
 export const isPlainService = (one: Interface): boolean => isService(one) && Object.keys(one.methods).length === 1
 
-/** What the author has to add before the rollback of a class can be derived; undefined if nothing is missing. */
+/** Returns what the author has to add before the rollback of a class can be derived, or undefined if nothing is missing. */
 export function findLack({ upgrade, isServer }: ClassRollback, built: BuiltUpgrade): string | undefined {
   const { from, to, transform, future, past } = upgrade
   const lacksMigration = transform !== null && !built.undo.has(to)
@@ -69,11 +69,10 @@ export function findLack({ upgrade, isServer }: ClassRollback, built: BuiltUpgra
 }
 
 /**
- * The manifest of a rollback, derived or written by hand, as its upgrade stores it. The hash of the upgrade depends on this manifest, so a
- * placeholder stands for that hash.
- *
- * @param parents the entries before the undone one
- * @param name of the rollback's sources, in messages
+ * Returns the manifest of a derived or hand-written rollback as it is stored in the upgrade's bundle. The hash of the upgrade
+ * depends on this manifest, so a placeholder stands in for that hash.
+ * @param parents the entries before the undone upgrade
+ * @param name what error messages call the rollback
  */
 export function finishRollback(
   rollback: Manifest,
@@ -96,11 +95,10 @@ export function finishRollback(
 }
 
 /**
- * The constraints that mark one class of a rollback, derived or written by hand. `finish` is left out, because the version that comes back
- * was finished before, and the next version must not wait for that again.
- *
+ * Returns the `server` and `downgrade` constraints for one class of a rollback. The `finish` hook is dropped, because it has
+ * already run for the restored version, and the next version must not wait for it again.
  * @param undone the upgrade that is rolled back
- * @param parents the entries before it
+ * @param parents the entries before that upgrade
  */
 function markRollback(
   rollback: ClassUpgrade,

@@ -1,6 +1,6 @@
 /**
- * Whether a rollback that its author wrote as a whole can start (SPEC U12). One that follows from the upgrade has the code that peers ran,
- * but copies grow stale.
+ * Tests whether a fully hand-written rollback can start (SPEC U12). A derived rollback needs no test, because it reuses the
+ * code that peers ran. A hand-written rollback contains a copy of that code, which may be out of date.
  */
 import { mkdir, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -17,7 +17,7 @@ import type { Outward } from '../../host-protocol/host.ts'
 import { PACKAGE } from './author-modules.ts'
 import { type BundledFiles, type ClassInForce, formerCode } from './former-code.ts'
 
-/** What takes longer may wait for data. */
+/** The timeout for starting an object. An object that takes longer is probably waiting for data that the test does not provide. */
 const START_MS = 15_000
 const OUTWARD: Outward = {
   call: () => Promise.reject(new CallError('Unavailable', 'no other object runs while a rollback is packed')),
@@ -29,13 +29,16 @@ export interface TrialInit {
   /** The upgrade file of the rollback. */
   path: string
   manifest: Manifest
-  /** The classes that it brings back, by name. */
+  /** The classes that the rollback restores, by name. */
   before: ReadonlyMap<string, ClassInForce>
-  /** Upgrade files with their code. */
+  /** The upgrade files that contain the code of those classes. */
   files: readonly string[]
 }
 
-/** @throws Refusal CheckFailed if an object does not start on an empty state, and that of the version before does */
+/**
+ * Starts each object of the rollback on an empty state.
+ * @throws Refusal CheckFailed if an object fails to start although the version that it restores does start
+ */
 export async function tryRollback({ path, manifest, before, files }: TrialInit): Promise<void> {
   for (const upgrade of manifest.classes) {
     const former = before.get(upgrade.to)
@@ -50,7 +53,8 @@ export async function tryRollback({ path, manifest, before, files }: TrialInit):
   await withTemporaryDirectory(join(tmpdir(), 'upstart-undo-'), async (work) => {
     const file = await openUpgradeFile(path)
     await unpackBundle(file.bundle(), join(work, 'back'), manifest.bundle).finally(() => file.close())
-    // Beside its author's own service another one might send mail.
+    // Programs are only started in a sandbox. Otherwise a second copy of the author's service could have side effects, such as
+    // sending mail.
     const { bwrap } = await sandboxOf('auto')
     for (const upgrade of manifest.classes) {
       const former = before.get(upgrade.to)
@@ -59,7 +63,7 @@ export async function tryRollback({ path, manifest, before, files }: TrialInit):
       if (failure === undefined) continue
       const code = join(work, `${upgrade.to}.former`)
       await write(await formerCode(former, files), code)
-      // It may need data to start.
+      // The object may simply need data to start. In that case the original version fails too.
       const isAlike = (await failureOf(former.upgrade, code, join(work, `${upgrade.to}.before`))) !== undefined
       if (!isAlike) throw cannotStart(upgrade.to, failure)
     }
@@ -78,7 +82,7 @@ async function write(files: BundledFiles, directory: string): Promise<void> {
   }
 }
 
-/** Starts an object on an empty state. @returns why it fails */
+/** Starts an object on an empty state. Returns the error message, or undefined if the object started. */
 async function failureOf(
   { to, object, interface: methods, needs }: ClassUpgrade,
   code: string,

@@ -1,22 +1,24 @@
-/** Modules of versions that are one release (SPEC Y23): a rollback brings one back, or a later version brings it again. */
+/**
+ * Generates the wrappers for versions that count as the same release of the user's code (SPEC Y23). This happens when a
+ * rollback restores a version, or when a later version reintroduces it with `again`.
+ */
 import { HTTP_METHOD } from '../../../src/http-method.ts'
 import type { ClassUpgrade, Interface } from '../../../src/upgrade/manifest.ts'
 import { releaseOf } from '../../../src/upgrade/same-release.ts'
 
 export const isService = ({ methods }: Interface): boolean => Object.hasOwn(methods, HTTP_METHOD)
 
-/** The earlier version that a class brings back or again, as a list. */
+/** Returns a list with the earlier version that a class restores or reintroduces, or an empty list. */
 export function releasesOf({ object }: ClassUpgrade): number[] {
   const release = releaseOf(object)
   return release === undefined ? [] : [release]
 }
 
 /**
- * What `again` does not reach: since the rollback a simulation object that intercepts has stored things for callers of the version, which
- * it alone knows. So it goes on serving them.
- *
- * @param rollback the upgrade of the class that brought it
- * @returns a note for the author; undefined if callers of the version reach the object itself
+ * Warns about a case in which `again` cannot connect old callers directly to the new object. If the rollback's past simulation
+ * object intercepts calls, it holds state for those callers that nothing else has, so it must keep serving them.
+ * @param rollback the class upgrade that introduced that simulation object
+ * @returns a note for the author, or undefined if the callers reach the object directly
  */
 export const detourOf = (
   { to }: ClassUpgrade,
@@ -27,14 +29,14 @@ export const detourOf = (
     ? undefined
     : `${to}: on peers that ran the rollback, calls at version ${again} are translated to the code before it and back, and lose what that cannot express, since their simulation object has a state of its own; let their callers name version ${version}, or describe the change by a form (docs/classes.md)`
 
-/** An HTTP service, or a simulation object of one. @param like versions that are the same release as its own */
+/** Wraps an HTTP service or its simulation object. @param like the versions that count as the same release */
 export const sharedServiceText = (module: string, like: readonly number[]): string =>
   `import * as module from '${module}'\nimport { sharedService } from 'upstart-peer/http/shared'\nexport default sharedService(module.default, [${like.join(', ')}])\n`
 
-/** A simulation object that is written by hand. @param like as above */
+/** Wraps a hand-written simulation object. @param like the versions that count as the same release */
 export const sharedSimulationText = (module: string, like: readonly number[]): string =>
   `import * as module from '${module}'\nimport { sameRelease, withContext } from 'upstart-peer/forms/linked'\nexport default sameRelease(withContext(module.default), [${like.join(', ')}])\n`
 
-/** A class: its callers have one state with those of the given versions. */
+/** Wraps a class so that its callers share their state with the callers of the given versions. */
 export const sharedClassText = (module: string, like: readonly number[]): string =>
   `import * as module from '${module}'\nimport { linkedClass } from 'upstart-peer/forms/linked'\nexport default linkedClass(module.default, ${like.join(', ')})\n`

@@ -1,6 +1,6 @@
 /**
- * What must not travel with a bundle, which every peer of the fleet gets (SPEC U9, Y20): private keys, known by their contents whatever
- * the file is called, and files that usually hold secrets, known by their names.
+ * Keeps secrets out of bundles, which are sent to every peer of the fleet (SPEC U9, Y20). Private keys are recognized by their
+ * contents, whatever the file is called. Files that usually hold secrets are recognized by their names.
  */
 
 import { createPrivateKey } from 'node:crypto'
@@ -12,24 +12,31 @@ import { hasCode } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { type FoundFile, packageOf } from './file-trees.ts'
 
-/** `key`: a private key, which is certain. `secret`: a file of a kind that usually has passwords or tokens. */
+/**
+ * A detected secret. The kind `key` is certainly a private key. The kind `secret` is a type of file that usually contains
+ * passwords or tokens.
+ */
 export interface Secret {
   kind: 'key' | 'secret'
-  /** With an article: 'a private key (PEM)'. */
+  /** A description for messages, including the article, such as 'a private key (DER)'. */
   what: string
 }
 
-/** Keys in forms without a marker are small, and nothing else is parsed. */
+/** Key formats without a text marker are small, so larger files are not parsed for them. */
 const MAX_KEY_BYTES = 64 * 1024
 
-/** First lines of keys (PEM) as Kubernetes has them, without the last bytes, which depend on what follows. */
+/**
+ * The first lines of PEM keys in Base64, as in Kubernetes secrets. The last bytes are cut off, because their encoding depends
+ * on what follows.
+ */
 const ENCODED = ['', 'RSA ', 'EC ', 'ENCRYPTED ', 'OPENSSH ']
   .map((kind) => Buffer.from(`-----BEGIN ${kind}PRIVATE KEY-----`))
   .map((line) => line.toString('base64', 0, line.length - (line.length % 3)))
 
-/** Beginnings of keys that can be anywhere in a file, such as in JSON, YAML or program code. */
+/** The prefixes of keys that can appear anywhere in a file, for example in JSON, YAML or source code. */
 const MARKERS: readonly [text: string, key: RegExp, what: string][] = [
-  // Code that reads or writes keys has the first line only, and documentation dots in place of the rest.
+  // The header must be followed by key data. Code that parses keys contains only the header, and documentation replaces the
+  // data with dots.
   [
     '-----BEGIN ',
     /^-----BEGIN (?:[A-Z0-9]+ )*PRIVATE KEY(?: BLOCK)?-----(?:\\[rn]|[\s"'`+,]|[A-Za-z-]+: [^\n\\]*(?:\n|\\[rn]))+[A-Za-z0-9+/=]{20}/,
@@ -42,15 +49,18 @@ const MARKERS: readonly [text: string, key: RegExp, what: string][] = [
 ]
 const LONGEST_BEGINNING = 1000
 
-/** A field of a JWK: in JSON, in a text that holds JSON, or in code, whose compiler drops quotes. */
+/** Matches a field of a JWK in JSON, in a string that contains JSON, or in built code, where property names have no quotes. */
 const field = (name: string, value: string): RegExp =>
   new RegExp(String.raw`\b${name}\\?["']?\s*:\s*\\?["'\x60](?:${value})\\?["'\x60]`)
 const [KEY_TYPE, PRIVATE_PART] = [field('kty', 'RSA|EC|OKP'), field('d', String.raw`[\w-]{40,}`)]
 const LONGEST_TYPE = 32
-/** Bytes of a key of RSA with 8,192 bits, and its certificate. */
+/** Enough bytes for an 8,192-bit RSA key and its certificate. */
 const LONGEST_JWK = 16 * 1024
 
-/** Looks at the object around each `kty` only: a file may be longer than a text can be. */
+/**
+ * Returns whether a file contains a private JWK. Only the object around each `kty` is decoded, because the file may exceed the
+ * maximum string length.
+ */
 function hasJwk(contents: Buffer): boolean {
   for (let at = contents.indexOf('kty'); at >= 0; at = contents.indexOf('kty', at + 1)) {
     if (!KEY_TYPE.test(contents.toString('latin1', at, at + LONGEST_TYPE))) continue
@@ -61,21 +71,21 @@ function hasJwk(contents: Buffer): boolean {
   return false
 }
 
-/** Keys that are the whole file, or settings in a small one. */
+/** Keys that make up a whole file, or that are a setting in a small file. */
 const SMALL: readonly [key: RegExp, what: string][] = [
   [/^PuTTY-User-Key-File-\d+: /, 'a private key of PuTTY'],
   [/^\s*PrivateKey\s*=\s*[A-Za-z0-9+/]{43}=\s*$/m, 'a private key of WireGuard']
 ]
-/** A Java key store: this number, its version, the number of entries, and the kind of the first one. */
+/** The magic number of a Java key store. It is followed by the version, the number of entries, and the type of the first entry. */
 const JAVA_STORE = 0xfeedfeed
 const [JAVA_KIND_AT, JAVA_KEY] = [12, 1]
 const DER_SEQUENCE = 0x30
-/** In PKCS#12: the identifiers of a key and of an encrypted key. Files that have certificates only have neither. */
+/** The PKCS#12 object identifiers for a key and for an encrypted key. A file with only certificates contains neither. */
 const KEY_BAGS = ['\x01', '\x02'].map((kind) => `\x2a\x86\x48\x86\xf7\x0d\x01\x0c\x0a\x01${kind}`)
-/** The key of a peer: 32 bytes in hex. */
+/** A peer's key is 32 bytes in hex. */
 const PEER_KEY = /^[0-9a-f]{64}\s*$/
 
-/** What kind of private key a file has; undefined if it has none, or none that can be recognised for certain. */
+/** Describes the private key in a file. Returns undefined if no key can be recognized with certainty. */
 function privateKeyIn(path: string, contents: Buffer): string | undefined {
   for (const [marker, key, what] of MARKERS)
     for (let at = contents.indexOf(marker); at >= 0; at = contents.indexOf(marker, at + 1))
@@ -91,7 +101,7 @@ function privateKeyIn(path: string, contents: Buffer): string | undefined {
   return isDerKey(contents) ? 'a private key (DER)' : undefined
 }
 
-/** PKCS#8, encrypted or not, and the older forms of RSA and elliptic curves. */
+/** Returns whether the bytes are a DER private key: PKCS#8, encrypted or not, or one of the older RSA and elliptic curve formats. */
 const isDerKey = (key: Buffer): boolean =>
   (['pkcs8', 'pkcs1'] as const).some((type) => {
     try {
@@ -102,7 +112,7 @@ const isDerKey = (key: Buffer): boolean =>
     }
   })
 
-/** Templates of such files have no secrets. */
+/** Templates such as `.env.example` contain no secrets. */
 const TEMPLATE = /[._-](example|sample|template|dist|defaults?)$/i
 const BY_NAME: readonly [name: RegExp, what: string][] = [
   [/^\.env(rc|\..+)?$|.\.env$/i, 'an environment file'],
@@ -114,16 +124,16 @@ const BY_NAME: readonly [name: RegExp, what: string][] = [
   [/^\..+_history$/, 'a history of commands'],
   [/\.(p12|pfx|jks|keystore|kdbx|key)$/i, 'a file of keys']
 ]
-/** Settings of users, which have passwords, tokens and keys. */
+/** Per-user configuration directories that contain passwords, tokens or keys. */
 const DIRECTORIES = /(^|\/)\.(ssh|gnupg|aws|azure|kube|docker|password-store)\//
-/** Settings of package managers, which mostly have none. */
+/** Configuration files of package managers. They count as secret only if they contain a token. */
 const REGISTRIES = /^(\.npmrc|\.yarnrc(\.yml)?|pip\.conf|auth\.json)$/
 const TOKEN =
   /(_authToken|_auth|_password|npmAuthToken|npmAuthIdent)["']?\s*[=:]\s*["']?[^\s"'$]|:\/\/[^\s/:@$]*:[^\s/@$]+@|"(http-basic|github-oauth)"/
-/** Public keys and certificates are often called `.key`, too. */
+/** Public keys and certificates often have the extension `.key` too. */
 const PUBLIC = /^-----BEGIN (PUBLIC KEY|CERTIFICATE)-----/
 
-/** A file of `upstart-peer --record-requests`, whatever it is called: it has what clients sent, such as passwords. */
+/** Matches the output of `upstart-peer --record-requests`, which may contain passwords that clients sent. */
 const RECORD = /^\{"id":"[0-9a-f]+-\d+","class":"/
 
 function secretByName(path: string, contents: Buffer): string | undefined {
@@ -143,35 +153,37 @@ export function secretIn(path: string, contents: Uint8Array): Secret | undefined
   return what === undefined ? undefined : { kind: 'secret', what }
 }
 
-/** Installed packages are published with their files, so that the keys of their tests are no secrets. */
+/** Returns whether a file belongs to an installed package. Packages are normally public, so their test keys are not secret. */
 export const isPublished = (path: string): boolean => packageOf(path)?.startsWith('.') === false
 
-/** Code that runs has keys only by mistake, also in packages: a company's own are not published. */
+/** Code files are scanned even inside packages. A key in code is a mistake, and a company's private packages are not public. */
 const CODE = /\.([cm]?[jt]sx?|json)$/
 export const isInstalledCode = (path: string): boolean => CODE.test(path) && isPublished(path)
 const PROGRAM = /\.([cm]?[jt]sx?|py|rb|pl|php|sh)$/
 
-/** A link may give another name to a file elsewhere, such as the settings of this host. */
+/**
+ * Checks a file for secrets. For a symlink that points outside the tree, the target's name is checked too, because it may be a
+ * configuration file of this host.
+ */
 async function secretOf(directory: string, { path, outside }: FoundFile): Promise<Secret | undefined> {
   const contents = await readFile(join(directory, path))
   const secret = secretIn(path, contents) ?? (outside === undefined ? undefined : secretIn(outside, contents))
   return secret?.kind === 'key' || !isPublished(path) ? secret : undefined
 }
 
-/** Files of a program that its author names one by one. */
+/** The files of a program that the author names explicitly. */
 export interface NamedFiles {
-  /** They travel whatever they hold. */
+  /** The files under `files`. They are included whatever they contain. */
   listed: ReadonlySet<string>
-  /** They are words of its commands. A program that runs is no key. */
+  /** The files that appear in the program's commands. They are included without a scan, unless they are source code. */
   run: ReadonlySet<string>
 }
 
 /**
- * Leaves files out that usually hold secrets.
- *
- * @param directory of `upgrade.ts`
- * @param left gets what is left out, with the reason
- * @throws Refusal that names all private keys
+ * Filters out the files that usually hold secrets.
+ * @param directory the directory that contains `upgrade.ts`
+ * @param left receives the omitted files, each with the reason
+ * @throws Refusal that lists all private keys that were found
  */
 export async function withoutSecrets(
   directory: string,
@@ -201,18 +213,17 @@ const EXAMPLE = 'like the test key of a published package'
 
 const described = (keys: Iterable<[path: string, what: string]>): string =>
   [...keys].map(([path, what]) => `${path} (${what})`).join(', ')
-/** As `upgrade.ts` names a file. */
+/** Formats a path as it would be written in `upgrade.ts`. */
 const asWritten = (path: string): string => (path.startsWith('../') ? path : `./${path}`)
 const listOf = (paths: readonly string[]): string =>
   `[${paths.map((path) => `'${path.replace(/['\\]/g, '\\$&')}'`).join(', ')}]`
 
 /**
- * Finds the private keys that built modules have.
- *
+ * Finds the private keys in built modules.
  * @param outputs the built modules, by their paths in the bundle
- * @param files the bundle
- * @param programs sources of programs, which are looked through as files
- * @returns source → what it has
+ * @param files the contents of the bundle
+ * @param programs the sources of programs, which are skipped because `withoutSecrets` scans them
+ * @returns a description of the key in each affected source file
  */
 export async function keysInModules(
   directory: string,
@@ -224,13 +235,13 @@ export async function keysInModules(
   const known = new Map<string, Secret | undefined>()
   for (const [built, { inputs }] of outputs)
     for (const [input, { bytesInOutput }] of Object.entries(inputs)) {
-      // Generated modules have names like `program:./x.js`, and so may files.
+      // Generated modules have names like `program:./x.js`, but a real file name may contain a colon too.
       const isFile = !input.includes(':') || existsSync(join(directory, input))
       if (bytesInOutput === 0 || !isFile || programs.has(input)) continue
       if (!known.has(input)) known.set(input, secretIn(input, await readFile(join(directory, input))))
       const secret = known.get(input)
       if (secret?.kind !== 'key') continue
-      // Comments and unused parts of code do not travel.
+      // A key in a comment or in unused code is dropped by the bundler, so check that it reached the built module.
       if (PROGRAM.test(input) && secretIn(built, files.get(built)!)?.kind !== 'key') continue
       keys.set(input, secret.what)
     }
@@ -238,10 +249,11 @@ export async function keysInModules(
 }
 
 /**
- * @param shared modules that the author names, since all peers are to have their keys
- * @param files those of programs, which travel whatever they hold
- * @returns a note on each of `shared` that has none
- * @throws Refusal that names the others
+ * Checks that the author has explicitly allowed every private key in the modules.
+ * @param shared the modules under `sharedKeys`, whose keys are meant for all peers
+ * @param files the files that programs list, which are included whatever they contain
+ * @returns a note for each module in `shared` that contains no key
+ * @throws Refusal that lists the keys that are not allowed
  */
 export function checkKeys(
   keys: ReadonlyMap<string, string>,

@@ -1,4 +1,4 @@
-/** What `pack` refuses of a server, and what it tells the author (SPEC X13). */
+/** The checks and warnings that `pack` applies to servers (SPEC X13). */
 import { statSync } from 'node:fs'
 import { isAbsolute, join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
@@ -15,18 +15,17 @@ export const DIRECT_CLIENTS =
 export const LOCALHOST_WARNING =
   'the server then sees every client as 127.0.0.1, which defeats rules that trust localhost (such as "trust" in pg_hba.conf, or the protected mode of Redis); peers listen on loopback only, unless their operator names another address'
 
-/** Tells the author of an ordinary program with access to the network what a server is for. */
+/** Suggests making a program a server if it has access to the network. */
 export function adviseServer({ to, object, needs }: ClassUpgrade): string[] {
   if (needs?.network !== true || !object.endsWith('.object.js')) return []
   return [`${to} may use the network; ${DIRECT_CLIENTS}`]
 }
 
 /**
- * Checks a class upgrade that leads to a server or away from one. The peer does not see the requests of a server, so the checks of
- * interfaces and adapters do not apply.
- *
- * @param former the class before the upgrade; null for a new class
- * @returns notes for the author; undefined if neither version is a server
+ * Checks a class upgrade in which the old or the new version is a server. The peer does not see the requests of a server, so
+ * the checks of interfaces and adapters do not apply.
+ * @param former the class before the upgrade, or null for a new class
+ * @returns notes for the author, or undefined if neither version is a server
  */
 export function checkServerUpgrade(
   definition: ClassDefinition,
@@ -57,10 +56,10 @@ export function checkServerUpgrade(
 }
 
 /**
- * Refuses a command or hook that names a file of the server which peers could not run. A line for the shell is not examined, because only
- * the shell knows what it runs. Programs of the host are looked up by each peer before the commit.
- *
- * @param directory of `upgrade.ts`
+ * Checks that peers will be able to run every bundled file that the server's command or a hook names. Shell command lines are
+ * not examined, because only the shell knows what they run. Each peer looks up programs of the host before it commits the
+ * upgrade.
+ * @param directory the directory that contains `upgrade.ts`
  * @param packed the files that are included in the bundle
  */
 export function checkCommands(directory: string, recipe: ServerProgram, packed: readonly FoundFile[]): void {
@@ -74,7 +73,7 @@ export function checkCommands(directory: string, recipe: ServerProgram, packed: 
     if (recipe.directory === undefined)
       refuse('the server has no "directory"', `put the file into ./service, and write directory: './service'`)
     const path = join(recipe.directory!, name)
-    // A symlink may lead to a program of the host, which need not be installed here.
+    // A symlink may point to a program of the host, which does not have to be installed on this machine.
     const link = packed.find((one) => one.type === 'symlink' && `${path}/`.startsWith(`${one.path}/`))
     if (link !== undefined && isAbsolute(link.target!)) continue
     const status = statSync(join(directory, path), { throwIfNoEntry: false })
@@ -89,7 +88,10 @@ export function checkCommands(directory: string, recipe: ServerProgram, packed: 
   }
 }
 
-/** `dev` stands between a class and its callers, and restarts it at will. Neither is of use for a server. */
+/**
+ * Rejects servers in `upstart dev`. That command proxies calls to a class and restarts it on every edit, and neither is useful
+ * for a server.
+ */
 export function refuseServersInDev(classes: readonly ClassDefinition[]): void {
   const server = classes.find((one) => findServer(one) !== undefined)
   if (server === undefined) return

@@ -1,6 +1,6 @@
 /**
- * Finds files that a bundle has already, so that they are packed only once (SPEC X13). Files are recognized by their contents, whatever
- * their names are, also inside the archives of programs.
+ * Finds files that a bundle already contains, so that they are packed only once (SPEC X13). Files are recognized by their
+ * contents, even under another name or inside a program's archive.
  */
 import { hash } from 'node:crypto'
 import { extract as tarExtract } from 'tar-stream'
@@ -8,10 +8,10 @@ import { extract as tarExtract } from 'tar-stream'
 /** A range of bytes in a file of a bundle. */
 export type FileRange = [file: string, offset: number, length: number]
 
-/** A reference to a smaller file would save next to nothing. */
+/** Smaller files are not shared, because a reference would save almost nothing. */
 export const LEAST_SHARED_BYTES = 8 * 1024
 
-/** `pack` gives such names to the archives of programs. */
+/** Returns whether a file is the archive of a program, judging by the names that `pack` gives them. */
 const isProgramArchive = (name: string): boolean => /\.(server|object|transform|undo|from-\w+)\.tar$/.test(name)
 
 interface ArchivedFile {
@@ -25,7 +25,7 @@ async function listArchive(archive: Uint8Array): Promise<ArchivedFile[]> {
   extract.end(Buffer.from(archive.buffer, archive.byteOffset, archive.length))
   const files: ArchivedFile[] = []
   for await (const entry of extract) {
-    // The library reports the position, but its types do not.
+    // tar-stream reports `byteOffset`, but its type declarations omit it.
     const { name, type, size = 0, byteOffset } = entry.header as typeof entry.header & { byteOffset: number }
     if (type === 'file' && size >= LEAST_SHARED_BYTES) files.push({ name, offset: byteOffset, length: size })
     entry.resume()
@@ -33,7 +33,7 @@ async function listArchive(archive: Uint8Array): Promise<ArchivedFile[]> {
   return files
 }
 
-/** The large files in the archive of a bundle, in their order. The archive of a program is replaced by the files in it. */
+/** Lists the large files in a bundle, in order. For a program's archive, it lists the files inside the archive instead. */
 export async function listLargeFiles(bundle: Uint8Array): Promise<ArchivedFile[]> {
   const files: ArchivedFile[] = []
   for (const file of await listArchive(bundle)) {
@@ -48,10 +48,10 @@ export async function listLargeFiles(bundle: Uint8Array): Promise<ArchivedFile[]
 
 /** An index from the contents of large files to the first place in a bundle that has them. */
 export class SharedFiles {
-  /** Length → the files of that length. Only files whose length occurs twice are hashed. */
+  /** The files, grouped by length. A file is hashed only when another file of the same length is looked up. */
   readonly #byLength = new Map<number, { range: FileRange; contents: Uint8Array; digest?: string }[]>()
 
-  /** Adds a file of the bundle, or the files in it if it is the archive of a program. */
+  /** Adds a file of the bundle to the index. For a program's archive, it adds the files inside the archive instead. */
   async addFile(name: string, contents: Uint8Array): Promise<void> {
     if (!isProgramArchive(name)) return this.add(name, 0, contents)
     for (const { offset, length } of await listArchive(contents))

@@ -1,12 +1,13 @@
 /**
- * Which program a command starts, and whether the bundle has it (SPEC Y1). A version whose command starts a program of the host changes
- * nothing when it is installed. Only the shell knows for certain what a line runs, so the result is advice and never a refusal.
+ * Works out which program a command starts, and whether that program is in the bundle (SPEC Y1). If the command starts a
+ * program that is installed on the host, a new version does not change the code that runs. Only the shell knows for certain
+ * what a command line runs, so the result is only used for advice.
  */
 import { basename, isAbsolute } from 'node:path'
 
 const WORDS = /(?:[^\s'"\\]|\\.|'[^']*'|"(?:\\.|[^"\\])*")+/g
 
-/** The words of a text as systemd and shells read them. */
+/** Splits a command line into words, handling quotes as systemd and shells do. */
 export const wordsOf = (text: string): string[] =>
   (text.match(WORDS) ?? []).map((word) =>
     word.replace(
@@ -17,7 +18,7 @@ export const wordsOf = (text: string): string[] =>
 
 const INTERPRETER = /^(node|nodejs|python|ruby|php|perl|java|deno|bun|sh|bash|dash)[\d.]*$/
 const SHELL = /^(sh|bash|dash)$/
-/** Programs that start the program that follows their options. */
+/** Wrappers that run the program that is named after their own options. */
 const WRAPPER = /^(exec|env|nice|nohup|ionice|stdbuf|systemd-socket-activate)$/
 const BEFORE_PROGRAM = /^([A-Za-z_]\w*=|-|\d+$|[\d.]+:)/
 
@@ -29,7 +30,11 @@ export interface Started {
   kind: 'program' | 'script' | 'module'
 }
 
-/** @param command its words, or a line for the shell @returns undefined if the command names no code, or only by a variable */
+/**
+ * Finds the code that a command starts.
+ * @param command a list of words, or a shell command line
+ * @returns undefined if the command names no code, or names it only through a variable
+ */
 export function findStarted(command: string | readonly string[]): Started | undefined {
   const all = typeof command === 'string' ? lastCommandOf(command) : command
   const at = all.findIndex((word) => !WRAPPER.test(basename(word)) && !BEFORE_PROGRAM.test(word))
@@ -44,15 +49,15 @@ export function findStarted(command: string | readonly string[]): Started | unde
   return { code, kind: option === '-m' ? 'module' : 'script' }
 }
 
-/** The last command of a line is the one that keeps running. */
+/** Returns the words of the last command on a line, which is the command that keeps running. */
 function lastCommandOf(line: string): string[] {
   const words = wordsOf(line.trim().replaceAll(/(?<!\\)\n/g, ' ; '))
   return words.slice(words.findLastIndex((word) => word === '&&' || word.endsWith(';')) + 1)
 }
 
 /**
+ * Returns a note for the author if the command starts code that is installed on the host.
  * @param files the paths of the bundled files, relative to the directory in which the command runs
- * @returns a note for the author if the command starts code of the host
  */
 export function adviseOnHostCode(command: string | readonly string[], files: readonly string[]): string | undefined {
   const { code, kind } = findStarted(command) ?? {}

@@ -1,6 +1,7 @@
 /**
- * How the bundle of a rollback is stored in the bundle of its upgrade (SPEC U12, X13). Usually it is one file, which every release reads.
- * Earlier releases cannot run servers, so the rollback of a server may instead be a list of ranges in files that are there anyway.
+ * Stores the bundle of a rollback inside the bundle of its upgrade (SPEC U12, X13). Usually it is a single file, which every
+ * release can read. The rollback of a server may instead be stored as a list of byte ranges in other files of the bundle. That
+ * is safe because releases that do not know this format cannot run servers anyway.
  */
 import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
@@ -14,20 +15,17 @@ import { findDowngrade } from '../../../src/upgrade/server.ts'
 import { jsonIn, ROLLBACK_BUNDLE, ROLLBACK_MANIFEST } from '../../bundles/rollback.ts'
 import { type FileRange, listLargeFiles, SharedFiles } from './shared-files.ts'
 
-/** The ranges that make up the bundle of the rollback, in their order. */
+/** The file that lists, in order, the byte ranges that make up the rollback's bundle. */
 const RANGES = 'undo/ranges.json'
-/** The bytes of the rollback that no other file has. */
+/** The file with the bytes of the rollback that no other file contains. */
 const OWN_BYTES = 'undo/own.bin'
-/** A smaller saving is not worth the second format. */
+/** The range format is used only if it saves at least this many bytes. */
 const LEAST_SAVED_BYTES = 1024 * 1024
 
 const rangesSchema = z.array(z.tuple([pathSchema, z.int().min(0), z.int().min(0)]))
 const encode = (value: unknown): Uint8Array => new TextEncoder().encode(JSON.stringify(value))
 
-/**
- * The files that hold a rollback.
- * @param others the other files in the bundle of the upgrade
- */
+/** Returns the files that store a rollback in the bundle of its upgrade. @param others the other files in that bundle */
 export async function storeRollback(
   manifest: Manifest,
   bundle: Uint8Array,
@@ -45,7 +43,7 @@ async function findRanges(bundle: Uint8Array, others: ReadonlyMap<string, Uint8A
   for (const [name, contents] of others) await shared.addFile(name, contents)
   const ranges: FileRange[] = []
   const own: Uint8Array[] = []
-  // The bytes from `start` on are not in `ranges` yet, and `own` has `ownBytes` before them.
+  // `start` is the first byte of the bundle that `ranges` does not cover yet. `ownBytes` is the total length of `own` so far.
   let [start, ownBytes] = [0, 0]
   const keepUntil = (end: number): void => {
     own.push(bundle.subarray(start, end))
@@ -67,7 +65,11 @@ async function findRanges(bundle: Uint8Array, others: ReadonlyMap<string, Uint8A
   return { ranges, own: Buffer.concat(own) }
 }
 
-/** The bundle of a rollback. @param unpacked the bundle of its upgrade @throws Refusal Malformed */
+/**
+ * Reassembles the bundle of a rollback.
+ * @param unpacked the directory with the unpacked bundle of its upgrade
+ * @throws Refusal Malformed if the stored rollback is damaged
+ */
 export async function loadRollback(unpacked: string, { version, bundle }: Manifest): Promise<Uint8Array> {
   if (existsSync(join(unpacked, ROLLBACK_BUNDLE))) return await readFile(join(unpacked, ROLLBACK_BUNDLE))
   const unreadable = () =>

@@ -1,4 +1,4 @@
-/** The module that tries the form of a new class on a real state. It runs where transform functions do, confined. */
+/** Tests the form of a new class on real state. The test is a generated module that runs in the same sandbox as transform functions. */
 import { writeFile } from 'node:fs/promises'
 import { basename, dirname, join, relative } from 'node:path'
 import { REHEARSED, type RehearsedForm } from '../../library/forms/rehearsal.ts'
@@ -8,7 +8,10 @@ import { buildFiles } from '../pack/build.ts'
 
 const NAME = 'rehearsal-of-a-form.js'
 
-/** @param directory of the state that the module has made @returns null if the class has no form of its own */
+/**
+ * Reads the result of the test. Returns null if the class has no new form.
+ * @param directory the state directory that the generated module wrote
+ */
 export function resultIn(directory: string): RehearsedForm | null {
   const state = new ObjectState(directory)
   try {
@@ -19,9 +22,8 @@ export function resultIn(directory: string): RehearsedForm | null {
 }
 
 /**
- * Why a rehearsal fails although all its steps have succeeded. An operator who expects a finding accepts the prefix of its rule.
- *
- * @returns undefined if nothing was found
+ * Returns why a rehearsal fails although all its steps succeeded, or undefined if there is no such finding.
+ * @param accepted the prefixes of the rules whose findings the operator expects
  */
 export function findingIn(
   { rules, entries, unmatched }: RehearsedForm,
@@ -37,10 +39,9 @@ export function findingIn(
 }
 
 /**
- * Writes it beside the module of the new class.
- *
- * @param newer the module of the new object @param older that of the old one, in another unpacked bundle
- * @returns its path
+ * Writes the test module next to the module of the new class, and returns its path.
+ * @param newer the module of the new object
+ * @param older the module of the old object, in another unpacked bundle
  */
 export async function rehearsalModule(newer: string, older: string): Promise<string> {
   const directory = dirname(newer)

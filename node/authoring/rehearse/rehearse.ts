@@ -1,7 +1,7 @@
 /**
- * Runs an upgrade on a copy of real state (SPEC Q20, Q21, Q34), and its rollback on what that leaves: the transform function, the new
- * object with its past simulation objects, the health probe, the observers of both versions and recorded requests of their clients, in
- * hosted processes like those of a peer.
+ * Runs an upgrade on a copy of real state, and then runs its rollback on the result (SPEC Q20, Q21, Q34). A rehearsal runs the
+ * transform function, starts the new object with its past simulation objects, and probes its health. It also calls the
+ * observers of both versions and replays recorded client requests. All code runs in hosted processes, as it would on a peer.
  */
 import { existsSync } from 'node:fs'
 import { mkdir } from 'node:fs/promises'
@@ -43,23 +43,23 @@ import { needsText, unseenBy } from './unseen-needs.ts'
 
 export interface RehearsalInit {
   upgrade: string
-  /** Undefined for a first version. */
+  /** The directory with the state to upgrade, or undefined for a first version. */
   state: string | undefined
   parents: readonly string[]
-  /** Directory of upgrade.ts. Its specifications name the observers to compare. */
+  /** The directory that contains upgrade.ts. Its specifications name the observers to compare. */
   source?: string | undefined
   sandbox: 'none' | 'bwrap' | 'auto'
-  /** What clients of the services sent, with the credentials that these need. @default none */
+  /** Recorded client requests to replay, and the credentials that they need. @default none */
   requests?: { sent: readonly RecordedRequest[]; credentials: Readonly<Record<string, string | undefined>> } | undefined
-  /** Granted to the code if the upgrade asks for it (SPEC H11). */
+  /** The permissions that the code is granted if the upgrade asks for them (SPEC H11). */
   allowed: readonly string[]
-  /** Prefixes of rules of forms whose findings are expected. @default none */
+  /** The prefixes of the form rules whose findings are expected. @default none */
   accepted?: readonly string[]
-  /** For the copies, which are removed afterwards. @default the system's temporary directory */
+  /** The directory for the copies, which are removed afterwards. @default the system's temporary directory */
   work?: string | undefined
-  /** Takes the state that the new version has left. Then nothing is rolled back. */
+  /** Receives the upgraded state of each class. If this is set, the rollback is not rehearsed. */
   leave?(className: string, directory: string): Promise<void>
-  /** @param share done of the step, 0…1 */
+  /** Reports progress. @param share the completed fraction of the step, from 0 to 1 */
   progress?(text: string, share?: number): void
 }
 
@@ -68,37 +68,37 @@ export interface Rehearsal {
   from: number
   to: number
   ok: boolean
-  /** `said`: the last lines of what the code printed and logged. */
+  /** The step that failed, or null on success. `said` holds the last lines that the code printed or logged. */
   failure: { step: string; reason: string; said: readonly string[] } | null
-  /** Of the transform function, with the copy of the state. The object does not serve during this time. */
+  /** The duration of the transform function, including copying the state. The object does not serve calls during this time. */
   transformMs: number
-  /** Until the new object is healthy. The object does not serve during this time. */
+  /** The time until the new object is healthy. The object does not serve calls during this time. */
   startMs: number
   stateBytes: number
-  /** Free disk space that a peer needs to begin the upgrade. */
+  /** The free disk space that a peer needs to start the upgrade. */
   neededBytes: number
   newStateBytes: number
-  /** Highest resident memory of all hosted processes, sampled every 50 ms; null if the system does not report it. */
+  /** The peak resident memory of all hosted processes, sampled every 50 ms, or null if the system does not report it. */
   peakMemoryBytes: number | null
-  /** Versions that were started after the upgrade, and older ones that were not, since the fleet has retired them. */
+  /** The versions that were started after the upgrade. */
   served: number[]
-  /** Null if the state does not show it. */
+  /** The older versions that were not started because the fleet has retired them, or null if the state does not record retirements. */
   retired: number[] | null
-  /** Number of observer calls that were compared; null without a specification. */
+  /** The number of observer calls that were compared, or null if there is no specification. */
   observed: number | null
-  /** What the form of the class made of all entries, there and back; null for a class without a form. */
+  /** The result of converting every entry with the class's form and back again, or null if the class has no form. */
   converted: RehearsedForm | null
-  /** Recorded requests at all versions that are served; null if none were given. `lacking`: credentials that were missing. */
+  /** The result of replaying the recorded requests, or null if none were given. `lacking` lists the missing credentials. */
   requests: (PlayedRequests & { lacking: string[] }) | null
-  /** The same for the rollback, on the state that the upgrade has left; null without one, with the reason in `noRollback`. */
+  /** The rehearsal of the rollback on the upgraded state. If it is null, `noRollback` gives the reason. */
   rollback: Rehearsal | null
   noRollback: string | null
-  /** Only for a server, which is never started: what was tried. */
+  /** What was tested if the class is a server. The server itself is never started. */
   server?: RehearsedServer
 }
 
 const SAMPLE_MS = 50
-/** Lines that are kept of what the code says. */
+/** The maximum number of output lines that a failure report includes. */
 const MAX_SAID = 1000
 const PEER = 'rehearsal'
 const CONVERSION = 'conversion of all entries'
@@ -130,7 +130,7 @@ async function rehearseIn(work: string, init: RehearsalInit, files: readonly Upg
       const result = await rehearsal.run(upgrade!)
       if (result.ok && init.leave !== undefined) await init.leave(rehearsal.className, rehearsal.state)
       else if (result.ok && held.version > 0) Object.assign(result, await rehearseBack(plan, rehearsal))
-      // Those who only want the new state have nothing to decide.
+      // Findings are ignored if the caller only wants the upgraded state.
       const finding = result.converted && init.leave === undefined && findingIn(result.converted, init.accepted ?? [])
       if (result.ok && finding)
         Object.assign(result, { ok: false, failure: { step: CONVERSION, reason: finding, said: [] } })
@@ -142,7 +142,7 @@ async function rehearseIn(work: string, init: RehearsalInit, files: readonly Upg
   }
 }
 
-/** The versions below one that a peer serves: a retirement ends its version and all before it (SPEC R6). */
+/** Returns the older versions that a peer at `version` still serves. Retiring a version also retires all versions before it (SPEC R6). */
 function servedPast({ retired }: FoundState, schema: Schema, object: string, version: number): number[] {
   const last = schema
     .versions(object)
@@ -150,7 +150,7 @@ function servedPast({ retired }: FoundState, schema: Schema, object: string, ver
   return schema.past(object, version).filter((one) => one > (last?.version ?? 0))
 }
 
-/** @throws Refusal Usage if none of the requests would be sent */
+/** Checks that at least one recorded request is for a version that the upgrade serves. @throws Refusal Usage otherwise */
 function checkRequests(
   sent: readonly RecordedRequest[],
   state: FoundState,
@@ -174,7 +174,7 @@ function checkRequests(
   )
 }
 
-/** Rolls back what a rehearsal has left. */
+/** Rehearses the rollback on the state that the rehearsal of the upgrade produced. */
 async function rehearseBack(
   { work, files, found, held, ...plan }: RehearsalPlan,
   { before, state }: ObjectRehearsal
@@ -193,7 +193,7 @@ async function rehearseBack(
   return { rollback: await new ObjectRehearsal(back, before).run(file.envelope), noRollback: null }
 }
 
-/** New class → the observers in its specification, each with small arguments. */
+/** Returns the observers in each specification, with small sample arguments, by the new name of the class. */
 async function readObservers({ source, upgrade, parents }: RehearsalInit): Promise<Map<string, Observers>> {
   const found = new Map<string, Observers>()
   if (source === undefined) return found
@@ -216,22 +216,25 @@ interface RehearsalPlan {
   observers: Map<string, Observers>
 }
 
-/** What callers of both versions got before an upgrade. */
+/** The responses that callers of both versions got before the upgrade. */
 interface Before {
   from: number
   to: number
   observers: Observers | undefined
   answers: Answers
   player: RequestPlayer | undefined
-  /** For a first and a second time, since a repeated request may get another answer. */
+  /** The HTTP statuses from a first and a second replay, because sending a request again may give a different response. */
   statuses: readonly Statuses[]
 }
 
-/** The upgrade of one object, or its rollback. */
+/**
+ * Rehearses the upgrade or the rollback of one object. An instance runs once, and works only on copies of the state. It tracks
+ * the current step and the code's output, so that a failure can be reported with both.
+ */
 class ObjectRehearsal {
-  /** Known after `run`. */
+  /** The responses before the upgrade. `run` fills them in. */
   before: Before | undefined
-  /** The new class, and the directory with the state that it has left. */
+  /** The name of the new class and the directory with its state. `run` fills them in. */
   className = ''
   state = ''
   readonly #init: RehearsalInit
@@ -251,7 +254,7 @@ class ObjectRehearsal {
     log: (message, fields) => this.#say(message, fields)
   }
 
-  /** @param before of a rollback: what callers got before the upgrade that it undoes */
+  /** @param before for a rollback, the responses that callers got before the upgrade that it undoes */
   constructor({ init, work, files, found, held, observers }: RehearsalPlan, before?: Before) {
     this.#observers = observers
     this.#init = init
@@ -301,7 +304,7 @@ class ObjectRehearsal {
       await withProcesses(() => void host.close(), upgraded)
       result.ok = true
     } catch (error) {
-      // What a process has printed is complete when it has ended.
+      // Stop the processes first, because their output is only complete once they have exited.
       await host.close()
       const needs = this.#found.log.schemaOf(hash).at(object, content.version)?.upgrade.needs
       const lacking = await this.#lackingNeeds(result.server ? { files: needs?.files ?? [] } : needs)
@@ -343,7 +346,7 @@ class ObjectRehearsal {
     this.before ??= await this.#ask(host, common, copy, links.at(-1)!.className, result.to, path)
     const former = (await chainLinks(schema, () => schema, object, { past: [], current: from, future: [] }, path))[0]!
     const current = links.at(-1)!
-    // Whether a class has a form shows only when its code runs. Programs have none, and a rollback brings no new one.
+    // Only running a class reveals whether it has a form. Programs never have one, and a rollback introduces no new form.
     if (!this.#isBack && !current.module!.endsWith('.object.js')) {
       this.#begin(CONVERSION)
       const module = await rehearsalModule(current.module!, former.module!)
@@ -370,7 +373,10 @@ class ObjectRehearsal {
     this.className = links.find(({ role }) => role === 'current')!.className
   }
 
-  /** Asks the old version on a copy of its own, with the future simulation object for callers of the new one. */
+  /**
+   * Records the responses of the old version on a separate copy of the state. Its future simulation object serves the calls at
+   * the new version.
+   */
   async #ask(
     host: ProcessHost,
     common: Omit<ObjectPlan, 'attemptDirectory' | 'links'>,
@@ -409,11 +415,12 @@ class ObjectRehearsal {
     return player.play(process, links, (share) => this.#init.progress?.(`${object}: ${this.#step}`, share))
   }
 
-  /** @throws Error if callers of any version get something else than before */
+  /** Compares the responses with those from before the upgrade. @throws Error if callers of any version get a different response */
   async #compare(process: ObjectProcess, links: readonly LinkPlan[], result: Rehearsal): Promise<void> {
     const { observers, player, answers, statuses, ...versions } = this.before!
     const when = this.#isBack ? 'after the rollback' : 'after the upgrade'
-    // Requests that were sent after the upgrade have changed what observers answer after the rollback.
+    // If requests were replayed after the upgrade, they have changed the state, so observers cannot be compared after the
+    // rollback.
     if (observers !== undefined && !(this.#isBack && player !== undefined)) {
       this.#begin(`observers ${when}`)
       await compareAnswers(process, links, versions, observers, answers)
@@ -432,7 +439,7 @@ class ObjectRehearsal {
       )
   }
 
-  /** Installs a first version, without a transform. */
+  /** Starts a first version on an empty state. */
   async #install(
     host: ProcessHost,
     links: LinkPlan[],
@@ -463,7 +470,7 @@ class ObjectRehearsal {
     if (typeof stack === 'string') this.#said.push(...stack.split('\n').map((line) => `  ${line}`))
   }
 
-  /** What may have made confined code fail, all at once. */
+  /** Returns hints on every missing permission that may have made the sandboxed code fail. */
   async #lackingNeeds(needs: Needs | undefined): Promise<string[]> {
     const { sandbox, allowed } = this.#init
     if ((await sandboxOf(sandbox)).bwrap === null) return []
@@ -487,7 +494,7 @@ class ObjectRehearsal {
     this.#init.progress?.(`${this.#held.object}: ${step}`)
   }
 
-  /** Unpacks a bundle from the upgrade files, or copies it from the peer, which has verified it. */
+  /** Unpacks a bundle from the upgrade files, or copies it from the peer's data directory, where it is already verified. */
   async #bundle(sha256: string): Promise<string> {
     const directory = join(this.#work, 'code', sha256)
     const file = this.#files.find((one) => one.envelope.content.bundle.sha256 === sha256)
@@ -505,11 +512,11 @@ class ObjectRehearsal {
   }
 }
 
-/** Call → its answer. */
+/** The return value of each observer call. */
 type Answers = Map<string, string>
 const CALL_TIMEOUT_MS = 10_000
 
-/** Calls each observer. @throws Error if an answer differs from that in `answers` */
+/** Calls each observer, and records its result in `answers`. @throws Error if a result differs from the one that is already recorded */
 async function compareAnswers(
   process: ObjectProcess,
   links: readonly LinkPlan[],
@@ -542,7 +549,7 @@ async function compareAnswers(
   }
 }
 
-/** @returns function that stops sampling and returns the highest value */
+/** Starts sampling the memory of the child processes. Returns a function that stops sampling and returns the peak. */
 function watchMemory(): () => number | null {
   let peak = 0
   const sample = async () => {

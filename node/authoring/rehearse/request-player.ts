@@ -1,13 +1,14 @@
 /**
- * Sends recorded requests to an object in a rehearsal (SPEC Q34), as their clients did: one after another, on connections of their version.
- * Credentials come from a file, or from the answers of the copy, which has sessions and tokens of its own.
+ * Replays recorded HTTP requests against an object during a rehearsal (SPEC Q34). Requests are sent one at a time, each to the
+ * version that its client used. Credentials come from a file or from earlier responses, because the copy issues its own
+ * sessions and tokens.
  */
 import { request } from 'node:http'
 import { buffer } from 'node:stream/consumers'
 import type { ObjectProcess } from '../../host-protocol/host.ts'
 import { filledIn, placeholdersIn, type RecordedRequest, readBody, valueIn } from '../../http1/recorded-request.ts'
 
-/** What the requests made of one state of one version. */
+/** The HTTP status that each request got in one replay. */
 export type Statuses = ReadonlyMap<RecordedRequest, number>
 
 interface Answer {
@@ -17,15 +18,19 @@ interface Answer {
 }
 
 const TIMEOUT_MS = 30_000
-/** For a connection that broke. */
+/** The status that is recorded when there was no response. */
 const NO_ANSWER = 0
 
+/**
+ * Replays the same list of requests any number of times. Credentials from responses are used only within one replay, while
+ * `lacking` accumulates over all replays.
+ */
 export class RequestPlayer {
   readonly #requests: readonly RecordedRequest[]
   readonly #credentials: Readonly<Record<string, string | undefined>>
-  /** Answers that give clients their credentials. */
+  /** The ids of the requests whose responses gave clients their credentials. */
   readonly #sources: ReadonlySet<string>
-  /** Credentials that neither the file nor an answer had. Requests with them were left out. */
+  /** The credentials that neither the file nor a response supplied. Requests that need them were skipped. */
   readonly lacking = new Set<string>()
 
   constructor(requests: readonly RecordedRequest[], credentials: Readonly<Record<string, string | undefined>>) {
@@ -34,7 +39,10 @@ export class RequestPlayer {
     this.#sources = new Set(requests.flatMap(({ given }) => Object.values(given).map(({ answer }) => answer)))
   }
 
-  /** @param served class and version of each link of the process */
+  /**
+   * Sends the requests for the served versions, and returns their statuses.
+   * @param served the class and version of each link in the process
+   */
   async play(
     process: ObjectProcess,
     served: readonly { className: string; version: number }[],
@@ -65,7 +73,7 @@ export class RequestPlayer {
       const answer = source && answers.get(source.answer)
       return this.#credentials[name] ?? (answer && valueIn(source, answer))
     }
-    // Credentials are read from the answers, which are plain without it.
+    // Drop Accept-Encoding, so that responses are uncompressed and credentials can be read from them.
     const sent = headers.filter(([name]) => !/^accept-encoding$/i.test(name))
     const filled = sent.map(([name, value]) => [name, filledIn(value, valueFor)] as const)
     if (filled.every(([, value]) => value !== undefined)) return filled.flat() as string[]
@@ -109,15 +117,15 @@ async function send(
 
 export interface PlayedRequests {
   played: number
-  /** Of them, those that were answered before, and are refused now. */
+  /** The number of replayed requests that succeeded before and fail now. */
   refused: number
-  /** One of these, as a sentence; null if there is none. */
+  /** A description of one such request, or null if there is none. */
   example: string | null
 }
 
 const isRefused = (status: number): boolean => status < 100 || status >= 400
 
-/** @param before undefined for requests that the old version could not get: what was recorded counts */
+/** Counts the requests that succeeded before and fail now. A request that is missing from `before` is compared with its recorded status. */
 export function compareStatuses(before: Statuses, after: Statuses): PlayedRequests {
   const wrong: string[] = []
   for (const [one, status] of after) {

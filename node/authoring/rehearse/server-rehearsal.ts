@@ -1,6 +1,6 @@
 /**
- * Rehearses what a peer does with a version of a server before its commit: the migration and `check` (SPEC X14). The server itself is
- * never started, because a second copy of a member could join the real cluster.
+ * Rehearses the steps that a peer runs before it commits a new version of a server: the migration and the `check` hook (SPEC
+ * X14). The server itself is never started, because a second copy of a member could join the real cluster.
  */
 import { mkdir } from 'node:fs/promises'
 import { Refusal } from '../../../src/errors.ts'
@@ -16,7 +16,7 @@ import type { Log } from '../../host-protocol/log-throttle.ts'
 import { openInspection, ServerChannel, type ServerVersion } from '../../server/server-channel.ts'
 
 export interface RehearsedServer {
-  /** Whether a migration ran; otherwise the data stays in place. */
+  /** Whether a migration ran. Without a migration, the data stays in place. */
   migrated: boolean
   /** Whether the recipe has a `check` hook that ran and passed. */
   checked: boolean
@@ -28,7 +28,7 @@ export interface ServerRehearsalInit {
   host: ProcessHost
   link: LinkPlan
   needs: Needs | undefined
-  /** Undefined for a first version. */
+  /** The migration to run, or undefined for a first version. */
   migration: Omit<TransformPlan, 'object' | 'peer' | 'group' | 'oldDirectory' | 'newDirectory'> | undefined
   /** The copy of the state, and a path for the new state. */
   copy: string
@@ -37,7 +37,7 @@ export interface ServerRehearsalInit {
   begin(step: string): void
 }
 
-/** The part of a rehearsal's result that this module reads and fills in. */
+/** The fields of a rehearsal's result that this module reads and fills in. */
 type Measured = Record<'transformMs' | 'startMs' | 'stateBytes' | 'neededBytes' | 'newStateBytes', number> & {
   object: string
   server?: RehearsedServer
@@ -45,7 +45,7 @@ type Measured = Record<'transformMs' | 'startMs' | 'stateBytes' | 'neededBytes' 
 
 const IDENTITY = { peer: 'rehearsal', group: null }
 
-/** @throws Refusal if a migration or `check` would reach the network although nobody has asked for that */
+/** @throws Refusal if a migration or `check` hook would run without a sandbox and the operator has not explicitly allowed that */
 export async function checkIsolation({ classes }: Manifest, sandbox: 'none' | 'bwrap' | 'auto'): Promise<void> {
   const server = classes.find((one) => findServer(one) !== undefined)
   if (server === undefined || sandbox !== 'auto' || (await sandboxOf(sandbox)).bwrap !== null) return
@@ -58,7 +58,10 @@ export async function checkIsolation({ classes }: Manifest, sandbox: 'none' | 'b
   )
 }
 
-/** Fills in `result`, also if a step fails. @returns the directory with the new state */
+/**
+ * Rehearses a server, and returns the directory with the new state. `result` is filled in as far as the rehearsal gets, even if
+ * a step fails.
+ */
 export async function rehearseServer(init: ServerRehearsalInit, result: Measured): Promise<string> {
   const { host, link, migration, copy, fresh, log, begin } = init
   const { object } = result
@@ -86,7 +89,10 @@ export async function rehearseServer(init: ServerRehearsalInit, result: Measured
   return attemptDirectory
 }
 
-/** @returns how long the files and the check took, ms */
+/**
+ * Stages the server's files, runs the `check` hook, and installs the files. Returns how long staging and checking took, in
+ * milliseconds.
+ */
 async function checkAndInstall(version: ServerVersion, server: RehearsedServer, begin: (step: string) => void) {
   begin('files and programs of the server')
   const channel = await ServerChannel.open(version, 'server')
@@ -103,7 +109,7 @@ async function checkAndInstall(version: ServerVersion, server: RehearsedServer, 
     server.checked = true
   }
   const checkMs = Math.round(performance.now() - begun)
-  // The migration back may use these files.
+  // Install the files, because the reverse migration may use them.
   begin('installation of the files')
   await channel.install()
   await channel.hosted.halt('the rehearsal is over')

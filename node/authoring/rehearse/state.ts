@@ -1,6 +1,6 @@
 /**
- * Finds the state for a rehearsal, and its version (SPEC Q20), in the data directory of a stopped peer or in the attempt
- * directory of one object. Neither is written to.
+ * Locates the state for a rehearsal and determines its version (SPEC Q20). The state is either in the data directory of a
+ * stopped peer or in the attempt directory of one object. Neither is modified.
  */
 import { existsSync } from 'node:fs'
 import { mkdir, mkdtemp } from 'node:fs/promises'
@@ -21,18 +21,18 @@ export interface HeldState {
   /** The original attempt directory. */
   directory: string
   object: string
-  /** 0: a new object without state. */
+  /** The version of the state, or 0 for a new object that has no state yet. */
   version: number
-  /** Versions of the future simulation objects that ran on it. */
+  /** The versions of the future simulation objects that ran on this state. */
   futures: readonly number[]
 }
 
 export interface FoundState {
   log: UpgradeLog
   held: HeldState[]
-  /** Hashes of the entries whose versions the fleet has retired; null without a peer. */
+  /** The hashes of the entries whose versions the fleet has retired, or null if the state is not a peer's data directory. */
   retired: ReadonlySet<string> | null
-  /** Unpacked bundles of the peer; null without a peer. */
+  /** The directory with the peer's unpacked bundles, or null if the state is not a peer's data directory. */
   bundles: string | null
   /** Releases the lock that keeps the peer from starting. */
   release(): void
@@ -45,7 +45,10 @@ const whole = (envelope: Envelope<Manifest>) => ({
   manifest: envelope.content
 })
 
-/** @throws Refusal Usage (no state there), Locked (the peer runs), WrongFleet, StaleParent, DamagedStore */
+/**
+ * Finds the state of the objects that the upgrade changes.
+ * @throws Refusal Usage (the directory holds no state), Locked (the peer is running), WrongFleet, StaleParent or DamagedStore
+ */
 export async function findState(
   given: string,
   upgrade: Envelope<Manifest>,
@@ -66,7 +69,7 @@ export async function findState(
   )
 }
 
-/** New objects begin with an empty directory. @throws Refusal Usage if the upgrade changes an existing class */
+/** Returns an empty state for an upgrade that only adds classes. @throws Refusal Usage if the upgrade changes an existing class */
 export async function withoutState(
   upgrade: Envelope<Manifest>,
   parents: readonly Envelope<Manifest>[],
@@ -94,7 +97,8 @@ async function ofPeer(
   upgrade: Envelope<Manifest>,
   parents: readonly Envelope<Manifest>[]
 ): Promise<FoundState> {
-  // Closing any descriptor of a file releases the locks that this process has on it, so the store is copied before it is locked for good.
+  // Closing any descriptor of a file releases all locks that this process holds on it. So test the lock first, then copy the
+  // store, and only then take the lock that is kept.
   keepStopped(data)()
   const stored = await readStoredPeer(data)
   const release = keepStopped(data)
@@ -131,7 +135,7 @@ function ofAttempt(directory: string, upgrade: Envelope<Manifest>, parents: read
       'the upgrade changes several classes, and the directory does not show whose state it has',
       { fix: 'name the data directory of a stopped peer' }
     )
-  // An attempt does not record its version. The one before the upgrade is assumed.
+  // An attempt directory does not record its version, so assume the last version before the upgrade.
   const { version } = log.schema.versions(object).findLast((one) => one.version < upgrade.content.version)!
   return {
     log,
@@ -162,7 +166,7 @@ function logOf(fleet: string, entries: readonly Envelope<Manifest>[], upgrade: E
   return log
 }
 
-/** The log with one upgrade more; undefined if it needs versions that the log does not have. */
+/** Returns a copy of the upgrade log with one more upgrade, or undefined if that upgrade needs versions that are missing. */
 export function logWith(log: UpgradeLog, upgrade: Envelope<Manifest>): UpgradeLog | undefined {
   const longer = new UpgradeLog(log.fleet)
   try {
@@ -176,7 +180,7 @@ export function logWith(log: UpgradeLog, upgrade: Envelope<Manifest>): UpgradeLo
   return longer
 }
 
-/** Lineages that the upgrade changes. */
+/** Lists the objects whose classes the upgrade changes, by lineage name. */
 const lineagesOf = (log: UpgradeLog, upgrade: Envelope<Manifest>): string[] =>
   upgrade.content.classes.flatMap(({ from, to }) =>
     from === null ? [] : [log.schemaOf(upgrade.hash).lineageOf(to) ?? to]
@@ -199,8 +203,8 @@ function checkVersion(
 }
 
 /**
- * Opens a read transaction on the store. The peer cannot start until it ends.
- * @throws Refusal Locked if the peer runs
+ * Opens a read transaction on the store, which keeps the peer from starting. Returns a function that releases it.
+ * @throws Refusal Locked if the peer is running
  */
 function keepStopped(data: string): () => void {
   const database = new DatabaseSync(storeFile(data), { readOnly: true, timeout: 0 })
@@ -214,7 +218,8 @@ function keepStopped(data: string): () => void {
         fix: `stop it, or give ${COPY}`,
         cause
       })
-    // A killed peer left a journal, which a reader cannot roll back. The copy is rolled back when it is opened.
+    // A killed peer has left a journal that a read-only connection cannot roll back. SQLite rolls it back in the copy when the
+    // copy is opened.
     return () => undefined
   }
   return () => database.close()

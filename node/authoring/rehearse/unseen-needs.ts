@@ -1,17 +1,17 @@
-/** What confined code has looked for in vain, by the errors that it printed (SPEC Q20). */
+/** Guesses from the error output of sandboxed code which files or network access it was missing (SPEC Q20). */
 import { existsSync } from 'node:fs'
 import { filePathSchema, listNeeds, NETWORK, type Needs } from '../../../src/upgrade/permissions.ts'
 
-/** Errors of a process without a network, of several languages. */
+/** Matches the errors that various languages print when there is no network. */
 const NO_NETWORK =
   /\b(EAI_AGAIN|ENETUNREACH|ENOTFOUND)\b|Temporary failure in name resolution|Network is unreachable|No address associated/
-/** Errors that name a file, and the path in them. */
+/** Matches errors about a missing or unreadable file. PATH extracts the file's path from them. */
 const NO_FILE = /ENOENT|EACCES|No such file|FileNotFound|not found|cannot open|Permission denied/i
 const PATH = /(?:^|[\s'"`(:=])(\/[^\s'"`():,;]+)/g
-/** Confined processes have a directory of their own there. */
+/** Sandboxed processes have their own private versions of these directories. */
 const PRIVATE = /^\/(tmp|proc|dev|sys)(\/|$)/
 
-/** @returns further needs, as `--allow` names them: only files that exist on this host */
+/** Returns the undeclared needs in the syntax of `--allow`. Files are included only if they exist on this host. */
 export function unseenBy(said: readonly string[], needs: Needs | undefined): string[] {
   const lines = said.filter((line) => NO_FILE.test(line))
   const paths = lines.flatMap((line) => [...line.matchAll(PATH)].map(([, path]) => path!.replace(/\.$/, '')))
@@ -23,7 +23,7 @@ export function unseenBy(said: readonly string[], needs: Needs | undefined): str
   return [...new Set([...network, ...files])].filter((one) => !known.has(one))
 }
 
-/** The field `needs` of a class, with what it lacks. */
+/** Returns the source text of a class's `needs` field, with the missing needs added. */
 export function needsText(lacking: readonly string[], needs: Needs | undefined): string {
   const all = [...listNeeds(needs), ...lacking]
   const files = all.filter((one) => one !== NETWORK).map((path) => `'${path}'`)

@@ -1,4 +1,7 @@
-/** Makes the command of a running service start the program of the bundle, and not the one that is installed on the host (SPEC C31). */
+/**
+ * Rewrites the command of an existing service so that it starts the bundled program instead of the one that is installed on the
+ * host (SPEC C31).
+ */
 import { closeSync, existsSync, openSync, readSync, realpathSync, statSync } from 'node:fs'
 import { basename, dirname, isAbsolute, join, relative } from 'node:path'
 import { isInside } from '../pack/file-trees.ts'
@@ -6,12 +9,15 @@ import { adviseOnHostCode, findStarted } from '../pack/started-program.ts'
 import type { RunningService } from './running-service.ts'
 import { quoted } from './service-command.ts'
 
-/** Programs in other directories often find their files relative to their own path, so a copy of them would not work. */
+/**
+ * Only programs in these directories are copied. Programs elsewhere often locate their files relative to their own path, so a
+ * copy would not work.
+ */
 const SYSTEM_DIRECTORIES = ['/usr/local/sbin', '/usr/local/bin', '/usr/sbin', '/usr/bin', '/sbin', '/bin']
 
 const isFile = (path: string): boolean => existsSync(path) && statSync(path).isFile()
 
-/** The path of the program that a command starts, if it is one of the system's programs. */
+/** Returns the path of the program that a command starts, if the program is in a system directory. */
 export function findSystemProgram(command: string): string | undefined {
   const { code, kind } = findStarted(command) ?? {}
   if (code === undefined || (kind !== 'program' && !isAbsolute(code))) return undefined
@@ -30,7 +36,7 @@ function isScript(path: string): boolean {
   return start.toString('latin1') === '#!'
 }
 
-/** Where an operator would put a copy of a program. A symlink to the program of the host is not a copy. */
+/** Looks for a copy of a program in the usual places inside `directory`. A symlink to the host's program does not count as a copy. */
 function findCopy(directory: string, code: string): string | undefined {
   const name = basename(code)
   return [name, `bin/${name}`, code.replace(/^\//, ''), `usr/bin/${name}`, `usr/sbin/${name}`].find((path) => {
@@ -44,7 +50,11 @@ export interface Bundled {
   notes: string[]
 }
 
-/** @param isRunning the service runs on this host, so the program that is installed here is the right one for its first version */
+/**
+ * Makes the service's command start a bundled program where possible.
+ * @param isRunning whether the service is running on this host, in which case the installed program is the right one for its
+ * first version
+ */
 export function bundleProgram(service: RunningService, isRunning: boolean): Bundled {
   const { command, directory, hasFiles } = service
   const { code, kind } = findStarted(command) ?? {}
@@ -64,7 +74,7 @@ export function bundleProgram(service: RunningService, isRunning: boolean): Bund
   const copy = hasFiles ? findCopy(directory, code) : undefined
   if (copy !== undefined) return { service: naming(copy), notes: [`the command starts ./${copy} instead of ${code}`] }
   const from = isRunning ? findSystemProgram(command) : undefined
-  // Next to code of the service, a script of the host is a launcher such as gunicorn, whose copy would be of no use.
+  // If the service has its own code, a script on the host is just a launcher such as gunicorn, and copying it would not help.
   if (from === undefined || (hasFiles && isScript(from)))
     return { service, notes: [adviseOnHostCode(command, [])].filter((note) => note !== undefined) }
   const to = `bin/${basename(from)}`

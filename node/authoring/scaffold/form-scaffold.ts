@@ -1,4 +1,7 @@
-/** Generates a next version whose simulation objects, transform function and rollback follow from forms (SPEC C27, U13). */
+/**
+ * Generates the sources of a next version whose simulation objects, transform function and rollback are derived from forms
+ * (SPEC C27, U13).
+ */
 import type { Interface } from '../../../src/upgrade/manifest.ts'
 import { acceptsRequests } from '../../library/forms/requests.ts'
 import { ownText, usesFiles } from '../pack/former-code.ts'
@@ -19,9 +22,9 @@ import {
 type Formed = Running & { form: FormBase }
 
 /**
- * @param methods of the running class
- * @param text its built module
- * @returns undefined for a class that keeps more than `context.state`, or has forms of its own
+ * Returns what the next version's form builds on, or undefined if the class uses files or is replicated.
+ * @param methods the methods of the running class
+ * @param text the built module of the running class
  */
 export function formBaseOf(methods: Interface['methods'], text: string): FormBase | undefined {
   const own = ownText(text)
@@ -29,11 +32,11 @@ export function formBaseOf(methods: Interface['methods'], text: string): FormBas
   return { hasForm: /\bstatic form\s*=/.test(own), acceptsRequests: acceptsRequests(methods, text) }
 }
 
-/** Either all classes of a version have forms or none, since one rollback is for all. */
+/** Returns whether every class can have a form. The scaffold uses forms for all classes or for none, because they share one rollback. */
 export const canHaveForms = (running: readonly Running[]): running is readonly Formed[] =>
   running.length > 0 && running.every(({ form }) => form !== undefined)
 
-/** The next version: the same classes, with forms that change nothing yet. */
+/** Generates the next version: the same classes, with forms that do not change anything yet. */
 export function formedVersion(version: number, running: readonly Formed[], replaces: readonly number[]): Sources {
   const sources: Sources = {
     'upgrade.ts': upgradeFile(version, `what is new in version ${version}`, running.map(upgradeOf), replaces)
@@ -85,7 +88,7 @@ import ${name} from './${fileNameOf(name)}.ts'
 export default formSpec(${name}, Old, New)
 `
 
-/** A version that only packs the running classes again, so that the next one can rest on them. */
+/** Generates a version that only repacks the running classes, so that the version after it can derive its simulation objects from forms. */
 export function repackedVersion(version: number, running: readonly Running[]): Sources {
   const sources: Sources = {
     'upgrade.ts': upgradeFile(

@@ -1,16 +1,19 @@
-/** The interpreter of a running service, and the one that peers would run it with (SPEC C31). */
+/** Compares the interpreter of a running service with the interpreter that a peer would use for it (SPEC C31). */
 import { execFile } from 'node:child_process'
 import { existsSync, realpathSync, statSync } from 'node:fs'
 import { basename, join } from 'node:path'
 import { isInside } from '../pack/file-trees.ts'
 
-/** Programs that print their release with `--version`. */
+/** Interpreters that print their version with `--version`. */
 const INTERPRETER = /^(node|nodejs|python|ruby|php|perl|java|deno|bun)[\d.]*$/
-/** Where peers look for programs. `node` is their own. */
+/** The directories in which peers look for programs. For `node`, a peer uses its own executable. */
 const PLACES = ['/usr/local/bin', '/usr/bin', '/bin']
 const VERSION_MS = 5000
 
-/** Root must not run what another user can replace, so the program runs as the user of the service. */
+/**
+ * Returns the version of an interpreter. As root, it runs the program as the service's user, because that user may be able to
+ * replace the file.
+ */
 function versionOf(program: string, user?: { uid: number; gid: number }): Promise<string | undefined> {
   const options = { timeout: VERSION_MS, env: {}, cwd: '/', ...(process.getuid?.() === 0 ? user : {}) }
   return new Promise((resolve) => {
@@ -21,10 +24,10 @@ function versionOf(program: string, user?: { uid: number; gid: number }): Promis
 }
 
 /**
- * @param path of the program that runs
- * @param word the first word of the command of the process
- * @param directory with the code of the service, which travels with its interpreter if that is there
- * @returns undefined if peers run it with the same release
+ * Returns a note for the author if a peer would run the service with a different version of its interpreter.
+ * @param path the executable of the running process
+ * @param word the first word of the process's command line
+ * @param directory the directory with the service's code. An interpreter inside it is bundled, and needs no note.
  */
 export async function interpreterNote(
   pid: number,
@@ -36,7 +39,7 @@ export async function interpreterNote(
   const kind = INTERPRETER.exec(basename(path))?.[1]
   if (kind === undefined) return undefined
   const isNode = kind === 'node' || kind === 'nodejs'
-  // The program without its directory is what the peer starts.
+  // A peer looks the interpreter up by name, and ignores the directory in the command.
   const name = INTERPRETER.test(basename(word)) ? basename(word) : kind
   const own = isNode ? process.execPath : PLACES.map((place) => join(place, name)).find((one) => existsSync(one))
   if (own === undefined)

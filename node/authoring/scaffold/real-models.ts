@@ -6,20 +6,20 @@ import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
 import type { Found } from '../types/source-module.ts'
 import { fileNameOf, firstVersion } from './scaffold.ts'
 
-/** A formatter may have changed the layout, the quotes, and trailing commas and semicolons. */
+/** Removes whitespace, quotes, commas and semicolons, which a formatter may have changed. */
 const unformatted = (text: string): string => text.replaceAll(/[\s;,'"]/g, '')
 const textOf = ({ module, node }: Found): string => unformatted(module.text.slice(node.start!, node.end!))
 
 /**
- * The placeholder is a real model for as long as the class has the methods that `init` wrote with it.
- *
- * @param directory the sources of the version that brought this class
+ * Returns whether a class has a usable model. The placeholder counts as long as the class still has the methods that `init`
+ * generated with it.
+ * @param directory the sources of the version that introduced this class
  */
 export async function hasRealModel(directory: string, upgrade: ClassUpgrade): Promise<boolean> {
   const { to: name, object } = upgrade
   const file = resolve(directory, 'models.ts')
   if (!existsSync(file)) return false
-  // Loads the parser, which most commands do without.
+  // Imported lazily, because most commands do not need the parser.
   const { SourceModule, isClass } = await import('../types/source-module.ts')
   const model = SourceModule.open(file).findExport(name)
   if (model === 'unknown' || 'package' in model) return model !== 'unknown'
@@ -35,7 +35,7 @@ export async function hasRealModel(directory: string, upgrade: ClassUpgrade): Pr
       : []
   )
   if (!methods.every((one) => Object.hasOwn(upgrade.interface.methods, one.name))) return false
-  // A later version exports the model again only if its own check has used it.
+  // A later version re-exports an earlier model only if its own check used that model, so it can be trusted.
   if (dirname(model.module.path) !== dirname(file)) return true
   const source = join(directory, object.replace(/\.js$/, '.ts'))
   const code = existsSync(source) ? unformatted(await readFile(source, 'utf8')) : undefined

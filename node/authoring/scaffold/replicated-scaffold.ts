@@ -1,4 +1,4 @@
-/** Generates versions of replicated classes as docs/group-state.md describes them (SPEC C27). */
+/** Generates the sources of replicated classes, following docs/group-state.md (SPEC C27). */
 import type { Interface } from '../../../src/upgrade/manifest.ts'
 import { Replicated } from '../../library/replicated/replicated.ts'
 import {
@@ -24,7 +24,7 @@ export const isReplicated = ({ methods }: Interface): boolean => Object.hasOwn(m
 const importing = (upgrade: string): string =>
   upgrade.replace('\n', "\nimport { amongMembers } from 'upstart-peer/replicated'\n")
 
-/** Version 1, whose classes store texts by name on a majority of their group. */
+/** Generates version 1, whose classes store named strings on a majority of their replica group. */
 export function firstReplicated(classes: readonly string[]): Sources {
   const named = classes.map(
     (name) => `    ${name}: { object: './${fileNameOf(name)}.ts', access: amongMembers('${name}') }`
@@ -74,7 +74,10 @@ export const ${name} = defineType({
 })
 `
 
-/** The next version. The simulation objects of its replicated classes are the classes of both versions, without their timers. */
+/**
+ * Generates the next version. For a replicated class, the simulation objects are simply the old and the new class, with their
+ * timers disabled.
+ */
 export function nextReplicated(
   version: number,
   running: readonly Running[],

@@ -1,6 +1,7 @@
 /**
- * Generates the sources of a rollback for a version that was packed without one (SPEC C27, U12): the previous code, and the version's
- * simulation objects in exchanged roles. The author has to add the migration back if the format of the state has changed.
+ * Generates the sources of a rollback for a version that was packed without one (SPEC C27, U12). The rollback uses the previous
+ * code, and swaps the roles of the version's simulation objects. If the format of the state has changed, the author has to add
+ * the reverse migration.
  */
 import { describeRollback } from '../pack/rollback-plan.ts'
 import {
@@ -25,21 +26,21 @@ const handOver = (version: number): string => `import { handOver } from 'upstart
 export default handOver()
 `
 
-/** A class in force before the version that is undone. Paths are as seen from the new sources. */
+/** A class as it was before the undone version. Its paths are relative to the generated sources. */
 export type Former<Class> = Class & {
-  /** The version that brought it. */
+  /** The version that introduced this code. */
   since: number
-  /** What the undone version calls it. */
+  /** The name of the class in the undone version. */
   called: string
-  /** Modules of the undone version: what serves it on peers that do not run it, and what serves the version before on those that do. */
+  /** The modules of the undone version's future and past simulation objects. */
   simulations: { future: string; past: string }
-  /** Models of the undone version. */
+  /** The module with the undone version's models, or null if there is none. */
   newer: string | null
   /** Whether the undone version converts the state. */
   converts: boolean
 }
 
-/** The next version, with the code before a version. */
+/** Generates the version after `version`, which restores the code from before `version`. */
 export function formerSources(
   version: number,
   running: readonly Former<Running>[],

@@ -1,4 +1,4 @@
-/** A service that runs already, as version 1 of a class takes it over (SPEC C31). */
+/** Describes an existing service that becomes version 1 of a class, and maps its paths to their new locations (SPEC C31). */
 
 import { existsSync, lstatSync, realpathSync, statSync } from 'node:fs'
 import { basename, dirname, isAbsolute, join, relative, resolve } from 'node:path'
@@ -8,43 +8,43 @@ import { quoted } from './service-command.ts'
 import type { ServiceFacts } from './service-facts.ts'
 
 export interface RunningService {
-  /** Name of its class. */
+  /** The name of the class. */
   name: string
-  /** Absolute path. */
+  /** The absolute path of the directory with the service's code. */
   directory: string
-  /** Whether `directory` exists and has files that belong into the bundle. */
+  /** Whether `directory` exists and has files that belong in the bundle. */
   hasFiles: boolean
-  /** A program of the host that is copied into the bundle: its absolute path, and its path in the directory. */
+  /** A program of the host that is copied into the bundle. `from` is its absolute path, and `to` is its path in the service's directory. */
   program?: { from: string; to: string }
   /** The working directory of a service without files of its own. */
   runsIn?: string | undefined
-  /** As in a shell, in that directory. */
+  /** The shell command that starts the service in its directory. */
   command: string
   port: number
   environment: Readonly<Record<string, string>>
   variablesFile?: ServiceFacts['variablesFile'] | undefined
-  /** Variables whose values may be in the bundle, which every peer gets. */
+  /** The variables whose values may be stored in the bundle, which is sent to every peer. */
   published: ReadonlySet<string>
-  /** Files that travel although they may hold secrets, relative to the directory. */
+  /** The files that are included although they may hold secrets, relative to `directory`. */
   included: ReadonlySet<string>
-  /** Absolute paths of the files and directories with its data. */
+  /** The absolute paths of the files and directories that hold the service's data. */
   writes: readonly string[]
-  /** There is one of it, in place of one on each peer. */
+  /** Whether the service runs on a single host, rather than on every peer. */
   isOne: boolean
-  /** It connects to other hosts. */
+  /** Whether the service connects to other hosts. */
   needsNetwork: boolean
-  /** The name of its unit in systemd. */
+  /** The name of the service's systemd unit. */
   unit?: string | undefined
 }
 
-/** What the peer of a host needs to take a service over. */
+/** The settings that a host's peer needs to take over a service. */
 export interface HostSetup {
-  /** The class. */
+  /** The name of the class. */
   name: string
   isServer: boolean
   /** The values of these flags of `upstart-peer`. */
   settings: Record<'label' | 'allow' | 'adopt' | 'proxy', readonly string[]>
-  /** The options of `upstart adopt`. A service without data has none. */
+  /** The options for `upstart adopt`, or undefined if the service has no data. */
   adopt: string | undefined
   /** What the operator has to know about these settings. */
   notes?: readonly string[]
@@ -52,22 +52,28 @@ export interface HostSetup {
 
 type Places = Pick<RunningService, 'directory' | 'writes' | 'runsIn'>
 
-/** The name of data that is the whole state directory. */
+/** The name for a data directory that becomes the state directory itself. */
 export const WHOLE = '.'
 
-/** Data of the service, and its path in the state directory. */
+/** A data file or directory of the service. `path` is its current location, and `name` is its path in the state directory. */
 export interface ServiceData {
   path: string
   name: string
 }
 
-/** Without those that lie in another one: a second copy of them would become old, and replace the first when the data returns. */
+/**
+ * Drops the paths that are inside another path of the list. A second copy of such a path would go stale, and would overwrite
+ * the current copy when the data is moved back.
+ */
 export const outermost = (paths: readonly string[]): string[] =>
   [...new Set(paths)].filter((path) => !paths.some((other) => isInside(other, path)))
 
-/** Data beside the code stays where it is; what lies elsewhere gets a name there. */
+/**
+ * Assigns each data path a location in the state directory. Data inside the code directory keeps its relative path, and other
+ * data gets an unused name.
+ */
 export function dataOf({ directory, writes, runsIn }: Places): ServiceData[] {
-  // A service that runs in the directory of its data may name its files by relative paths.
+  // A service that runs in its data directory may use relative paths, so that directory becomes the state directory itself.
   if (writes.length === 1 && writes[0] === runsIn) return [{ path: runsIn!, name: WHOLE }]
   const taken = new Set<string>()
   return writes.map((path) => {
@@ -80,7 +86,7 @@ export function dataOf({ directory, writes, runsIn }: Places): ServiceData[] {
   })
 }
 
-/** Whether the data can lie at this place beside the code. A link to it already does. */
+/** Returns whether the data can be put at `place` in the code directory. The place must be unused, or already be a symlink to the data. */
 function isFree(place: string, data: string): boolean {
   const found = lstatSync(place, { throwIfNoEntry: false })
   return found === undefined || (found.isSymbolicLink() && leadsTo(place, data))
@@ -90,26 +96,26 @@ function leadsTo(link: string, path: string): boolean {
   try {
     return realpathSync(link) === realpathSync(path)
   } catch {
-    // It leads nowhere.
+    // The symlink is dangling.
     return false
   }
 }
 
-/** Data outside of its directory, which the service has to be told the new place of. */
+/** Lists the data outside the service's directory. The service has to be told its new location. */
 export const dataElsewhere = (service: Places): ServiceData[] =>
   dataOf(service).filter(({ path }) => !isInside(service.directory, path))
 
-/** A text with the places that the service has under a peer, where it runs in its directory. */
+/** Rewrites the absolute paths in a string to the relative paths that the service has under a peer. */
 export function placed(service: Places, text: string): string {
   let changed = text
   for (const { path, name } of dataElsewhere(service)) changed = changed.replaceAll(path, name)
   return changed.replaceAll(`${service.directory}/`, '').replaceAll(service.directory, '.')
 }
 
-/** Confined programs see these directories of the host. */
+/** The host directories that sandboxed programs can see. */
 const SYSTEM = /^\/(usr|bin|sbin|lib|lib64)\//
 
-/** Files that the command names, such as its configuration, which confined code would not see. */
+/** Lists the host files that the command or its variables name and that sandboxed code could not see, such as a configuration file. */
 export function listHostFiles(service: RunningService): string[] {
   const values = Object.values(service.environment)
   const words = [...wordsOf(service.command), ...values, ...values.flatMap(wordsOf)]
@@ -124,10 +130,9 @@ export const listSources = (service: Places): string[] =>
   dataOf(service).map(({ path, name }) => `--from ${quoted(name === WHOLE ? path : `${path}=${name}`)}`)
 
 /**
- * The target of a link in the copy of the directory. Links to its code and its data follow these; others lead where they did. Undefined
- * if the data itself takes the place of the link.
- *
- * @param link absolute path of the link
+ * Returns the target that a symlink gets in the copy of the service's directory. A symlink to the service's code or data points
+ * to the new location, and any other symlink keeps its target. Returns undefined if the data itself replaces the symlink.
+ * @param link the absolute path of the symlink
  */
 export function linkInCopy(service: RunningService, link: string, target: string): string | undefined {
   if (SYSTEM.test(target)) return target

@@ -1,6 +1,6 @@
 /**
- * Generates the sources of a first or next version (SPEC C27), which pass `check` and `pack` unchanged. A version that replaces
- * aborted ones also gets a transform function from every version that peers may run (R1, R2).
+ * Generates the sources of a first or next version, which pass `check` and `pack` without edits (SPEC C27). A version that
+ * replaces aborted versions also gets a transform function from every version that peers may be running (SPEC R1, R2).
  */
 import { HTTP_METHOD } from '../../../src/http-method.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
@@ -9,25 +9,25 @@ import type { ClassUpgrade, Interface, Manifest, MethodDeclaration } from '../..
 import type { ObjectProgram, TransformProgram } from '../../../src/upgrade/program.ts'
 import type { LineageVersion } from '../../../src/upgrade/version-schema.ts'
 
-/** How the next version of a class can describe its changes (`form-scaffold.ts`). */
+/** The facts about a class that determine how the form of its next version is generated (see `form-scaffold.ts`). */
 export interface FormBase {
-  /** The class has a form already, which that of the next version overrides. */
+  /** Whether the class already has a form, which the next version has to override. */
   hasForm: boolean
-  /** The simulation objects of the next version can serve peers that still run this one. */
+  /** Whether the next version's derived simulation objects can run on peers that still run this version. */
   acceptsRequests: boolean
 }
 
-/** Path in the directory of the upgrade → text. */
+/** The contents of each generated file, by its path in the upgrade's directory. */
 export type Sources = Record<string, string>
 
-/** 'ColorSet' → 'color-set'. */
+/** Converts a class name to a file name, for example 'ColorSet' to 'color-set'. */
 export const fileNameOf = (className: string): string =>
   className
     .replaceAll(/([a-z0-9])([A-Z])/g, '$1-$2')
     .replaceAll('_', '-')
     .toLowerCase()
 
-/** The text of upgrade.ts. It imports what its classes use. */
+/** Returns the source of upgrade.ts, with imports for the helpers that its classes use. */
 export function upgradeFile(
   version: number,
   description: string,
@@ -47,7 +47,7 @@ ${classes.join(',\n')}
 `
 }
 
-/** Version 1, whose classes store texts by name. */
+/** Generates version 1, whose classes store named strings. */
 export function firstVersion(classes: readonly string[]): Sources {
   const named = classes.map((name) => `    ${name}: { object: './${fileNameOf(name)}.ts' }`)
   const sources: Sources = { 'upgrade.ts': upgradeFile(1, 'the first version', named) }
@@ -102,11 +102,11 @@ export const ${name} = defineType({
 `
 
 /**
- * What a class allows its callers, needs from its peers, and which these are. Without it the next version would be open to every
- * caller, and come to every peer.
+ * The access rules, needs and hosts of a class. They are copied to the next version, which would otherwise be open to every
+ * caller and be installed on every peer.
  */
 interface Permissions extends Pick<ClassUpgrade, 'access' | 'needs'> {
-  /** If its schedule names them by labels. */
+  /** The peers that host the class, if its schedule selects them by label. */
   hosts?: { readonly labels: Readonly<Record<string, string[]>>; readonly areGroups: boolean } | undefined
 }
 
@@ -114,17 +114,17 @@ interface Permissions extends Pick<ClassUpgrade, 'access' | 'needs'> {
 export interface Running extends Permissions {
   name: string
   interface: Interface
-  /** Module with its code, as the new sources import it: '../v1/notes.ts'. */
+  /** The import path of the class's code, relative to the new sources, such as '../v1/notes.ts'. */
   code: string
-  /** Module that exports its model under its name; null if there is none. */
+  /** The module that exports the class's model under the class's name, or null if there is none. */
   models: string | null
-  /** Transforms from older versions that peers may run, if the newest one is replaced. */
+  /** The transform functions from older versions that peers may be running, if the newest version is being replaced. */
   ways: readonly Way[]
-  /** What the form of the next version rests on; undefined if that cannot have one. */
+  /** What the next version's form builds on, or undefined if the next version cannot have a form. */
   form?: FormBase | undefined
 }
 
-/** A class that is a program in another language (SPEC Y1). Its files are beside the new sources. */
+/** A class that is an external program (SPEC Y1). Its files are next to the new sources. */
 export interface RunningProgram extends Permissions {
   name: string
   interface: Interface
@@ -132,7 +132,7 @@ export interface RunningProgram extends Permissions {
   ways: readonly Way[]
 }
 
-/** The next version: the same classes, with simulation objects that pass every call on. */
+/** Generates the next version: the same classes, with simulation objects that forward every call. */
 export function nextVersion(
   version: number,
   running: readonly Running[],
@@ -252,7 +252,7 @@ const roleText = (when: 'Future' | 'Past', delegate: number): string =>
     ? `Serves version ${delegate + 1} on peers that still run version ${delegate}.`
     : `Serves version ${delegate - 1} on peers that run version ${delegate}.`
 
-/** A simulation object that passes raw requests and calls of methods to a program. */
+/** Returns the source of a simulation object that forwards HTTP requests and method calls to a program. */
 function programSimulation(
   { name, interface: { methods }, program: { http } }: RunningProgram,
   when: 'Future' | 'Past',
@@ -284,7 +284,7 @@ export default class ${when}${name} extends HttpSimulation {${named.length === 0
 `
 }
 
-/** A simulation object that passes every call to its delegate. */
+/** Returns the source of a simulation object that forwards every call to its delegate. */
 export function simulation(
   { name, interface: { methods } }: Pick<Running, 'name' | 'interface'>,
   when: 'Future' | 'Past',
@@ -300,7 +300,7 @@ ${adapterText(`${when}${name}`, Object.entries(methods), `${roleText(when, deleg
 `
 }
 
-/** An adapter that forwards every method, up to the body of its class. */
+/** Returns the source of an adapter that forwards every method. The caller appends the class body. */
 const adapterText = (name: string, methods: readonly [string, MethodDeclaration][], comment: string): string =>
   `/** \`stateless\`: the method stores nothing and calls its delegate at most once. Remove it where that no longer holds. */
 const methods = {
@@ -324,7 +324,7 @@ export default function transform({ old, new: next }: TransformContext): void {
 }
 `
 
-/** Methods by which the members of a replicated class vote: no model has them. */
+/** Matches the methods that the members of a replica group use for voting. Models do not include them. */
 const INHERITED = /^replica(Vote|Look|Round|Store)$/
 
 export const specification = (name: string, models: string): string => `import { defineSpec } from 'upstart-peer/spec'
@@ -335,7 +335,7 @@ import { ${name} as New } from './models.ts'
 export default defineSpec({ old: Old, new: New })
 `
 
-/** Types of a transform function without sources. */
+/** The type declarations for a transform function whose sources are not available. */
 export const TRANSFORM_DECLARATION = `import type { TransformFunction } from 'upstart-peer'
 
 /** The running code, from its upgrade file. */
@@ -344,9 +344,8 @@ export default transform
 `
 
 /**
- * Types of a class without sources.
- *
- * @param types of its methods, as its bundle has them
+ * Returns the type declarations for a class whose sources are not available.
+ * @param types the declarations of its methods, from its bundle
  */
 export function declarationFile(name: string, { methods }: Interface, types = ''): string {
   const names = Object.keys(methods)
@@ -357,7 +356,8 @@ export function declarationFile(name: string, { methods }: Interface, types = ''
     ...(isReplicated ? [] : [`  static methods: { ${declared.join('; ')} }`, '  constructor(context: any)']),
     ...untyped.map((method) => `  ${method}(...args: any[]): ${isReplicated ? 'Promise<any>' : 'any'}`)
   ]
-  // An interface and a class of one name are one type. What is not known must not be in the way of code that extends the class.
+  // TypeScript merges an interface and a class of the same name. Below, `unknown` becomes `any`, so that missing types do not
+  // break subclasses.
   const known = types.replace(/^\/\/.*\n/, '').replace(`export interface ${name} {`, `interface ${name} {`)
   return `${isReplicated ? "import { Replicated } from 'upstart-peer/replicated'\n\n" : ''}/** The running code, from its upgrade file. */
 declare class ${name}${isReplicated ? ' extends Replicated' : ''} {
@@ -367,21 +367,24 @@ export default ${name}
 ${known === '' ? '' : `\n${known.replaceAll(/\bunknown\b/g, 'any')}`}`
 }
 
-/** The transform from an older version of a class to its newest one, which is replaced. */
+/** The conversion from an older version of a class to the newest version, which is being replaced. */
 export interface Step {
   from: number
   to: number
-  /** Module in the bundle of `to`; null: the state stays unchanged; undefined: there is no single transform function. */
+  /**
+   * The module in the bundle of version `to`. It is null if the state stays unchanged, and undefined if no single transform
+   * function does the conversion.
+   */
   transform: string | null | undefined
 }
 
-/** A step in the new sources. */
+/** A Step as the generated sources refer to it. */
 export interface Way extends Omit<Step, 'transform'> {
-  /** Module that the new sources import, or a program whose files are beside them. */
+  /** A module that the new sources import, or a program whose files are next to them. */
   transform: string | TransformProgram | null | undefined
 }
 
-/** Class of a replaced upgrade → the steps from the other versions that peers may run. */
+/** For each class of a replaced upgrade, returns the steps from the other versions that peers may be running. */
 export function stepsOn(
   upgrades: readonly Envelope<Manifest>[],
   replaces: ReadonlySet<string>
@@ -408,7 +411,7 @@ export function stepsOn(
   return steps
 }
 
-/** Plain data as a TypeScript literal. */
+/** Formats plain data as a TypeScript literal. */
 export function literal(value: unknown): string {
   if (typeof value === 'string')
     return `'${JSON.stringify(value).slice(1, -1).replaceAll('\\"', '"').replaceAll("'", "\\'")}'`
@@ -419,11 +422,11 @@ export function literal(value: unknown): string {
     .join(', ')} }`
 }
 
-/** Name of the module that converts the state of an older version. */
+/** Returns the name of the module that converts the state of an older version. */
 export const wayFile = (file: string, from: number): string => `${file}-from-${from}.ts`
 const isProgram = (transform: Way['transform']): transform is TransformProgram => typeof transform === 'object'
 
-/** The field `ways` of a class in upgrade.ts. */
+/** Returns the source of a class's `ways` field in upgrade.ts. */
 export function waysField(file: string, ways: readonly Way[]): string {
   if (ways.length === 0) return ''
   const named = ways.map((way) => {
@@ -443,7 +446,7 @@ export function waysField(file: string, ways: readonly Way[]): string {
       ways: { ${named.join(', ')} },`
 }
 
-/** The modules in the field `ways`. */
+/** Generates the modules that the `ways` field names. */
 export function waySources(file: string, ways: readonly Way[]): Sources {
   const sources: Sources = {}
   for (const way of ways)

@@ -1,4 +1,4 @@
-/** The sources that `upstart init` writes for servers (SPEC X14): version 1, and the version after one that exists. */
+/** Generates the sources that `upstart init` writes for the first or the next version of a server (SPEC X14). */
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
 import { HOOKS, type ServerCommand, type ServerProgram, type ServerRecipe } from '../../../src/upgrade/server-recipe.ts'
 import { literal, type Running, type Sources, type Step, scheduleField } from './scaffold.ts'
@@ -14,13 +14,13 @@ export interface FirstServer {
   /** Files in the directory that are packed although they may hold secrets. */
   files: readonly string[]
   stop: ServerRecipe['stop']
-  /** The ports on which it listens. There is at least one. */
+  /** The ports on which the server listens. There is at least one. */
   ports: readonly number[]
-  /** Files of the host that it reads. */
+  /** The files of the host that the server reads. */
   needs: readonly string[]
 }
 
-/** The fields that have a value, one on each line. */
+/** Formats the fields that have a value, one per line. */
 const writeFields = (fields: object, indent: string): string =>
   Object.entries(fields)
     .filter(([, value]) => value !== undefined)
@@ -107,7 +107,7 @@ ${servers.map(writeNextServer).join(',\n')}
   return { 'upgrade.ts': upgrade }
 }
 
-/** The migration, `undo` and `finish` belong to one step from version to version, so they are not carried over. */
+/** Returns the next version of one server. The migration, `undo` and `finish` apply to a single upgrade, so they are not carried over. */
 function writeNextServer({ upgrade, recipe, hosts, steps }: NextServer): string {
   const { directory, command, environment, files, exclude, start, stop, ports, finish } = recipe
   const hooks = Object.fromEntries(HOOKS.filter((name) => name !== 'finish').map((name) => [name, recipe[name]]))
@@ -117,7 +117,8 @@ function writeNextServer({ upgrade, recipe, hosts, steps }: NextServer): string 
     finish === undefined
       ? ''
       : `${OF_RECIPE}// The previous version had this step. Enable it if this version needs it, too.\n${OF_RECIPE}// finish: ${literal(finish)},\n`
-  // `pack` refuses the sources until this script exists. A null in its place would let the server open data of the wrong format.
+  // `pack` rejects the sources until the author writes this script. A null here would let the server open data in the wrong
+  // format.
   const ways = steps.map(({ from, transform }) => [from, transform === null ? null : { command: [wayScript(from)] }])
   const schedule = hosts === undefined ? '' : `${scheduleField({ hosts })}\n`
   return `    ${upgrade.to}: {
@@ -131,5 +132,5 @@ ${writeNeeds(upgrade.needs?.files?.filter((file) => file !== environment?.file))
 ${schedule}    }`
 }
 
-/** The migration from an older version, which the author has to write. */
+/** Returns the path of the migration script from an older version, which the author has to write. */
 export const wayScript = (from: number): string => `./migrate-from-${from}.sh`

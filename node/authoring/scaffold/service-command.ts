@@ -1,24 +1,27 @@
-/** The command of a running service as text for a shell, without the passwords among its arguments (SPEC C31). */
+/** Formats the command of an existing service as a shell command line, replacing passwords in its arguments with variables (SPEC C31). */
 
 export const quoted = (word: string): string =>
   /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", String.raw`'\''`)}'`
 
-/** For a place where the shell replaces variables. */
+/** Escapes a string for use inside double quotes. Dollar signs are left alone. */
 const inQuotes = (text: string): string => text.replace(/[\\"`]/g, String.raw`\$&`)
 
 export interface Command {
   text: string
-  /** Variables that stand for passwords and tokens in it, with their values. */
+  /** The variables that replace passwords and tokens in the command, with their values. */
   secrets: Record<string, string>
 }
 
 /** Options whose values are secret. */
 const SECRET_OPTION =
   /^-+([\w-]*(?:password|passwd|passphrase|requirepass|masterauth|secret|token|api-?key|credential)[\w-]*)(?:=(.*))?$/is
-/** In an address: user, password. */
+/** Matches the user name and the password in a URL. */
 const LOGIN = /(:\/\/[^\s/:@]*:)([^\s/@]+)(?=@)/
 
-/** @param words in which systemd replaces `$NAME`, `${NAME}` and `$$` */
+/**
+ * Formats a command for the shell.
+ * @param hasVariables whether the words use systemd's syntax for variables: `$NAME`, `${NAME}` and `$$`
+ */
 export function commandOf(words: readonly string[], hasVariables = true): Command {
   const secrets: Record<string, string> = {}
   const hide = (name: string, value: string): string => {
@@ -28,7 +31,7 @@ export function commandOf(words: readonly string[], hasVariables = true): Comman
     secrets[variable] = value
     return `"\${${variable}}"`
   }
-  // The value of a variable is no part of the command.
+  // A value that refers to a variable does not put the secret into the command, so it does not have to be replaced.
   const isHidden = (value: string): boolean => !hasVariables || !value.includes('$')
   let option: string | undefined
   const text = words.map((word) => {
@@ -50,7 +53,10 @@ export function commandOf(words: readonly string[], hasVariables = true): Comman
   return { text: text.join(' '), secrets }
 }
 
-/** A variable that is a whole word becomes several words if its value has spaces. */
+/**
+ * Quotes a word that may contain variables. A word that is just `$NAME` stays unquoted, because systemd also splits its value
+ * at spaces.
+ */
 function withVariables(word: string): string {
   if (!word.includes('$') || /^\$[A-Za-z_]\w*$/.test(word)) return word.includes('$') ? word : quoted(word)
   const parts = word.split(/(\$\$|\$\{\w+\})/)

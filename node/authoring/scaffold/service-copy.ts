@@ -1,4 +1,7 @@
-/** Copies the directory of a running service for its version 1 (SPEC C31), without its data, its history and its secrets. */
+/**
+ * Copies the directory of an existing service into the sources of version 1, without its data, version control history and
+ * secrets (SPEC C31).
+ */
 import { constants, type Dirent, existsSync } from 'node:fs'
 import { copyFile, mkdir, readdir, readFile, readlink, stat, symlink } from 'node:fs/promises'
 import { dirname, join, relative, resolve } from 'node:path'
@@ -7,23 +10,23 @@ import { unwritable } from '../../os/system-errors.ts'
 import { isInstalledCode, isPublished, secretIn } from '../pack/secrets.ts'
 import { dataElsewhere, dataOf, linkInCopy, type RunningService } from './running-service.ts'
 
-/** Directory beside `upgrade.ts` with the files of the service. */
+/** The directory next to `upgrade.ts` that holds the files of the service. */
 export const FILES = 'service'
-/** Files beside a database of SQLite, which belong to it. */
+/** The suffixes of the files that SQLite keeps next to a database. */
 const COMPANIONS = /-(wal|shm|journal)$/
-/** The history of version control, and the private keys of `upstart fleet new`. */
+/** Version control history, and the private keys that `upstart fleet new` creates. */
 const NEVER_COPIED = /^\.(git|hg|svn|upstart)$/
-/** A version, or its upgrade file. */
+/** Matches the source directory of a version, or its upgrade file. */
 const UPGRADE = /^v\d+(\.upgrade)?$/
-/** Of larger files only the name is looked at here. `pack` reads them whole. */
+/** Larger files are checked for secrets only by name here. `pack` scans their contents later. */
 const MAX_SECRET_BYTES = 16 * 1024 * 1024
-/** Stands for bytes of a name that are no text. */
+/** The replacement character that Node substitutes for bytes of a file name that are not valid UTF-8. */
 const UNKNOWN = '\ufffd'
 
 /**
- * Copies the directory of the service without its data, and without versions of upgrades that lie there, too.
- * @param upgrades directory of the versions
- * @returns notes for the author
+ * Copies the service's directory, and returns notes for the author. It skips the service's data, and any upgrade sources that
+ * are in the same directory.
+ * @param upgrades the directory that holds the sources of all versions
  */
 export async function copyService(service: RunningService, to: string, upgrades: string): Promise<string[]> {
   const { directory, included } = service
@@ -42,14 +45,14 @@ export async function copyService(service: RunningService, to: string, upgrades:
       left.push(`${name} (its name is not UTF-8, which bundles cannot have)`)
       return true
     }
-    // The service itself may be installed as a package.
+    // Test the relative path, because the service itself may be installed inside a `node_modules` directory.
     if (!entry.isFile() || (isPublished(name) && !isInstalledCode(name))) return false
     if (entry.name === 'pyvenv.cfg') notes.push(...(await environmentNotes(path)))
     if (included.has(name)) return false
     const { size } = await stat(path)
     const secret = secretIn(name, size > MAX_SECRET_BYTES ? new Uint8Array() : await readFile(path))
     if (isPublished(name)) {
-      // Without it the package would not work, and `pack` would not see why.
+      // Copy the file even if it contains a key. Omitting it would silently break the package, whereas `pack` reports the key.
       if (secret?.kind === 'key') inPackages.push(name)
       return false
     }
@@ -87,14 +90,14 @@ export async function copyService(service: RunningService, to: string, upgrades:
   return notes
 }
 
-/** An environment of Python works where its interpreter is, and confined programs see only that of the system. */
+/** Warns about a Python environment whose interpreter is not the system's. Sandboxed programs can only see the system's interpreter. */
 async function environmentNotes(settings: string): Promise<string[]> {
   const home = /^home *= *(.+)$/m.exec(await readFile(settings, 'utf8'))?.[1] ?? ''
   if (/^\/(usr\/)?bin$/.test(home)) return []
   return [`the Python environment ${dirname(settings)} needs ${home}, which hosts lack; make it with /usr/bin/python3`]
 }
 
-/** Data outside of the directory to which links in it lead, so that the service finds it by them. */
+/** Returns the data paths outside the service's directory that the service reaches through symlinks in that directory. */
 export async function linkedData(service: RunningService): Promise<ReadonlySet<string>> {
   const elsewhere = dataElsewhere(service)
   const found = new Set<string>()

@@ -1,6 +1,6 @@
 /**
- * What can be found out about a service that runs already (SPEC C31): from its process and the files in its directory. Facts of the last
- * kind are guesses, which a user has to confirm.
+ * Collects facts about an existing service from its process and from the files in its directory (SPEC C31). Facts that come
+ * from the files are guesses, which the user has to confirm.
  */
 import { existsSync } from 'node:fs'
 import { readdir, readFile, readlink, stat } from 'node:fs/promises'
@@ -13,33 +13,39 @@ import { commandOf, quoted } from './service-command.ts'
 import type { UnitStop } from './stop-settings.ts'
 
 export interface ServiceFacts {
-  /** Absolute path. */
+  /** The absolute path of the directory with the service's code. */
   directory?: string
-  /** As in a shell. */
+  /** The shell command that starts the service. */
   command?: string
-  /** The process has overwritten its command line with a title, as Redis and nginx do, so `command` is not what started it. */
+  /**
+   * Whether the process has overwritten its command line with a title, as Redis and nginx do. If so, `command` is not the
+   * command that started it.
+   */
   isRetitled?: boolean
-  /** The directory in which its process runs. */
+  /** The working directory of the process. */
   runsIn?: string
   /** The lowest of `ports`. */
   port?: number
   ports?: readonly number[]
   stop?: UnitStop
-  /** Variables that the command needs. */
+  /** The environment variables that the command needs. */
   environment: Readonly<Record<string, string>>
-  /** The only environment file of its unit, and the variables that a peer would read from it. */
+  /** The unit's environment file, if it has exactly one, and the variables that a peer would read from it. */
   variablesFile?: { path: string; values: Readonly<Record<string, string>> }
-  /** Absolute paths of what it writes. */
+  /** The absolute paths of the files and directories that the service writes. */
   writes: readonly string[]
-  /** The name of its unit in systemd. */
+  /** The name of the service's systemd unit. */
   unit?: string
-  /** What its author has to know. */
+  /** Notes for the author. */
   notes: readonly string[]
 }
 
 export const NO_FACTS: ServiceFacts = { environment: {}, writes: [], notes: [] }
 
-/** Files come and go while a service runs, and some belong to other users. */
+/**
+ * Returns an error handler that yields a fallback for a missing or unreadable file. Files come and go while a service runs, and
+ * some belong to other users.
+ */
 const unlessHidden =
   <T>(instead: T) =>
   (error: NodeJS.ErrnoException): T => {
@@ -50,14 +56,14 @@ const unlessHidden =
 const textOf = (path: string): Promise<string | null> => readFile(path, 'utf8').catch(unlessHidden(null))
 
 const PROC = '/proc'
-/** Flags of an open file that is written to, in octal. */
+/** The mask for O_WRONLY and O_RDWR in the flags of an open file. */
 const WRITING = 0o3
 const LISTENING = '0A'
 
 /**
- * Reads what Linux says of a running process.
- *
- * @param code directory with its code. @default the one in which it runs, unless that is the root directory
+ * Reads the facts about a running process from /proc.
+ * @param code the directory with the service's code. It defaults to the working directory of the process, unless that is the
+ * root directory.
  */
 export async function factsOfProcess(pid: number, code?: string): Promise<ServiceFacts> {
   const of = join(PROC, String(pid))
@@ -94,7 +100,7 @@ export async function factsOfProcess(pid: number, code?: string): Promise<Servic
   }
 }
 
-/** The ports on which the process listens, ascending. */
+/** Lists the ports on which the process listens, in ascending order. */
 async function listPorts(of: string): Promise<number[]> {
   const sockets = new Set<string>()
   for (const name of await readdir(join(of, 'fd'))) {
@@ -122,7 +128,10 @@ async function writtenFiles(of: string): Promise<string[]> {
   return found
 }
 
-/** Entries of the directory that are newer than the process, which therefore wrote them, or files in them. */
+/**
+ * Lists the entries of a directory that have changed since the process started, and that the process therefore probably wrote.
+ * A subdirectory counts if a file in it has changed.
+ */
 async function changedSince(directory: string, timeMs: number): Promise<string[]> {
   const found: string[] = []
   for (const entry of await readdir(directory, { withFileTypes: true })) {
@@ -143,11 +152,14 @@ async function isNewer(path: string, timeMs: number, depth: number): Promise<boo
   return false
 }
 
-/** Variables of sessions, of systemd and of npm, which say nothing of the service. */
+/** Matches the variables that a login session, systemd or npm sets, which are not specific to the service. */
 const OF_SESSION =
   /^(PATH|HOME|USER|LOGNAME|SHELL|TERM\w*|COLORTERM|LANG|LANGUAGE|LC_\w+|PWD|OLDPWD|SHLVL|_|MAIL|HOSTNAME|EDITOR|VISUAL|PAGER|LS_COLORS|LESS\w*|DISPLAY|WAYLAND_DISPLAY|DBUS_\w+|XDG_\w+|SSH_\w+|INVOCATION_ID|JOURNAL_STREAM|NOTIFY_SOCKET|WATCHDOG_\w+|LISTEN_\w+|SYSTEMD_\w+|MEMORY_PRESSURE_\w+|MANAGERPID|\w+_DIRECTORY|npm_\w+|INIT_CWD|TMPDIR|PS1)$/
 
-/** Variables of the process that its service uses. In a session they are those that its code names. */
+/**
+ * Returns the environment variables of the process that the service uses. Outside systemd, these are mainly the variables that
+ * its code mentions.
+ */
 async function ownVariables(
   of: string,
   pid: number,
@@ -160,7 +172,7 @@ async function ownVariables(
     .filter((one) => one.includes('='))
     .map((one) => [one.slice(0, one.indexOf('=')), one.slice(one.indexOf('=') + 1)] as const)
   const pairs = all.filter(([name]) => !OF_SESSION.test(name))
-  // systemd gives a service only what its unit names.
+  // systemd passes a service only the variables that its unit names, so keep them all.
   if (all.some(([name, value]) => name === 'SYSTEMD_EXEC_PID' && value === String(pid)))
     return Object.fromEntries(pairs)
   const used = directory === undefined ? new Set() : await namesInCode(directory, new Set(pairs.map(([name]) => name)))
@@ -172,7 +184,7 @@ async function ownVariables(
 const MAX_CODE_BYTES = 1024 * 1024
 const NOT_OWN_CODE = /^(node_modules|site-packages|__pycache__|\..*)$/
 
-/** Those of these names that the service's own code or settings contain. */
+/** Returns the subset of `names` that appears in the service's own code or configuration files. */
 export async function namesInCode(directory: string, names: ReadonlySet<string>): Promise<Set<string>> {
   const found = new Set<string>()
   for (const entry of await readdir(directory, { withFileTypes: true }).catch(unlessHidden([]))) {
@@ -190,7 +202,10 @@ export async function namesInCode(directory: string, names: ReadonlySet<string>)
 /** Directories that hold code, settings, logs or sockets. */
 const NOT_DATA = /^\/(usr|bin|sbin|lib|lib64|etc|opt|run|dev|proc|sys|var\/(log|run))(\/|$)/
 
-/** Where a service may keep data that it does not have open: paths that its command or variables name, and its usual directory in /var/lib. */
+/**
+ * Guesses where a service keeps data that it does not have open. The candidates are the paths in its command and variables, and
+ * its usual directory in /var/lib.
+ */
 export function guessData({ environment, unit }: ServiceFacts, command: string, code: string | undefined): string[] {
   const isCode = (path: string): boolean =>
     code !== undefined && (path === code || isInside(code, path) || isInside(path, code))
@@ -209,7 +224,7 @@ export function guessData({ environment, unit }: ServiceFacts, command: string, 
 const ENTRY_FILES = ['server.js', 'index.js', 'app.js', 'main.js', 'server.ts', 'server.py', 'app.py', 'main.py']
 const DATA = /^(data|db|database|storage|uploads|state)$|\.(db|sqlite3?)$|^db\.json$/i
 
-/** Guesses by the files in the directory of a service. */
+/** Guesses the command, port and data of a service from the files in its directory. */
 export async function guessFacts(directory: string): Promise<ServiceFacts> {
   const names = await readdir(directory)
   const command = (await scriptOf(directory)) ?? (await entryOf(directory, names))
@@ -232,7 +247,7 @@ async function manifestOf(directory: string): Promise<{ main?: string; scripts?:
   }
 }
 
-/** The command behind "npm start" or the web process of a Procfile. */
+/** Returns the command of an npm script, or else the web process of a Procfile. */
 async function scriptOf(directory: string, name = 'start'): Promise<string | undefined> {
   const script = (await manifestOf(directory)).scripts?.[name]
   if (script !== undefined) return script
@@ -255,7 +270,7 @@ async function guessPort(directory: string, command: string): Promise<number | u
   return found === null ? undefined : Number(found[1])
 }
 
-/** The command itself in place of npm, which hosts need not have, and which hides how its child ended. */
+/** Replaces an npm command with the script that it runs. Hosts may not have npm, and npm hides how its child process exited. */
 export async function withoutNpm(directory: string, command: string): Promise<string> {
   const name = /^(?:npm|yarn|pnpm)\s+(?:run\s+)?([\w:-]+)\s*$/.exec(command.trim())?.[1]
   const script = name === undefined ? command : ((await scriptOf(directory, name)) ?? command)
@@ -266,7 +281,10 @@ export async function withoutNpm(directory: string, command: string): Promise<st
   return isInstalled ? [installed, ...others].join(' ') : script
 }
 
-/** Scripts of a Python environment name its interpreter by the path that it had here, and are started with it by its new one. */
+/**
+ * Prefixes a script of a Python environment with the relative path of its interpreter. The script's shebang line has an
+ * absolute path that will not exist under a peer.
+ */
 export async function withInterpreter(directory: string, command: string): Promise<string> {
   const [script] = command.split(' ', 1)
   const text = script === undefined || script === '' ? null : await textOf(resolve(directory, script))
@@ -275,7 +293,7 @@ export async function withInterpreter(directory: string, command: string): Promi
   return `${relative(directory, interpreter)} ${command}`
 }
 
-/** 'notes-server' → 'NotesServer'. */
+/** Derives a class name from a directory name, for example 'NotesServer' from 'notes-server'. */
 export function classNameOf(directory: string): string {
   const name = basename(directory)
     .split(/[^A-Za-z0-9]+/)

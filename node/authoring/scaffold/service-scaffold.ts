@@ -1,7 +1,4 @@
-/**
- * Writes the first version of a service that runs already (SPEC C31): a copy of its directory without its data, and the upgrade that runs it
- * there as it is.
- */
+/** Generates the first version of an existing service, which runs a copy of the service's directory unchanged (SPEC C31). */
 import { basename } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { isOwnHost } from '../../config/http-address.ts'
@@ -22,7 +19,7 @@ import { FILES, linkedData } from './service-copy.ts'
 import { withInterpreter } from './service-facts.ts'
 import { variablesOf } from './service-variables.ts'
 
-/** The upgrade that runs the service as it is. */
+/** Generates the upgrade.ts that runs the service unchanged. */
 export async function serviceSources(service: RunningService, version: number): Promise<Sources> {
   const { name, port, isOne, needsNetwork, included } = service
   const command = await commandOf(service)
@@ -65,7 +62,7 @@ export default defineUpgrade({
   return { 'upgrade.ts': upgrade }
 }
 
-/** The listeners take over the addresses on which the service listens now. */
+/** Returns the peer settings for the service's host. The peer's proxies take over the addresses on which the service listens now. */
 export function describeSetup(service: RunningService, version: number): HostSetup {
   const { name, port, isOne, needsNetwork, unit = 'UNIT' } = service
   const from = listSources(service)
@@ -89,15 +86,15 @@ export function describeSetup(service: RunningService, version: number): HostSet
   return { name, isServer: false, settings, adopt: from.length === 0 ? undefined : adopt, notes }
 }
 
-/** The label of the peers that host a service of which there is one. */
+/** Returns the label that selects the peer for a service that runs on a single host. */
 const labelOf = (name: string): string => fileNameOf(name)
 
-/** What a shell does beyond starting a program with words. */
+/** Matches shell syntax beyond a simple command with arguments. */
 const OPERATORS = /[;|&<>()`\n]/
 const PLAIN = /^[\w@%+=:,./-]+( [\w@%+=:,./-]+)*$/
 const ASSIGNMENT = /^[A-Za-z_]\w*=/
 
-/** The command with the port and the places that it is given by the peer. */
+/** Returns the service's command, rewritten to use the port and the paths that the peer provides. */
 async function commandOf(service: RunningService): Promise<string[]> {
   const { directory, port } = service
   const toldPort = (text: string): string => text.replace(new RegExp(`(?<![\\w.])${port}(?![\\w.])`, 'g'), '$PORT')
@@ -113,7 +110,7 @@ async function commandOf(service: RunningService): Promise<string[]> {
       `--writes ${missing.path}: this lies outside of ${directory}, and the command does not name it, so the service could not be given another place`,
       { fix: 'name it in --command, by an argument or a variable' }
     )
-  // Peers find interpreters by their names, and node is their own.
+  // Drop the interpreter's directory. Peers look interpreters up by name, and use their own node.
   const named = placed(service, given).replace(/^\/\S+/, (word) => (isInterpreter(word) ? basename(word) : word))
   const own = await withInterpreter(directory, named)
   const assigned = variablesOf(service).bundled.map(([name, value]) => {
@@ -122,11 +119,11 @@ async function commandOf(service: RunningService): Promise<string[]> {
   })
   const isNamed = assigned.some(({ name }) => new RegExp(`\\$\\{?${name}\\b`).test(own))
   const variables = assigned.map(({ text }) => text)
-  // The shell replaces variables in the command before "env" sets them.
+  // Use "export" here, because the shell would expand the variables in the command before "env" had set them.
   if (isNamed) return ['sh', '-c', `export ${variables.join(' ')} && exec ${toldPort(own)}`]
   const line = [...variables, toldPort(own)].join(' ')
   if (PLAIN.test(line) && !ASSIGNMENT.test(line)) return line.split(' ')
-  // The shell must not stay between the peer and the service: signals would not reach it.
+  // Use "exec" where possible. A shell between the peer and the service would not forward signals.
   const steps = line.split(' && ')
   const last = steps.pop()!
   if (OPERATORS.test(last)) return ['sh', '-c', line]

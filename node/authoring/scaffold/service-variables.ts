@@ -1,6 +1,7 @@
 /**
- * The variables of a running service (SPEC C31). Every peer gets the bundle, so it has the names of all variables, and values only if they
- * are the port, paths, or confirmed by the author. The others are in a file on each host.
+ * Decides where the environment variables of an existing service are stored (SPEC C31). The bundle is sent to every peer, so it
+ * holds a value only if the value is the port or a path, or if the author has approved it. The other values go into a file on
+ * each host, and the bundle lists only their names.
  */
 
 import { existsSync } from 'node:fs'
@@ -9,10 +10,10 @@ import { placed, type RunningService } from './running-service.ts'
 import { fileNameOf } from './scaffold.ts'
 
 export interface HostVariables {
-  /** Absolute path on each host. */
+  /** The absolute path of the file on each host. */
   file: string
   names: string[]
-  /** Its contents on this host; null where it exists already. */
+  /** The contents to write on this host, or null if the file already exists. */
   text: string | null
 }
 
@@ -23,15 +24,15 @@ export interface ServiceVariables {
 
 const DIRECTORY = '/etc/upstart-peer'
 const PATH = /^\/[\w@%+=:,./ -]*$/
-/** A key in Base64 may begin with a slash, but no directory has its name. */
+/** Returns whether a value is an absolute path. A Base64 key may also begin with a slash, so the top-level directory has to exist. */
 const isPath = (value: string): boolean => PATH.test(value) && existsSync(`/${value.split('/')[1]}`)
-/** Words that node and its frameworks define. */
+/** The conventional values of NODE_ENV. */
 const MODES = /^(production|development|test|staging)$/
 
 function isPublic({ port, published }: RunningService, name: string, value: string): boolean {
   if (published.has(name) || value === '' || isPath(value)) return true
   if (name === 'NODE_ENV') return MODES.test(value)
-  // An address to listen on, with or without a host.
+  // The service's port is public, with or without a host in front of it.
   return new RegExp(`^([\\d.]*|\\[[\\da-f:]*\\]|localhost)?:?${port}$`).test(value)
 }
 
@@ -43,7 +44,7 @@ export function variablesOf(service: RunningService): ServiceVariables {
   if (secret.length === 0) return { bundled, host: null }
   const names = secret.map(([variable]) => variable)
   const values = secret.map(([variable, value]) => [variable, placed(service, value)] as const)
-  // The file of the unit is used only if it gives the service exactly what it had.
+  // Reuse the unit's environment file only if it gives the service exactly the values that it had before.
   const isSame =
     variablesFile !== undefined &&
     values.every(([variable, value]) => variablesFile.values[variable] === value) &&

@@ -1,9 +1,9 @@
-/** How a unit of systemd stops its service, in the terms of a server's recipe (SPEC X14). */
+/** Translates the stop settings of a systemd unit into the `stop` field of a server's recipe (SPEC X14). */
 import { constants } from 'node:os'
 import { exactDuration } from '../../../src/schedule/duration.ts'
 import { type ServerRecipe, serverProgramSchema } from '../../../src/upgrade/server-recipe.ts'
 
-/** Settings as the file of a unit has them, or as `systemctl show` prints them. */
+/** The raw settings, from a unit file or from `systemctl show`. */
 export interface UnitStop {
   signal: string | undefined
   timeout: string | undefined
@@ -22,7 +22,7 @@ const UNITS: readonly [RegExp, number][] = [
   [/^(h|hr|hours?)$/, 3_600_000]
 ]
 
-/** Zero means no limit. That, and every unit from a day upwards, becomes the longest time that a recipe allows. */
+/** Parses a systemd timeout. Zero (no limit) and anything longer than a day become one day, which is the maximum that a recipe allows. */
 function readTimeoutMs(text: string): number {
   const parts = [...text.matchAll(/([\d.]+)\s*([a-z]*)/gi)]
   const inMs = ([, count, unit]: RegExpExecArray) =>

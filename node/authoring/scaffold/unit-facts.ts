@@ -1,4 +1,7 @@
-/** What systemd knows of a service (SPEC C31): the settings in force, or those in a file where systemd does not run. */
+/**
+ * Collects facts about a service from its systemd unit (SPEC C31). It reads the effective settings from systemd, or parses the
+ * unit file if systemd has not loaded the unit.
+ */
 
 import { existsSync, globSync, realpathSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
@@ -21,11 +24,11 @@ const PROPERTIES = [
 ] as const
 type Shown = Partial<Record<(typeof PROPERTIES)[number], string>>
 
-/** Directories of the system manager, by the specifier that stands for them. */
+/** The directories that systemd's specifiers expand to for system units. For example, %S is /var/lib. */
 const DIRECTORIES = { t: '/run', S: '/var/lib', C: '/var/cache', L: '/var/log', E: '/etc', T: '/tmp', V: '/var/tmp' }
 const STATES = DIRECTORIES.S
 
-/** @param given name of a unit, or the path of its file */
+/** Reads the facts of a unit. @param given the name of the unit, or the path of its file */
 export async function factsOfUnit(given: string): Promise<ServiceFacts> {
   if (!given.includes('/') && !existsSync(given)) return await factsInForce(await showUnit(given, PROPERTIES))
   const text = await readFile(given, 'utf8').catch((cause: Error) => {
@@ -70,7 +73,7 @@ async function factsInForce(shown: Shown): Promise<ServiceFacts> {
       .filter((name) => shown[name])
       .map((name) => `the unit has ${name}=, which a peer does not follow: do in the command what it does`)
   ]
-  // Its port, and what it writes.
+  // The running process reveals the service's ports and the files that it writes.
   const running = Number(MainPID) > 0 ? await factsOfProcess(Number(MainPID), facts.directory) : NO_FACTS
   const { port, ports = [], runsIn } = running
   // Only the process shows the values that systemd has passed on from its own environment.
@@ -94,7 +97,7 @@ async function factsInForce(shown: Shown): Promise<ServiceFacts> {
   }
 }
 
-/** The last value counts, and an empty one resets a list. */
+/** Parses a unit file. As in systemd, the last value of a setting wins, and an empty value resets a list. */
 async function factsOfFile(unit: string, text: string): Promise<ServiceFacts> {
   const settings = new Map<string, string[]>()
   let section = ''
@@ -105,7 +108,7 @@ async function factsOfFile(unit: string, text: string): Promise<ServiceFacts> {
     settings.set(name, value === '' ? [] : [...(settings.get(name) ?? []), withSpecifiers(unit, value)])
   }
   const all = (name: string): string[] => settings.get(name) ?? []
-  // Prefixes such as "-" and "@" are about the unit.
+  // Prefixes such as "-" and "@" are instructions to systemd, not part of the command.
   const start = all('ExecStart')[0]?.replace(/^[-@:+!]+/, '')
   const facts = await factsOf({
     words: start === undefined ? undefined : wordsOf(start),
@@ -140,24 +143,24 @@ function withSpecifiers(unit: string, value: string): string {
 interface UnitSettings {
   words: string[] | undefined
   directory: string | undefined
-  /** `NAME=value`. */
+  /** The variables, as `NAME=value`. */
   environment: string[]
-  /** Paths or patterns of files with variables. A later file overrides an earlier one, and all of them override `environment`. */
+  /** The paths or glob patterns of environment files. A later file overrides an earlier one, and all of them override `environment`. */
   files: string[]
-  /** `NAME` or `NAME=value` of the variables that are removed at the end. */
+  /** The variables that are removed last, as `NAME` or `NAME=value`. */
   unset: string[]
-  /** Names of directories in /var/lib. */
+  /** The names of the state directories in /var/lib. */
   states: string[]
 }
 
-/** In settings systemd reads the escapes of C. Those of quotes and backslashes are left to `wordsOf`. */
+/** Decodes the C escapes that systemd allows in settings. Escaped quotes and backslashes are left for `wordsOf`. */
 const decodeEscapes = (text: string): string =>
   text.replace(/\\(x[\da-f]{2}|[\s\S])/gi, (whole, one: string) => {
     const code = one.length === 3 ? Number.parseInt(one.slice(1), 16) : { n: 10, t: 9, r: 13, s: 32 }[one]
     return code === undefined ? whole : String.fromCharCode(code)
   })
 
-/** The variables that systemd gives the service. */
+/** Works out the environment variables that systemd gives the service. */
 async function readVariables({ environment, files: patterns, unset }: UnitSettings) {
   const notes: string[] = []
   const variables = Object.fromEntries(
@@ -168,7 +171,7 @@ async function readVariables({ environment, files: patterns, unset }: UnitSettin
   const files: NonNullable<ServiceFacts['variablesFile']>[] = []
   for (const path of patterns.flatMap((one) => (/[*?[]/.test(one) ? globSync(one).sort() : [one]))) {
     const text = await readFile(path, 'utf8').catch((cause: unknown) => {
-      // A leading "-" in the unit allows it to be missing.
+      // A missing file is not reported, because a leading "-" in the unit makes it optional.
       if (!hasCode(cause, 'ENOENT'))
         notes.push(`the variables in ${path} are not known: ${obstacle(cause)}; run the command as root`)
       return undefined
@@ -209,7 +212,7 @@ async function factsOf(settings: UnitSettings): Promise<ServiceFacts> {
   const { variables, files, notes } = await readVariables(settings)
   const writes = states.filter((name) => name !== '').map((name) => resolve(STATES, name.replace(/:.*/, '')))
   const place = directory.replace(/^[-!]/, '')
-  // Most services have the path of their data in a setting of their own.
+  // Set STATE_DIRECTORY only if the code mentions it. Most services get the path of their data from their own setting.
   const state = new Set(['STATE_DIRECTORY'])
   if (writes.length > 0 && place.length > 1 && (await namesInCode(place, state)).size > 0)
     variables['STATE_DIRECTORY'] = writes.join(':')

@@ -1,4 +1,4 @@
-/** The files of a bundle with the types of its classes (SPEC U20), and what authors have left out. */
+/** Generates the type declarations of the classes for a bundle, and reports missing type annotations (SPEC U20). */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { ClassDefinition } from '../../../src/upgrade/define.ts'
@@ -7,14 +7,15 @@ import { methodsForClients, typesFile } from './client-plan.ts'
 import { declarationsOf } from './declarations.ts'
 
 export interface BundledTypes {
-  /** Path in the bundle → contents. */
+  /** The contents of each declaration file, by its path in the bundle. */
   files: Map<string, Uint8Array>
   notes: string[]
 }
 
 /**
- * @param directory of `upgrade.ts`
- * @param interfaceOf of a module
+ * Generates one declaration file for each class.
+ * @param directory the directory that contains `upgrade.ts`
+ * @param interfaceOf returns the interface that a module declares
  */
 export function bundledTypes(
   directory: string,
@@ -26,7 +27,7 @@ export function bundledTypes(
   for (const { to, object, access } of classes) {
     const declared = interfaceOf(object)
     const path = join(directory, object)
-    // Programs in other languages have none, and modules that follow from others have those of their sources.
+    // Programs have no declarations, and generated modules use the declarations of the sources that they wrap.
     if (declared === undefined || !existsSync(path)) continue
     const methods = methodsForClients(declared, access).map(({ name }) => name)
     const { text, unknown } = declarationsOf(path, to, methods)

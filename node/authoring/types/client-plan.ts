@@ -1,4 +1,7 @@
-/** What the modules for programs outside of a fleet are made of (SPEC U21): the methods that these programs can call, and their types. */
+/**
+ * The parts that the TypeScript and Python client generators share (SPEC U21): the methods that programs outside the fleet can
+ * call, naming helpers, and error tables.
+ */
 import { HTTP_METHOD } from '../../../src/http-method.ts'
 import type { Access } from '../../../src/upgrade/access-control.ts'
 import type { Interface } from '../../../src/upgrade/manifest.ts'
@@ -6,7 +9,7 @@ import { withoutFormMethods } from '../../../src/versions/form-methods.ts'
 
 export interface ClientMethod {
   name: string
-  /** Whether a call whose outcome is not known may be sent again. */
+  /** Whether the call may be retried when its outcome is unknown. */
   isRepeatable: boolean
 }
 
@@ -14,20 +17,20 @@ export interface ClientPlan {
   className: string
   version: number
   methods: readonly ClientMethod[]
-  /** Declarations as `pack` wrote them; undefined for the bundle of an earlier release. */
+  /** The type declarations that `pack` wrote, or undefined if an earlier release packed the bundle. */
   types: string | undefined
 }
 
 export interface GeneratedClient {
   text: string
-  /** The methods that the module lacks, because their values could not make the round trip. */
+  /** The methods that the client omits because their arguments or results cannot be transferred. */
   leftOut: { method: string; why: string }[]
 }
 
-/** Methods of replicated classes for the members among themselves. */
+/** Matches the methods that the members of a replica group call on each other. */
 const AMONG_MEMBERS = /^replica(Vote|Look|Store|Round)$/
 
-/** The methods that programs may call which are no objects of the fleet. */
+/** Lists the methods that programs outside the fleet may call. */
 export function methodsForClients({ methods }: Interface, access: Access | null | undefined): ClientMethod[] {
   const isOpen = (name: string): boolean => {
     const allowed = access?.[name]
@@ -40,17 +43,17 @@ export function methodsForClients({ methods }: Interface, access: Access | null 
   )
 }
 
-/** The file of a bundle with the types of a class. */
+/** Returns the path in a bundle of the type declarations for a class. */
 export const typesFile = (className: string): string => `${className}.d.ts`
 
-/** In the first comment of each client. */
+/** The marker in the first comment of every generated client. */
 export const WRITTEN_BY = 'Written by "upstart init --client".'
 
-/** BoxOffice → box-office */
+/** Converts a name to lower-case words with a separator, for example BoxOffice to box-office. */
 export const words = (name: string, between: string): string =>
   name.replaceAll(/(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])/g, between).toLowerCase()
 
-/** Appends underscores to a name until it is free, and takes it. */
+/** Appends underscores to a name until it is unused, and adds it to `taken`. */
 export function takeName(wanted: string, taken: Set<string>): string {
   let name = wanted
   while (taken.has(name)) name += '_'
@@ -60,7 +63,7 @@ export function takeName(wanted: string, taken: Set<string>): string {
 
 const FIRST_PORT = 7001
 
-/** Each class has a port of its own. */
+/** Returns an example command that opens a gateway for each class, each on its own port. */
 export const gatewayCommand = (...plans: readonly Pick<ClientPlan, 'className' | 'version'>[]): string =>
   plans.reduce(
     (command, { className, version }, at) =>
@@ -69,8 +72,8 @@ export const gatewayCommand = (...plans: readonly Pick<ClientPlan, 'className' |
   )
 
 /**
- * The HTTP statuses of errors, by whether the peer has certainly not executed the call. Clients need them because the first release
- * and the errors of the gateway itself do not say that.
+ * The HTTP status of each error, grouped by whether the call was certainly not executed. Clients need this table because errors
+ * from the first release, and errors from the gateway itself, do not say so.
  */
 const STATUSES = {
   __NOT_EXECUTED__: {
@@ -83,7 +86,7 @@ const STATUSES = {
     Misplaced: 503
   },
   __MAYBE_EXECUTED__: {
-    // A proxy may use this title, too.
+    // A proxy may also respond with Forbidden, so it does not prove that the call was not executed.
     Forbidden: 403,
     PayloadTooLarge: 413,
     ApplicationError: 422,
@@ -97,7 +100,7 @@ const STATUSES = {
   }
 }
 
-/** Fills these tables into the code of a client. Both languages read JSON as a literal. */
+/** Inserts the status tables into the code of a client. The JSON text is a valid literal in both TypeScript and Python. */
 export const withStatuses = (runtime: string): string =>
   Object.entries(STATUSES).reduce(
     (text, [placeholder, table]) =>

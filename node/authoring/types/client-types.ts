@@ -1,6 +1,7 @@
 /**
- * Reads the signatures of a class for the generators of clients (SPEC U21). Unlike the check, a client must not take a type that it cannot
- * read for `unknown`: the type may contain something that no call can carry, or a bigint that Python has to tell from a number.
+ * Reads the method signatures of a class for the client generators (SPEC U21). Unlike the check, a client cannot simply treat a
+ * complex type as `unknown`. The type may contain a value that cannot be sent, or a bigint that Python has to distinguish from
+ * a number.
  */
 import type { Node } from '@babel/types'
 import { UNKNOWN, type ValueType } from '../../../src/spec/value-types.ts'
@@ -9,12 +10,12 @@ import { childrenOf, referenced } from './declarations.ts'
 import { type Extension, type Scope, TypeReader } from './method-types.ts'
 import { type Found, SourceModule } from './source-module.ts'
 
-/** An unknown type about which something is known. */
+/** A type that could not be read completely, with whatever is known about it. */
 interface Opaque {
   readonly kind: 'unknown'
-  /** The key of the definition that this type stands for, where a type contains itself. */
+  /** For a recursive reference, the key of the definition that it refers to. */
   readonly definition?: string
-  /** The parts that the text of the type mentions, as `partsOf` names them. */
+  /** The kinds of values that the type's source text mentions, in the format that `#partsOf` returns. */
   readonly mentions?: readonly string[]
 }
 
@@ -27,17 +28,17 @@ export interface Parameter {
 }
 
 export interface TypedMethod extends ClientMethod {
-  /** Undefined if the bundle does not declare the method. */
+  /** The signature, or undefined if the bundle does not declare the method. */
   signature: { typeParameters: Node | undefined; parameters: Parameter[]; result: Node | undefined } | undefined
   /** Whether JSON cannot represent the declared result. */
   needsCbor: boolean
-  /** Why no client can call the method. */
+  /** Why no client can call the method, or undefined if clients can call it. */
   obstacle: string | undefined
-  /** Whether a parameter has a bigint in a place that cannot be determined. */
+  /** Whether a parameter contains a bigint whose position cannot be determined. */
   hidesBigint: boolean
 }
 
-/** The classes of the language whose instances no call can carry. */
+/** The built-in classes whose instances cannot be sent in a call. */
 const UNSENDABLE: ReadonlySet<string> = new Set(
   `Map ReadonlyMap WeakMap Set ReadonlySet WeakSet WeakRef RegExp Error TypeError RangeError URL URLSearchParams Function Symbol
   ArrayBuffer SharedArrayBuffer DataView Uint8ClampedArray Int8Array Int16Array Uint16Array Int32Array Uint32Array Float16Array
@@ -57,20 +58,24 @@ const PARTS_OF_NODES: Readonly<Record<string, string>> = {
   TSBigIntKeyword: HIDDEN_BIGINT,
   BigIntLiteral: HIDDEN_BIGINT
 }
-/** The interface of the class gets this name, since its own may be a keyword or hide a type of the language. */
+/** The class's interface is renamed to this before parsing, because its real name may be a keyword or shadow a built-in type. */
 const METHODS = '$$Methods'
 
-/** Bounds the reading of a generic type whose arguments grow at each level. */
+/** Limits the expansion of a generic type whose arguments grow at each level of recursion. */
 const MAX_DEFINITIONS = 10_000
 
+/**
+ * The parsed signatures of one class. It extends TypeReader with support for recursive and complex types, and reads each named
+ * type only once for each list of type arguments.
+ */
 export class ClientTypes implements Extension {
   readonly module: SourceModule
   readonly methods: readonly TypedMethod[]
-  /** The declarations of the types that the methods name. */
+  /** The declarations of the types that the methods refer to. */
   readonly declarations: readonly Node[]
-  /** The declared types that have been read, by name and arguments. A type that is being read is a reference to itself. */
+  /** The named types that have been read, by name and type arguments. While a type is being read, its entry is a reference to itself. */
   readonly #definitions = new Map<string, ValueType>()
-  /** Numbers the arguments of generic types, for these keys. */
+  /** A number for each type argument, used to build the keys of `#definitions`. */
   readonly #numbers = new Map<ValueType, number>()
 
   constructor({ className, methods, types = '' }: ClientPlan) {
@@ -82,13 +87,13 @@ export class ClientTypes implements Extension {
     this.declarations = this.module.declarations.filter((one) => one !== own)
     const members = own?.type === 'TSInterfaceDeclaration' ? own.body.body : []
     const names = members.map(nameOfMember)
-    // The manifest has sorted the methods, and the declarations have the author's order.
+    // The manifest sorts the methods. Restore the author's order from the declarations.
     this.methods = methods
       .toSorted((a, b) => names.indexOf(a.name) - names.indexOf(b.name))
       .map((one) => this.#typed(one, members[names.indexOf(one.name)]))
   }
 
-  /** The type that a recursive reference stands for. */
+  /** Resolves a recursive reference. Any other type is returned unchanged. */
   resolve(type: ValueType): ValueType {
     const { definition } = type as Opaque
     return definition === undefined ? type : this.#definitions.get(definition)!
@@ -120,7 +125,7 @@ export class ClientTypes implements Extension {
     }
   }
 
-  /** The kinds of all types within the given ones, and whatever their opaque parts mention. */
+  /** Lists the kinds of all types that are nested in the given types, plus whatever their opaque parts mention. */
   #partsOf(types: readonly ValueType[]): string[] {
     const all = new Set(types)
     for (const type of all) for (const inner of [this.resolve(type), ...typesWithin(type)]) all.add(inner)
@@ -200,7 +205,7 @@ function typesWithin(type: ValueType): readonly ValueType[] {
   return type.kind === 'object' ? [...type.fields.map((field) => field.type), type.others ?? UNKNOWN] : []
 }
 
-/** Reads `Order['id']` and `Lines[number]`. */
+/** Evaluates an indexed access type such as `Order['id']` or `Lines[number]`. */
 function select(whole: ValueType, index: ValueType): ValueType | undefined {
   if (index.kind === 'number' && (whole.kind === 'list' || whole.kind === 'tuple'))
     return { kind: 'union', of: typesWithin(whole) }

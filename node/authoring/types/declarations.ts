@@ -1,24 +1,24 @@
 /**
- * The types of the methods of a class, as written in its sources (SPEC U20): one text of declarations that needs no other file. `pack` adds it
- * to the bundle, and `upstart init --client` reads it there.
+ * Extracts the method signatures of a class from its sources into one self-contained declaration file (SPEC U20). `pack` adds
+ * the file to the bundle, and `upstart init --client` reads it from there.
  */
 import type { ClassMethod, Expression, Node, TSDeclareMethod, TSMethodSignature } from '@babel/types'
 import { type Found, isClass, type Missing, SourceModule } from './source-module.ts'
 
 export interface DeclaredTypes {
-  /** In TypeScript. */
+  /** The TypeScript source of the declarations. */
   text: string
-  /** Methods whose types are `unknown` in part, with the reason. */
+  /** The methods whose types are partly `unknown`, with the reason. */
   unknown: { method: string; why: string }[]
 }
 
-/** Clients that did not import the class have no other types. */
+/** The first line of every declaration file. */
 const HEADER = '// The methods of the class, as its callers see them. Written by "upstart pack" from its sources.\n'
 
-/** Names that the modules of clients need themselves. */
+/** The names that generated clients use themselves, and that the author's types therefore cannot keep. */
 const RESERVED = ['CallError', 'ClientOptions', 'Problem', 'Any', 'Literal', 'NotRequired', 'TypeAlias', 'TypedDict']
 
-/** The type `Value` of this package, which says no more. */
+/** Returns whether a declaration is this package's `Value` type, which is no more informative than `unknown`. */
 const isAnyValue = (found: Found | Missing): boolean =>
   typeof found === 'object' &&
   'module' in found &&
@@ -29,9 +29,10 @@ const isAnyValue = (found: Found | Missing): boolean =>
 type Signature = ClassMethod | TSDeclareMethod | TSMethodSignature
 
 /**
- * @param path of the module with the class
- * @param name of the interface in the text
- * @param methods that callers have
+ * Generates the declarations for a class.
+ * @param path the module that exports the class
+ * @param name the name of the generated interface
+ * @param methods the methods that callers can use
  */
 export function declarationsOf(path: string, name: string, methods: readonly string[]): DeclaredTypes {
   const writer = new Writer(name)
@@ -42,9 +43,13 @@ export function declarationsOf(path: string, name: string, methods: readonly str
   return { text, unknown: writer.unknown }
 }
 
+/**
+ * Copies signatures and the types that they refer to out of the author's modules. Each referenced type is queued once and gets
+ * a unique name. A type that cannot be copied becomes `unknown`, and is reported in `unknown`.
+ */
 class Writer {
   readonly unknown: DeclaredTypes['unknown'] = []
-  /** Declarations that the text needs, by module and name there. */
+  /** The output name of each referenced declaration, by its module and position. */
   readonly #names = new Map<string, string>()
   readonly #waiting: (Found & { name: string })[] = []
   readonly #taken: Set<string>
@@ -72,7 +77,7 @@ class Writer {
     return `${method}${own}(${params}): ${result ?? 'unknown'}`
   }
 
-  /** Of the types that were named, and of those that these name. */
+  /** Returns the declarations of all types that the methods refer to, directly or indirectly. */
   declarations(): string[] {
     const texts: string[] = []
     for (let next = this.#waiting.shift(); next !== undefined; next = this.#waiting.shift()) {
@@ -96,7 +101,10 @@ class Writer {
       this.unknown.push({ method: this.#method, why })
   }
 
-  /** @param isFollowed whether a required parameter follows, in which case TypeScript allows no question mark */
+  /**
+   * Returns the declaration of a parameter.
+   * @param isFollowed whether a required parameter follows, in which case TypeScript does not allow a question mark
+   */
   #parameter(module: SourceModule, given: Node, at: number, scope: ReadonlySet<string>, isFollowed: boolean): string {
     const isOptional = given.type === 'AssignmentPattern'
     const rest = given.type === 'RestElement'
@@ -122,7 +130,7 @@ class Writer {
     return this.#text(module, node, scope)
   }
 
-  /** The text of a type, without comments, and with names that the whole text declares. */
+  /** Returns the source of a type, with comments removed and references changed to their output names. */
   #text(module: SourceModule, node: Node, scope: ReadonlySet<string> = new Set()): string {
     const [start, end] = [node.start!, node.end!]
     const edits = module.comments
@@ -155,7 +163,7 @@ class Writer {
         : node.type === 'TSTypeOperator' && node.operator === 'keyof'
           ? node.typeAnnotation
           : undefined
-    // It has no fields, so the result would be no type, or one without values.
+    // `unknown` has no fields, so indexing it would be a type error, and `keyof` would give `never`.
     if (base !== undefined && /^\(*unknown\)*$/.test(this.#text(module, base, scope)))
       return void replace(node, 'unknown')
     const named = referenced(node)
@@ -164,19 +172,19 @@ class Writer {
       const text = isWhole
         ? this.#reference(module, root.name, scope)
         : this.#foreign(module.text.slice(node.start!, node.end!))
-      // The arguments of an unknown type are of no use.
+      // Replace the whole reference, because `unknown` takes no type arguments.
       if (text === 'unknown') return void replace(node, text)
       if (text !== root.name) replace(root, text)
     }
     for (const child of childrenOf(node)) if (child !== named?.[0]) this.#collect(module, child, scope, edits)
   }
 
-  /** The name in the text for a type that a module names. */
+  /** Returns the output name for a type that a module refers to, and queues the type's declaration. */
   #reference(module: SourceModule, name: string, scope: ReadonlySet<string>): string {
     if (scope.has(name)) return name
     const found = module.find(name)
     if (isAnyValue(found)) return 'unknown'
-    // Those of the language itself.
+    // A name that the module neither declares nor imports is a built-in type.
     if (found === 'unknown') return name
     if ('package' in found) return this.#foreign(`${name} of ${found.package}`)
     if (!DECLARATIONS.has(found.node.type)) return this.#foreign(name)
@@ -198,7 +206,7 @@ class Writer {
     return 'unknown'
   }
 
-  /** `typeof COLOURS`, as the literal that the constant is. */
+  /** Expands a type such as `typeof COLOURS` to the literal type of that constant. */
   #constant(module: SourceModule, name: Node): string {
     const found = name.type === 'Identifier' ? module.find(name.name) : 'unknown'
     const text = typeof found === 'object' && 'node' in found ? literalType(found.node as Expression) : undefined
@@ -225,7 +233,7 @@ const DECLARATIONS: ReadonlySet<string> = new Set([
   'TSEnumDeclaration'
 ])
 
-/** Of expressions whose type shows without any other code. */
+/** The types of literal expressions, by the kind of syntax node. */
 const KINDS: Readonly<Record<string, string>> = {
   StringLiteral: 'string',
   TemplateLiteral: 'string',
@@ -243,7 +251,10 @@ function kindOf(node: Node): string | undefined {
   return node.type === 'UnaryExpression' && node.operator === '!' ? 'boolean' : KINDS[node.type]
 }
 
-/** The type of a result that is not written: of methods that return nothing, or plain literals and comparisons. */
+/**
+ * Infers the return type of a method without an annotation. This works only if the method returns nothing, or only literals and
+ * comparisons.
+ */
 function resultOf(method: Signature): string | undefined {
   if (method.type !== 'ClassMethod' || method.generator) return undefined
   const returned = returnedBy(method.body)
@@ -260,11 +271,11 @@ const returnedBy = (node: Node): (Node | null)[] =>
       ? []
       : childrenOf(node).flatMap(returnedBy)
 
-/** Also in the classes that it extends, as far as their sources are there. */
+/** Finds a method in a class, or in those of its base classes whose sources are available. */
 function findMethod(found: Found | Missing, method: string): { module: SourceModule; node: Signature } | undefined {
   if (typeof found === 'string' || 'package' in found) return undefined
   const { module, node } = found
-  // Of code without sources, which "upstart init" writes.
+  // For code without sources, `upstart init` generates an interface that declares the methods.
   if (node.type === 'TSInterfaceDeclaration') {
     const own = node.body.body.find(
       (one) => one.type === 'TSMethodSignature' && one.key.type === 'Identifier' && one.key.name === method
@@ -279,7 +290,7 @@ function findMethod(found: Found | Missing, method: string): { module: SourceMod
       one.key.type === 'Identifier' &&
       one.key.name === method
   )
-  // Of several signatures the code has one more, which callers do not see.
+  // If the method is overloaded, use the first overload. Callers do not see the signature of the implementation.
   const own = members.find((one) => one.type === 'TSDeclareMethod') ?? members[0]
   if (own !== undefined) return { module, node: own }
   return node.superClass?.type === 'Identifier' ? findMethod(module.find(node.superClass.name), method) : undefined
@@ -287,7 +298,7 @@ function findMethod(found: Found | Missing, method: string): { module: SourceMod
 
 type Name = Extract<Node, { type: 'Identifier' }>
 
-/** The name of a type that a node refers to, and whether it is the whole name: `Seats.Seat` is not. */
+/** Returns the first identifier of a type reference, and whether it is the whole name. For `Seats.Seat` the result is `Seats` and false. */
 export function referenced(node: Node): [root: Name, isWhole: boolean] | undefined {
   const name =
     node.type === 'TSTypeReference'
@@ -315,7 +326,7 @@ export function childrenOf(node: Node): Node[] {
   })
 }
 
-/** The type of a constant that is written out; undefined for what is computed. */
+/** Returns the type of a literal constant, or undefined if its value is computed. */
 function literalType(node: Expression): string | undefined {
   if (node.type === 'TSAsExpression' || node.type === 'TSSatisfiesExpression') return literalType(node.expression)
   if (node.type === 'StringLiteral') return JSON.stringify(node.value)

@@ -13,17 +13,17 @@ const PLAIN: Readonly<Record<string, ValueType>> = {
   TSNullKeyword: { kind: 'literal', value: null },
   TSUndefinedKeyword: { kind: 'literal', value: undefined }
 }
-/** Deeper references are `unknown`, which also ends recursive types. */
+/** References that are nested deeper than this become `unknown`, which also cuts off recursive types. */
 const MAX_DEPTH = 5
-/** With an extension, only a generic type whose arguments grow at each level gets this deep. */
+/** The depth limit with an extension. Only a generic type whose arguments grow at each level reaches it. */
 const MAX_EXTENDED_DEPTH = 32
 
 const DATA_MEMBERS: ReadonlySet<string> = new Set(['TSPropertySignature', 'TSIndexSignature'])
 
-/** Type parameter → its argument. */
+/** The argument of each type parameter, by name. */
 export type Scope = ReadonlyMap<string, ValueType>
 
-/** Lets the generator of clients read the types that the check treats as `unknown`. */
+/** Hooks that let the client generators read types that the check treats as `unknown`. */
 export interface Extension {
   /** Reads a type that the reader cannot express. */
   other(node: Node, reader: TypeReader, scope: Scope): ValueType
@@ -31,7 +31,7 @@ export interface Extension {
   named(name: string, args: readonly ValueType[], read: () => ValueType): ValueType
 }
 
-/** @param text the declarations of a class, as `pack` wrote them @returns method → signature */
+/** Returns the signature of each method, by name. @param text the declarations of a class, as `pack` wrote them */
 export function signaturesIn(text: string, className: string): Record<string, Signature> {
   const module = SourceModule.open(`${className}.d.ts`, text)
   const found = module.findExport(className)
@@ -60,7 +60,7 @@ export class TypeReader {
     this.#depth = depth
   }
 
-  /** A rest parameter becomes two optional ones. */
+  /** Reads a parameter. A rest parameter becomes two optional parameters. */
   parameter(node: Node): Field[] {
     const type = this.type((node as { typeAnnotation?: Node | null }).typeAnnotation)
     if (node.type === 'Identifier') return [{ name: node.name, type, isOptional: node.optional === true }]
@@ -69,7 +69,10 @@ export class TypeReader {
     return [1, 2].map((at) => ({ name: name + at, type: type.kind === 'list' ? type.of : UNKNOWN, isOptional: true }))
   }
 
-  /** A reader for the inside of a declaration. A type parameter without an argument stands for its default or its constraint. */
+  /**
+   * Returns a reader for the body of a generic declaration. A type parameter without an argument is bound to its default or its
+   * constraint.
+   */
   within(parameters: Node | null | undefined, args: readonly ValueType[] = []): TypeReader {
     const scope = new Map<string, ValueType>()
     const inner = new TypeReader(this.#module, scope, this.#depth + 1, this.#extension)
@@ -164,7 +167,7 @@ function literalOf(literal: Node): ValueType {
   return literal.type === 'TemplateLiteral' ? { kind: 'string' } : UNKNOWN
 }
 
-/** An intersection of objects has the fields of all. In `string & Brand` only the string exists at run time. */
+/** Evaluates an intersection. Object types are merged, and a branded type such as `string & Brand` becomes the primitive. */
 function merged(types: readonly ValueType[]): ValueType {
   const primitive = types.find(({ kind }) => kind === 'string' || kind === 'number' || kind === 'bigint')
   if (primitive !== undefined) return primitive
@@ -178,7 +181,7 @@ const namesIn = (type: ValueType): string[] | undefined => {
   return all.every((one) => one.kind === 'literal') ? all.map(({ value }) => String(value)) : undefined
 }
 
-/** The types of the language itself. */
+/** Evaluates a built-in type such as `Array`, `Record` or `Pick`. */
 function builtIn(name: string, [first = UNKNOWN, second = UNKNOWN]: readonly ValueType[]): ValueType {
   if (['Promise', 'Awaited', 'Readonly', 'NonNullable'].includes(name)) return first
   if (name === 'Array' || name === 'ReadonlyArray') return { kind: 'list', of: first }

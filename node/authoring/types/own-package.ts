@@ -1,7 +1,7 @@
-/** Where this package has the types of its entry points: a project may use one that is installed elsewhere. */
+/** Locates the types of this package's entry points. The author's project may use an `upstart` that is installed elsewhere. */
 import { join } from 'node:path'
 
-/** Of the checkout, or of the built package. */
+/** The root directory of the checkout or of the built package. */
 export const PACKAGE = join(import.meta.dirname, '../../..')
 const ENDING = import.meta.filename.endsWith('.ts') ? '.ts' : '.d.ts'
 
@@ -17,7 +17,7 @@ const ENTRY_POINTS = {
   '/node': 'node/index'
 }
 
-/** Name in an import → file. */
+/** The file for each import specifier. */
 export const ENTRY_FILES: ReadonlyMap<string, string> = new Map(
   Object.entries(ENTRY_POINTS).map(([name, path]) => [`upstart-peer${name}`, join(PACKAGE, path + ENDING)])
 )

@@ -1,4 +1,4 @@
-/** Generates the module by which programs in Python call a class over a gateway (SPEC U21). */
+/** Generates a Python module that calls a class through a peer's gateway (SPEC U21). */
 import {
   type ClientPlan,
   type GeneratedClient,
@@ -13,7 +13,7 @@ import { PYTHON_IMPORTS, PYTHON_RUNTIME } from './python-runtime.ts'
 import { PythonShapes } from './python-shapes.ts'
 import { PythonTypes } from './python-types.ts'
 
-/** A method hides the built-in type of the same name in the hints of its class. */
+/** Inside a Python class, a method with one of these names shadows the built-in type in type hints. */
 const BUILT_IN = ['bool', 'bytes', 'dict', 'float', 'int', 'list', 'str']
 const HIDDEN_BIGINT = 'the type of a parameter is too complex to tell which of its integers are bigints'
 
@@ -26,7 +26,7 @@ interface Writers {
   inClass(hint: string): string
 }
 
-/** @returns the parameters as they are declared, and the arguments as they are sent */
+/** Returns the parameter declarations of a method, and the argument expressions that it sends. */
 function parametersOf({ name, signature }: TypedMethod, { hints, shapes, inClass }: Writers): [string[], string[]] {
   if (signature === undefined) return [['*args: Any'], ['*args']]
   shapes.add(name, signature.parameters)
@@ -37,7 +37,7 @@ function parametersOf({ name, signature }: TypedMethod, { hints, shapes, inClass
     const own = names.take(one.name)
     const hint = hints.hint(one.annotation, capitalized(name) + capitalized(one.name))
     const isOmittable = shapes.isOmittable(one)
-    // Python allows no parameter without a default after one with a default.
+    // Python does not allow a parameter without a default to follow a parameter with a default.
     const preset = isOmittable ? ' = _OMITTED' : hasDefaults ? ' = _REQUIRED' : ''
     hasDefaults ||= isOmittable
     const element = /^list\[([^|]*|[^[]*)\]$/.exec(hint)?.[1] ?? 'Any'
@@ -71,7 +71,7 @@ export function pythonClient(plan: ClientPlan): GeneratedClient {
     .map((one) => ({ method: one.name, why: whyNot(one)! }))
   const [moduleNames, methodNames] = [PythonNames.ofModule(), PythonNames.local()]
   const own = moduleNames.take(className)
-  // A method that is really called from_ keeps its name, and the method from gets another one.
+  // Keywords are named last, so that a method that is really called `from_` keeps its name and `from` gets a different one.
   const byPriority = methods.toSorted((a, b) => Number(KEYWORDS.includes(a.name)) - Number(KEYWORDS.includes(b.name)))
   const named = new Map(byPriority.map(({ name }) => [name, methodNames.take(name)]))
   const isHidden = methods.some(({ name }) => BUILT_IN.includes(name))

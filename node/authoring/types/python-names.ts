@@ -1,4 +1,4 @@
-/** Chooses names for a Python client that neither break its module nor hide another name (SPEC U21). */
+/** Chooses identifiers for a Python client that are valid and do not shadow other names (SPEC U21). */
 import { takeName, words } from './client-plan.ts'
 import { PYTHON_IMPORTS, PYTHON_RUNTIME } from './python-runtime.ts'
 
@@ -25,19 +25,22 @@ const STANDARD_MODULES: ReadonlySet<string> = new Set(
   zlib zoneinfo`.split(/\s+/)
 )
 
-/** The name of the module of a class, without `.py`. A module named `queue` would hide the one that `urllib` and others import. */
+/**
+ * Returns the module name for a class, without `.py`. It avoids standard modules: a client named `queue` would shadow the
+ * module that `urllib` imports.
+ */
 export function pythonModuleName(className: string): string {
   const name = words(className, '_')
   return STANDARD_MODULES.has(name) || (KEYWORDS.includes(name) && name !== 'self') ? `${name}_client` : name
 }
 
-/** Every name that the fixed code of a client uses, other than in comments and strings or after a dot. */
+/** Every identifier that the client's runtime code uses, except in comments, in strings and after a dot. */
 const RUNTIME_NAMES: readonly string[] =
   (PYTHON_IMPORTS + PYTHON_RUNTIME)
     .replaceAll(/"""[\s\S]*?"""|#.*|'[^'\n]*'|"[^"\n]*"/g, ' ')
     .match(/(?<![.\w])[A-Za-z_]\w*/g) ?? []
 
-/** Gives out the names of one scope, each only once. */
+/** Allocates unique identifiers within one Python scope. */
 export class PythonNames {
   readonly #taken: Set<string>
 
@@ -49,13 +52,13 @@ export class PythonNames {
     return new PythonNames(RUNTIME_NAMES)
   }
 
-  /** For the methods of a class, or for the parameters of a method. */
+  /** Returns a scope for the methods of a class, or for the parameters of a method. */
   static local(): PythonNames {
     return new PythonNames([])
   }
 
   take(wanted: string): string {
-    // Python compares identifiers after this normalization, and it mangles those that begin with two underscores.
+    // Python compares identifiers after NFKC normalization, and mangles names that begin with two underscores.
     const name = wanted
       .normalize('NFKC')
       .replaceAll(/[^\p{L}\p{Nd}_]/gu, '_')

@@ -1,6 +1,7 @@
 /**
- * Writes the declared types of parameters as data for a Python client (SPEC U21). Python has one kind of integer and one None, so the
- * client needs the types to decide between number and bigint, and between null and undefined. `_typed` in its code reads these shapes.
+ * Writes the declared parameter types into a Python client as data, called shapes (SPEC U21). Python has only one integer type
+ * and one None, so the client needs the shapes to choose between number and bigint, and between null and undefined. The
+ * client's `_typed` function reads them.
  */
 import type { Field, ValueType } from '../../../src/spec/value-types.ts'
 import type { ClientTypes, Parameter } from './client-types.ts'
@@ -8,12 +9,16 @@ import { pythonString } from './python-types.ts'
 
 const UNDEFINED: ValueType = { kind: 'void' }
 
-/** The first member of a union that fits is chosen. So an int is a number if it can be, and None is null. */
+/**
+ * Sorts bigint and undefined last in a union. The client picks the first member that fits, so an int is sent as a number if
+ * possible, and None as null.
+ */
 const rankOf = (shape: string): number => Number(shape === "'bigint'" || shape === "'undefined'")
 
+/** Collects the entries of the client's `_SHAPES` table: one for each method, and one for each object type or recursive type. */
 export class PythonShapes {
   readonly #types: ClientTypes
-  /** Objects and recursive types are written once, under a number. */
+  /** Object types and recursive types are written only once, and are referred to by these numbers. */
   readonly #numbers = new Map<ValueType, number>()
   readonly #lines: string[] = []
 

@@ -1,4 +1,4 @@
-/** The types of a class as type hints of Python (SPEC U21). What these cannot express is `Any`. */
+/** Translates the TypeScript types of a class into Python type hints (SPEC U21). A type that Python cannot express becomes `Any`. */
 import type { Node, TSTypeElement } from '@babel/types'
 import { KEYWORDS, type PythonNames } from './python-names.ts'
 import type { SourceModule } from './source-module.ts'
@@ -14,7 +14,7 @@ const PLAIN: Readonly<Record<string, string>> = {
 }
 const CLASSES: Readonly<Record<string, string>> = { Date: 'datetime.datetime', Uint8Array: 'bytes', Buffer: 'bytes' }
 
-/** Python would mangle the name of a field that begins with two underscores. */
+/** Returns whether a name can be a field of a TypedDict class. Python would mangle a name that begins with two underscores. */
 const isName = (text: string): boolean =>
   /^(?!__)[A-Za-z_]\w*$/.test(text) && (text === 'self' || !KEYWORDS.includes(text))
 
@@ -24,11 +24,12 @@ interface Field {
   isOptional: boolean
 }
 
+/** Produces type hints, and collects the TypedDict classes and aliases that they need. Each named type is declared only once. */
 export class PythonTypes {
   readonly #module: SourceModule
-  /** Declarations, in the order in which they need each other: types within types come first. */
+  /** The generated declarations in dependency order, so nested types come first. */
   readonly #texts: string[] = []
-  /** The author's name of a type → its hint. */
+  /** The hint for each type that has been translated, by its TypeScript name. */
   readonly #done = new Map<string, string>()
   /** The names of the TypedDict classes. */
   readonly #records = new Set<string>()
@@ -43,7 +44,7 @@ export class PythonTypes {
     return this.#texts
   }
 
-  /** @param place name for a type that the author has not named */
+  /** Returns the type hint for a type. @param place the name to use if the type is anonymous and needs a declaration */
   hint(given: Node | null | undefined, place: string): string {
     if (given == null) return 'Any'
     const node = given.type === 'TSTypeAnnotation' ? given.typeAnnotation : given
@@ -83,14 +84,14 @@ export class PythonTypes {
       this.#done.set(name, own)
       if (!this.#declare(own, found.node)) {
         this.#done.set(name, 'Any')
-        // A type that was declared meanwhile may refer to this one.
+        // A nested type that was declared in the meantime may already refer to this name.
         if (this.#texts.some((text) => text.includes(own))) this.#texts.push(`${own}: TypeAlias = Any\n`)
       }
     }
     return this.#done.get(name)!
   }
 
-  /** @returns whether Python can express it */
+  /** Declares a named type. Returns false if Python cannot express it. */
   #declare(name: string, node: Node): boolean {
     if ((node as { typeParameters?: Node | null }).typeParameters != null) return false
     if (node.type === 'TSInterfaceDeclaration') {
@@ -104,12 +105,12 @@ export class PythonTypes {
     const { typeAnnotation: type } = node
     if (type.type === 'TSTypeLiteral') return this.#record(name, this.#fieldsOf(type.members, name), []) === name
     if (type.type === 'TSIntersectionType') return this.#joined(name, type.types)
-    // The alias is a string, since types may name each other.
+    // The alias is written as a string, because types may refer to each other.
     this.#texts.push(`${name}: TypeAlias = ${JSON.stringify(this.hint(type, name))}\n`)
     return true
   }
 
-  /** `OldOrder & { guest: string }` */
+  /** Declares an intersection such as `OldOrder & { guest: string }` as a TypedDict with base classes. */
   #joined(name: string, types: readonly Node[]): boolean {
     const bases: (string | undefined)[] = []
     const members: TSTypeElement[] = []
@@ -125,7 +126,7 @@ export class PythonTypes {
     return !bases.includes(undefined) && this.#record(name, this.#fieldsOf(members, name), bases as string[]) === name
   }
 
-  /** The name of a type that is a class in Python, too. */
+  /** Returns the Python name of a type if it is a TypedDict class, and can therefore be a base class. */
   #baseOf(name: string): string | undefined {
     const hint = this.#named(name, [], name)
     return this.#records.has(hint) ? hint : undefined

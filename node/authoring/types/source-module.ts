@@ -1,26 +1,26 @@
-/** A module of an author as its types are read (SPEC U20): what it declares, and what its names stand for. */
+/** Parses the author's modules and resolves names to their declarations, following imports and re-exports (SPEC U20). */
 import { readFileSync, statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { type ParseResult, type ParserPlugin, parse } from '@babel/parser'
 import type { Class, Node, Statement } from '@babel/types'
 import { ENTRY_FILES } from './own-package.ts'
 
-/** A declaration, and the module that has it. */
+/** A declaration and the module that contains it. */
 export interface Found {
   module: SourceModule
   node: Node
 }
 
-/** Why a name has no declaration that can travel. */
+/** Why a name has no declaration that can be copied: it comes from a package, or it is not declared at all. */
 export type Missing = { package: string } | 'unknown'
 
 interface Imported {
   from: string
-  /** Its name there. */
+  /** The name under which the other module exports it. */
   name: string
 }
 
-/** `./seats.ts`, and the types beside a module in JavaScript. */
+/** Resolves an import path to a file. For a JavaScript module, it prefers the type declarations next to it. */
 function fileOf(path: string): string | undefined {
   const plain = path.replace(/\.[cm]?js$/, '')
   const candidates = [path, path.replace(/\.ts$/, '.d.ts'), `${path}.ts`, `${path}/index.ts`]
@@ -29,7 +29,7 @@ function fileOf(path: string): string | undefined {
   )
 }
 
-/** Modules also import what declares no types, such as JSON, which then has no statements. */
+/** Parses a module. A file that is not valid TypeScript, such as imported JSON, is treated as empty. */
 function parsed(path: string, text: string): Pick<ParseResult, 'program' | 'comments'> {
   const plugins: ParserPlugin[] = [['typescript', { dts: path.endsWith('.d.ts') }], 'decorators']
   if (/x$/.test(path)) plugins.push('jsx')
@@ -42,18 +42,22 @@ function parsed(path: string, text: string): Pick<ParseResult, 'program' | 'comm
   }
 }
 
+/**
+ * The top-level declarations, imports and exports of one parsed module. Imported modules are parsed on demand, and each is
+ * parsed only once.
+ */
 export class SourceModule {
   readonly path: string
   readonly text: string
   readonly comments: readonly { start: number; end: number }[]
   readonly #known: Map<string, SourceModule>
-  /** Types, classes and constants, by their names here. */
+  /** The types, classes and constants of this module, by their local names. */
   readonly #declared = new Map<string, Node>()
   readonly #imported = new Map<string, Imported>()
   readonly #exported = new Map<string, Imported | string>()
-  /** `export * from`. */
+  /** The modules that this module re-exports with `export * from`. */
   readonly #passed: string[] = []
-  /** Exports that are looked for just now: modules may pass on each other's. */
+  /** The exports that are currently being looked up. This stops the recursion when modules re-export each other. */
   readonly #wanted = new Set<string>()
 
   private constructor(path: string, text: string, known: Map<string, SourceModule>) {
@@ -65,7 +69,7 @@ export class SourceModule {
     for (const one of program.body) this.#read(one)
   }
 
-  /** @param text contents, if they are no file */
+  /** Parses a module. @param text the source, if it should not be read from `path` */
   static open(path: string, text = readFileSync(path, 'utf8'), known = new Map<string, SourceModule>()): SourceModule {
     const found = known.get(path) ?? new SourceModule(path, text, known)
     known.set(path, found)
@@ -102,7 +106,7 @@ export class SourceModule {
     } else this.#declare(statement)
   }
 
-  /** @returns the declared names */
+  /** Records a declaration, and returns the names that it declares. */
   #declare(node: Node): string[] {
     if (node.type === 'VariableDeclaration')
       return node.declarations.flatMap(({ id, init }) => {
@@ -119,7 +123,7 @@ export class SourceModule {
     return [...this.#declared.values()]
   }
 
-  /** What a name in the text of this module stands for. */
+  /** Resolves a name that is used in this module to its declaration. */
   find(name: string): Found | Missing {
     const node = this.#declared.get(name)
     if (node !== undefined) return { module: this, node }
@@ -147,7 +151,7 @@ export class SourceModule {
     if (own === undefined && !/^\.\.?\//.test(from)) return { package: from }
     const path = own ?? fileOf(join(dirname(this.path), from))
     const found = path === undefined ? 'unknown' : SourceModule.open(path, undefined, this.#known).findExport(name)
-    // Not to be taken for a type of the language.
+    // Do not return 'unknown' for an imported name, because callers would mistake it for a built-in type.
     return found === 'unknown' ? { package: from } : found
   }
 }

@@ -1,4 +1,4 @@
-/** Type errors in the sources of an upgrade (SPEC U22), found by the compiler of the author's own project. */
+/** Type-checks the sources of an upgrade with the TypeScript compiler of the author's own project (SPEC U22). */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync, readFileSync } from 'node:fs'
@@ -10,16 +10,16 @@ import { withProcesses, withTemporaryDirectory } from '../../files/temporary-dir
 import { ENTRY_FILES, PACKAGE } from './own-package.ts'
 
 export interface TypeReport {
-  /** Like `v2/seats.ts:12: Property 'hold' does not exist`. */
+  /** The errors, in the format `v2/seats.ts:12: Property 'hold' does not exist`. */
   errors: string[]
-  /** Why types were not checked; undefined if they were. */
+  /** Why the types were not checked, or undefined if they were. */
   unchecked: string | undefined
 }
 
-/** A first check of a large project takes seconds. */
+/** The time limit for the compiler. Even a large project normally takes only seconds. */
 const TIMEOUT_MS = 120_000
 
-/** Those of docs/classes.md, "Types in an editor", for a project without a tsconfig.json. */
+/** The compiler options for a project without a tsconfig.json. They match "Types in an editor" in docs/classes.md. */
 const OPTIONS = {
   target: 'esnext',
   module: 'nodenext',
@@ -28,7 +28,7 @@ const OPTIONS = {
   skipLibCheck: true
 }
 
-/** The directory and those above it. */
+/** Lists the directory and all its ancestors. */
 function above(directory: string): string[] {
   const parent = dirname(directory)
   return parent === directory ? [directory] : [directory, ...above(parent)]
@@ -40,12 +40,12 @@ function compilerOf(directory: string): string | undefined {
     const path = join(dirname(manifest), 'bin/tsc')
     return existsSync(path) ? path : undefined
   } catch {
-    // It is not installed.
+    // TypeScript is not installed in the project.
     return undefined
   }
 }
 
-/** Checks the given modules alone, with the options of the project. */
+/** Returns a tsconfig that checks only the given modules, with the project's own options. */
 function configurationFor(directory: string, modules: readonly string[]): object {
   const directories = above(directory)
   const found = directories.map((one) => join(one, 'tsconfig.json')).find((one) => existsSync(one))
@@ -61,7 +61,8 @@ function configurationFor(directory: string, modules: readonly string[]): object
       ...(isInstalled || text.includes('"paths"')
         ? {}
         : { paths: Object.fromEntries([...ENTRY_FILES].map(([name, file]) => [name, [file]])) }),
-      // Without it the compiler takes the directory of this file for the root if the project has an "outDir".
+      // If the project sets "outDir" and no "rootDir", the compiler would use the temporary directory of this tsconfig as the
+      // root.
       rootDir: directories.at(-1),
       noEmit: true,
       incremental: false,
@@ -73,16 +74,16 @@ function configurationFor(directory: string, modules: readonly string[]): object
   }
 }
 
-/** Options of the author do not fit the sources of others. */
+/**
+ * Returns whether a file belongs to a dependency. Errors there are ignored, because it was not written for the author's
+ * compiler options.
+ */
 const isForeign = (path: string): boolean =>
   path.includes('/node_modules/') || ['src', 'node'].some((own) => path.startsWith(join(PACKAGE, own, '/')))
 
 const ERROR = /^(.+)\((\d+),\d+\): error TS\d+: (.*)$/
 
-/**
- * @param directory of `upgrade.ts`
- * @param modules relative to it
- */
+/** Type-checks the given modules. @param directory the directory that contains `upgrade.ts` @param modules paths relative to `directory` */
 export async function typeErrors(directory: string, modules: readonly string[]): Promise<TypeReport> {
   const typed = modules.filter((one) => /\.[cm]?ts$/.test(one))
   if (typed.length === 0) return { errors: [], unchecked: undefined }

@@ -1,4 +1,4 @@
-/** Generates the module by which programs in TypeScript call a class over a gateway (SPEC U21). */
+/** Generates a TypeScript module that calls a class through a peer's gateway (SPEC U21). */
 import type { Node } from '@babel/types'
 import {
   type ClientPlan,
@@ -30,7 +30,7 @@ class TypeWriter {
     this.#text = module.text
     const declared = declarations.flatMap((one) => ('id' in one && one.id?.type === 'Identifier' ? [one.id.name] : []))
     const mentioned = declarations.length === module.declarations.length ? [] : module.declarations.flatMap(namesIn)
-    // A class that is called Map or Omit must not hide the type of the language that its own signatures use.
+    // A class that is called Map or Omit must not shadow the built-in type that its own signatures use.
     const taken = new Set([...RESERVED, ...declared, ...mentioned.map(({ name }) => name)])
     this.interfaceName = takeName(className, taken)
     for (const name of declared) if (RESERVED.includes(name)) this.#renamed.set(name, takeName(name, taken))
@@ -55,7 +55,10 @@ class TypeWriter {
     return `${key}${generic}(${texts.join(', ')}): ${this.#promised(result)}`
   }
 
-  /** @param isFollowed whether a required parameter follows. Earlier releases declared such a parameter as optional. */
+  /**
+   * Returns the declaration of a parameter.
+   * @param isFollowed whether a required parameter follows. Earlier releases wrongly declared such a parameter as optional.
+   */
   #parameter({ name, isOptional, isRest, annotation }: Parameter, isFollowed: boolean): string {
     const type = annotation === undefined ? 'unknown' : this.textOf(annotation)
     if (isOptional && isFollowed) return `${name}: ${orUndefined(type)}`
@@ -71,7 +74,7 @@ class TypeWriter {
   }
 }
 
-/** The names of types that a node declares or refers to. */
+/** Lists the type names that a node declares or refers to. */
 function namesIn(node: Node): Extract<Node, { type: 'Identifier' }>[] {
   const isDeclaration = node.type === 'TSInterfaceDeclaration' || node.type === 'TSTypeAliasDeclaration'
   const own = isDeclaration ? node.id : referenced(node)?.[0]
@@ -91,7 +94,7 @@ export function typescriptClient(plan: ClientPlan): GeneratedClient {
   const leftOut = types.methods.flatMap(({ name, obstacle }) =>
     obstacle === undefined ? [] : [{ method: name, why: obstacle }]
   )
-  // A Buffer is also a Uint8Array, but only node has that class.
+  // Decode bytes as Buffer only if the signatures use that type, because it does not exist outside Node.
   const usesBuffer = types.module.declarations.flatMap(namesIn).some(({ name }) => name === 'Buffer')
   const bytes = usesBuffer && types.module.find('Buffer') === 'unknown' ? 'Buffer' : 'Uint8Array'
   const text = `/**

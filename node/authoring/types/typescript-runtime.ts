@@ -1,4 +1,4 @@
-/** The code that every generated TypeScript client contains (SPEC U21). It runs in node and in browsers, without any package. */
+/** The code that every generated TypeScript client contains (SPEC U21). It runs in Node and in browsers, and has no dependencies. */
 
 const CALLS = String.raw`/** A call that failed. Its name is one of those in docs/signals.md, "Errors of calls". */
 export class CallError extends Error {
