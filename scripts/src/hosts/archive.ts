@@ -7,9 +7,9 @@ const ROOT = join(import.meta.dirname, '../../..')
 
 /**
  * Writes the archive and its installer into the directory `fleet`.
- * @param packageFile a package that `npm pack` wrote
+ * @param packageFile a package that `npm pack` wrote; without one, this clone is built
  */
-export async function makeFleetDirectory(directory: string, packageFile: string): Promise<void> {
+export async function makeFleetDirectory(directory: string, packageFile: string | undefined): Promise<void> {
   const fleet = join(directory, 'fleet')
   await mkdir(fleet, { recursive: true })
   await copyFile(join(ROOT, 'scripts/deploy/install'), join(fleet, 'install'))

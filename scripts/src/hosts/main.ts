@@ -15,6 +15,7 @@ import { hasCode } from '../../../src/error-codes.ts'
 import { makeFleetDirectory } from './archive.ts'
 import { makeBareImage, makeImage } from './image.ts'
 import { groupsOf } from './machine.ts'
+import { downloadPackages } from './packaged-services.ts'
 import { makeContainerImage } from './podman.ts'
 import { type Order, PLACES, type Place } from './site.ts'
 
@@ -27,7 +28,8 @@ const USAGE = `scripts/hosts: runs the manual's commands on Debian hosts with sy
                disk, and one changes to an earlier release and back, while a stolen key is replaced;
                simulator: three hosts upgrade with faults, and so does a simulated fleet: order and times are compared;
                containers: of one machine, each with a published port;
-               pods: those of scripts/deploy/kubernetes.yaml, without a cluster; or
+               pods: those of scripts/deploy/kubernetes.yaml, without a cluster;
+               packages: two services from Debian's packages are adopted, upgraded, rolled back, exported and returned; or
                services: of one host, whose peer adopts them, gives them back, upgrades them, and exports them
   --peers N    from 3 to 6 (default 3)
   --keys N     keys written before the upgrade (default 500)
@@ -41,6 +43,7 @@ const TOOLS_FOR: Readonly<Record<Place, Readonly<Record<string, string>>>> = {
   hosts: { 'systemd-nspawn': 'systemd-container' },
   production: { 'systemd-nspawn': 'systemd-container', ssh: 'openssh-client', 'ansible-playbook': 'ansible-core' },
   incidents: { 'systemd-nspawn': 'systemd-container' },
+  packages: { 'systemd-nspawn': 'systemd-container' },
   services: { 'systemd-nspawn': 'systemd-container' },
   simulator: { 'systemd-nspawn': 'systemd-container' },
   containers: { podman: 'podman containernetworking-plugins iptables', runc: 'runc' },
@@ -121,7 +124,12 @@ async function main(options: Omit<Order, 'image'>): Promise<number> {
   checkMachine(options.on)
   const directory = await mkdtemp(join(tmpdir(), 'upstart-hosts-'))
   try {
-    const image = options.on === 'production' ? await makeBareImage(say) : await makeImage(directory, say)
+    const isBare = options.on === 'production' || options.on === 'packages'
+    const image = isBare ? await makeBareImage(say) : await makeImage(directory, say)
+    if (options.on === 'packages') {
+      say('downloading the packages of two Debian releases')
+      await downloadPackages(join(directory, 'packages'), image.bare[0]!)
+    }
     if (options.on === 'incidents' || options.on === 'production') {
       say('making the archive of an earlier release')
       await makeFleetDirectory(join(directory, 'earlier'), EARLIER)
@@ -129,7 +137,7 @@ async function main(options: Omit<Order, 'image'>): Promise<number> {
     // In production, building the archive is part of what is tested.
     if (!['production', 'containers', 'pods'].includes(options.on)) {
       say('making the archive')
-      await makeFleetDirectory(directory, image.package)
+      await makeFleetDirectory(directory, isBare ? undefined : image.package)
     }
     if (options.on === 'containers' || options.on === 'pods') await makeContainerImage(directory, image, say)
     await writeFile(join(directory, 'order.json'), JSON.stringify({ ...options, image } satisfies Order))

@@ -1,4 +1,5 @@
 /** Inside the namespaces of `scripts/hosts`: peers start by the page's commands, form a fleet and upgrade. */
+
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -13,6 +14,7 @@ import { Containers } from './containers.ts'
 import { Hosts } from './hosts.ts'
 import { IncidentRun } from './incident-run.ts'
 import { shell } from './machine.ts'
+import { PackageRun } from './package-run.ts'
 import { Pods } from './pods.ts'
 import { ProductionRun } from './production-run.ts'
 import { SimulatorRun } from './simulator-run.ts'
@@ -133,6 +135,7 @@ const order = JSON.parse(await readFile(join(directory, 'order.json'), 'utf8')) 
 const operator = new Operator(join(directory, 'operator'), (command) => say(`$ ${command}`))
 function runOf({ on }: Order): { run(): Promise<boolean>; logs(): Promise<string> } {
   if (on === 'services') return new AdoptionRun(directory, order, operator, say)
+  if (on === 'packages') return new PackageRun(directory, order, say)
   if (on === 'production') return new ProductionRun(directory, order, say)
   if (on === 'incidents') return new IncidentRun(directory, order, operator, say)
   if (on === 'simulator') return new SimulatorRun(directory, order, say)
@@ -141,7 +144,7 @@ function runOf({ on }: Order): { run(): Promise<boolean>; logs(): Promise<string
 const run = runOf(order)
 try {
   await makeNetwork()
-  if (order.on !== 'production') await operator.found(order.on !== 'incidents')
+  if (order.on !== 'production' && order.on !== 'packages') await operator.found(order.on !== 'incidents')
   process.exitCode = (await run.run()) ? 0 : 1
 } catch (error) {
   process.stderr.write(`${(error as Error).message}\n${await run.logs()}`)

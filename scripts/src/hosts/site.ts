@@ -5,8 +5,17 @@ import { join } from 'node:path'
 import type { Member } from '../../../test/harness/audit.ts'
 import type { Image } from './image.ts'
 
-/** In `services` there is one host, whose peer adopts what runs there. `production` and `incidents` are of hosts, too. */
-export const PLACES = ['hosts', 'production', 'incidents', 'containers', 'pods', 'services', 'simulator'] as const
+/** In `services` and `packages` there is one host, whose peer adopts what runs there. `production` and `incidents` are of hosts, too. */
+export const PLACES = [
+  'hosts',
+  'production',
+  'incidents',
+  'containers',
+  'pods',
+  'services',
+  'packages',
+  'simulator'
+] as const
 export type Place = (typeof PLACES)[number]
 
 /** What a trial is to do. */
