@@ -65,6 +65,7 @@ describe('the package, installed as a file (SPEC J7)', function () {
       [...folders].filter((path) => !pages.includes(path)).sort(),
       [
         ...['CHANGELOG.md', 'LICENSE', 'README.md', 'dist/libraries', 'dist/node', 'dist/sim', 'dist/src'],
+        ...['dist/commit', 'dist/lock.json'],
         ...['node/bin', 'package.json', 'scripts/deploy', 'sim/scenarios']
       ].sort()
     )

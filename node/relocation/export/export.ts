@@ -2,10 +2,12 @@
  * Gives the objects of a peer back as what they are without it (SPEC Z12): a program as the service that it is, with its data and a unit; the
  * state of a class as files. Data is copied while the objects serve, and again once they have ended for good.
  */
+
 import { execFileSync } from 'node:child_process'
 import { chmodSync, existsSync, lchownSync, mkdirSync, readdirSync, statSync, writeFileSync } from 'node:fs'
 import { dirname, isAbsolute, join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
+import { releaseOf } from '../../../src/upgrade/same-release.ts'
 import { spaceOf } from '../../../src/versions/state-store.ts'
 import type { Mirrored } from '../../files/copy-pass.ts'
 import { giveTree, move } from '../../files/directories.ts'
@@ -200,7 +202,9 @@ export class Export {
     const init = { name, version, peer, group, exported: to, directory: home, state: home, user: userOf(owner) }
     if (server !== undefined) return [serverUnitOf(init, server.recipe), name]
     if (program === undefined) return undefined
-    const own = { ...init, program: program.program, port: ports(name, version) }
+    // After a rollback, clients still use the listener of the version that it has brought back.
+    const port = ports(name, version) ?? ports(name, releaseOf(held.module) ?? version)
+    const own = { ...init, program: program.program, port }
     if (program.program.directory !== undefined) return [unitOf(own), name]
     return [unitOf({ ...own, directory: join(home, 'program'), state: join(home, 'state') }), join(name, 'state')]
   }
