@@ -1,13 +1,14 @@
 /**
- * The encodings of signed metadata (SPEC U4). Canonical JSON is signed, and, with one difference, hashed. Peers send JSON with
- * sorted keys, since canonical JSON has unescaped control characters, which JSON parsers refuse.
+ * The encodings of signed metadata (SPEC U4). Signatures cover canonical JSON, and hashes cover a slight variant of it. Peers
+ * exchange ordinary JSON with sorted keys, because canonical JSON leaves control characters unescaped, which JSON parsers
+ * reject.
  */
 import { hash } from 'node:crypto'
 import { canonicalize } from '@tufjs/canonical-json'
 import type { z } from 'zod'
 import { Refusal } from './errors.ts'
 
-/** sha-256, hex. */
+/** Returns the SHA-256 hash as a hex string. */
 export function sha256(bytes: Uint8Array | string): string {
   return hash('sha256', bytes, 'hex')
 }
@@ -19,40 +20,43 @@ function sorted(value: unknown): unknown {
   return Object.fromEntries(keys.map((key) => [key, sorted((value as Record<string, unknown>)[key])]))
 }
 
-/** An escape that canonical JSON does not know: it escapes quotes and backslashes only. */
+/** Matches an escape sequence that canonical JSON does not use. Canonical JSON escapes only quotes and backslashes. */
 const FOREIGN_ESCAPE = /(?:^|[^\\])(?:\\\\)*\\[^"\\]/
 
-/** The text that TUF signs: canonical JSON of a plain value whose numbers are integers. */
+/** Returns the string that TUF signs, which is the canonical JSON of the value. All numbers in the value must be integers. */
 export const signedText = (value: unknown): string => canonicalize(value)
 
 /**
- * The text that is hashed: canonical JSON, except that keys which are whole numbers can come first, in JavaScript's order. Hashes are
- * permanent ids, so this cannot change. Sorted JSON is the same text unless a string has control characters or lone surrogates, and is
- * several times faster to make.
+ * Returns the string that is hashed. It is canonical JSON, except that integer keys may come first, as they do in JavaScript
+ * objects. Hashes are permanent ids, so this format must not change. Sorted `JSON.stringify` output is several times faster to
+ * produce, and is used unless a string contains control characters or lone surrogates.
  */
 export function hashedText(value: unknown): string {
   const text = JSON.stringify(sorted(value))
   return FOREIGN_ESCAPE.test(text) ? canonicalize(value) : text
 }
 
-/** The hash of a plain value: the id of entries, statements, keys and fleets. */
+/** Returns the hash of a plain value. It serves as the id of entries, statements, keys and fleets. */
 export function canonicalHash(value: unknown): string {
   return sha256(hashedText(value))
 }
 
-/** JSON with sorted keys and without white space. The depth of the value must be bounded. */
+/** Encodes a value as JSON with sorted keys and no whitespace. The caller must limit the value's depth. */
 export function encode(value: unknown): Uint8Array {
   return new TextEncoder().encode(JSON.stringify(sorted(value)))
 }
 
-/** Where a name lies in the first header of a tar file, and the first file of every upgrade. */
+/** The first bytes of an upgrade file. It is a tar archive, which starts with the name of its first file. */
 const FIRST_OF_UPGRADE = 'entry.json\0'
 
 const ANOTHER_FILE = 'give another file'
 
 export const EMPTY_FILE = { problem: 'it is empty', fix: 'copy it or make it again' }
 
-/** What the contents of a file are that is none of those expected, with the fix; undefined if that cannot be told. */
+/**
+ * Guesses what an unexpected file actually contains, and returns the problem with a suggested fix. Returns undefined if the
+ * contents are not recognized.
+ */
 export function mistakenFor(bytes: Uint8Array): { problem: string; fix: string } | undefined {
   const [first, second] = bytes
   const begin = new TextDecoder('latin1').decode(bytes.subarray(0, 200))
@@ -67,7 +71,7 @@ export function mistakenFor(bytes: Uint8Array): { problem: string; fix: string }
     : undefined
 }
 
-/** Decodes JSON of at most `limit` bytes; the size is checked before anything is parsed. */
+/** Decodes JSON of at most `limit` bytes. The size is checked before parsing. */
 export function decode(bytes: Uint8Array, limit: number, what: string): unknown {
   if (bytes.byteLength > limit) {
     throw new Refusal('Oversize', `${what}: ${bytes.byteLength} bytes, the limit is ${limit}`)
@@ -83,7 +87,7 @@ export function decode(bytes: Uint8Array, limit: number, what: string): unknown 
   }
 }
 
-/** The first issues of a failed validation as one short line. */
+/** Summarizes the first issues of a failed validation in one short line. */
 export function explain(error: z.ZodError): string {
   const lines = error.issues.slice(0, 3).map((issue) => {
     const { path, message } = closest(issue)
@@ -92,7 +96,7 @@ export function explain(error: z.ZodError): string {
   return lines.join('; ').slice(0, 500)
 }
 
-/** Of a value with several allowed forms, the issue of the form that fits best: the one whose issue lies deepest. */
+/** For a failed union, returns the issue of the alternative that came closest to matching, which is the issue with the longest path. */
 function closest(issue: z.core.$ZodIssue): z.core.$ZodIssue {
   if (issue.code !== 'invalid_union') return issue
   const inner = issue.errors.flatMap(([first]) => (first === undefined ? [] : [closest(first)]))

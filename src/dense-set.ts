@@ -1,21 +1,21 @@
 /**
- * A set of small integers without gaps, or with few. The numbers from 0 up to the first gap take no memory, those above it one
- * bit each: a simulated fleet has a million such sets.
+ * A compact set of small non-negative integers that are mostly contiguous. A simulated fleet holds a million such sets. A set
+ * without gaps needs only two counters, and any other set uses one bit per number.
  */
 const NO_BITS = new Uint8Array()
 
 export class DenseSet {
-  /** The first gap: all numbers below it are members. */
+  /** The smallest number that is not in the set. */
   #below = 0
   #size = 0
-  /** One bit for each number from 0 on; empty while there is no number above the gap. */
+  /** A bitmap, indexed from 0, of the members above the first gap. It is empty while there are no such members. */
   #bits = NO_BITS
 
   get size(): number {
     return this.#size
   }
 
-  /** Whether its members are all numbers below its size. */
+  /** Whether the members are exactly the numbers from 0 to size − 1. */
   get hasNoGap(): boolean {
     return this.#below === this.#size
   }

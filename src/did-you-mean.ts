@@ -1,11 +1,11 @@
-/** Suggestions for misspelt names, for messages. */
+/** Suggests corrections for misspelled names in error messages. */
 import { distance } from 'fastest-levenshtein'
 
 const plain = (name: string): string => name.toLowerCase().replaceAll(/[^a-z0-9]/g, '')
 const withoutDigits = (name: string): string => name.replaceAll(/\d+/g, '')
 const lettersOf = (name: string): string => [...name].sort().join('')
 
-/** Whether a name was shortened by leaving letters out, such as grp for group. */
+/** Whether `meant` is an abbreviation of `known` made by omitting letters, such as "grp" for "group". */
 function isShortened(meant: string, known: string): boolean {
   if (meant.length < 3 || meant[0] !== known[0]) return false
   let at = 0
@@ -13,7 +13,10 @@ function isShortened(meant: string, known: string): boolean {
   return at === meant.length && 2 * meant.length >= known.length
 }
 
-/** The number of letters added, lost or changed. A missing unit or plural, letters in another order, and a shortened name count as one. */
+/**
+ * Returns the edit distance between two names. A missing or extra suffix, reordered letters and an abbreviation each count as a
+ * single mistake.
+ */
 function mistakesIn(meant: string, known: string): number {
   if (meant === known) return 0
   const isBeginning = meant.length > 2 && (known.startsWith(meant) || meant.startsWith(known))
@@ -21,14 +24,14 @@ function mistakesIn(meant: string, known: string): number {
   return isOne ? 1 : distance(meant, known)
 }
 
-/** The most similar name; null if none is similar enough. */
+/** Returns the most similar name, or null if no name is similar enough. */
 export function nearest(mistaken: string, names: readonly string[]): string | null {
   const meant = plain(mistaken).slice(0, 64)
   if (meant === '') return null
   const [best, second] = names
     .map((name) => ({ name, mistakes: mistakesIn(meant, plain(name)), isOther: !plain(name).startsWith(meant) }))
     .sort((a, b) => a.mistakes - b.mistakes || Number(a.isOther) - Number(b.isOther))
-  // Of web-1 and web-2 neither is nearer to web-9.
+  // Suggest nothing for a tie between numbered names. For example, web-1 and web-2 are equally close to web-9.
   if (
     best !== undefined &&
     best.mistakes === second?.mistakes &&
@@ -39,7 +42,10 @@ export function nearest(mistaken: string, names: readonly string[]): string | nu
   return best !== undefined && best.mistakes <= Math.max(1, Math.floor(meant.length / 3)) ? best.name : null
 }
 
-/** A question for the end of a message; empty if no name is similar. @param before a prefix of the name, such as dashes */
+/**
+ * Returns a "did you mean" question to append to a message, or an empty string if no name is similar.
+ * @param before a prefix for the suggested name, such as "--"
+ */
 export function didYouMean(mistaken: string, names: readonly string[], before = ''): string {
   const name = nearest(mistaken, names)
   return name === null ? '' : `; did you mean ${before}${name}?`

@@ -1,14 +1,14 @@
 /**
- * An incremental digest of a set: the sum of its members' hashes. Equal sets have equal digests, whatever the order of changes.
- * Sums are modulo 2⁵², so that every intermediate value is exact in a double.
+ * An incremental digest of a set, computed as the sum of its members' hashes. Equal sets have equal digests regardless of the
+ * order of changes. The sum is taken modulo 2⁵², so that every intermediate value is exact in a double.
  */
 const MODULUS = 2 ** 52
-/** Seven hexadecimal digits. */
+/** The range of the lowest seven hexadecimal digits. */
 const LOW = 2 ** 28
 
 export class SetDigest {
   #sum = 0
-  /** Cached until the set changes. */
+  /** The formatted digest, which is cached until the set changes. */
   #text: string | undefined
 
   copy(): SetDigest {
@@ -30,7 +30,7 @@ export class SetDigest {
 
   get text(): string {
     if (this.#text !== undefined) return this.#text
-    // In two parts that are small integers: to format a double takes a microsecond.
+    // Format the sum as two small integers, because formatting a double in hex takes about a microsecond.
     const high = Math.floor(this.#sum / LOW)
     const low = (this.#sum - high * LOW).toString(16)
     this.#text = high === 0 ? low : high.toString(16) + low.padStart(7, '0')

@@ -1,11 +1,11 @@
 /**
- * The earlier releases that this release works with (SPEC J3), and the phrases in messages that they give a meaning to. Other code that
- * exists only for their sake is in a file named `earlier-releases.ts` in the folder that needs it.
+ * Lists the earlier releases that this release is compatible with (SPEC J3), and the phrases that they parse in messages. All
+ * other compatibility code lives in a file named `earlier-releases.ts` in the folder that needs it.
  */
 
 /**
- * The supported releases, oldest first, each with the newest version of the overlay protocol that it speaks. Their peers, data directories,
- * bundles and programs must keep working. `test/fixtures/releases` holds each of them under its name.
+ * The supported releases, oldest first, each with the newest overlay protocol version that it supports. Their peers, data
+ * directories, bundles and programs must keep working. `test/fixtures/releases` contains a copy of each release.
  */
 export const EARLIER_RELEASES = [
   { name: '0.1.0-779d497', overlay: '1.1.0' },
@@ -28,22 +28,24 @@ export const PHRASES = {
 
 const PATTERNS = {
   notExecuted: /\b(?:not|before (?:it|the call) was) (?:executed|sent)$/,
-  // The error of an object that made the failed call includes this phrase, too.
+  // This pattern is not anchored, because the phrase also appears in the error of an object that made the failed call.
   crashed: new RegExp(PHRASES.crashed),
   outOfMemory: new RegExp(`${PHRASES.crashed}: ${PHRASES.outOfMemory('\\d+')}`),
   noSuchVersion: new RegExp(PHRASES.noSuchVersion),
   adoptionFailed: new RegExp(PHRASES.adoptionFailed),
   notAllowed: new RegExp(PHRASES.notAllowed),
-  // These two follow the name of a member in the reason why an upgrade waits. Earlier releases have another phrase for the second.
+  // These two phrases follow a member's name in the reason why an upgrade is waiting. Earlier releases word the second one
+  // differently.
   unreachable: new RegExp(`^${PHRASES.unreachable}`),
   noRecord: new RegExp(`^(?:${PHRASES.noRecord}|has not been heard of)`),
-  // A bundle that 779d497 packed writes this as its last line when its program is killed, and exits with code 1.
+  // When its program is killed, a bundle packed by release 779d497 prints this as its last line and exits with code 1.
   programKiller: /(?<=^the program of the object ended: .*? was killed by )(?:SIGKILL|SIGTERM)\b/
 }
 
 /**
- * Returns the words of a message that state a fact, or undefined. This is the only function that draws a conclusion from the wording of
- * one of our messages. Error frames and records cannot gain a field for these facts, because earlier releases refuse unknown fields.
+ * Returns the phrase in a message that states the given fact, or undefined if there is none. This is the only function that
+ * interprets the wording of the project's own messages. It is needed because earlier releases reject unknown fields, so error
+ * frames and records cannot carry these facts as fields.
  */
 export const findPhrase = (message: string, fact: keyof typeof PATTERNS): string | undefined =>
   PATTERNS[fact].exec(message)?.[0]

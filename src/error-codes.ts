@@ -1,6 +1,6 @@
-/** Reads what was thrown without assuming its type: the message, and the code that node gives an error of the operating system. */
+/** Helpers that read the message and the operating system's error code from a thrown value of unknown type. */
 
-/** For example "ENOENT". The result is undefined if the error has no code. */
+/** Returns the error's code, such as "ENOENT", or undefined if it has none. */
 export function errorCode(error: unknown): string | undefined {
   const code = (error as { code?: unknown } | null | undefined)?.code
   return typeof code === 'string' ? code : undefined
@@ -8,12 +8,15 @@ export function errorCode(error: unknown): string | undefined {
 
 export const hasCode = (error: unknown, ...codes: readonly string[]): boolean => codes.includes(errorCode(error) ?? '')
 
-/** Whether a system call failed, as opposed to the code that made it. */
+/** Whether the error comes from a failed system call, as opposed to a bug in the calling code. */
 export const isSystemError = (error: unknown): boolean => error instanceof Error && 'syscall' in error
 
 export const errorMessage = (error: unknown): string => (error instanceof Error ? error.message : String(error))
 
-/** For `catch` of a promise: yields `fallback` if the error has one of the codes, and throws any other error again. */
+/**
+ * Returns a handler for a promise's `catch`. The handler returns `fallback` if the error has one of the codes, and rethrows any
+ * other error.
+ */
 export const onCode =
   <T>(fallback: T, ...codes: readonly string[]) =>
   (error: unknown): T => {
@@ -21,7 +24,7 @@ export const onCode =
     throw error
   }
 
-/** Yields the result of `action`, or `fallback` if the file that it uses does not exist. */
+/** Returns the result of `action`, or `fallback` if it fails because a file does not exist. */
 export function unlessMissing<T, F>(action: () => T, fallback: F): T | F {
   try {
     return action()

@@ -1,10 +1,10 @@
 /**
- * The typed errors of the project: failed calls and refused inputs, and their one codec. Programs and tests compare the `name`;
- * the message is for people, and says what is wrong and how to fix it.
+ * The project's typed errors, `CallError` for failed calls and `Refusal` for rejected input, and their serialization. Programs
+ * and tests should compare an error's `name`. The message is for people, and says what is wrong and how to fix it.
  */
 import { findPhrase, PHRASES } from './earlier-releases.ts'
 
-/** What an error means, and what to do. docs/signals.md is written from these tables. */
+/** What an error means and what to do about it. docs/signals.md is generated from these tables. */
 export interface ErrorMeaning {
   meaning: string
   /** Whether the same call or input may be retried unchanged, and when. */
@@ -12,7 +12,7 @@ export interface ErrorMeaning {
   fix: string
 }
 
-/** The errors with which a call can end. Names are part of the wire protocol. */
+/** The errors with which a call can fail. The names are part of the wire protocol. */
 export type CallErrorName =
   | 'Disallowed'
   | 'Retired'
@@ -104,13 +104,13 @@ export const CALL_ERRORS: Readonly<Record<CallErrorName, ErrorMeaning>> = {
   }
 }
 
-/** Lowest and highest version that an object serves on a node. */
+/** The lowest and highest version that an object serves on a node. */
 export type ServedRange = readonly [low: number, high: number]
 
-/** Whether a failed call was executed: certainly not, or perhaps, completely or in part. */
+/** Whether a failed call was executed. 'no' means definitely not. 'maybe' means that it may have run, fully or in part. */
 export type Executed = 'no' | 'maybe'
 
-/** These promise it by their name. */
+/** The errors that guarantee that the call was not executed. */
 const NOT_EXECUTED: ReadonlySet<string> = new Set<CallErrorName>([
   'Disallowed',
   'Retired',
@@ -119,18 +119,19 @@ const NOT_EXECUTED: ReadonlySet<string> = new Set<CallErrorName>([
   'Forbidden',
   'Misplaced'
 ])
-/** With these names, a call may or may not have started. */
+/** The errors for which the name alone does not tell whether the call had started. */
 const MAY_HAVE_WAITED: ReadonlySet<string> = new Set<CallErrorName>(['DeadlineExceeded', 'Cancelled'])
 
-/** How the object's process stopped during a call: for using too much memory, or for any other reason. */
+/** Why the object's process died during a call: it used too much memory, or it stopped for some other reason. */
 export type Crash = 'out-of-memory' | 'other'
 
 /**
- * A failed call. Only `Unavailable` has `retryAfterMs`, only `Misplaced` has `serves`, and only `OutcomeUnknown` has `crash`. If `executed`
- * or `crash` is not given, as when the error comes from another process, it is read from the message.
+ * A failed call. Only `Unavailable` has `retryAfterMs`, only `Misplaced` has `serves`, and only `OutcomeUnknown` has `crash`.
+ * If `executed` or `crash` is not given, for example because the error came from another process, it is inferred from the
+ * message.
  */
 export class CallError extends Error {
-  /** `no`: the call may be retried, also with another id. */
+  /** If this is `no`, the call can safely be retried, even with a different id. */
   readonly executed: Executed
   readonly crash: Crash | undefined
   readonly retryAfterMs: number | undefined
@@ -150,7 +151,7 @@ export class CallError extends Error {
   }
 }
 
-/** The error of a call that timed out or was cancelled before it started. */
+/** Creates the error for a call that timed out or was cancelled before it started. */
 export const notExecuted = (name: 'DeadlineExceeded' | 'Cancelled', message: string): CallError =>
   new CallError(name, message, { executed: 'no' })
 
@@ -163,7 +164,7 @@ function crashIn(message: string): Crash | undefined {
 
 export const CALL_ERROR_NAMES: ReadonlySet<string> = new Set(Object.keys(CALL_ERRORS))
 
-/** Why an input was refused, whether from the network, a disk, the command line or a bundle. */
+/** The reasons for rejecting an input, whether it comes from the network, a disk, the command line or a bundle. */
 export type RefusalName =
   | 'Malformed'
   | 'Oversize'
@@ -257,8 +258,7 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
     fix: 'Fix the cause that the message gives for each address; `upstart doctor --data DIR` repeats it.'
   },
   HostFailed: {
-    meaning:
-      'A step that sets up or changes a host failed. The message quotes the output of that step.',
+    meaning: 'A step that sets up or changes a host failed. The message quotes the output of that step.',
     retry: 'yes, after the cause is corrected',
     fix: 'Correct the cause and run the same command again. It skips the steps that are complete.'
   },
@@ -356,18 +356,18 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
 }
 
 /**
- * The two parts of a reason that arrives as one text, from another peer, another process or a file: they are joined by "; ".
- * Everything of this process has them as fields.
+ * Splits a reason into the problem and the fix, at the first "; ". This is needed only for reasons that arrive as a single
+ * string from another peer, another process or a file. Within a process, the two are separate fields.
  */
 export function splitReason(text: string): { problem: string; fix: string | undefined } {
   const end = text.indexOf('; ')
   return end < 0 ? { problem: text, fix: undefined } : { problem: text.slice(0, end), fix: text.slice(end + 2) }
 }
 
-/** A refused input. Its message has both what is wrong and the fix. */
+/** An error for rejected input. Its message contains both the problem and the fix. */
 export class Refusal extends Error {
   readonly code: RefusalName
-  /** What to do about it; undefined if the problem itself says so, or nothing can be done. */
+  /** What to do about the problem. It is undefined if the problem already makes that clear, or if nothing can be done. */
   readonly fix: string | undefined
   constructor(name: RefusalName, problem: string, options: { fix?: string | undefined; cause?: unknown } = {}) {
     super(options.fix === undefined ? problem : `${problem}; ${options.fix}`, options)
@@ -382,19 +382,19 @@ export class Refusal extends Error {
   }
 }
 
-/** A refusal by another process, of which only name and message arrive. */
+/** Reconstructs a refusal from another process, which sends only the name and the message. */
 export function receivedRefusal(name: string, message: string): Refusal {
   const { problem, fix } = splitReason(message)
   return new Refusal(name as RefusalName, problem, { fix })
 }
 
-/** For the `catch` of a promise: returns a refusal as a value, and throws every other error again. */
+/** A handler for a promise's `catch` that returns a refusal as a value, and rethrows any other error. */
 export function toRefusal(error: unknown): Refusal {
   if (error instanceof Refusal) return error
   throw error
 }
 
-/** Returns a refusal as a value. Other exceptions are defects, and stay exceptions. */
+/** Runs an action, and returns a refusal as a value instead of throwing it. Other exceptions indicate bugs and are rethrown. */
 export function attempt<T>(action: () => T): T | Refusal {
   try {
     return action()
@@ -405,25 +405,25 @@ export function attempt<T>(action: () => T): T | Refusal {
 }
 
 /**
- * An error as plain data, in which form it crosses every boundary: to a hosted process, a thread, another peer, an operator. Each
- * protocol decides which of the fields it carries, and how it lays them out.
+ * An error as plain data. Errors are sent in this form to hosted processes, threads, other peers and operators. Each protocol
+ * decides which of the fields it carries and how it encodes them.
  */
 export interface ErrorFields {
-  /** `call`: a CallError; `refusal`: a Refusal; `other`: anything else that was thrown. */
+  /** `call` for a CallError, `refusal` for a Refusal, and `other` for anything else. */
   family: 'call' | 'refusal' | 'other'
   name: string
   message: string
-  /** Not negative; it may have a fraction, and may be infinite. */
+  /** The suggested retry delay. It is never negative, but may be fractional or infinite. */
   retryAfterMs?: number
   serves?: ServedRange
 }
 
-/** Fields as they arrive. Hosted code may have sent them, so their types are not known. */
+/** The fields of a received error. Their types are unknown, because hosted code may have sent them. */
 type ReceivedFields = { readonly [Field in keyof ErrorFields]?: unknown }
 
 const MAX_NAME_LENGTH = 64
 
-/** Accepts whatever was thrown. The stack and the cause stay in this process. */
+/** Converts any thrown value to plain data. The stack trace and the cause are not included. */
 export function encodeError(thrown: unknown, maxMessageLength = Number.POSITIVE_INFINITY): ErrorFields {
   const error = thrown instanceof Error ? thrown : new Error(String(thrown))
   const family = error instanceof CallError ? 'call' : error instanceof Refusal ? 'refusal' : 'other'
@@ -431,7 +431,10 @@ export function encodeError(thrown: unknown, maxMessageLength = Number.POSITIVE_
   return { family, name, message: withOutcome(error, message, maxMessageLength), ...hintsOf(error) }
 }
 
-/** Only the message tells the receiver whether the call was executed. The outcome is appended if the wording would not convey it. */
+/**
+ * Appends the outcome to the message if the wording does not already convey it. The receiver can learn only from the message
+ * whether the call was executed.
+ */
 function withOutcome(error: Error, message: string, maxLength: number): string {
   if (!(error instanceof CallError && MAY_HAVE_WAITED.has(error.name)) || executedIn(message) === error.executed)
     return message
@@ -439,7 +442,10 @@ function withOutcome(error: Error, message: string, maxLength: number): string {
   return message.slice(0, maxLength - outcome.length) + outcome
 }
 
-/** A CallError, a Refusal, or an Error with the name that was sent. A call error of an unknown name is a plain Error. */
+/**
+ * Reconstructs a CallError, a Refusal, or a plain Error with the received name. A call error with an unknown name becomes a
+ * plain Error.
+ */
 export function decodeError(fields: ReceivedFields, maxMessageLength = Number.POSITIVE_INFINITY): Error {
   const { name, message } = textsOf(fields, maxMessageLength)
   if (fields.family === 'call' && CALL_ERROR_NAMES.has(name))
@@ -452,7 +458,7 @@ function textsOf({ name, message }: ReceivedFields, maxMessageLength: number): P
   return { name: String(name).slice(0, MAX_NAME_LENGTH), message: String(message).slice(0, maxMessageLength) }
 }
 
-/** Hosted code can throw any hint. One that makes no sense is left out. */
+/** Returns the hints that are valid and drops the rest, since hosted code can attach any value to an error. */
 function hintsOf({ retryAfterMs, serves }: ReceivedFields): Pick<ErrorFields, 'retryAfterMs' | 'serves'> {
   return {
     ...(typeof retryAfterMs === 'number' && retryAfterMs >= 0 ? { retryAfterMs } : {}),

@@ -1,4 +1,4 @@
-/** What authors of objects, simulation objects, transform functions and upgrades import from 'upstart-peer'. */
+/** The 'upstart-peer' entry point, for authors of objects, adapters, migrations and upgrades. */
 export { CallError, type CallErrorName, Refusal, type RefusalName } from './errors.ts'
 export type { ScheduleAnswer, ScheduleContext, ScheduledPeer } from './schedule/custom-api.ts'
 export {

@@ -1,4 +1,4 @@
-/** The formats of names: classes, methods, hashes, paths, versions, peers and groups. */
+/** Validation schemas for class and method names, hashes, paths, versions, peers and groups. */
 import { z } from 'zod'
 
 export const MAX_VERSION = 1_000_000
@@ -7,7 +7,7 @@ export const MAX_GROUP_MEMBERS = 64
 
 const RESERVED = new Set(['constructor', 'prototype', 'then', 'toString', 'valueOf', 'hasOwnProperty'])
 
-/** A class or method name, which is also safe as a property name. */
+/** A class or method name. Every valid name is also safe to use as a property name. */
 export const nameSchema = z
   .string()
   .regex(/^[A-Za-z][A-Za-z0-9_]{0,63}$/, 'a name is a letter followed by at most 63 letters, digits or _')
@@ -15,7 +15,7 @@ export const nameSchema = z
 
 export const hashSchema = z.string().regex(/^[0-9a-f]{64}$/, 'a hash is 64 lower-case hex digits')
 
-/** A relative POSIX path of safe segments: no `..`, no empty or dot segment, no control or reserved character. */
+/** A relative POSIX path. It must not contain empty, `.` or `..` segments, or any control or reserved characters. */
 export const pathSchema = z
   .string()
   .max(MAX_PATH_LENGTH)
@@ -29,7 +29,10 @@ export const versionSchema = z.int().min(1).max(MAX_VERSION)
 export const peerIdSchema = z.string().regex(/^[A-Za-z0-9]{8,64}$/, 'a peer id is 8 to 64 letters and digits')
 export const groupSchema = z.string().regex(/^[A-Za-z0-9_.-]{1,64}$/, 'a group is 1 to 64 letters, digits, _ . -')
 
-/** What operators call a peer. It stands in tables, on command lines and in logs of other peers, so it needs no quotes and no escapes. */
+/**
+ * The name by which operators refer to a peer. It appears in tables, on command lines and in other peers' logs, so it must not
+ * need quoting or escaping.
+ */
 export const peerNameSchema = z
   .string()
   .regex(
@@ -40,7 +43,10 @@ export const peerNameSchema = z
 const MAX_CACHED = 256
 const cache = new Map<string, string>()
 
-/** The first 16 digits of an entry's hash, for records and the census. Cached, so that all records share one string. */
+/**
+ * Returns the first 16 digits of an entry's hash, as used in records and the census. The result is cached so that all records
+ * share one string.
+ */
 export function shortHash(hash: string): string {
   let found = cache.get(hash)
   if (found !== undefined) return found

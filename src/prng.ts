@@ -1,6 +1,7 @@
 /**
- * The only source of pseudo-random numbers (SPEC M2): sfc32, with 128 bits of state. The core draws everything from one seed, so
- * that a number reproduces a whole simulated fleet. sfc32 passes PractRand and BigCrush; it is not for keys or nonces.
+ * The project's only pseudo-random number generator (SPEC M2). It implements sfc32, which has 128 bits of state and passes
+ * PractRand and BigCrush. The core derives all randomness from one seed, so that a seed reproduces an entire simulated fleet.
+ * Do not use it for keys or nonces.
  */
 export class Generator {
   #a: number
@@ -8,17 +9,20 @@ export class Generator {
   #c: number
   #counter: number
 
-  /** @param seed any safe integer; both halves count. @param stream separates generators that share a seed. */
+  /**
+   * @param seed any safe integer. Both its low and its high bits are used.
+   * @param stream distinguishes generators that have the same seed
+   */
   constructor(seed: number, stream = 0) {
     this.#a = seed | 0
     this.#b = Math.floor(seed / 0x1_0000_0000) | 0
     this.#c = stream | 0
     this.#counter = 1
-    // The first outputs of similar seeds are similar: the designer of sfc32 recommends to skip fifteen.
+    // Similar seeds produce similar first outputs, so skip fifteen of them, as the author of sfc32 recommends.
     for (let round = 0; round < 15; round++) this.bits()
   }
 
-  /** Uniform in 0 … 2³² − 1. */
+  /** Returns a uniformly distributed integer from 0 to 2³² − 1. */
   bits(): number {
     const sum = (((this.#a + this.#b) | 0) + this.#counter) | 0
     this.#counter = (this.#counter + 1) | 0
@@ -28,12 +32,12 @@ export class Generator {
     return sum >>> 0
   }
 
-  /** Uniform in [0, 1), with 32 bits: enough for delays and probabilities, and half the cost of 53. */
+  /** Returns a uniformly distributed number in [0, 1). Its 32 bits are enough for delays and probabilities, and cost half as much as 53. */
   fraction(): number {
     return this.bits() / 0x1_0000_0000
   }
 
-  /** Uniform in 0 … bound − 1 without modulo bias. `bound` is 1 … 2³². */
+  /** Returns a uniformly distributed integer from 0 to bound − 1, without modulo bias. `bound` must be between 1 and 2³². */
   below(bound: number): number {
     if (!(bound >= 1 && bound <= 0x1_0000_0000)) throw new RangeError(`a bound is 1 to 2^32, not ${bound}`)
     const limit = 0x1_0000_0000 - (0x1_0000_0000 % bound)
@@ -42,28 +46,28 @@ export class Generator {
     return drawn % bound
   }
 
-  /** Uniform integer in least … most, both included. */
+  /** Returns a uniformly distributed integer from `least` to `most`, inclusive. */
   between(least: number, most: number): number {
     return least + this.below(most - least + 1)
   }
 
-  /** A whole duration from 75 to 125 % of `ms`, so that the timers of different peers drift apart. */
+  /** Returns a whole number of milliseconds between 75% and 125% of `ms`, so that the timers of different peers drift apart. */
   jittered(ms: number): number {
     return Math.ceil(ms * (0.75 + this.fraction() / 2))
   }
 
-  /** True with the given probability. It draws nothing for 0 and 1, so that a disabled fault does not change a run. */
+  /** Returns true with the given probability. It consumes no random number for 0 or 1, so that a disabled fault does not change a run. */
   chance(probability: number): boolean {
     if (probability <= 0) return false
     return probability >= 1 || this.fraction() < probability
   }
 
-  /** One element of a non-empty list. */
+  /** Returns a random element of a non-empty list. */
   pick<T>(list: readonly T[]): T {
     return list[this.below(list.length)]!
   }
 
-  /** Removes one element of a non-empty list, whose order changes. */
+  /** Removes and returns a random element of a non-empty list. This reorders the list. */
   take<T>(list: T[]): T {
     const chosen = this.below(list.length)
     const taken = list[chosen]!
@@ -72,7 +76,7 @@ export class Generator {
     return taken
   }
 
-  /** Fisher–Yates, in place: every order equally likely. Returns its argument. */
+  /** Shuffles the list in place (Fisher–Yates) and returns it. */
   shuffle<T>(list: T[]): T[] {
     for (let last = list.length - 1; last > 0; last--) {
       const chosen = this.below(last + 1)
@@ -83,7 +87,7 @@ export class Generator {
     return list
   }
 
-  /** `count` different elements in random order (all of them if there are fewer); the list is left as it is. */
+  /** Returns `count` distinct elements in random order, or all elements if there are fewer. The list is not modified. */
   sample<T>(list: readonly T[], count: number): T[] {
     const copy = list.slice()
     const taken = Math.min(count, copy.length)
@@ -97,7 +101,7 @@ export class Generator {
     return copy
   }
 
-  /** A generator of its own stream, derived from this one's state. */
+  /** Returns a new, independent generator that is seeded from this one. */
   fork(): Generator {
     return new Generator(this.bits() + (this.bits() >>> 11) * 0x1_0000_0000, this.bits())
   }

@@ -1,15 +1,17 @@
 /**
- * Maps and sets for few members. A peer has a hundred tables, and a simulated fleet a million peers: an empty `Map` takes 200
- * bytes, an empty `SmallMap` 32. Up to 24 members are in a list with linear search, more in a `Map`. Members are in order of
- * insertion, and may be added and deleted during iteration.
+ * Memory-efficient maps and sets for small numbers of members. Each peer has about a hundred tables, and a simulated fleet can
+ * have a million peers. An empty `Map` takes 200 bytes, and an empty `SmallMap` takes 32.
+ *
+ * Up to 24 members are kept in an array that is searched linearly. Larger collections switch to a `Map` or `Set`. Iteration
+ * follows insertion order, and members may be added or deleted during it.
  */
 const FEW = 24
-/** A `Map` that shrinks to this size becomes a list again. */
+/** A `Map` or `Set` that shrinks to this size is converted back to an array. */
 const FEWER = 22
-/** Shared, since the length of a list never changes: the list is replaced. */
+/** The shared empty array. Sharing is safe because arrays are replaced rather than resized. */
 const NONE: never[] = []
 
-/** A new list without spare room: `push` would reserve it for sixteen more. */
+/** Returns a longer copy with no spare capacity. `push` would reserve room for sixteen more elements. */
 function appended(list: readonly unknown[], ...members: readonly unknown[]): unknown[] {
   const longer = new Array<unknown>(list.length + members.length)
   for (let index = 0; index < list.length; index++) longer[index] = list[index]
@@ -17,7 +19,7 @@ function appended(list: readonly unknown[], ...members: readonly unknown[]): unk
   return longer
 }
 
-/** A new list without spare room: `filter` would reserve it for sixteen more. */
+/** Returns a shorter copy with no spare capacity. `filter` would reserve room for sixteen more elements. */
 function without(list: readonly unknown[], first: number, count: number): unknown[] {
   const length = list.length - count
   if (length === 0) return NONE
@@ -26,11 +28,14 @@ function without(list: readonly unknown[], first: number, count: number): unknow
   return shorter
 }
 
-/** Like `Array.from`, but without spare room, for a list that every peer keeps. */
+/** Like `Array.from`, but with no spare capacity. Use it for arrays that every peer keeps. */
 export const listOf = <T>(members: Iterable<T>): T[] => [...members].slice()
 
 export class SmallMap<K, V> implements ReadonlyMap<K, V> {
-  /** Keys and values, alternating; of many members the `Map` alone. The odd length costs less to see than another type. */
+  /**
+   * Either alternating keys and values, or a single `Map` when there are many members. Checking for length 1 is cheaper than
+   * checking the type.
+   */
   #held: unknown[] = NONE
 
   constructor(entries?: Iterable<readonly [K, V]>) {
@@ -98,7 +103,7 @@ export class SmallMap<K, V> implements ReadonlyMap<K, V> {
     else for (let at = 0; at < held.length; at += 2) action(held[at + 1] as V, held[at] as K, this)
   }
 
-  /** How many values pass a test. */
+  /** Counts the values that pass a test. */
   count(test: (value: V) => boolean): number {
     const held = this.#held
     if (held.length === 1) return [...(held[0] as Map<K, V>).values()].filter((value) => test(value)).length
@@ -114,7 +119,7 @@ export class SmallMap<K, V> implements ReadonlyMap<K, V> {
     return false
   }
 
-  /** Its members as a new list. */
+  /** Returns the entries as an array. */
   pairs(): [K, V][] {
     const held = this.#held
     return held.length === 1 ? [...(held[0] as Map<K, V>)] : pairs<K, V>(held)
@@ -198,7 +203,7 @@ export class SmallSet<T> implements Iterable<T> {
     this.#held = NONE
   }
 
-  /** Its members as a new list. */
+  /** Returns the members as a new array. */
   list(): T[] {
     const held = this.#held
     return Array.isArray(held) ? held.slice() : [...held]

@@ -1,7 +1,11 @@
-/** Text files as people, editors and shells save them. */
+/** Decodes text files in the encodings that common editors and shells produce. */
 import { Refusal } from './errors.ts'
 
-/** @param name of the file, for messages @throws Refusal Malformed: neither UTF-8 nor UTF-16 */
+/**
+ * Decodes a text file.
+ * @param name the file's name, for error messages
+ * @throws Refusal Malformed if the file is neither valid UTF-8 nor valid UTF-16
+ */
 export function decodeText(name: string, bytes: Uint8Array): string {
   const encoding = encodingOf(bytes)
   try {
@@ -14,7 +18,7 @@ export function decodeText(name: string, bytes: Uint8Array): string {
   }
 }
 
-/** By its byte-order mark, or by the zeros that every second byte of most UTF-16 texts is. */
+/** Detects the encoding from the byte-order mark, or from a zero byte in the first character, which is typical of UTF-16. */
 function encodingOf(bytes: Uint8Array): 'utf-8' | 'utf-16le' | 'utf-16be' {
   const [first, second] = bytes
   if ((first === 0xff && second === 0xfe) || (first !== 0 && second === 0)) return 'utf-16le'

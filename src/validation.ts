@@ -5,7 +5,7 @@ import { Refusal } from './errors.ts'
 export const bytesSchema = (max: number) =>
   z.custom<Uint8Array>((value) => value instanceof Uint8Array && value.byteLength <= max, `bytes, at most ${max}`)
 
-/** @throws Refusal `Malformed`, which names `what` and the first field that does not fit the schema */
+/** Validates a value against a schema. @throws Refusal `Malformed`, with a message that includes `what` and the first invalid field */
 export function validated<T>(schema: z.ZodType<T>, value: unknown, what: string, fix?: string): T {
   const parsed = schema.safeParse(value)
   if (parsed.success) return parsed.data

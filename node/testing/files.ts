@@ -1,4 +1,7 @@
-/** Directories for code that keeps files, in a temporary one that goes with the test. */
+/**
+ * Provides directories for code under test that keeps files. They are all inside one temporary directory, which is created on
+ * first use and removed after the test.
+ */
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { NodeFiles } from '../../src/spec/memory-stage.ts'
@@ -8,7 +11,7 @@ import { upgradeDirectories } from '../files/upgrade-directories.ts'
 export class TestFiles {
   #root: TemporaryDirectory | undefined
 
-  /** @param object its own part of them */
+  /** Returns the directories for one object. @param object the name of the object's subdirectory */
   of(object: string): NodeFiles {
     return upgradeDirectories(() => join(this.#directory, object))
   }

@@ -1,4 +1,4 @@
-/** A group of peers in memory, each with an object of every class. */
+/** An in-memory group of peers for tests. Every peer hosts one object of each class. */
 import { AsyncResource } from 'node:async_hooks'
 import { CallError } from '../../src/errors.ts'
 import { MemoryNode } from '../../src/spec/memory-stage.ts'
@@ -32,34 +32,34 @@ import { TestFiles } from './files.ts'
 export type ObjectClass = ObjectStatics & (new (context: any) => object)
 export type SimulationClass = SimulationStatics & (new (context: any) => object)
 
-/** As in `upgrade.ts`, with the classes and functions themselves. */
+/** An upgrade as in `upgrade.ts`, but with the classes and functions themselves instead of module paths. */
 export interface TestUpgrade {
   object: ObjectClass
-  /** @default the name of the old class */
+  /** The name of the new class. @default the name of the old class */
   becomes?: string
-  /** @default that of the form, else the new object opens the old state as it is */
+  /** The migration. @default derived from the form. Without a form, the new object opens the old state unchanged. */
   transform?: TransformFunction
-  /** @default that of the form, or none */
+  /** The future adapter. @default derived from the form, if there is one */
   future?: SimulationClass
-  /** @default that of the form, or none */
+  /** The past adapter. @default derived from the form, if there is one */
   past?: SimulationClass | 'subtype'
 }
 
 export interface TestClass {
   object: ObjectClass
-  /** Version of `object`; each upgrade is the next one. @default 1 */
+  /** The version of `object`. Each upgrade increments it by one. @default 1 */
   version?: number
-  /** Entries of `context.state` with which every peer begins. @default none */
+  /** The initial entries of `context.state` on every peer. @default none */
   state?: Readonly<Record<string, Value>>
   upgrades?: readonly TestUpgrade[]
 }
 
 export interface TestGroupInit {
-  /** By the names under which other classes call them. */
+  /** The classes, keyed by the names under which other classes call them. */
   classes: Readonly<Record<string, TestClass>>
-  /** Number of peers. @default 1 */
+  /** The number of peers. @default 1 */
   peers?: number
-  /** @default 'test' */
+  /** The name of the group. @default 'test' */
   group?: string
 }
 
@@ -68,43 +68,51 @@ export interface LoggedLine {
   fields: Readonly<Record<string, Value>>
 }
 
-/** One peer. Classes are named as their callers name them, at any version. */
+/** One peer of a test group. Its methods accept the name that a class has in any of its versions. */
 export interface TestPeer {
   readonly peer: string
-  /** If false, calls of other peers end as `Unavailable`, and their `members()` show it as not reachable. */
+  /**
+   * Set this to false to simulate an outage. Calls from other peers then fail with `Unavailable`, and `members()` shows this
+   * peer as unreachable.
+   */
   isReachable: boolean
-  /** What the code has logged, oldest first. */
+  /** The lines that the code has logged, oldest first. */
   readonly logged: readonly LoggedLine[]
   /**
-   * The object of a class as a caller at a version sees it. Where the peer has not upgraded yet, a call starts the future SO.
-   *
-   * @param version that the caller was written for. @default that of the object
+   * Returns the object of a class as a caller of the given version sees it. If the peer has not upgraded to that version yet, a
+   * call starts the future adapter.
+   * @param version the version that the caller was written for
+   * @default the object's current version
    */
   object<Class = any>(className: string, version?: number): Declared<Class>
-  /** Entries of `context.state`. @param version of an SO, for its own ones. @default those of the object */
+  /**
+   * Returns the entries of `context.state`.
+   * @param version an adapter's version, to get that adapter's own entries
+   * @default the object's current version
+   */
   stored(className: string, version?: number): Record<string, Value>
-  /** Upgrades the object to its next version: the transform function runs, and the past SO begins. */
+  /** Upgrades the object to its next version. This runs the migration and starts the past adapter. */
   upgrade(className: string): Promise<void>
-  /** Kills the process of the object, and starts it again: its fields are lost, its state is not. */
+  /** Simulates a crash and restart of the object's process. The object loses its fields but keeps its stored state. */
   restart(className: string): Promise<void>
 }
 
 export interface TestGroup extends AsyncDisposable {
   readonly peers: readonly TestPeer[]
-  /** Stops all objects, and removes their files. */
+  /** Stops all objects and removes their files. */
   close(): Promise<void>
 }
 
-/** What all peers share about one class. */
+/** The code and initial state of one class, which all peers share. */
 interface Lineage {
   codes: readonly CheckedCode[]
-  /** Names of the class, from the oldest on. */
+  /** The names that the class has had, oldest first. */
   names: readonly string[]
   upgrades: number
   state: Readonly<Record<string, Value>>
 }
 
-/** What follows from the form of the new class, unless it is given (SPEC V15). */
+/** Derives the migration and the adapters from the new class's form, unless they are given explicitly (SPEC V15). */
 function withForm(given: TestUpgrade, before: ObjectClass): TestUpgrade {
   const { object } = given
   if (formNumberOf(object) <= formNumberOf(before)) return given
@@ -137,14 +145,15 @@ function lineageOf(name: string, { object, version = 1, state = {}, upgrades = [
     old = code.new
     return code
   })
-  // A node needs an upgrade to know its first class. This one is never made.
+  // A node learns its first class from an upgrade, so supply a placeholder upgrade that is never run.
   const none = { from: version, to: version + 1, old, new: old, future: null, past: null, transform: null }
   return { codes: codes.length > 0 ? codes : [none], names, upgrades: upgrades.length, state }
 }
 
-/** Copies values as the way to another process would, and refuses what has none. */
+/** Copies a value as if it were sent to another process, and throws if it cannot be sent. */
 const passed = (value: Value, method?: string): Value => encoded(value, method).value
 
+/** A test peer, which runs one in-memory node for each class. */
 class MemoryPeer implements TestPeer {
   readonly peer: string
   isReachable = true
@@ -173,7 +182,7 @@ class MemoryPeer implements TestPeer {
     return calledObject(answer) as Declared<Class>
   }
 
-  /** For calls of other objects. */
+  /** Handles a call from the test or from another object. */
   async answer(className: string, call: ChainCall, observersOnly = false): Promise<Value> {
     const node = this.#node(className)
     await this.simulate(className, call.version)
@@ -186,7 +195,7 @@ class MemoryPeer implements TestPeer {
     return passed(await node.answer({ ...call, args: passed(args) as Value[] }), method)
   }
 
-  /** Starts the future SOs up to a version, as the first call at it does. */
+  /** Starts the future simulation objects up to a version, as the first call for that version would. */
   async simulate(className: string, version: number): Promise<void> {
     const node = this.#node(className)
     for (let highest = 0; highest < node.highest && node.highest < version; ) {
@@ -217,7 +226,7 @@ class MemoryPeer implements TestPeer {
     return this.#nodes.get(this.#group.lineage(className))!
   }
 
-  /** Called once, by the group. */
+  /** Starts the peer's objects. The group calls this once. */
   async start(files: TestFiles): Promise<void> {
     for (const lineage of this.#group.lineages) {
       const [name] = lineage.names
@@ -244,12 +253,13 @@ class MemoryPeer implements TestPeer {
   }
 }
 
+/** Owns the test peers and their temporary files, and routes the calls between their objects. */
 export class MemoryGroup implements TestGroup {
   readonly name: string
   readonly peers: readonly MemoryPeer[]
   readonly lineages: readonly Lineage[]
   readonly #files = new TestFiles()
-  /** The code of one object must not run in the context of another one that calls it. */
+  /** A neutral async context for calls between objects. The callee must not run in the caller's context. */
   readonly #outside = new AsyncResource('MemoryGroup')
 
   constructor({ classes, peers = 1, group = 'test' }: TestGroupInit) {
@@ -282,7 +292,7 @@ export class MemoryGroup implements TestGroup {
     return this.peers.map((one) => ({ peer: one.peer, self: one === peer, reachable: one === peer || one.isReachable }))
   }
 
-  /** Sends a call to the peers that may serve it, one after the other. It does not wait for one that is away. */
+  /** Tries each peer that may serve the call in turn. Unlike a real fleet, it does not wait for a peer that is down. */
   async route(from: MemoryPeer, { class: className, to, observersOnly, ...call }: OutwardCall): Promise<Value> {
     let refusal = new CallError('Unavailable', `${className}.${call.method}: no peer that may serve it is reachable`)
     for (const peer of this.#candidates(from, to)) {

@@ -1,7 +1,7 @@
 /**
- * Objects in memory, for the tests of their authors with any test runner (SPEC Q27): `upstart-peer/testing`. A group of peers runs in
- * the test's own process by the code that runs objects everywhere, with simulation objects and upgrades, but without a network,
- * schedules and time limits.
+ * The `upstart-peer/testing` entry point, which runs objects in memory under any test runner (SPEC Q27). A group of peers runs
+ * inside the test's process, using the same code as real peers. It supports adapters and upgrades, but has no network,
+ * schedules or time limits.
  */
 import type { TransformFunction, Value } from '../../src/versions/author-api.ts'
 import { MemoryGroup, type TestGroup, type TestGroupInit } from './group.ts'
@@ -20,24 +20,24 @@ export type {
 } from './group.ts'
 export { scheduleContext } from './schedule-context.ts'
 
-/** Starts the objects of a group of peers. Close it at the end of the test. */
+/** Creates a group of peers and starts their objects. Close the group at the end of the test. */
 export async function createTestGroup(init: TestGroupInit): Promise<TestGroup> {
   const group = new MemoryGroup(init)
   await group.start()
   return group
 }
 
-/** Entries of `context.state`. */
+/** The entries of `context.state`. */
 export type StateEntries = Readonly<Record<string, Value>>
 
 export interface TransformInput {
-  /** State of the old object. */
+  /** The state of the old object. */
   old: StateEntries
-  /** State of the future SO. @default none was started */
+  /** The state of the future adapter. @default no future adapter was started */
   future?: StateEntries
 }
 
-/** Runs a transform function on a given state. @returns the states of the new object and of the past SO */
+/** Runs a migration on the given state. @returns the states of the new object and of the past adapter */
 export async function runTransform(
   transform: TransformFunction,
   { old, future }: TransformInput

@@ -1,4 +1,4 @@
-/** What the function of a custom schedule is given, for tests. Its clock is the number in `now`. */
+/** Builds the argument of a custom schedule's function, for use in tests. */
 import {
   contextOf,
   type ScheduleContext,
@@ -18,7 +18,11 @@ const SELF: ScheduledPeer = {
   failed: null
 }
 
-/** @param facts those that the test is about. @default one peer at version 1, alone in its fleet, at time 0 */
+/**
+ * Creates a context for testing a custom schedule. Its clock is fixed at `now`.
+ * @param facts the facts that matter to the test
+ * @default a fleet of one peer at version 1, at time 0
+ */
 export function scheduleContext(
   facts: Partial<Omit<ScheduleFacts, 'self'>> & { self?: Partial<ScheduledPeer> } = {}
 ): ScheduleContext {

@@ -1,6 +1,6 @@
 /**
- * Access lists of methods (SPEC A8): part of the signed entry, checked by the node that is called. Methods that a list does
- * not name are open to every caller that the fleet admits.
+ * Per-method access lists (SPEC A8). They are part of the signed upgrade, and the called node enforces them. A method without
+ * an access list is open to every caller that the fleet admits.
  */
 import { z } from 'zod'
 import { nameSchema, peerIdSchema } from '../names.ts'
@@ -8,34 +8,37 @@ import { nameSchema, peerIdSchema } from '../names.ts'
 const MAX_METHODS = 128
 const MAX_NAMED = 32
 
-/** A caller needs to be in one of these. */
+/** The allowed callers of a method. A caller must match at least one of the fields. */
 const callersSchema = z
   .strictObject({
-    /** Ids of peers and clients, which the connection proves. */
+    /** The ids of allowed peers and clients. The connection authenticates the caller's id. */
     peers: z.array(peerIdSchema).min(1).max(MAX_NAMED).optional(),
-    /** Code of objects of these classes. In a private fleet tickets limit which peer hosts which. */
+    /** The classes whose code may call the method. In a private fleet, tickets restrict which peers can host each class. */
     classes: z.array(nameSchema).min(1).max(MAX_NAMED).optional(),
-    /** Holders of an operator's ticket. */
+    /** Allows callers that hold an operator's ticket. */
     operators: z.literal(true).optional()
   })
   .refine((one) => Object.keys(one).length > 0, 'name the callers: peers, classes or operators')
 
-/** Method → its callers. */
+/** Maps each method to its allowed callers. */
 export const accessSchema = z
   .record(nameSchema, callersSchema)
   .refine((access) => Object.keys(access).length <= MAX_METHODS, `at most ${MAX_METHODS} methods`)
 
 export type Access = z.infer<typeof accessSchema>
 
-/** What is known of a caller. */
+/** The identity of a caller. */
 export interface CallerIdentity {
   peer: string
-  /** The object whose code calls, as its node says and its ticket allows; undefined for other programs. */
+  /**
+   * The calling object, as reported by its node and permitted by that node's ticket. It is undefined if the caller is not a
+   * hosted object.
+   */
   object: string | undefined
   isOperator: boolean
 }
 
-/** @param lineageOf the object that a class name stands for */
+/** Whether the access list allows a caller to call a method. @param lineageOf returns the object that a class name refers to */
 export function mayCall(
   access: Access | undefined,
   method: string,
@@ -49,7 +52,7 @@ export function mayCall(
   return object !== undefined && callers.classes?.some((name) => (lineageOf(name) ?? name) === object) === true
 }
 
-/** The callers that a method allows, for the message to one that it does not. */
+/** Lists the allowed callers of a method, for the error message to a rejected caller. */
 export function describeCallers(access: Access, method: string): string {
   const { peers = [], classes = [], operators } = access[method]!
   const named = [...classes.map((name) => `class ${name}`), ...peers.map((peer) => `peer ${peer}`)]

@@ -1,6 +1,6 @@
 /**
- * An upgrade as its author writes it (SPEC U1): plain data that names modules by path. It is checked here without reading
- * them; `pack` bundles them and makes the manifest.
+ * The definition of an upgrade as its author writes it in `upgrade.ts` (SPEC U1). It is plain data that refers to modules by
+ * path. This file validates it without reading those modules. `pack` later bundles them and builds the manifest.
  */
 import { z } from 'zod'
 import { explain } from '../canonical-json.ts'
@@ -18,131 +18,149 @@ import { transformProgramSchema } from './program-fields.ts'
 import { moduleOfRelease } from './same-release.ts'
 import { describeServer, type ServerProgram, type ServerRecipe, serverProgramSchema } from './server-recipe.ts'
 
-/** A module beside `upgrade.ts`: './color-set.ts'. It may be TypeScript and import packages; `pack` bundles it. */
+/**
+ * The path of a module relative to `upgrade.ts`, such as './color-set.ts'. The module may be TypeScript and may import
+ * packages, since `pack` bundles it.
+ */
 export type ModulePath = `./${string}`
 
-/** A program in any language as a TF (docs/programs.md). Words that begin with "./" name files beside `upgrade.ts`; `pack` adds these to the bundle. */
+/**
+ * A migration that is a program in any language (docs/programs.md). Arguments that start with "./" refer to files next to
+ * `upgrade.ts`, and `pack` adds those files to the bundle.
+ */
 export interface TransformCommand {
   command: string[]
   /**
-   * More files or directories for the bundle. TypeScript is built together with the packages that it imports. A file that may hold secrets
-   * travels only if it is named here itself.
+   * Additional files or directories to include in the bundle. TypeScript files are bundled with the packages that they import.
+   * A file that may contain secrets is included only if it is listed here explicitly.
    */
   files?: ModulePath[]
-  /** Glob patterns of files and directories that are not packed, relative to `upgrade.ts`: 'service/docs', '**\/*.map'. */
+  /** Glob patterns, relative to `upgrade.ts`, for files and directories to leave out, such as 'service/docs' or '**\/*.map'. */
   exclude?: string[]
   /**
-   * Variables that are no part of the bundle, such as passwords: the absolute path of a file on each host, in the format of systemd's
-   * `EnvironmentFile`, and the names that it must set. The class then `needs` this file.
+   * Environment variables that must stay out of the bundle, such as passwords. `file` is the absolute path of a file on each
+   * host, in the format of systemd's `EnvironmentFile`. `names` lists the variables that the file must set. The file is added
+   * to the class's `needs`.
    */
   environment?: { file: string; names?: string[] }
 }
 
-/** A program in any language as the object: it serves HTTP on the socket that its environment names. */
+/** An object that is a program in any language. The program serves HTTP on the socket that is named in its environment. */
 export interface ObjectCommand extends TransformCommand {
   methods?: Record<string, MethodDeclaration['kind'] | MethodDeclaration>
-  /** Class that it calls → the version that it was written for. */
+  /** Maps each class that the program calls to the version of that class that the program was written for. */
   calls?: Record<string, number>
-  /** A command that exits with 0 if the object is healthy. @default `GET /health` has a status below 500 */
+  /** A command that exits with 0 if the object is healthy. @default `GET /health` must return a status below 500 */
   health?: string[]
-  /** It also serves raw HTTP requests (`upstart-peer --proxy`). @default false */
+  /** Whether the program also serves plain HTTP requests from clients (`upstart-peer --proxy`). @default false */
   http?: boolean
   /**
-   * `port` for a program that cannot listen on a Unix socket: `PORT` names a free one. A number is the port of a service that
-   * may not read `PORT`: it has that port where a sandbox gives it a network of its own. @default 'socket'
+   * Where the program listens. Use `'port'` if it cannot listen on a Unix socket. `PORT` is then set to a free port. Use a
+   * number for a service with a fixed port that may ignore `PORT`. The service gets that port if it runs in a sandbox with its
+   * own network.
+   * @default 'socket'
    */
   listen?: 'socket' | 'port' | number
   /**
-   * The directory of a service that stays as it is. Its files are installed in the state directory, where the command runs, so
-   * that all that it writes beside its code is state.
+   * The directory of an existing service that runs unmodified. Its files are installed in the state directory, and the command
+   * runs there, so everything that the service writes next to its code is treated as state.
    */
   directory?: ModulePath
   /**
-   * For a program that starts slowly: it is started while the old version serves. It opens its state when it gets `POST /start`, and
-   * answers that when it serves. @default false
+   * Starts the program while the old version is still serving, which helps if it starts slowly. The program must wait for `POST
+   * /start` before it opens its state, and respond once it is ready to serve.
+   * @default false
    */
   early?: boolean
   /**
-   * For a service that answers first, writes by a timer, and does not do so at SIGTERM: how long it gets after its last request, like '2s'.
-   * At most 3s; clients wait that much longer in an upgrade. @default it is stopped as soon as it is idle
+   * How long to keep the service running after its last request, such as '2s'. Use it for a service that responds first, writes
+   * on a timer, and does not flush on SIGTERM. The maximum is 3s. Clients wait this much longer during an upgrade.
+   * @default the service is stopped as soon as it is idle
    */
   writesWithin?: string
-  /** The HTTP statuses that count as failed calls in guards, the status and metrics, like ['5xx', 429]. @default ['5xx'] */
+  /** The HTTP statuses that count as failed calls in guards, `status` and metrics, such as ['5xx', 429]. @default ['5xx'] */
   failureStatuses?: FailureStatus[]
 }
 
-/** A class that replaces one of version − 1; the key is the name of the old class. */
+/** A class that replaces a class of the previous version. Its key in `classes` is the name of the old class. */
 export interface ReplacingClass {
-  /** The name of the new class. @default that of the old one */
+  /** The name of the new class. @default the name of the old class */
   becomes?: string
   object: ModulePath | ObjectCommand
   /**
-   * TF: default export of type TransformFunction. Without one the form of the class converts the state (`upstart-peer/forms`), or the
-   * new object opens it as it is.
+   * The migration. A module must have a `TransformFunction` as its default export. If this is omitted, the class's form
+   * converts the state (`upstart-peer/forms`). Without a form, the new object opens the state unchanged.
    */
   transform?: ModulePath | TransformCommand
   /**
-   * The TF of the rollback, which "upstart undo" takes back to the old class: it converts the state of this version to that of the one
-   * before. All else of the rollback follows from the upgrade. @default './undo/transform.ts', if that exists
+   * The reverse migration for `upstart undo`. It converts this version's state back to that of the previous version. The rest
+   * of the rollback is derived from the upgrade.
+   * @default './undo/transform.ts', if that file exists
    */
   undo?: ModulePath | TransformCommand
   /**
-   * Only for an upgrade that replaces others: TFs from the other versions that a node may hold, by version or by the beginning
-   * of their entry's hash; null if the new object opens that state as it is.
+   * For an upgrade that replaces others, the migrations from the other versions that a node may be running. Each key is a
+   * version or a prefix of an upgrade's hash. Null means that the new object opens that version's state unchanged.
    */
   ways?: Record<number | string, ModulePath | TransformCommand | null>
-  /** SO that serves the new version before the node upgrades. @default that of the form, if the class has one */
+  /** The adapter that serves the new version on nodes that have not upgraded yet. @default derived from the form, if the class has one */
   future?: ModulePath
   /**
-   * SO that serves the old version afterwards; `'subtype'` if the new class understands every old call; `'form'` for that of the form,
-   * although the old class needs more than the new one. @default that of the form, if the class has one
+   * The adapter that serves the old version after the upgrade. Use `'subtype'` if the new class can handle every old call. Use
+   * `'form'` to derive the adapter from the form even though the old class has `needs` that the new class lacks.
+   * @default derived from the form, if the class has one
    */
   past?: ModulePath | 'subtype' | 'form'
-  /** @default a few peers first, one member of a group at a time (docs/schedules.md) */
+  /** When each peer upgrades. @default a few peers first, and one member of a group at a time (docs/schedules.md) */
   schedule?: Schedule
-  /** When nodes start the future SO, even without a call. Its own state begins then. @default at the first call */
+  /**
+   * When nodes start the future adapter without waiting for a call. The adapter keeps its own state from then on.
+   * @default at the first call
+   */
   simulate?: Condition
   /**
-   * What its code, its TF and its SOs need beyond their state: the network, and files to read. A node that confines code only
-   * upgrades if its operator allows these (`upstart-peer --allow`).
+   * The network access and files that the class, its migration and its adapters need in addition to their state. A node that
+   * sandboxes code upgrades only if its operator has allowed them (`upstart-peer --allow`).
    */
   needs?: Needs
-  /** Method → its callers: peers, classes, operators. @default every caller that the fleet admits */
+  /** Restricts methods to certain peers, classes or operators. @default every caller that the fleet admits */
   access?: Access
-  /** Specification for `upstart check`; not part of the bundle. */
+  /** The specification for `upstart check`. It is not included in the bundle. */
   spec?: ModulePath
   /**
-   * Methods that behave differently after this upgrade on purpose, such as a bug fix. `pack` and `check` then accept that callers can tell
-   * the versions apart by these methods (docs/check.md). Not part of the bundle. @default none
+   * The methods whose behaviour this upgrade changes on purpose, for example to fix a bug. `pack` and `check` then accept that
+   * callers can tell the versions apart through these methods (docs/check.md). The list is not included in the bundle.
+   * @default none
    */
   changes?: string[]
   new?: never
 }
 
-/** A class that no earlier version has. Every class of version 1 is new; later ones have `new: true`. */
+/** A class that no earlier version has. Every class in version 1 is new. In later versions, a new class must set `new: true`. */
 export interface NewClass {
   new: true
   object: ModulePath | ObjectCommand
-  /** @default immediately */
+  /** When each peer starts the class. @default immediately */
   schedule?: Schedule
-  /** As for a class that replaces another. */
+  /** These fields have the same meaning as in `ReplacingClass`. */
   needs?: Needs
   access?: Access
   spec?: ModulePath
 }
 
-/** A new version of a server: a program whose clients and fellow nodes connect to it directly (docs/clusters.md). */
+/** A new version of a server, which is a program that clients and other cluster members connect to directly (docs/clusters.md). */
 export interface ReplacingServer extends Pick<ReplacingClass, 'becomes' | 'ways' | 'needs' | 'new'> {
   server: ServerRecipe
-  /** The migration, which runs without network while the server is stopped. @default the data stays in place, and is not copied */
+  /** The migration. It runs without network access while the server is stopped. @default the data stays in place and is not copied */
   transform?: ModulePath | TransformCommand
   /**
-   * Whether `upstart undo` may start the previous version on this version's data: `'never'`, or `'while-mixed'`, which means only while
-   * some member still runs the previous version. A version with a migration names the migration back here.
-   * @default a version without a migration can be undone until it is finished
+   * Whether `upstart undo` may start the previous version on this version's data. `'never'` forbids it. `'while-mixed'` allows
+   * it only while some member still runs the previous version. If this version has a migration, give the reverse migration
+   * here.
+   * @default a version without a migration can be rolled back until it is finished
    */
   undo?: 'never' | 'while-mixed' | ModulePath | TransformCommand
-  /** @default one member of each group at a time, and a failure halts the roll-out */
+  /** When each member upgrades. @default one member of each group at a time, and a failure halts the rollout */
   schedule?: Schedule
 }
 
@@ -155,11 +173,12 @@ export type FirstClass = (Omit<NewClass, 'new'> | Omit<NewServer, 'new'>) & { ne
 
 interface Described<Class> {
   description: string
-  /** Old class → its upgrade. The key of a new class is its own name. */
+  /** The upgrade of each class, keyed by the old class's name. A new class is keyed by its own name. */
   classes: Record<string, Class>
   /**
-   * Modules with a private key that every peer is to have, like the test key of a published package: './node_modules/ssh2/lib/protocol/constants.js'.
-   * Code with another key is not packed. @default none
+   * Modules that contain a private key which may be distributed to every peer, such as the test key in
+   * './node_modules/ssh2/lib/protocol/constants.js'. `pack` rejects code that contains any other private key.
+   * @default none
    */
   sharedKeys?: string[]
 }
@@ -168,22 +187,23 @@ export interface FirstUpgrade extends Described<FirstClass> {
 }
 export interface LaterUpgrade extends Described<ReplacingClass | NewClass | ReplacingServer | NewServer> {
   version: number
-  /** Upgrades that this one replaces, by version or by the beginning of their entry's hash. They are aborted by it. */
+  /** The upgrades that this upgrade replaces and thereby aborts. Each is given as a version or as a prefix of its hash. */
   replaces?: (number | string)[]
   /**
-   * A version that was rolled back, and that this one brings again, corrected: with the same methods or requests, and the same state.
-   * Callers of that version are then callers of this one. @default none
+   * A rolled-back version that this version reintroduces with a fix. Both must have the same methods or requests, and the same
+   * state format. Callers of that version are then served by this version.
+   * @default none
    */
   again?: number
 }
 
-/** One class of a checked definition, with defaults filled in. */
+/** One class of a validated definition, with the defaults filled in. */
 export interface ClassDefinition {
   from: string | null
   to: string
   object: string
   transform: string | null
-  /** TF of the rollback, if there is one. */
+  /** The reverse migration for a rollback, if there is one. */
   undo?: string
   ways: { from: string; transform: string | null }[]
   future: string | null
@@ -193,22 +213,22 @@ export interface ClassDefinition {
   needs: Needs | null
   access: Access | null
   spec: string | null
-  /** Methods that behave differently on purpose. */
+  /** The methods whose behaviour changes on purpose. */
   changes?: readonly string[]
 }
 
-/** The result of `defineUpgrade`, for `pack`. */
+/** The result of `defineUpgrade`, which `pack` reads. */
 export interface UpgradeDefinition {
   readonly version: number
   readonly description: string
-  /** Versions, or beginnings of entry hashes. */
+  /** The replaced upgrades, as versions or hash prefixes. */
   readonly replaces: readonly string[]
-  /** The version that this one brings again. */
+  /** The rolled-back version that this version reintroduces. */
   readonly again?: number
   readonly classes: readonly ClassDefinition[]
-  /** Modules with a private key that every peer is to have. */
+  /** The modules that contain a private key which may be distributed to every peer. */
   readonly sharedKeys?: readonly string[]
-  /** Module → the program that `pack` makes it of. */
+  /** The programs, keyed by the path of the module that `pack` generates for each. */
   readonly programs: Readonly<Record<string, Program>>
 }
 
@@ -306,14 +326,15 @@ function checkKind(name: string, input: ClassInput): void {
 }
 
 function scheduleFor({ schedule, server, undo }: ClassInput, isNew: boolean, repairs: boolean): Schedule {
-  // A canary is chosen by a hash, and could be the leader. The first member that has to become ready serves the same purpose.
+  // Servers get no canaries, because a canary is chosen by hash and could be the leader. The first member to upgrade serves the
+  // same purpose, since it has to become ready before the next one starts.
   const usual = defaultSchedule(repairs || server !== undefined)
   const { when, constraints } = schedule ?? (isNew ? { when: immediately(), constraints: [] } : usual)
   if (server === undefined) return { when, constraints }
   return { when, constraints: [...constraints, describeServer(server, isUndoRule(undo) ? undo : undefined)] }
 }
 
-/** Names the module that `pack` will make of each program, and adds the program to `programs`. */
+/** Replaces each program with the path of the module that `pack` will generate for it, and adds the program to `programs`. */
 function withModules(name: string, input: ClassInput, again: number | undefined, programs: Record<string, Program>) {
   type Given = string | TransformProgram | ObjectProgram | ServerProgram
   const named = (given: Given, role: Program['role'], suffix: string = role) => {
@@ -379,7 +400,7 @@ function classDefinition(
   }
 }
 
-/** A suggestion for the first field that does not exist. */
+/** Returns a "did you mean" suggestion for the first unknown field. */
 function suggestField(error: z.ZodError): string {
   const unknown = error.issues.find((issue) => issue.code === 'unrecognized_keys')
   if (unknown === undefined) return ''
@@ -388,7 +409,7 @@ function suggestField(error: z.ZodError): string {
   return didYouMean(unknown.keys[0]!, Object.keys(shape))
 }
 
-/** Defines the step from `version − 1` to `version`; the default export of `upgrade.ts`. */
+/** Defines the upgrade from `version − 1` to `version`. The result must be the default export of `upgrade.ts`. */
 export function defineUpgrade(upgrade: FirstUpgrade | LaterUpgrade): UpgradeDefinition {
   const parsed = upgradeSchema.safeParse(upgrade)
   if (!parsed.success) throw new Refusal('Malformed', `upgrade: ${explain(parsed.error)}${suggestField(parsed.error)}`)

@@ -1,13 +1,13 @@
 /**
- * The fleet's log: one append-only hash chain of upgrade entries (SPEC T4 to T6, R3). Entries arrive in any order and from
- * any peer; their order comes from the chain, their authority from the signatures.
+ * The fleet's upgrade log, an append-only hash chain of signed upgrades (SPEC T4 to T6, R3). Entries may arrive in any order
+ * and from any peer. The hash chain determines their order, and the signatures prove that they are authentic.
  */
 import { Refusal } from '../errors.ts'
 import type { Entry } from './manifest.ts'
 import { checkReplacement } from './replacement.ts'
 import { Schema } from './version-schema.ts'
 
-/** Branches that are kept of one fork, as evidence. */
+/** The maximum number of branches of one fork that are kept as evidence. */
 const MAX_BRANCHES = 4
 
 /** The last entry of a chain. */
@@ -18,17 +18,20 @@ export interface Head {
 
 export type Addition = 'added' | 'known' | 'orphan' | 'fork'
 
-/** The entries of a log, and what follows from them. */
+/** The entries of an upgrade log, and the data that is derived from them. */
 class LogState {
   readonly entries: Map<string, Entry>
   readonly children: Map<string, readonly Entry[]>
-  /** The undisputed chain: chain[i] is version i + 1. It ends before the first fork. */
+  /** The undisputed chain, in which chain[i] is version i + 1. It stops before the first unresolved fork. */
   chain: readonly Entry[] = []
   schema = new Schema()
   head: Head | undefined
-  /** Schemas at entries beside the chain, by hash: cached. */
+  /** The cached schemas of entries that are not on the chain, by hash. */
   readonly branches = new Map<string, Schema>()
-  /** Hash of an entry → the state with that entry, too. Only in states that logs share. */
+  /**
+   * Maps an entry's hash to the state that results from adding that entry. It exists only in states that are shared between
+   * upgrade logs.
+   */
   readonly next: Map<string, LogState> | undefined
 
   constructor(isShared: boolean, before?: LogState) {
@@ -41,11 +44,19 @@ class LogState {
   }
 }
 
-/** Lets the logs of many simulated peers share their states: logs with the same entries have one. */
+/**
+ * Saves memory in the simulator by letting the upgrade logs of many peers share their state. Upgrade logs that added the same
+ * entries in the same order use one state object.
+ */
 export class SharedLogs {
   readonly empty = new LogState(true)
 }
 
+/**
+ * One peer's copy of the upgrade log. It holds every valid entry that it has been given, including both sides of a fork, and
+ * never removes any. An entry is added only after its parent and the entries that it replaces. The caller must verify the
+ * signatures.
+ */
 export class UpgradeLog {
   readonly fleet: string
   #state: LogState
@@ -61,7 +72,7 @@ export class UpgradeLog {
   get schema(): Schema {
     return this.#state.schema
   }
-  /** Cached, since every record of a peer has it. */
+  /** The last entry of the chain. The object is cached because every record of a peer includes it. */
   get head(): Head {
     const last = this.#state.chain.at(-1)
     if (this.#state.head?.hash !== (last?.hash ?? this.fleet))
@@ -86,9 +97,10 @@ export class UpgradeLog {
   }
 
   /**
-   * Checks an entry whose parent, and the entries that it replaces, are known.
-   * @throws Refusal StaleParent if its version is not its parent's plus one; UnknownClass if it does not fit the schema;
-   * Malformed if it replaces others and lacks a way from a version that a node may hold
+   * Validates an entry. Its parent and the entries that it replaces must already be known.
+   * @throws Refusal StaleParent if its version is not its parent's plus one
+   * @throws Refusal UnknownClass if it does not fit the schema
+   * @throws Refusal Malformed if it replaces other entries but has no upgrade path from a version that a node may be running
    */
   check(entry: Entry): void {
     const parent = this.#state.entries.get(entry.parent)
@@ -103,7 +115,7 @@ export class UpgradeLog {
     checkReplacement(entry, { get: (hash) => this.#state.entries.get(hash), schemaAt: (hash) => this.#schemaAt(hash) })
   }
 
-  /** Whether the undisputed chain would end with this entry: otherwise an operator cannot inject it. */
+  /** Whether this entry would become the head of the undisputed chain. An operator can inject it only if it would. */
   wouldBecomeHead(entry: Entry): boolean {
     const trial = new UpgradeLog(this.fleet)
     for (const one of this.#state.entries.values()) trial.add(one)
@@ -112,9 +124,10 @@ export class UpgradeLog {
   }
 
   /**
-   * Adds a verified entry. `orphan`: its parent, or an entry that it replaces, is missing. `fork`: its parent has another
-   * child; both are kept, and the chain ends before them until an entry replaces both.
-   * @throws Refusal as `check` does, and Fork if the parent has too many children
+   * Adds a verified entry. Returns `orphan` without adding it if its parent or an entry that it replaces is missing. Returns
+   * `fork` if its parent already has another child. Both children are then kept, and the chain stops before them until another
+   * entry replaces both.
+   * @throws Refusal Fork if the parent has too many children, or any refusal from `check`
    */
   add(entry: Entry): Addition {
     if (this.#state.entries.has(entry.hash)) return 'known'
@@ -143,7 +156,10 @@ export class UpgradeLog {
     return siblings.length > 0 ? 'fork' : 'added'
   }
 
-  /** The schema at the end of the chain if the entry is on it, else the schema at the entry. */
+  /**
+   * Returns the latest schema if the entry is on the chain or unknown. For an entry on another branch, it returns the schema as
+   * of that entry.
+   */
   schemaOf(hash: string): Schema {
     const entry = this.#state.entries.get(hash)
     if (entry === undefined || this.#state.chain[entry.version - 1] === entry) return this.#state.schema
@@ -152,13 +168,13 @@ export class UpgradeLog {
     return known
   }
 
-  /** The branches at the end of the chain, if it ends in a fork. */
+  /** The competing entries after the head, or an empty list if the chain does not end in a fork. */
   get fork(): readonly Entry[] {
     const children = this.#state.children.get(this.head.hash) ?? []
     return children.length > 1 ? children : []
   }
 
-  /** Ends of all branches, newest first, for anti-entropy. */
+  /** Returns the last entry of each branch, newest first and at most 16. Peers exchange these during anti-entropy. */
   tips(): Head[] {
     const tips = [...this.#state.entries.values()].filter((entry) => !this.#state.children.has(entry.hash))
     const heads = tips
@@ -167,7 +183,10 @@ export class UpgradeLog {
     return heads.length === 0 ? [{ version: 0, hash: this.fleet }] : heads.slice(0, 16)
   }
 
-  /** Entries that a peer with these tips lacks, in the order of their addition: each comes after those that it names. */
+  /**
+   * Returns the entries that a peer with these tips is missing. They are in insertion order, so each entry follows the entries
+   * that it refers to.
+   */
   missingFrom(tips: readonly Head[]): Entry[] {
     const held = new Set<string>([this.fleet])
     for (const tip of tips) {
@@ -197,7 +216,7 @@ export class UpgradeLog {
 
   #rebuild(): void {
     const state = this.#state
-    // A fork can appear below the head, and an entry can end one: then the chain is rebuilt from its start.
+    // A new entry can create a fork below the head or resolve a fork. In both cases the chain is rebuilt from the start.
     const isLinear = state.chain.every((entry) => state.children.get(entry.parent)?.length === 1)
     if (!isLinear || this.fork.length > 0) {
       state.chain = []
@@ -209,13 +228,16 @@ export class UpgradeLog {
     }
   }
 
-  /** The entries after the head: its only child, or the path through a fork to the entry that ended it. */
+  /** Returns the entries that extend the head. That is either its only child, or the path through a fork to the entry that resolved it. */
   #next(): Entry[] {
     const children = this.#state.children.get(this.head.hash) ?? []
     return children.length === 1 ? [children[0]!] : this.#throughFork(children)
   }
 
-  /** A fork ends with the one entry that replaces all its branches. Several that do not replace each other are a fork, too. */
+  /**
+   * Returns the path to the entry that resolves a fork by replacing all of its branches. If several such entries exist and none
+   * replaces the others, the fork remains unresolved.
+   */
   #throughFork(branches: readonly Entry[]): Entry[] {
     if (branches.length === 0) return []
     const ending = [...this.#state.entries.values()].filter((entry) =>

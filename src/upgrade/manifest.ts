@@ -1,6 +1,6 @@
 /**
- * The manifest: the content of an upgrade's entry (SPEC U3 to U7). Plain JSON with bounds on every field, inside TUF metadata
- * whose canonical JSON is hashed and signed.
+ * The manifest, which describes one upgrade in the upgrade log (SPEC U3 to U7). It is plain JSON with a size limit on every
+ * field. It is embedded in TUF metadata, whose canonical JSON is hashed and signed.
  */
 import { z } from 'zod'
 import { hashSchema, nameSchema, pathSchema, versionSchema } from '../names.ts'
@@ -15,36 +15,39 @@ export const MIN_PIECE_BYTES = 256 * 1024
 export const MAX_PIECE_BYTES = 4 * 1024 * 1024
 export const MAX_CLASSES = 32
 export const MAX_METHODS = 128
-/** Entries that one upgrade can replace. */
+/** The maximum number of entries that one upgrade can replace. */
 export const MAX_REPLACED = 16
 
 export const methodSchema = z.strictObject({
   kind: z.enum(['observer', 'mutator']),
-  /** Takes no lock of the object: it may run beside any other method, and be called by code that holds an object. */
+  /** The method does not take the object's lock. It can run concurrently with any other method, and code that holds a lock may call it. */
   concurrent: z.boolean().optional(),
   /** A retry with the same id and arguments has no further effect. */
   idempotent: z.boolean().optional(),
-  /** Of an SO: has no state, and makes at most one delegate call and no others. So the caller's node may run it. */
+  /**
+   * For adapters only. The method uses no state, makes at most one call to the delegate, and makes no other calls. It can
+   * therefore run on the caller's node.
+   */
   stateless: z.boolean().optional()
 })
 
 export const interfaceSchema = z.strictObject({
   methods: z.record(nameSchema, methodSchema).refine((m) => Object.keys(m).length <= MAX_METHODS, 'too many methods'),
-  /** Class that the code calls → the version that it was written for. */
+  /** Maps each class that the code calls to the version of that class that the code was written for. */
   calls: z.record(nameSchema, versionSchema)
 })
 
-/** A simulation object: its module, its interface, and the methods of its delegate that it intercepts. */
+/** Describes an adapter: its module, its interface, and the methods of its delegate that it intercepts. */
 export const simulationSchema = z.strictObject({
   module: pathSchema,
   interface: interfaceSchema,
   intercepts: z.array(nameSchema).max(MAX_METHODS),
-  /** It translates calls below it into its own version, so that an SO above it can intercept them. */
+  /** Whether the adapter translates calls further down the chain into its own version, so that an adapter above it can intercept them. */
   effects: z.boolean().optional()
 })
 
 export const classUpgradeSchema = z.strictObject({
-  /** The class that it replaces; null for a new class. */
+  /** The class that is replaced, or null for a new class. */
   from: nameSchema.nullable(),
   to: nameSchema,
   object: pathSchema,
@@ -53,13 +56,13 @@ export const classUpgradeSchema = z.strictObject({
   future: simulationSchema.nullable(),
   past: z.union([simulationSchema, z.literal('subtype')]).nullable(),
   schedule: readScheduleSchema,
-  /** What its code needs beyond its state; absent: nothing. */
+  /** The network access and files that the code needs in addition to its state. If it is absent, the code needs neither. */
   needs: needsSchema.optional(),
-  /** Callers of its methods; methods that are not named are open to all. */
+  /** The allowed callers of each method. Methods that are not listed are open to all callers. */
   access: accessSchema.optional(),
-  /** When nodes start the future SO, even without a call; absent: at the first call. */
+  /** When nodes start the future adapter without waiting for a call. If it is absent, they start it at the first call. */
   simulate: readConditionSchema.optional(),
-  /** TFs from the other versions that a node may hold, each by the hash of its entry. */
+  /** The migrations from the other versions that a node may be running. Each version is identified by the hash of its entry. */
   ways: z
     .array(z.strictObject({ entry: hashSchema, transform: pathSchema.nullable() }))
     .min(1)
@@ -74,7 +77,7 @@ export const bundleSchema = z
     sha256: hashSchema,
     pieceLength: z.int().min(MIN_PIECE_BYTES).max(MAX_PIECE_BYTES),
     pieces: z.array(hashSchema).min(1).max(MAX_PIECES),
-    /** Length of each piece, at most `pieceLength`; absent: all have `pieceLength`, but the last. */
+    /** The length of each piece, at most `pieceLength`. If it is absent, every piece except the last has `pieceLength`. */
     lengths: z.array(z.int().min(1)).max(MAX_PIECES).optional()
   })
   .refine(
@@ -91,10 +94,10 @@ export const manifestSchema = z.strictObject({
   format: z.literal(1),
   fleet: hashSchema,
   version: versionSchema,
-  /** Hash of the entry of version − 1; of version 1, the fleet's hash. */
+  /** The hash of the previous version's entry. For version 1, it is the fleet's hash. */
   parent: hashSchema,
   description: z.string().max(1000),
-  /** Hashes of the entries that this one replaces. */
+  /** The hashes of the entries that this entry replaces. */
   replaces: z
     .array(hashSchema)
     .min(1)
@@ -112,7 +115,7 @@ export const manifestSchema = z.strictObject({
         c.filter((one) => one.from !== null).length,
       'each old class is named once'
     ),
-  /** The check that `pack` made; absent if it made none. Information for the signers, not a proof. */
+  /** A summary of the check that `pack` ran, if it ran one. It is information for the signers, not a proof. */
   checked: z
     .strictObject({
       classes: z.array(nameSchema).min(1).max(MAX_CLASSES),
@@ -121,7 +124,7 @@ export const manifestSchema = z.strictObject({
       seed: z.int().min(0)
     })
     .optional(),
-  /** What a rehearsal on real state needed, by object; absent if none was recorded. An estimate. */
+  /** The time and space that each object needed in a rehearsal on real state, if one was recorded. These are estimates. */
   rehearsed: z
     .array(
       z.strictObject({
@@ -145,13 +148,13 @@ export type ClassUpgrade = z.infer<typeof classUpgradeSchema>
 export type BundleTable = z.infer<typeof bundleSchema>
 export type Manifest = z.infer<typeof manifestSchema>
 
-/** A verified entry of the fleet's log. Immutable and shared. */
+/** A verified entry of the fleet's upgrade log. Entries are immutable and may be shared. */
 export interface Entry {
   readonly version: number
-  /** sha-256 of the canonical signed part, in hex: the entry's id. */
+  /** The entry's id, which is the hex SHA-256 of the canonical signed part. */
   readonly hash: string
   readonly parent: string
   readonly manifest: Manifest
-  /** The signed metadata as peers send it: canonical JSON in UTF-8, at most MAX_ENTRY_BYTES. */
+  /** The signed metadata in the form in which peers send it, as UTF-8 JSON of at most MAX_ENTRY_BYTES. */
   readonly bytes: Uint8Array
 }

@@ -1,12 +1,12 @@
 /**
- * What the code of a class needs beyond its state: the network, and files of the node (SPEC H11). The signed entry lists it;
- * a confined process gets it only if the node's operator allows it, too.
+ * The permissions that a class's code needs in addition to its state, namely network access and files on the node (SPEC H11).
+ * The signed upgrade lists them, but a sandboxed process gets them only if the node's operator also allows them.
  */
 import { z } from 'zod'
 
 const MAX_FILES = 16
 
-/** An absolute path in normal form, so that comparing texts is enough. */
+/** An absolute path in normalized form, so that paths can be compared as strings. */
 export const filePathSchema = z
   .string()
   .max(200)
@@ -14,22 +14,22 @@ export const filePathSchema = z
 
 export const needsSchema = z.strictObject({
   network: z.literal(true).optional(),
-  /** Files and directories that it reads. They are never writable. */
+  /** The files and directories that the code reads. They are always read-only. */
   files: z.array(filePathSchema).min(1).max(MAX_FILES).optional()
 })
 
 export type Needs = z.infer<typeof needsSchema>
 
-/** An operator allows the network by this word, and files by a path, which includes all below it. */
+/** The value with which an operator allows network access. Files are allowed by a path, which covers everything below it. */
 export const NETWORK = 'network'
-/** The same without the loopback of the host, where gateways of peers and other services of the host listen. */
+/** Like `NETWORK`, but excludes the host's loopback interface, where peer gateways and other local services listen. */
 export const OUTSIDE_NETWORK = 'outside-network'
 
-/** Whether code reaches a network: none, that of its host, or one that leads out only. */
+/** The code's network access: none (false), the host's network (true), or external hosts only ('outside'). */
 export type NetworkAccess = boolean | 'outside'
 
 function networkIn(allowed: readonly string[]): NetworkAccess {
-  // The narrower permission counts.
+  // If both are given, the narrower permission wins.
   if (allowed.includes(OUTSIDE_NETWORK)) return 'outside'
   return allowed.includes(NETWORK)
 }
@@ -37,17 +37,17 @@ function networkIn(allowed: readonly string[]): NetworkAccess {
 const covers = (allowed: readonly string[], path: string): boolean =>
   allowed.some((one) => path === one || path.startsWith(`${one}/`))
 
-/** All needs, in the form in which an operator allows them. */
+/** Lists the needs in the format that an operator uses to allow them. */
 export const listNeeds = (needs: Needs | undefined): string[] => [
   ...(needs?.network === true ? [NETWORK] : []),
   ...(needs?.files ?? [])
 ]
 
-/** The needs that are not allowed, in the same form. */
+/** Lists the needs that the operator has not allowed, in the format of `listNeeds`. */
 export const missingPermissions = (needs: Needs, allowed: readonly string[]): string[] =>
   listNeeds(needs).filter((one) => (one === NETWORK ? networkIn(allowed) === false : !covers(allowed, one)))
 
-/** The needs that are allowed. */
+/** Returns the needs that the operator has allowed. */
 export function grantedNeeds(
   needs: Needs | undefined,
   allowed: readonly string[]

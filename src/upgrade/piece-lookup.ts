@@ -1,10 +1,10 @@
 /**
- * Where pieces lie in a bundle, and which ones two bundles share (SPEC U3, U11). Apart from `piece-table.ts`, which hashes:
- * the event loop must not load anything that can.
+ * Locates pieces in a bundle and finds pieces that two bundles share (SPEC U3, U11). It is separate from `piece-table.ts`
+ * because code on the daemon's event loop must not import anything that hashes bundles.
  */
 import type { BundleTable } from './manifest.ts'
 
-/** Where piece `index` lies in the bundle. */
+/** Returns the offset and length of piece `index` within the bundle. */
 export function pieceRange(table: BundleTable, index: number): { offset: number; length: number } {
   const { pieceLength, lengths } = table
   if (lengths !== undefined) {
@@ -18,7 +18,7 @@ export function pieceRange(table: BundleTable, index: number): { offset: number;
 
 const shared = new WeakMap<BundleTable, WeakMap<BundleTable, boolean>>()
 
-/** Whether two bundles have a piece in common. Cached, since every peer of a simulated fleet asks the same. */
+/** Whether two bundles have a piece in common. The result is cached because every peer in a simulated fleet asks the same question. */
 export function sharePieces(one: BundleTable, other: BundleTable): boolean {
   const known = shared.get(one) ?? new WeakMap<BundleTable, boolean>()
   shared.set(one, known)

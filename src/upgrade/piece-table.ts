@@ -1,12 +1,13 @@
 /**
- * The piece table of a bundle (SPEC U3, U11): the sha-256 of each piece, so that pieces are verified one by one. Cuts depend
- * on the content, so that two versions share most pieces of what they have in common, wherever it lies in the bundle.
+ * Builds the piece table of a bundle (SPEC U3, U11). The table holds the SHA-256 of each piece, so that pieces can be verified
+ * individually. Piece boundaries are content-defined, so two versions share most pieces of their common content even if its
+ * offset changes.
  */
 import { createHash } from 'node:crypto'
 import { Refusal } from '../errors.ts'
 import { type BundleTable, MAX_BUNDLE_BYTES, MAX_PIECE_BYTES, MAX_PIECES, MIN_PIECE_BYTES } from './manifest.ts'
 
-/** The smallest power of two, at least 256 KiB, that cuts `length` bytes into at most 512 pieces. */
+/** Returns the smallest power of two, at least 256 KiB, that splits `length` bytes into at most 512 pieces. */
 export function pieceLengthFor(length: number): number {
   if (length < 1 || length > MAX_BUNDLE_BYTES) {
     throw new Refusal('Oversize', `bundle: it has ${length} bytes, and the limit is ${MAX_BUNDLE_BYTES}`, {
@@ -18,9 +19,9 @@ export function pieceLengthFor(length: number): number {
   return pieceLength
 }
 
-/** The shortest piece but the last: shorter ones would cost more messages and files than they save bytes. */
+/** The minimum length of every piece except the last. Shorter pieces would cost more in messages and files than they save in bytes. */
 const LEAST_BYTES = 128 * 1024
-/** Bytes before a cut on which it depends: the bits of the rolling hash. */
+/** The number of preceding bytes that determine a boundary. It equals the number of bits in the rolling hash. */
 const WINDOW = 32
 /** A pseudo-random number for each byte value, for the rolling hash ("gear" hashing). */
 const GEAR = Uint32Array.from({ length: 256 }, (_, byte) =>
@@ -28,8 +29,8 @@ const GEAR = Uint32Array.from({ length: 256 }, (_, byte) =>
 )
 
 /**
- * Cuts a bundle where a hash of the last 32 bytes is low enough: on average at twice the shortest length, at most at four
- * times that. A change moves only the cuts next to it.
+ * Splits a bundle wherever the rolling hash of the last 32 bytes is below a threshold. Pieces average twice the minimum length
+ * and never exceed four times that minimum. An edit moves only the boundaries near it.
  */
 export function cutByContent(bundle: Uint8Array): { lengths: number[]; most: number } {
   const least = Math.max(LEAST_BYTES, Math.ceil(bundle.length / MAX_PIECES))
@@ -51,7 +52,10 @@ export function cutByContent(bundle: Uint8Array): { lengths: number[]; most: num
   return { lengths, most }
 }
 
-/** Makes the table of a bundle of known length from chunks of any size. Without `cut` the pieces are equal. */
+/**
+ * Builds the piece table for a bundle of known length from a stream of chunks of any size. Without `cut`, the pieces have a
+ * fixed length.
+ */
 export class PieceHasher {
   readonly #length: number
   readonly #pieceLength: number
@@ -60,7 +64,7 @@ export class PieceHasher {
   readonly #pieces: string[] = []
   #piece = createHash('sha256')
   #taken = 0
-  /** Bytes that the current piece still needs. */
+  /** The number of bytes that are still missing from the current piece. */
   #room: number
 
   constructor(length: number, cut?: { lengths: readonly number[]; most: number }) {
@@ -111,7 +115,7 @@ export class PieceHasher {
   }
 }
 
-/** A bundle of at most 256 KiB is one piece. */
+/** Builds the piece table of a bundle. A bundle of up to 256 KiB is a single piece. */
 export function pieceTable(bundle: Uint8Array): BundleTable {
   const hasher = new PieceHasher(bundle.length, bundle.length > MIN_PIECE_BYTES ? cutByContent(bundle) : undefined)
   hasher.update(bundle)

@@ -1,4 +1,7 @@
-/** The fields that objects, migrations and servers have in common: a command, its files and its variables (SPEC Y1). */
+/**
+ * The fields that programs have in common, whether they are objects, migrations or servers: the command, its files and its
+ * environment variables (SPEC Y1).
+ */
 import { z } from 'zod'
 import { filePathSchema } from './permissions.ts'
 

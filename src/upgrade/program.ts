@@ -1,4 +1,7 @@
-/** Programs in any language, which an upgrade can name in place of modules (SPEC Y1). `pack` makes a module of each. */
+/**
+ * Validates the programs, written in any language, that an upgrade can use instead of modules (SPEC Y1). `pack` generates a
+ * module for each program.
+ */
 import { z } from 'zod'
 import { HTTP_METHOD } from '../http-method.ts'
 import { nameSchema, versionSchema } from '../names.ts'
@@ -11,7 +14,7 @@ import type { ServerProgram } from './server-recipe.ts'
 
 const LISTEN = "'socket', 'port', or the number of a port"
 
-/** A peer of any release allows a program 5 s to stop. */
+/** The maximum for `writesWithin`. It has to fit within the 5 s that peers of every release give a program to stop. */
 const MAX_LATE_MS = 3_000
 const LATE = "a time of at most 3s, like '1500ms'; a service that writes later has to do so at SIGTERM"
 const lateSchema = z.string(LATE).refine((text) => (parseDuration(text) ?? Infinity) <= MAX_LATE_MS, LATE)
@@ -53,8 +56,8 @@ export type TransformProgram = z.infer<typeof transformProgramSchema>
 export type ObjectProgram = z.infer<typeof objectProgramSchema>
 
 /**
- * The files that a program names: those listed, its directory, and the words of its commands that begin with "./". A command that
- * runs in a directory of its own names files there.
+ * Returns the paths to include in the bundle for a program. These are its `files`, plus either its `directory` or the command
+ * arguments that start with "./". If there is a directory, the arguments refer to files inside it.
  */
 export function filesOf(
   program: (TransformProgram & Pick<Partial<ObjectProgram>, 'health' | 'directory'>) | ServerProgram
@@ -71,7 +74,7 @@ export type Program =
   | ({ role: 'transform' } & TransformProgram)
   | ({ role: 'server' } & ServerProgram)
 
-/** What a class needs, with the files of variables that its programs read. */
+/** Returns a class's needs, extended by the environment files that its programs read. */
 export function needsWith(needs: Needs | undefined, programs: readonly unknown[]): Needs | null {
   const files = programs.flatMap((program) => {
     const { environment } = Object(program) as Partial<TransformProgram>

@@ -1,6 +1,6 @@
 /**
- * Upgrades that replace others, after an abort or to end a fork (SPEC R1 to R3). Every peer checks with nothing but its log
- * that such an entry has a way from each version that a node may hold.
+ * Validates upgrades that replace other upgrades, after an abort or to resolve a fork (SPEC R1 to R3). Using only its upgrade
+ * log, every peer checks that such an entry has an upgrade path from each version that a node may be running.
  */
 import { Refusal } from '../errors.ts'
 import type { Entry } from './manifest.ts'
@@ -8,13 +8,13 @@ import type { LineageVersion, Schema } from './version-schema.ts'
 
 export interface Ancestry {
   get(hash: string): Entry | undefined
-  /** The schema after the entry of this hash. */
+  /** Returns the schema as of the entry with this hash. */
   schemaAt(hash: string): Schema
 }
 
 /**
- * @param ancestry knows the entries that this one replaces
- * @throws Refusal Malformed if a node may hold a version from which `entry` has no way
+ * @param ancestry must know all entries that `entry` replaces
+ * @throws Refusal Malformed if a node may be running a version from which `entry` has no upgrade path
  */
 export function checkReplacement(entry: Entry, ancestry: Ancestry): void {
   const replaces = new Set(entry.manifest.replaces)
@@ -34,7 +34,7 @@ export function checkReplacement(entry: Entry, ancestry: Ancestry): void {
     const replaced = ancestry.get(hash)!
     for (const [lineage, version] of versionsOf(replaced, ancestry)) {
       const onBranch = before.versions(lineage).length === 0
-      // A class that only the other branch of a fork has: nothing of this branch can replace it.
+      // The class exists only on the other branch of a fork, so nothing on this branch can replace it.
       if (onBranch) continue
       const target = after.versions(lineage).at(-1)!
       if (target.entry !== entry) {
@@ -49,7 +49,7 @@ export function checkReplacement(entry: Entry, ancestry: Ancestry): void {
   }
 }
 
-/** An entry that follows a replaced one must be replaced, too, unless it replaces that one itself. */
+/** Checks that the descendants of a replaced entry are replaced too. A descendant that itself replaces that entry is exempt. */
 function checkClosed(entry: Entry, replaces: ReadonlySet<string>, ancestry: Ancestry): void {
   const above: Entry[] = []
   for (let one = ancestry.get(entry.parent); one !== undefined; one = ancestry.get(one.parent)) {
@@ -67,7 +67,10 @@ function checkClosed(entry: Entry, replaces: ReadonlySet<string>, ancestry: Ance
   }
 }
 
-/** The versions that a node may hold before this entry: the newest that was not replaced, and all later ones. */
+/**
+ * Returns the versions that a node may be running before this entry. These are the newest version that was not replaced and all
+ * later versions.
+ */
 function holdableVersions(before: Schema, lineage: string, replaces: ReadonlySet<string>): LineageVersion[] {
   const versions = before.versions(lineage)
   const isReplaced = (one: LineageVersion) => replaces.has(one.entry.hash) || before.replaced.has(one.entry.hash)
@@ -75,7 +78,7 @@ function holdableVersions(before: Schema, lineage: string, replaces: ReadonlySet
   return versions.slice(Math.max(0, newest))
 }
 
-/** The versions that a replaced entry brought, by lineage. */
+/** Returns the class versions that a replaced entry introduced, each with its lineage. */
 function versionsOf(replaced: Entry, ancestry: Ancestry): [string, LineageVersion][] {
   const found: [string, LineageVersion][] = []
   for (const [lineage, versions] of ancestry.schemaAt(replaced.hash).lineages) {

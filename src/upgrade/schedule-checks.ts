@@ -1,21 +1,21 @@
 /**
- * Checks the schedules of an upgrade when it is packed and when it is injected (SPEC S45, S46): the classes that they name
- * exist, and no peers would wait for each other.
+ * Validates the schedules of an upgrade when it is packed and when it is injected (SPEC S45, S46). The classes that they refer
+ * to must exist, and peers must not end up waiting for each other.
  */
 import { Refusal } from '../errors.ts'
 import { describeUnknown } from '../schedule/forward-compatibility.ts'
 import { type Condition, childrenOf, combinedCondition, conditionsOf } from '../schedule/schedule.ts'
 import type { ClassUpgrade, Manifest } from './manifest.ts'
 
-/** A class through all its upgrades. */
+/** The names and versions that one class has had across all upgrades. */
 interface Lineage {
   names: string[]
   versions: number[]
 }
 
 /**
- * @param earlier the manifests before it, ascending, as far as they are known
- * @throws Refusal UnknownStrategy, UnknownClass, or Malformed if schedules wait for each other
+ * @param earlier the known earlier manifests, in ascending order
+ * @throws Refusal UnknownStrategy or UnknownClass, or Malformed if the schedules would deadlock
  */
 export function checkSchedules(manifest: Manifest, earlier: Iterable<Manifest>): void {
   checkKnownKinds(manifest)
@@ -37,7 +37,7 @@ export function checkSchedules(manifest: Manifest, earlier: Iterable<Manifest>):
   checkCycles(manifest, lineages)
 }
 
-/** Refuses schedules of a later release: this one cannot check them. */
+/** Rejects schedules that use conditions or constraints from a later release, since this release cannot check them. */
 export function checkKnownKinds({ version, classes }: Manifest): void {
   for (const { to, schedule, simulate } of classes) {
     const unknown = describeUnknown([schedule.when, ...schedule.constraints, simulate])
@@ -64,7 +64,7 @@ function lineagesOf(manifests: readonly Manifest[]): Lineage[] {
 const lineageOf = ({ to }: Pick<ClassUpgrade, 'to'>, lineages: readonly Lineage[]): Lineage =>
   lineages.find((one) => one.names.at(-1) === to)!
 
-/** The lineage with this name now, else one that had it before. */
+/** Finds the lineage that currently has this class name, or failing that, a lineage that used to have it. */
 const findLineage = (name: string, lineages: readonly Lineage[]): Lineage | undefined =>
   lineages.find((one) => one.names.at(-1) === name) ?? lineages.find((one) => one.names.includes(name))
 
@@ -92,7 +92,7 @@ function checkNames(condition: Condition, { to }: ClassUpgrade, version: number,
   })
 }
 
-/** Two orders that the same peers would have to follow, as messages name them; undefined if there is at most one. */
+/** Returns descriptions of two different orderings that a condition imposes on the same peers, or undefined if there is no conflict. */
 export function conflictingOrders(when: Condition): [string, string] | undefined {
   const cases = [...conditionsOf(when)].flatMap((one) => (one.kind === 'byClass' ? Object.keys(one.classes) : []))
   for (const name of ['', ...cases]) {
@@ -105,7 +105,10 @@ export function conflictingOrders(when: Condition): [string, string] | undefined
   return undefined
 }
 
-/** The orders that a condition puts peers in whatever else holds: by place, or by a label. */
+/**
+ * Returns the orderings that a condition always imposes on peers. Canaries and waves order peers by their place, and domains
+ * order them by a label.
+ */
 function ordersOf(condition: Condition, classes: readonly string[]): ReadonlySet<string> {
   if (condition.kind === 'canary' || condition.kind === 'waves') return new Set(['canaries or waves'])
   if (condition.kind === 'domains')
@@ -113,11 +116,11 @@ function ordersOf(condition: Condition, classes: readonly string[]): ReadonlySet
   if (condition.kind === 'not') return new Set()
   const parts = childrenOf(condition, classes).map((one) => ordersOf(one, classes))
   if (condition.kind !== 'any') return new Set(parts.flatMap((one) => [...one]))
-  // If another branch can hold, no peer has to follow the order.
+  // With `any`, an ordering is mandatory only if every branch imposes it.
   return new Set([...(parts[0] ?? [])].filter((order) => parts.every((one) => one.has(order))))
 }
 
-/** Refuses classes that wait for each other, or for themselves, within this upgrade: none would ever begin. */
+/** Rejects an upgrade whose classes wait for each other or for themselves, since none of them would ever start. */
 function checkCycles({ version, classes }: Manifest, lineages: readonly Lineage[]): void {
   const awaited = new Map<Lineage, Lineage[]>()
   for (const upgrade of classes) {
@@ -137,7 +140,7 @@ function checkCycles({ version, classes }: Manifest, lineages: readonly Lineage[
   }
 }
 
-/** A path between two lineages by what each waits for, without the first; undefined if there is none. */
+/** Finds a path in the wait-for graph. The result excludes `from`, and is undefined if there is no path. */
 function pathTo(from: Lineage, to: Lineage, awaited: ReadonlyMap<Lineage, Lineage[]>): Lineage[] | undefined {
   const before = new Map<Lineage, Lineage | undefined>()
   const next: Lineage[] = [from]

@@ -1,29 +1,38 @@
-/** The recipe that the author of a server writes (SPEC X1), and the constraint that `pack` derives from it. */
+/** The recipe in which an author describes how to run a server (SPEC X1), and the schedule constraint that `pack` derives from it. */
 import { z } from 'zod'
 import { DURATION_FORM, parseDuration } from '../schedule/duration.ts'
 import { MAX_PORT, MAX_PORTS, type ServerConstraint } from '../schedule/schedule.ts'
 import { commandSchema, filesSchema, transformProgramSchema } from './program-fields.ts'
 
-/** A program with its arguments, or one line for `/bin/sh`, which can use pipes and variables. */
+/** A program with its arguments, or a single `/bin/sh` command line, which can use pipes and variables. */
 export type ServerCommand = string[] | string
 
 /** How a peer runs a server (docs/clusters.md). All commands run in the directory that holds the server's files and its data. */
 export interface ServerRecipe {
   /** The directory with the server's files, next to `upgrade.ts`. @default the server is installed on the host */
   directory?: `./${string}`
-  /** Files in `directory` that are packed although they may contain secrets. */
+  /** Files in `directory` to include even though they may contain secrets. */
   files?: `./${string}`[]
-  /** Glob patterns of files that are not packed, relative to `upgrade.ts`. */
+  /** Glob patterns, relative to `upgrade.ts`, for files to leave out. */
   exclude?: string[]
   /** Runs the server in the foreground. A shell line has to start the server with `exec`, so that the server receives the stop signal. */
   command: ServerCommand
-  /** A file of variables on each host, in the format of systemd's `EnvironmentFile`, and the names that it must set. */
+  /** An environment file on each host, in the format of systemd's `EnvironmentFile`, and the variables that it must set. */
   environment?: { file: string; names?: string[] }
-  /** Tests the new version before the commit. It has no network and cannot write to the data. If it fails, the old version keeps running. */
+  /**
+   * Tests the new version before the upgrade is committed. It has no network access and cannot write to the data. If it fails,
+   * the old version keeps running.
+   */
   check?: ServerCommand
-  /** Exits with 0 if the server works, even without a quorum. Three failures in a row restart the server. @default the process is running */
+  /**
+   * Exits with 0 if the server is working, even without a quorum. After three consecutive failures the server is restarted.
+   * @default the process only has to be running
+   */
   alive?: ServerCommand
-  /** Exits with 0 if the member has caught up with its cluster. A member that is not ready counts as down, but is never restarted for that. */
+  /**
+   * Exits with 0 if the member has caught up with its cluster. A member that is not ready counts as down, but is never
+   * restarted because of it.
+   */
   ready: ServerCommand
   /** Exits with 0 if this member is the leader, and with 1 if it is not. The leader upgrades last. */
   leader?: ServerCommand
@@ -31,11 +40,18 @@ export interface ServerRecipe {
   beforeStop?: ServerCommand
   /** An idempotent step that cannot be undone. It runs on every member after `upstart finish`, once all members are ready. */
   finish?: ServerCommand
-  /** How long a start may take. Until then a failing `alive` is ignored, and a failing `ready` is not reported as a fault. @default within 5m */
+  /**
+   * The grace period after a start. During it, a failing `alive` is ignored and a failing `ready` is not reported as a fault.
+   * @default within 5m
+   */
   start?: { within?: string }
   /** The signal that stops the server, and the time after which it is killed. @default SIGTERM, within 1m */
   stop?: { signal?: StopSignal; within?: string }
-  /** Port of the peer → port of the server on 127.0.0.1. The peer holds new connections while the server restarts. @default none */
+  /**
+   * Maps a port on which the peer listens to the server's port on 127.0.0.1. The peer holds new connections while the server
+   * restarts.
+   * @default none
+   */
   ports?: Record<number, number>
 }
 
@@ -97,11 +113,11 @@ export const serverProgramSchema = transformProgramSchema
 
 export type ServerProgram = z.infer<typeof serverProgramSchema>
 
-/** The commands of a recipe that test or steer the server. */
+/** The commands in a recipe that probe or control the server. */
 export const HOOKS = ['check', 'alive', 'ready', 'leader', 'beforeStop', 'finish'] as const
 export type HookName = (typeof HOOKS)[number]
 
-/** What the core has to know of a recipe. The commands themselves are in the bundle. */
+/** Extracts the parts of a recipe that the overlay core needs. The commands themselves stay in the bundle. */
 export function describeServer(recipe: ServerProgram, undo: ServerConstraint['undo']): ServerConstraint {
   const ports = Object.entries(recipe.ports).map(([outer, inner]): [number, number] => [Number(outer), inner])
   return {

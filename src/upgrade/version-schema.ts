@@ -1,6 +1,7 @@
 /**
- * The schema of a fleet: the versions of each class, and the upgrades that they came with (SPEC U7, R1, R4). A *lineage* is one
- * object through all its upgrades, named by its first class; class names can change along it.
+ * The schema of a fleet, which lists the versions of each class and the upgrades that introduced them (SPEC U7, R1, R4). A
+ * *lineage* is the history of one object across all its upgrades. It is named after its first class, although later versions
+ * may rename the class.
  */
 import { Refusal } from '../errors.ts'
 import { type ClassUpgrade, type Entry, MAX_CLASSES } from './manifest.ts'
@@ -12,16 +13,20 @@ export interface LineageVersion {
   entry: Entry
 }
 
-/** The next version of an object, and the way to it: undefined if the upgrade has none from the version that the node holds. */
+/**
+ * The next version for an object, and how to get there. `way` is undefined if the upgrade has no path from the version that the
+ * node is running.
+ */
 export interface Step {
   target: LineageVersion
   way: { transform: string | null } | undefined
 }
 
+/** An immutable snapshot of the classes and their versions as of one entry of the upgrade log. `after` returns the next snapshot. */
 export class Schema {
-  /** lineage → its versions, ascending. */
+  /** The versions of each lineage, in ascending order. */
   readonly lineages: ReadonlyMap<string, readonly LineageVersion[]>
-  /** Hash of an entry → the newest entry that replaces it. */
+  /** Maps the hash of a replaced entry to the newest entry that replaces it. */
   readonly replaced: ReadonlyMap<string, Entry>
 
   constructor(
@@ -33,8 +38,8 @@ export class Schema {
   }
 
   /**
-   * The schema after an upgrade.
-   * @throws Refusal UnknownClass if a class that it upgrades does not exist, or the name of a new class is in use
+   * Returns the schema that results from an upgrade.
+   * @throws Refusal UnknownClass if it upgrades a class that does not exist, or if the name of a new class is already in use
    */
   after(entry: Entry): Schema {
     const current = new Map<string, string>()
@@ -74,7 +79,7 @@ export class Schema {
     return new Schema(next, replaced)
   }
 
-  /** The class with this name at this version; `object` is its lineage. */
+  /** Finds the class that has this name at this version. `object` in the result is the name of its lineage. */
   find(className: string, version: number): (LineageVersion & { object: string }) | undefined {
     for (const [object, versions] of this.lineages) {
       const found = versions.find((one) => one.version === version && one.className === className)
@@ -83,7 +88,7 @@ export class Schema {
     return undefined
   }
 
-  /** Like `find`, but the class may have this name at another version. */
+  /** Like `find`, but also accepts a name that the class has in another version. */
   lineageAt(className: string, version: number): (LineageVersion & { object: string }) | undefined {
     const exact = this.find(className, version)
     const object = exact?.object ?? this.lineageOf(className)
@@ -91,7 +96,7 @@ export class Schema {
     return found === undefined ? undefined : { object: object!, ...found }
   }
 
-  /** A lineage that has, or had, a class of this name. */
+  /** Returns a lineage that has, or once had, a class with this name. */
   lineageOf(className: string): string | undefined {
     for (const [lineage, versions] of this.lineages)
       if (versions.some((one) => one.className === className)) return lineage
@@ -106,12 +111,18 @@ export class Schema {
     return this.versions(lineage).find((one) => one.version === version)
   }
 
-  /** The next version in the chain, replaced or not: its upgrade has the past SO of this one. */
+  /**
+   * Returns the next version of a lineage, even if it has been replaced. That version's upgrade contains the past simulation
+   * object for `version`.
+   */
   next(lineage: string, version: number): LineageVersion | undefined {
     return this.versions(lineage).find((one) => one.version > version)
   }
 
-  /** The next version for a node: the first later one that was not replaced; undefined if there is none. */
+  /**
+   * Returns the step that a node takes next, which leads to the first later version that has not been replaced. Returns
+   * undefined if there is no such version.
+   */
   stepFrom(lineage: string, held: { version: number; entry: string }): Step | undefined {
     const target = this.versions(lineage).find(
       (one) => one.version > held.version && !this.replaced.has(one.entry.hash)
@@ -119,21 +130,24 @@ export class Schema {
     return target === undefined ? undefined : { target, way: this.wayTo(lineage, target, held.entry) }
   }
 
-  /** The way to `target` from the version that came with `entry`. */
+  /** Returns the upgrade path to `target` from the version that `entry` introduced, or undefined if there is none. */
   wayTo(lineage: string, target: LineageVersion, entry: string): Step['way'] {
     const before = this.versions(lineage).findLast((one) => one.version < target.version)
     if (before?.entry.hash === entry) return { transform: target.upgrade.transform }
     return target.upgrade.ways?.find((one) => one.entry === entry)
   }
 
-  /** Versions between two, which a node skips on its way. */
+  /** Returns the versions strictly between `from` and `to`, which a node skips when it upgrades directly. */
   between(lineage: string, from: number, to: number): number[] {
     return this.versions(lineage)
       .map((one) => one.version)
       .filter((version) => version > from && version < to)
   }
 
-  /** Versions below `version` that past SOs can serve, ascending: down to the first upgrade without one. */
+  /**
+   * Returns the earlier versions that past simulation objects can serve, in ascending order. The list goes back as far as the
+   * most recent upgrade that has no past simulation object.
+   */
   past(lineage: string, version: number): number[] {
     const versions = this.versions(lineage)
     const served: number[] = []

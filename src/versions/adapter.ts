@@ -1,11 +1,14 @@
-/** A base class for simulation objects that are written by hand (SPEC V22). Bundles include it, so peers of every release run it. */
+/**
+ * A base class for hand-written simulation objects, which the manual calls adapters (SPEC V22). It is included in bundles, so
+ * it runs on peers of every release.
+ */
 import { didYouMean } from '../did-you-mean.ts'
 import { Refusal } from '../errors.ts'
 import type { MethodDeclaration } from '../upgrade/manifest.ts'
 import type { Declared, MethodDeclarationInput, SimulationContext, Value } from './author-api.ts'
 import { FORM_METHODS } from './form-methods.ts'
 
-/** On the function of each forwarded method, so that `pack` can check that the delegate has the method. */
+/** Marks the function of each forwarded method, so that `pack` can check that the delegate has that method. */
 const FORWARDS = Symbol.for('upstart-peer/forwards')
 
 export interface AdapterOptions<Name, Forwarded> {
@@ -16,7 +19,7 @@ export interface AdapterOptions<Name, Forwarded> {
 }
 
 export interface Adapter {
-  /** For the types of the delegate, add `declare readonly context: SimulationContext<typeof Delegate>` to the subclass. */
+  /** To get a typed delegate, add `declare readonly context: SimulationContext<typeof Delegate>` to the subclass. */
   readonly context: SimulationContext
 }
 
@@ -30,11 +33,11 @@ export interface AdapterClass<Served extends { methods: object }, Forwarded exte
 }
 
 /**
- * The base class of an adapter. It declares every method of the version that the adapter serves, and implements those in `forwards`.
- * The subclass implements the others. `pack` refuses a method that is neither forwarded nor implemented.
- *
- * @param served the class of the version that the adapter serves, or only `{ methods }`
- * @throws Refusal Malformed if a listed method is not one of that version
+ * Creates the base class for an adapter. The base class declares every method of the version that the adapter serves, and
+ * implements the methods listed in `forwards`. The subclass implements the rest. `pack` rejects a method that is neither
+ * forwarded nor implemented.
+ * @param served the class of the version that the adapter serves, or just `{ methods }`
+ * @throws Refusal Malformed if the options list a method that the served version does not have
  */
 export function adapterOf<
   const Served extends { methods: Readonly<Record<string, MethodDeclarationInput>> },
@@ -80,6 +83,6 @@ export function adapterOf<
   return Forwarding as unknown as AdapterClass<Served, Forwarded>
 }
 
-/** The methods that a class forwards, and that no subclass has overridden. */
+/** Returns the methods that a class forwards and that no subclass has overridden. */
 export const forwardedBy = ({ methods, prototype }: { methods?: unknown; prototype?: object }): string[] =>
   Object.keys(Object(methods)).filter((name) => FORWARDS in Object(Object(prototype)[name]))

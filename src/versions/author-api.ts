@@ -1,9 +1,9 @@
-/** What authors of objects, simulation objects and transform functions see (SPEC V). */
+/** The types that authors use to write objects, adapters (simulation objects) and migrations (transform functions) (SPEC V). */
 import type { ScheduleAnswer, ScheduleContext } from '../schedule/custom-api.ts'
 import type { MethodDeclaration } from '../upgrade/manifest.ts'
 import type { StoreOf } from './typed-state.ts'
 
-/** Plain values, for calls and for the key-value store. */
+/** A plain value, which can be passed in calls and kept in the key-value store. */
 export type Value =
   | null
   | undefined
@@ -16,72 +16,73 @@ export type Value =
   | Value[]
   | { [key: string]: Value }
 
-/** `'observer'` and `'mutator'` are short for `{ kind }`. */
+/** The declaration of a method. `'observer'` (read-only) and `'mutator'` are shorthand for `{ kind }`. */
 export type MethodDeclarationInput = MethodDeclaration['kind'] | MethodDeclaration
 
-/** Statics that a class's constructor carries; `pack` copies them into the manifest. */
+/** The static fields of a class. `pack` copies them into the manifest. */
 export interface ObjectStatics {
   methods: Record<string, MethodDeclarationInput>
-  /** Class that the code calls → the version that it was written for. */
+  /** Maps each class that this code calls to the version of that class that the code was written for. */
   calls?: Record<string, number>
   /** Counters for `context.metrics`, by name. @default none */
   metrics?: Record<string, MetricDeclaration>
 }
 
-/** A counter that a class declares in `static metrics`. The peer shows it at `/metrics`. */
+/** A counter that a class declares in `static metrics`. The peer exports it at `/metrics`. */
 export interface MetricDeclaration {
-  /** What it counts. */
+  /** A description of what is counted. */
   help: string
-  /** @default none */
+  /** The names of the counter's labels. @default none */
   labels?: readonly string[]
 }
 
 /**
- * Counters of a class, since the start of the peer. A class has up to 1,000 series on a peer; what exceeds them is counted with the label
- * `other`. Peers of earlier releases count nothing.
+ * The counters of a class. They start at zero when the peer starts. A class can have up to 1,000 series per peer, and any
+ * further series are counted under the label value `other`. Peers of earlier releases ignore the counts.
  */
 export interface ClassMetrics {
-  /** @param name from `static metrics` @param by @default 1 */
+  /** Increments a counter. @param name a name declared in `static metrics` @param by the increment @default 1 */
   count(name: string, labels?: Readonly<Record<string, string | number>>, by?: number): void
 }
 
 export interface SimulationStatics extends ObjectStatics {
-  /** Mutators of the delegate that are offered to `intercept` before the delegate changes. */
+  /** The delegate's mutators for which `intercept` is called before they run. */
   intercepts?: readonly string[]
 }
 
 /**
- * The host's transactional key-value store: synchronous, ordered by key. Writes made inside a mutator are committed
- * (fsynced) together before its reply leaves; those of a mutator that throws are undone.
+ * The host's transactional key-value store. It is synchronous and ordered by key. A mutator's writes are committed and fsynced
+ * together before its response is sent, and they are rolled back if the mutator throws.
  */
 export interface KeyValueStore {
   get(key: string): Value
   put(key: string, value: Value): void
   delete(key: string): void
-  /** Entries with `prefix`, ascending by key, from `after` (exclusive) on. */
+  /** Lists the entries whose keys start with `prefix`, in ascending key order, beginning with the first key after `after`. */
   entries(options?: { prefix?: string; after?: string; limit?: number }): Iterable<[string, Value]>
 }
 
 export interface GroupTarget {
   group: string
   /**
-   * The call prefers the member that this key chooses, and goes to another one while that is away. So the member does not own
-   * the key: data that only one member stores needs `roster`.
+   * A routing key. The call prefers the member that the key maps to, but fails over to another member while that member is
+   * down. If the data is stored on only one member, set `roster` as well.
    */
   key?: string
   /**
-   * Number of a roster of the group. The call goes to the member that `key` chooses in it, or ends `Unavailable`, and never goes
-   * to another one. A newer roster moves nothing: move the data first, then change the number here.
+   * The number of one of the group's rosters. The call goes only to the member that `key` maps to in that roster, and fails
+   * with `Unavailable` if that member is down. A newer roster does not move any data, so move the data first and then change
+   * this number.
    */
   roster?: number
 }
 
 export interface CallTarget {
-  /** A peer by its id, a member of a group, or any peer that hosts the class. */
+  /** The destination: a specific peer, a member of a group, or any peer that hosts the class. */
   to?: { peer: string } | GroupTarget | 'any'
-  /** Stable id of the operation: a retry with the same id can be recognised by the object. */
+  /** A stable id for the operation, by which the object can recognize a retry. */
   id?: string
-  /** Bound on the whole call, retries included. Milliseconds; default 10 000. */
+  /** The timeout for the whole call, including retries, in milliseconds. The default is 10,000. */
   timeoutMs?: number
   signal?: AbortSignal
 }
@@ -92,14 +93,14 @@ export interface CallRequest extends CallTarget {
   args: Value[]
 }
 
-/** A member of the node's own group. */
+/** A member of this node's group. */
 export interface GroupMember {
   peer: string
   self: boolean
   reachable: boolean
 }
 
-/** The methods of a class as they are called from outside of it: every answer is awaited. */
+/** The methods of a class as a caller sees them. Every method returns a promise. */
 export type Called<Class> = 0 extends 1 & Class
   ? any
   : {
@@ -110,14 +111,14 @@ export type Called<Class> = 0 extends 1 & Class
         : never
     }
 
-/** Names that are written out, without those that an index signature stands for. */
+/** The explicitly named keys of a type, without its index signatures. */
 type Named<Statics> = keyof {
   [Name in keyof Statics as string extends Name ? never : number extends Name ? never : Name]: unknown
 }
 
 /**
- * The methods that a class declares in `static methods`, as they are called from outside of it; nothing else. The class is given as
- * `typeof Seats`, or by the type of its objects, which has all of their methods.
+ * The methods that a class declares in `static methods`, as a caller sees them. Pass the class as `typeof Seats`. If you pass
+ * the instance type instead, all of its methods are included.
  */
 export type Declared<Class> = 0 extends 1 & Class
   ? any
@@ -127,101 +128,114 @@ export type Declared<Class> = 0 extends 1 & Class
       : Pick<Called<Self>, Named<Statics> & keyof Called<Self>>
     : Called<Class>
 
-/** `Entries` optionally types `state` by key prefix, such as `{ 'order/': Order; 'total/': number }`. */
+/**
+ * The context that is passed to a class's constructor. The optional `Entries` parameter types `state` by key prefix, for
+ * example `{ 'order/': Order; 'total/': number }`.
+ */
 export interface ObjectContext<Self = any, Entries = unknown> {
   readonly peer: string
   readonly group: string | null
-  /** The version that this code came with. */
+  /** The version that this code belongs to. */
   readonly version: number
-  /** A directory for files of this object. It outlives restarts. */
+  /** A directory for this object's files. It persists across restarts. */
   readonly directory: string
   readonly state: StoreOf<Self, Entries, KeyValueStore>
-  /** The running call's stable id, or undefined outside of a call. */
+  /** The stable id of the current call, or undefined outside a call. */
   readonly callId: string | undefined
   /**
-   * This object's own methods, called as if from outside: the call takes the lock, and interceptors see it. For their types name the class:
-   * `ObjectContext<typeof Seats>`.
+   * Calls this object's own methods as an external caller would, so the call takes the lock and interceptors see it. To get
+   * typed methods, use `ObjectContext<typeof Seats>`.
    */
   readonly self: Declared<Self>
-  /** Members of the newest roster of the own group, itself included; empty without a group or a roster. */
+  /** Returns the members in the latest roster of this node's group, including this node. It is empty if there is no group or no roster. */
   members(): GroupMember[]
-  /** Calls an object of another node, at the version that the class's `calls` names. Observers only until committed. */
+  /**
+   * Calls an object on another node, at the version given in the class's `calls`. Until the upgrade is committed, only
+   * observers can be called.
+   */
   call(className: string, method: string, args: Value[], target?: CallTarget): Promise<any>
-  /** The same with the methods and types of a class: `context.object<typeof Seats>('Seats', { to: { group: 'hall' } }).hold('A1', 'ann')`. */
+  /** A typed alternative to `call`, for example `context.object<typeof Seats>('Seats', { to: { group: 'hall' } }).hold('A1', 'ann')`. */
   object<Class = any>(className: string, target?: CallTarget): Declared<Class>
   readonly metrics: ClassMetrics
   log(message: string, fields?: Record<string, Value>): void
 }
 
 export interface SimulationContext<Delegate = any, Entries = unknown> extends ObjectContext<any, Entries> {
-  /** The next link toward the current object, at its own version (name its class as the type). Calls share the lock that the running call holds. */
+  /**
+   * The adjacent version in the direction of the current object. Pass its class as the type argument to get typed methods.
+   * Calls to it share the lock that the current call holds.
+   */
   readonly delegate: Declared<Delegate>
 }
 
 /**
- * An object of a class. All members but the methods named in `static methods` are optional; a class that has none of
- * these need not implement it (the compiler finds "no properties in common").
+ * The optional lifecycle methods of an object. A class that has none of them should not implement this interface, because the
+ * compiler would report "no properties in common".
  */
 export interface HostedObject {
-  /** Opens persistent state; called once before the first call. */
+  /** Opens persistent state. It is called once, before the first call. */
   start?(): Promise<void> | void
   stop?(): Promise<void> | void
   /**
-   * Makes durable what mutators wrote outside of `context.state` since the last flush. Called once for a group of
-   * mutators, just before their common commit and their replies; no mutator runs meanwhile.
+   * Persists anything that mutators have written outside `context.state` since the last flush. It is called once per batch of
+   * mutators, just before their shared commit and their responses. No mutator runs during the flush.
    */
   flush?(): Promise<void> | void
-  /** Throws if the object cannot serve. Called before an upgrade is committed, and regularly while the object serves. */
+  /** Throws if the object cannot serve calls. It is called before an upgrade is committed, and periodically afterwards. */
   health?(): Promise<void> | void
 }
 
-/** A write of an interceptor to its own state, applied with the intercepted call's if that succeeds. */
+/**
+ * A write that an intercepting adapter makes to its own state. It is applied together with the writes of the intercepted call,
+ * and only if that call succeeds.
+ */
 export type StateWrite = { put: [key: string, value: Value] } | { delete: string }
 
-/** A mutator of the SO's own version, as it would be called there. */
+/** A call of a mutator in the adapter's own version. */
 export type Effect = [method: string, ...args: Value[]]
 
 export interface HostedSimulation extends HostedObject {
-  /** Makes the SO's own state from the delegate's, at its first start on a node. */
+  /** Builds the adapter's own state from the delegate's. It is called the first time that the adapter starts on a node. */
   initial?(): Promise<void> | void
-  /** Called before the delegate executes `method`. It can call observers; it can neither refuse nor change the call. */
+  /** Called before the delegate executes `method`. It may call observers, but it can neither reject nor modify the call. */
   intercept?(method: string, args: Value[]): Promise<StateWrite[]> | StateWrite[]
   /**
-   * Translates a mutator of the delegate that did not come through this SO into mutators of the SO's own version. Called before
-   * the change; it can call observers. Needed if another SO on top of this one intercepts.
+   * Translates a call of a delegate's mutator that bypassed this adapter into equivalent calls in the adapter's own version. It
+   * is called before the mutator runs, and may call observers. It is required if an adapter on top of this one intercepts
+   * calls.
    */
   effects?(method: string, args: Value[]): Promise<Effect[]> | Effect[]
 }
 
-/** The state of one link during a transform: its directory and its part of the key-value store. */
+/** The state of an object or adapter during a migration. It consists of a directory and a part of the key-value store. */
 export interface LinkState {
   readonly directory: string
   readonly state: KeyValueStore
 }
 
-/** A replaced version that this node skips: the state of its future SO, and that for its past SO. */
+/** A replaced version that this node skips, with the state of its future adapter and the state to fill for its past adapter. */
 export interface SkippedVersion {
   readonly version: number
-  /** Null if none was started on this node. */
+  /** The state of the future adapter, or null if it was never started on this node. */
   readonly future: LinkState | null
   readonly past: LinkState
 }
 
-/** Handed to the default export of a `transform` module. `old` and `future` are private copies. */
+/** The argument of a migration, which is the default export of a `transform` module. `old` and `future` are private copies. */
 export interface TransformContext {
   readonly from: number
   readonly to: number
   readonly peer: string
   readonly group: string | null
   readonly old: LinkState
-  /** State of the future SO, if one was started on this node and keeps any. */
+  /** The state of the future adapter, or null unless it was started on this node and keeps state. */
   readonly future: LinkState | null
   readonly new: LinkState
-  /** State for the past SO: what the old state has beyond the new one. */
+  /** The state to fill for the past adapter. It should hold whatever the old state has that the new state cannot represent. */
   readonly past: LinkState
-  /** Versions between `from` and `to`, ascending; only where `to` replaces them. */
+  /** The versions between `from` and `to`, in ascending order. It is empty unless `to` replaces other versions. */
   readonly skipped: readonly SkippedVersion[]
-  /** From 0 to 1, for operators. */
+  /** Reports progress to operators, as a number from 0 to 1. */
   progress(fraction: number): void
   log(message: string, fields?: Record<string, Value>): void
 }

@@ -1,9 +1,12 @@
-/** An object as its callers write it: each property is a method, which a call reaches by its name (SPEC V20). */
+/**
+ * A proxy that lets callers use an object with ordinary method syntax. Each property is a function that calls the method of
+ * that name (SPEC V20).
+ */
 import type { Value } from './author-api.ts'
 
 export type Methods = Record<string, (...args: Value[]) => Promise<Value>>
 
-/** It is not a thenable, so that it may be awaited and returned. */
+/** Creates the proxy. It has no `then` property, so it can safely be awaited or returned from an async function. */
 export function calledObject(call: (method: string, args: Value[]) => Promise<Value>): Methods {
   const known: Methods = Object.create(null)
   return new Proxy(known, {

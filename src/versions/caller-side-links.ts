@@ -1,6 +1,7 @@
 /**
- * SOs that run on the caller's node (SPEC G3, G4): links without state, whose delegate is on another node. Each run of a method
- * makes at most one delegate call. Anything else that needs the callee's node is refused, and fails the call.
+ * Runs simulation objects on the caller's node (SPEC G3, G4). They have no state, and their delegate is on another node. Each
+ * method invocation may make at most one call to its delegate. Anything else that would need the callee's node makes the call
+ * fail.
  */
 import { CallError } from '../errors.ts'
 import type { Interface } from '../upgrade/manifest.ts'
@@ -10,7 +11,7 @@ import { Link, type LinkInit } from './link.ts'
 import { CallContext, currentContext, type Operation, operationOf, runInContext } from './nested-calls.ts'
 import type { LinkPorts } from './object-context.ts'
 
-/** A call of the remote delegate. The host knows the node and the object from the number of the run. */
+/** A call to the remote delegate. The host looks up the target node and object by the `run` number. */
 export interface DelegateCall {
   run: number
   method: string
@@ -19,13 +20,13 @@ export interface DelegateCall {
 }
 
 export interface CallerSideCall {
-  /** Identifies this call to the host that makes its delegate call. */
+  /** The number that identifies this call to the host, which sends the delegate call. */
   run: number
   method: string
   args: Value[]
   callId: string
   held: boolean
-  /** Milliseconds until the caller's timeout. */
+  /** Returns the number of milliseconds until the caller's timeout. */
   leftMs: () => number
 }
 
@@ -39,29 +40,33 @@ export type CallerSideLink = Pick<LinkInit, 'version' | 'className' | 'interface
   role: 'past' | 'future'
 }
 
-/** A directory in which no file can be made. */
+/** A path under which no file can be created. */
 const NO_DIRECTORY = '/dev/null'
 
-/** One call of these links. */
+/** The progress of one call through these links. */
 interface Run {
   readonly number: number
-  /** Its delegate call was sent. */
+  /** Whether the call to the remote delegate has been sent. */
   sent: boolean
-  /** What the code did although it declared the method stateless. */
+  /** The error to fail with, if the code did something that a stateless method must not do. */
   breach: CallError | undefined
 }
 
+/**
+ * A stack of stateless simulation objects on top of a remote delegate. It enforces statelessness at run time. A violation fails
+ * the whole call with `NotStateless`, even if the author's code catches the error.
+ */
 export class CallerSideLinks {
   readonly #components: CallerSideComponents
   readonly #remote: Link
   readonly #top: Link
   readonly #runs = new WeakMap<Operation, Run>()
-  /** Runs of methods that have made their delegate call. */
+  /** The method invocations that have already made their one delegate call. */
   readonly #delegated = new WeakSet<CallContext>()
-  /** Links of `past: 'subtype'`, which have no code and so no state. */
+  /** The links for `past: 'subtype'`, which have no code and are therefore always stateless. */
   readonly #passing = new WeakSet<Link>()
 
-  /** @param links to construct, the nearest to the delegate first */
+  /** @param links the links to construct, starting with the link closest to the delegate */
   constructor(
     components: CallerSideComponents,
     links: readonly CallerSideLink[],
@@ -127,7 +132,7 @@ export class CallerSideLinks {
     })
   }
 
-  /** The error with which the whole call ends, even if its code catches it. */
+  /** Records a violation and returns its error. The whole call fails with that error, even if the author's code catches it. */
   #breach(frame: CallContext, what: string): CallError {
     const run = this.#runs.get(frame.operation)!
     const done = run.sent ? 'what it called before may have been executed' : 'nothing was executed'
@@ -157,7 +162,7 @@ export class CallerSideLinks {
       log,
       callDelegate: (link, method, args) => {
         const answer = this.#callDelegate(link, method, args)
-        // A failure that the code does not await is reported by the end of the run.
+        // If the code does not await the call, its failure is reported by the enclosing run.
         answer.catch(() => undefined)
         return answer
       },
@@ -169,6 +174,6 @@ export class CallerSideLinks {
 
 type AnyLink = Pick<LinkInit, 'version' | 'className' | 'role' | 'interface' | 'construct'>
 
-/** Without interceptions: a link without state has nothing to update. */
+/** Creates a link that intercepts nothing, since it has no state to update. */
 const linkOf = (init: AnyLink, space: KeyValueStore, delegate: Link | null): Link =>
   new Link({ ...init, intercepts: [], directory: NO_DIRECTORY }, space, delegate)

@@ -1,9 +1,9 @@
-/** What a chain needs from its host, and the calls that go into it and out of it. */
+/** The interface between a chain and its host: the services that the host provides, and the incoming and outgoing calls. */
 
 import type { CallTarget, GroupMember, Value } from './author-api.ts'
 import type { ChainStore } from './state-store.ts'
 
-/** A call that hosted code makes to an object of another node. */
+/** A call from hosted code to an object on another node. */
 export interface OutwardCall {
   class: string
   version: number
@@ -11,12 +11,12 @@ export interface OutwardCall {
   args: Value[]
   to: NonNullable<CallTarget['to']>
   callId: string
-  /** The code holds an object: only a concurrent method may be called. */
+  /** Whether the caller holds an object's lock, in which case it may call only concurrent methods. */
   held: boolean
   timeoutMs: number
-  /** The upgrade is not committed yet: a mutator ends as NotCommitted. */
+  /** True while the caller's upgrade is not committed. Calling a mutator then fails with NotCommitted. */
   observersOnly: boolean
-  /** The version that an SO in the caller's process simulates with this call. */
+  /** The version that a simulation object on the caller's node is simulating with this call. */
   simulates?: number
 }
 
@@ -27,19 +27,19 @@ export interface ChainComponents {
   outward(call: OutwardCall): Promise<Value>
   members(): GroupMember[]
   log(message: string, fields: Record<string, Value>): void
-  /** An SO is no longer served. If it has state, that is quarantined durably. */
+  /** Reports that a simulation object is no longer served. If it has state, the quarantine has been recorded durably. */
   faulty(version: number, reason: string): void
-  /** An error of hosted code that no caller receives, for the log of the node. @default it is not logged */
+  /** Reports an error in hosted code that no caller receives, so that the node can log it. @default the error is not logged */
   threw?(what: string, error: unknown): void
-  /** Throws for an answer that cannot be sent: the mutator that gave it has failed, and is rolled back. @default accepts all */
+  /** Throws if a return value cannot be sent. The mutator that returned it then fails and is rolled back. @default accepts every value */
   checkAnswer?(answer: Value): void
-  /** The store failed; the process must end. */
+  /** Reports that the store has failed. The process must exit. */
   fatal(error: Error): void
   /** Runs the callback in a later turn of the event loop. */
   defer(callback: () => void): void
-  /** Runs the callback after some milliseconds. @returns a function that cancels it */
+  /** Runs the callback after `ms` milliseconds. @returns a function that cancels the timer */
   after(ms: number, callback: () => void): () => void
-  /** A fresh id for calls that no other call caused. */
+  /** Returns a new id for a call that was not caused by another call. */
   newCallId(): string
 }
 
@@ -55,12 +55,12 @@ export interface ChainCall {
   args: Value[]
   callId: string
   held: boolean
-  /** The caller simulates this version by the call. Refused once the chain serves a version nearer to it. */
+  /** The version that the caller is simulating with this call. The call is rejected if the chain now serves a version closer to it. */
   simulates?: number
-  /** It belongs to an operation that the object began before it drained, and is accepted until that has ended. */
+  /** Whether the call continues an operation that started before the object began draining. Such calls are accepted during the drain. */
   continues?: boolean
-  /** Milliseconds until the caller's timeout; absent: there is none. */
+  /** Returns the number of milliseconds until the caller's timeout. If it is omitted, there is no timeout. */
   leftMs?: () => number
-  /** Set by a caller that gives up: a call that still waits for the lock is then not executed. */
+  /** Lets the caller cancel the call. A cancelled call that is still waiting for the lock is not executed. */
   ticket?: CallTicket
 }

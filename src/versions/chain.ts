@@ -1,6 +1,7 @@
 /**
- * The chain of one object (SPEC V1 to V12): past SOs, the current object, future SOs. Each link knows only its neighbour toward
- * the current object. A call at version x goes to link x.
+ * The chain of one object (SPEC V1 to V12). A chain has one link per served version: the past simulation objects, the current
+ * object, and the future simulation objects. A call for version x goes to link x. Each link knows only its delegate, which is
+ * the adjacent link in the direction of the current object.
  */
 import { CallError, notExecuted } from '../errors.ts'
 import type { CallTarget, Value } from './author-api.ts'
@@ -14,22 +15,30 @@ import { type Hold, ObjectLock } from './object-lock.ts'
 import { checkPlacement } from './placement.ts'
 import { CHAIN_SPACE, QuarantineMarks, simulationSpace, spaceOf } from './state-store.ts'
 
-/** When to retry after `Unavailable`, ms: about the time that a node needs to fetch a small bundle, or to upgrade. */
+/** The suggested retry delay after `Unavailable`. It is roughly the time that a node needs to fetch a small bundle or to upgrade. */
 export const RETRY_AFTER_MS = 500
-/** Default timeout of an outward call, ms. No call outlives the one that makes it. */
+/** The default timeout of an outgoing call. An outgoing call also never outlives the call that makes it. */
 export const OUTWARD_TIMEOUT_MS = 10_000
 
-/** An operation that has not ended. */
+/** An operation that is in progress. */
 interface Refusable {
   readonly operation: Operation
-  /** Ends it for its caller. */
+  /** Fails the operation for its caller. */
   readonly refuse: (error: Error) => void
-  /** In the list of all. */
+  /** The operation's index in `#operations`. */
   place: number
 }
 
 type Phase = 'new' | 'proving' | 'serving' | 'draining' | 'stopped'
 
+/**
+ * Dispatches calls to the links, and manages their lifecycle. All links share one lock and one store. A response is sent only
+ * after the changes that the call made or saw are durable, unless the caller holds an object's lock.
+ *
+ * A chain accepts calls only after `start` and `serve`. It shuts down with `drain` or `cut`, followed by `stop`. A simulation
+ * object that may have missed a change is quarantined, together with the links that depend on it, and the rest of the chain
+ * keeps serving.
+ */
 export class Chain {
   readonly #components: ChainComponents
   readonly #lock = new ObjectLock()
@@ -37,14 +46,17 @@ export class Chain {
   readonly #commits: GroupCommit
   readonly #execution: Execution
   readonly #ports: LinkPorts<Link>
-  /** Ascending by version. */
+  /** The links in ascending order of version. */
   #links: Link[] = []
   #phase: Phase = 'new'
   #failure: Error | null = null
-  /** An array, since the former tables of a Map would keep calls that have ended from being collected with the young objects. */
+  /**
+   * The operations in progress. This is an array because a Map's discarded internal tables would keep finished calls alive
+   * beyond young-generation garbage collection.
+   */
   readonly #operations: Refusable[] = []
   #idle: (() => void) | null = null
-  /** Links to be marked as quarantined when the running operation has ended, whether it succeeds or not. */
+  /** The links whose quarantine must be recorded when the current operation finishes, whether or not it succeeds. */
   #quarantined: Link[] = []
   readonly call = (call: ChainCall): Promise<Value> => promised(() => this.answer(call))
 
@@ -75,7 +87,10 @@ export class Chain {
     this.#links = this.#assemble(links)
   }
 
-  /** Constructs and starts every link, the current object first. A future SO that fails does not fail the object. */
+  /**
+   * Constructs and starts every link, beginning with the current object. If a future simulation object fails to start, the
+   * object still starts.
+   */
   async start(): Promise<void> {
     const current = this.#links.findIndex((link) => link.role === 'current')
     const order = [...this.#links.slice(0, current + 1).reverse(), ...this.#links.slice(current + 1)]
@@ -96,12 +111,15 @@ export class Chain {
     this.#phase = 'proving'
   }
 
-  /** The object is committed: it accepts calls, and may call mutators of others. */
+  /** Called once the upgrade is committed. From then on the object accepts calls, and may call mutators of other objects. */
   serve(): void {
     this.#phase = 'serving'
   }
 
-  /** Throws what a link's `health` throws. It takes no lock, so that an object with a long mutator is not unhealthy. */
+  /**
+   * Throws if the `health` method of any link throws. It does not take the lock, so that a long-running mutator does not make
+   * the object look unhealthy.
+   */
   async health(): Promise<void> {
     if (this.#failure !== null) throw this.#failure
     for (const link of this.#links) {
@@ -115,7 +133,7 @@ export class Chain {
     }
   }
 
-  /** Puts a future SO on top of the running chain, while no call runs. */
+  /** Adds a future simulation object to the top of the running chain. It holds the exclusive lock while doing so. */
   async add(init: LinkInit): Promise<void> {
     await this.#setUp(async (operation) => {
       const present = this.#links.find((link) => link.version === init.version)
@@ -134,8 +152,10 @@ export class Chain {
   }
 
   /**
-   * Removes SOs with their state: the lowest past ones, the highest future ones, or remains of SOs that were not started.
-   * `erase` removes the files of one. A crash in between leaves only state that is quarantined or no longer loaded.
+   * Removes simulation objects and their state. The versions may be the oldest past links, the newest future links, or
+   * leftovers of links that were not started. A crash during the removal leaves behind only state that is quarantined or no
+   * longer loaded.
+   * @param erase deletes the files of one version
    */
   async remove(versions: readonly number[], erase: (version: number) => void): Promise<void> {
     const { store } = this.#components
@@ -146,7 +166,7 @@ export class Chain {
       if (orphan !== undefined) throw new Error(`${orphan.title} needs what is to be removed; remove it, too`)
       for (const link of gone) await this.#stopLink(link, operation)
       this.#links = rest
-      // Calls that wait for the lock already have their link, and must not run on a stopped one.
+      // Calls that are waiting for the lock have already chosen their link, and must not run on it now that it is stopped.
       for (const link of gone) link.fault = 'it was removed'
       for (const link of rest) link.dependents = link.dependents.filter((one) => !gone.includes(one))
       const current = rest.find((link) => link.role === 'current')!.version
@@ -170,7 +190,7 @@ export class Chain {
     }
   }
 
-  /** Like `call`, but without a promise if the code answers without one and nothing has to become durable first. */
+  /** Like `call`, but returns the result synchronously if the method does and there is no commit to wait for. */
   answer(call: ChainCall): Promise<Value> | Value {
     if (this.#phase !== 'serving' && !(call.continues === true && this.#phase === 'draining')) throw this.#refusal()
     return this.#operate(operationOf(call.callId, call.leftMs, call.method), (operation) =>
@@ -178,7 +198,7 @@ export class Chain {
     )
   }
 
-  /** Accepts only calls that continue what has begun; resolves when all calls have ended. */
+  /** Stops accepting calls, except for those that continue an operation in progress. Resolves when all calls have finished. */
   drain(): Promise<void> {
     this.#phase = 'draining'
     if (this.#operations.length === 0) return Promise.resolve()
@@ -188,8 +208,8 @@ export class Chain {
   }
 
   /**
-   * Stops the calls that still run: their writes are rolled back, and they end as OutcomeUnknown, or as Unavailable if they had
-   * only waited. Calls that had ended are committed and answered by `stop`.
+   * Aborts the calls in progress and rolls back their writes. They fail with OutcomeUnknown, or with Unavailable if they had
+   * not started executing. Calls that had already finished are committed and get their response in `stop`.
    * @returns the operations that were executing
    */
   cut(): Operation[] {
@@ -206,7 +226,10 @@ export class Chain {
     return running.map(({ operation }) => operation).filter(({ stage }) => stage === 'running')
   }
 
-  /** Commits what has ended, stops every link, the outermost first, and commits again. Called after `drain` or `cut`. */
+  /**
+   * Commits the finished calls, stops all links from the newest version to the oldest, and commits again. Call it after `drain`
+   * or `cut`.
+   */
   async stop(): Promise<void> {
     const started = this.#phase !== 'new'
     this.#phase = 'stopped'
@@ -220,7 +243,7 @@ export class Chain {
     store.commit()
   }
 
-  /** Acts as if the process had died: nothing more is committed, and every caller gets an error. */
+  /** Simulates a crash of the process. Nothing more is committed, and every caller gets an error. */
   crash(error: Error): void {
     this.#phase = 'stopped'
     this.#failure = error
@@ -252,7 +275,10 @@ export class Chain {
     return this.#components.store.space(spaceOf(init.role, init.version))
   }
 
-  /** Runs set-up code alone on the object, in one transaction that is durable on return. `drain` and `cut` treat it like a call. */
+  /**
+   * Runs setup code under the exclusive lock, in a transaction that is durable when the promise resolves. `drain` and `cut`
+   * treat it like a call.
+   */
   async #setUp(code: (operation: Operation) => Promise<void>): Promise<void> {
     await this.#operate(operationOf(), (operation) =>
       this.#inside('exclusive', { operation, held: false }, () => {
@@ -276,7 +302,7 @@ export class Chain {
     link.delegate?.dependents.push(link)
   }
 
-  /** Stops serving a link, and those above it. Called while the lock is held. */
+  /** Stops serving a link and all links that depend on it. The caller must hold the lock. */
   #quarantine(link: Link, reason: string, error?: unknown): void {
     if (error !== undefined) this.#components.threw?.(`${link.title}: ${reason}`, error)
     link.fault = reason
@@ -287,8 +313,9 @@ export class Chain {
   }
 
   /**
-   * Writes the marks outside of the operation's savepoint but inside its transaction: they stay if the call fails, and are
-   * durable before its answer. An SO that never started here has no state, and may be started again.
+   * Records the quarantines in the store. They are written outside the operation's savepoint but inside its transaction, so
+   * they survive a failed call and are durable before its response. A simulation object that never started here has no state,
+   * so it is not marked and may be started again.
    */
   #markQuarantined(): void {
     for (const link of this.#quarantined.splice(0)) {
@@ -296,14 +323,14 @@ export class Chain {
       try {
         if (this.#marks.isStarted(link.version)) this.#marks.quarantine(link.version, reason)
       } catch (error) {
-        // Without the mark a restart would serve the SO, so the whole group must not be committed.
+        // Without the mark, a restart would serve the simulation object again, so the whole transaction must fail.
         this.#commits.fail(error)
         return
       }
       this.#components.log('simulation object is no longer served', { link: link.title, reason })
       this.#commits.pending?.then(
         () => this.#components.faulty(link.version, reason),
-        () => undefined // the failed commit is reported by `fatal`
+        () => undefined // A failed commit is reported by `fatal`.
       )
     }
   }
@@ -325,7 +352,7 @@ export class Chain {
 
   // Dispatch
 
-  /** The link of a version is the newest one not above it, since an upgrade need not change the class. */
+  /** Returns the link for a version. That is the newest link at or below the version, because not every upgrade changes the class. */
   #at(version: number): Link {
     const lowest = this.#links[0]!
     const highest = this.#links.at(-1)!
@@ -339,13 +366,13 @@ export class Chain {
 
   #operate<T>(operation: Operation, code: (operation: Operation) => Promise<T> | T): Promise<T> | T {
     const answer = code(operation)
-    // It has ended already, so `cut` and `drain` need not know it.
+    // The operation finished synchronously, so `cut` and `drain` do not need to track it.
     if (!(answer instanceof Promise)) return answer
     const { promise, resolve, reject } = Promise.withResolvers<T>()
     const running: Refusable = { operation, refuse: reject, place: this.#operations.length }
     this.#operations.push(running)
     const end = () => {
-      // The last one takes its place.
+      // Remove the operation by moving the last element into its slot.
       const last = this.#operations.pop()!
       if (last !== running) this.#operations[running.place] = last
       last.place = running.place
@@ -373,7 +400,7 @@ export class Chain {
     { ticket, simulates }: Pick<ChainCall, 'ticket' | 'simulates'> = {}
   ): Promise<Value> | Value {
     const link = called.serving
-    // It may have more methods than the version that is called.
+    // The serving link may have more methods than the called version, so check against the called version too.
     if (link !== called) called.declared(method)
     const { kind, concurrent } = link.declared(method)
     if (!concurrent && caller.held) {
@@ -386,14 +413,15 @@ export class Chain {
         if (ticket.cancelled) throw notExecuted('Cancelled', 'the caller cancelled it before it was executed')
         ticket.begin?.()
       }
-      // A process that was busy reads the call late, and its cancellation later still.
+      // Check the deadline here, because a busy process reads the call late and its cancellation even later.
       if (caller.operation.stage === 'waiting' && caller.operation.leftMs() <= 0)
         throw notExecuted('DeadlineExceeded', 'its time was over before it was executed')
       const checked = () => simulates !== undefined && checkPlacement(this.#links, called.version, simulates)
       checked()
       caller.operation.stage = 'running'
       const answer = this.#execution.run(link, method, args, caller, hold !== null)
-      // Without the lock the chain may have changed meanwhile. An observer can be refused even after it ran.
+      // An observer that ran without the lock is checked again, because the chain may have changed meanwhile. Rejecting it now
+      // is harmless.
       if (hold !== null || kind !== 'observer' || !(answer instanceof Promise)) return answer
       return answer.then((value) => {
         checked()
@@ -403,8 +431,8 @@ export class Chain {
   }
 
   /**
-   * Acquires the lock, runs the code, and waits until what it changed or read is durable. There is no promise for an observer
-   * that answers without one and need not wait.
+   * Acquires the lock, runs the code, and waits until everything that it changed or read is durable. A synchronous observer
+   * that does not have to wait returns its result without a promise.
    */
   #inside<T>(
     hold: Hold | null,
@@ -446,13 +474,13 @@ export class Chain {
       if (outermost) operation.stage = 'ended'
       pending = this.#commits.pending
       if (hold !== null) this.#lock.release(hold)
-      // This call, or one whose effect it has seen, is not durable yet. A caller that holds an object must not wait: the
-      // commit may be waiting for that very caller.
+      // Wait until the changes that this call made or saw are durable. A caller that holds an object's lock must not wait,
+      // because the commit may be waiting for that caller.
       if (pending !== undefined && !held) await pending
     }
   }
 
-  // What a link's code calls
+  // Calls made by a link's code
 
   async #callSelf(link: Link, method: string, args: Value[]): Promise<Value> {
     const frame = currentContext()
@@ -486,7 +514,8 @@ export class Chain {
       throw new Error(`${link.title} does not declare that it calls ${className}; name its version in static calls`)
     }
     const frame = currentContext()
-    // What the code has read must be durable before it is sent to another node. (Code that holds an object cannot wait.)
+    // Data that the code has read must be durable before it is sent to another node. Code that holds a lock cannot wait for
+    // that.
     if (frame?.held !== true) await this.#commits.pending
     const { signal } = target
     if (signal?.aborted) throw notExecuted('Cancelled', 'the caller cancelled it before it was sent')
@@ -526,7 +555,7 @@ function unavailable(message: string): CallError {
   return new CallError('Unavailable', message, { retryAfterMs: RETRY_AFTER_MS })
 }
 
-/** Turns an answer or an exception into a promise. */
+/** Runs a function and returns its result or exception as a promise. */
 function promised(call: () => Promise<Value> | Value): Promise<Value> {
   try {
     return Promise.resolve(call())

@@ -1,31 +1,31 @@
 /**
- * Counters of a class (SPEC W20): its static `metrics` declares their names and labels, its code counts by `context.metrics`, and the
- * peer shows the sums at `/metrics`. A count never fails the call that makes it.
+ * Application counters (SPEC W20). A class declares their names and labels in `static metrics` and increments them through
+ * `context.metrics`. The peer exports the totals at `/metrics`. A mistake in counting never makes a call fail.
  */
 import type { ClassMetrics, MetricDeclaration } from './author-api.ts'
 
-/** What was counted for one combination of labels since it was last reported. */
+/** The increase of one series since it was last reported. */
 export interface Count {
   name: string
   help: string
   labels: Record<string, string>
-  /** Labels that the peer adds. They stay where there are too many series. */
+  /** The labels that the peer adds. They keep their values even when there are too many series. */
   source?: Record<string, string>
   by: number
 }
 
-/** Of one class, on one peer. */
+/** The maximum number of series per class on one peer. */
 export const MAX_SERIES = 1000
-/** The value of all labels of what exceeds this. */
+/** The label value under which series beyond the limit are counted. */
 export const OTHER = 'other'
 const MAX_VALUE_LENGTH = 100
 export const MAX_HELP_LENGTH = 200
 const MAX_METRICS = 50
 const NAME = /^[a-z][a-z0-9_]{0,63}$/
-/** Labels that the peer adds. */
+/** The label names that the peer adds, which a class therefore cannot use. */
 const RESERVED: ReadonlySet<string> = new Set(['object', 'version'])
 
-/** Why a class cannot have these metrics; undefined if it can. */
+/** Validates a class's `static metrics`. Returns a description of the problem, or undefined if they are valid. */
 export function metricsFault(metrics: unknown): string | undefined {
   if (metrics === undefined) return undefined
   if (typeof metrics !== 'object' || metrics === null)
@@ -47,10 +47,13 @@ export function metricsFault(metrics: unknown): string | undefined {
 const keyOf = ({ name, source = {}, labels }: Omit<Count, 'help' | 'by'>): string =>
   JSON.stringify([name, source, labels])
 
-/** Sums by their labels, of which there is a bounded number. */
+/**
+ * Sums counts per series while limiting the number of series. Once the limit is reached, new series are merged into an overflow
+ * series whose labels are all `other`.
+ */
 export class BoundedCounts {
   readonly #sums = new Map<string, Count>()
-  /** Each of these has room for one series with the rest. */
+  /** The combinations of name and source seen so far. Room for one overflow series is reserved for each combination. */
   readonly #rests = new Set<string>()
 
   add(count: Count): void {
@@ -70,10 +73,9 @@ export class BoundedCounts {
 const isOther = ({ labels }: Count): boolean => Object.values(labels).every((value) => value === OTHER)
 
 /**
- * `context.metrics` of one object.
- *
- * @param metrics the static of its class
- * @param fault receives each mistake of its code once
+ * Creates `context.metrics` for one object.
+ * @param metrics the class's `static metrics`
+ * @param fault called once for each distinct mistake in the class's use of the counters
  */
 export function classMetrics(
   metrics: unknown,
@@ -104,7 +106,7 @@ export function classMetrics(
       try {
         add(name, ...rest)
       } catch (error) {
-        // Labels that are null, or have no text.
+        // This happens if `labels` is null or a label value cannot be converted to a string.
         tell(`${String(name)} is not counted: ${(error as Error).message}`)
       }
     }

@@ -1,4 +1,7 @@
-/** What bundles bring for peers of earlier releases (SPEC V21), whose contexts lack `object` and `metrics`: such peers count nothing. */
+/**
+ * A polyfill that bundles include for peers of earlier releases, whose contexts lack `object` and `metrics` (SPEC V21). On
+ * those peers the counters do nothing.
+ */
 import type { CallTarget, ObjectContext } from './author-api.ts'
 import { calledObject } from './called-object.ts'
 import { exactContext } from './exact-context.ts'
@@ -14,16 +17,16 @@ export function completed<Context extends ObjectContext>(context: Context): Cont
   return context
 }
 
-/** A class whose objects get the completed context. */
+/** Wraps a class so that its constructor receives a context with the missing members added. */
 export function withContext<Class extends new (...args: any[]) => object>(given: Class): Class {
-  // The author's module may lack its default export, which is reported like that of other modules.
+  // The author's module may have no default export. That is reported later, as it is for any other module.
   if (typeof given !== 'function') return given
   const Whole = class extends given {
     constructor(...[context, ...others]: any[]) {
       super(exactContext(given, completed(context)), ...others)
     }
   }
-  // Private statics are those of the class alone, and its methods may reach them by `this.constructor`.
+  // Subclasses do not inherit private static members, and the author's methods may access them through `this.constructor`.
   Object.defineProperty(Whole.prototype, 'constructor', { configurable: true, writable: true, value: given })
   return Object.defineProperty(Whole, 'name', { value: given.name })
 }

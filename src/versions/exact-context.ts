@@ -1,16 +1,19 @@
 /**
- * Refuses values that the store or a call would change (SPEC H16). `pack` marks the classes that it builds from sources, and compiles
- * these checks into their bundle. The checks therefore work on peers of every release. They never apply to code that an earlier release
- * has packed, even if a rollback or an adapter of a new bundle runs that code.
+ * Rejects values that would be altered by being stored or sent in a call (SPEC H16). `pack` marks the classes that it builds
+ * from source and compiles these checks into their bundle, so the checks work on peers of every release. They never apply to
+ * code packed by an earlier release, even when a rollback or an adapter in a new bundle runs that code.
  */
 import type { CallTarget, KeyValueStore, LinkState, ObjectContext, TransformContext, Value } from './author-api.ts'
 import { calledObject } from './called-object.ts'
 import { checkStorable, findInexact, InexactValue } from './exact-values.ts'
 
-/** Code that other releases have packed reads this mark, since manifests have no field for it. */
+/**
+ * The mark for classes that get the checks. It is a global symbol because code packed by other releases reads it, and manifests
+ * have no field for it.
+ */
 const EXACT = Symbol.for('upstart-peer.exact-values')
 
-/** Marks a class. The author's module may lack its default export, which `pack` reports later. */
+/** Marks a class. The value may be undefined if the author's module has no default export, which `pack` reports later. */
 export function exact<Class>(Class: Class): Class {
   if (typeof Class === 'function') Reflect.defineProperty(Class, EXACT, { value: true })
   return Class
@@ -23,14 +26,14 @@ function exactStore(state: KeyValueStore): KeyValueStore {
     checkStorable(key, value)
     state.put(key, value)
   }
-  // The descriptors include the getter by which a derived migration reaches the side rows.
+  // Copy the descriptors, to preserve the getter through which a derived migration accesses the side rows.
   const fields = { ...Object.getOwnPropertyDescriptors(state), put: field(put) }
   return Object.create(Object.getPrototypeOf(state), fields)
 }
 
 const field = (value: unknown): PropertyDescriptor => ({ value, enumerable: true, writable: true, configurable: true })
 
-/** Adds the checks to the context of a marked class. The context of any other class stays as it is. */
+/** Adds the checks to the context of a marked class. The context of any other class is returned unchanged. */
 export function exactContext<Context extends ObjectContext>(Class: unknown, context: Context): Context {
   if (!isExact(Class)) return context
   const send = context.call
@@ -42,13 +45,14 @@ export function exactContext<Context extends ObjectContext>(Class: unknown, cont
   const object = (className: string, target?: CallTarget) =>
     calledObject((method, args) => call(className, method, args, target))
   const state = exactStore(context.state)
-  // On the peers of the first two releases, `completed` has added a fixed `object`, which already uses `context.call`.
+  // On peers of the first two releases, `object` cannot be redefined because `completed` added it. That is fine, since it calls
+  // `context.call`.
   for (const [name, value] of Object.entries({ state, call, object }))
     Reflect.defineProperty(context, name, field(value))
   return context
 }
 
-/** Reading `directory` may have an effect, so the other fields are copied by their descriptors. */
+/** Copies the other fields by descriptor, because reading `directory` can have side effects. */
 const exactLink = (link: LinkState): LinkState =>
   Object.create(Object.prototype, { ...Object.getOwnPropertyDescriptors(link), state: field(exactStore(link.state)) })
 

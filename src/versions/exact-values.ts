@@ -1,31 +1,31 @@
 /**
- * Decides which values the store and calls keep exactly (SPEC N3, H16). Bundles contain this module, and the peer and the in-memory store
- * use it too, so that all of them apply one rule.
+ * Defines which values survive storage and calls unchanged (SPEC N3, H16). Bundles, the peer and the in-memory store all use
+ * this module, so they apply the same rule.
  */
 
-/** The deepest nesting of a value. The limit also ends the walk through a value that contains itself. */
+/** The maximum nesting depth of a value. The limit also stops the traversal of a circular value. */
 export const MAX_DEPTH = 64
 
 /** A part of a value that would not be read back as it was written. */
 export interface InexactPart {
-  /** Describes the part without its contents, such as "an instance of URL". */
+  /** A description of the part that does not reveal its contents, such as "an instance of URL". */
   readonly what: string
   /** The fields that lead to the part, outermost first. */
   readonly path: string[]
 }
 
 export const HALF_SURROGATE = 'a string with half of a surrogate pair'
-/** The peer logs this message of an object's process as a warning. */
+/** The peer logs this message as a warning when an object's process sends it. */
 export const CHANGED_VALUE = 'a value was changed when it was stored or sent'
 
 const part = (what: string): InexactPart => ({ what, path: [] })
 
-/** @returns the first part that would be changed or refused, or undefined if the whole value is kept exactly */
+/** Returns the first part that would be altered or rejected, or undefined if the whole value is preserved exactly. */
 export const findInexact = (value: unknown): InexactPart | undefined => find(value, 0, false)
 
 /**
- * The search that the encoder makes for every value. It also finds -0. It does not look for symbols as names or for named fields of arrays,
- * because these two tests take most of the time.
+ * A faster variant of `findInexact` that the encoder runs on every value. It also detects -0. It skips the two slowest checks,
+ * which are for symbol keys and for named fields on arrays.
  */
 export const needsCare = (value: unknown): boolean => find(value, 0, true) !== undefined
 
@@ -43,14 +43,17 @@ function find(value: unknown, depth: number, isQuick: boolean): InexactPart | un
   return Array.isArray(value) ? findInArray(value, depth, isQuick) : findInObject(value, depth, isQuick)
 }
 
-/** Dates are stored as seconds in a double, which loses a millisecond of some dates that are more than 130,000 years away. */
+/** Dates are stored as seconds in a double, which can be off by a millisecond for dates more than 130,000 years from 1970. */
 const isExactTime = (ms: number): boolean => Object.is(Math.round((ms / 1000) * 1000), ms)
 
-/** Compares names, since test runners evaluate modules in a realm that has its own Object, Array and Date. */
+/**
+ * Returns the name of a value's class. It compares names rather than prototypes, because test runners may load modules in a
+ * realm with its own Object, Array and Date.
+ */
 function classOf(value: object): string {
   const prototype = Object.getPrototypeOf(value)
   const tag = Object.prototype.toString.call(value).slice(8, -1)
-  // The fake timers of test runners replace Date by a subclass.
+  // The fake timers of test runners replace Date with a subclass.
   if (prototype === null || prototype === Date.prototype) return tag
   const name: unknown = Object.hasOwn(prototype, 'constructor') ? prototype.constructor?.name : undefined
   if (name === 'Buffer' && tag === 'Uint8Array') return name
@@ -66,7 +69,7 @@ function findInArray(items: unknown[], depth: number, isQuick: boolean): Inexact
     const found = item === undefined && !(at in items) ? part('a hole of an array') : find(item, depth + 1, isQuick)
     if (found !== undefined) return within(String(at), found)
   }
-  // The result of String.prototype.match has such fields.
+  // For example, the array returned by String.prototype.match has named fields.
   return isQuick || Object.values(items).length === items.length ? undefined : part('an array with named fields')
 }
 
@@ -88,7 +91,7 @@ function within(name: string, found: InexactPart): InexactPart {
   return found
 }
 
-/** The most fields of a path that a message shows. */
+/** The maximum number of path segments that a message shows. */
 const SHOWN_FIELDS = 8
 
 export const describeInexact = ({ what, path }: InexactPart): string =>
@@ -102,7 +105,10 @@ const FIXES: ReadonlyMap<string, string> = new Map([
 export const fixForInexact = ({ what }: InexactPart): string =>
   FIXES.get(what) ?? 'use plain objects, arrays, strings, numbers, bigints, dates and bytes'
 
-/** A value that would be changed on its way. Its name is the one that the peer gives to other values that it refuses there. */
+/**
+ * Thrown for a value that would be altered when stored or sent. It has the same error name that the peer uses for other invalid
+ * values in the same situation.
+ */
 export class InexactValue extends TypeError {
   constructor(name: 'Malformed' | 'ApplicationError', subject: string, found: InexactPart) {
     super(`${subject}: not a plain value: ${describeInexact(found)}; ${fixForInexact(found)}`)
@@ -110,11 +116,11 @@ export class InexactValue extends TypeError {
   }
 }
 
-/** @throws InexactValue if the store would not return the value as it is */
+/** @throws InexactValue if the store would not return the value unchanged */
 export function checkStorable(key: string, value: unknown): void {
   const found = findInexact(value)
   if (found === undefined) return
-  // Nothing will await the promise now, and its rejection must not end the process as well.
+  // Nothing will await this promise now, so silence its rejection to keep it from crashing the process.
   if (value instanceof Promise) value.then(undefined, () => undefined)
   throw new InexactValue('Malformed', `the value of ${String(key)}`, found)
 }

@@ -1,7 +1,4 @@
-/**
- * Executes one method of one link (SPEC V5, V7, V10, V14). A mutator runs in a savepoint. It is offered to interceptors first,
- * whose writes are applied together with its own or not at all. Links above an interceptor get it as an effect.
- */
+/** Executes one method on one link of a chain (SPEC V5, V7, V10, V14). */
 import { errorMessage } from '../error-codes.ts'
 import { CallError, type CallErrorName } from '../errors.ts'
 import type { Effect, StateWrite, Value } from './author-api.ts'
@@ -12,8 +9,8 @@ import { CallContext, type Operation, runInContext } from './nested-calls.ts'
 import type { ChainStore } from './state-store.ts'
 
 /**
- * An interception blocks the object, so it has 10 s. They are counted in ticks of one second, so that a process which was
- * suspended as a whole loses only one of them.
+ * An interception blocks the object, so it is limited to 10 s. The time is counted in one-second ticks, so that a suspension of
+ * the whole process uses up only one tick.
  */
 const INTERCEPTION_TICKS = 10
 const TICK_MS = 1000
@@ -21,25 +18,30 @@ const TICK_MS = 1000
 export interface Caller {
   operation: Operation
   held: boolean
-  /** The link whose code makes the call, since a link does not intercept its own calls. Null for calls from outside. */
+  /** The link that makes the call, or null for an external call. It is needed because a link does not intercept its own calls. */
   origin: Link | null
 }
 
 export interface ExecutionComponents {
   store: ChainStore
-  /** The SO's code broke its contract, and may have missed a call: it is durably no longer served. */
+  /** Permanently stops serving a simulation object whose code broke its contract and may therefore have missed a call. */
   quarantine(link: Link, reason: string, error: unknown): void
   checkAnswer?(answer: Value): void
   after(ms: number, callback: () => void): () => void
 }
 
+/**
+ * Runs methods, each mutator in its own savepoint. A mutator is first offered to the simulation objects that intercept it, and
+ * their writes are applied atomically with the mutator's own. Interceptors further up the chain receive the call as effects,
+ * translated into their delegate's version. An interceptor that fails is quarantined, and the call proceeds.
+ */
 export class Execution {
   #components: ExecutionComponents
   constructor(components: ExecutionComponents) {
     this.#components = components
   }
 
-  /** @param holds whether the operation holds the lock in the mode that the method needs */
+  /** Runs a method. @param holds whether the operation holds the lock in the mode that the method needs */
   run(link: Link, method: string, args: Value[], caller: Caller, holds: boolean): Promise<Value> | Value {
     const { kind, concurrent } = link.declared(method)
     const changes = kind === 'mutator' && concurrent !== true
@@ -62,7 +64,7 @@ export class Execution {
     })
   }
 
-  /** Runs `code` in a savepoint of its own, which is rolled back if it throws. */
+  /** Runs `code` in a new savepoint, which is rolled back if `code` throws. */
   async undoable<T>(operation: Operation, code: () => Promise<T>): Promise<T> {
     const { store } = this.#components
     store.savepoint()
@@ -71,7 +73,7 @@ export class Execution {
     try {
       result = await code()
     } catch (error) {
-      // The savepoints of a cut operation are closed already.
+      // If the operation was aborted by `cut`, its savepoints have already been rolled back.
       if (!operation.cut) {
         operation.depth -= 1
         store.rollback()
@@ -84,7 +86,7 @@ export class Execution {
     return result
   }
 
-  /** Offers a mutator to the interceptors before it is executed, and collects what they will write. */
+  /** Offers a mutator to the interceptors before it runs, and collects the writes that they request. */
   async #offer(link: Link, method: string, args: Value[], caller: Caller): Promise<Offered[]> {
     const offered: Offered[] = []
     for (const above of link.dependents) {
@@ -95,11 +97,14 @@ export class Execution {
     return offered
   }
 
-  /** Offers a mutator of the link's delegate: a call, or the effect there of a call further below. */
+  /**
+   * Offers a link one mutator of its delegate. The mutator is either an actual call or the translated effect of a call further
+   * down the chain.
+   */
   async #offerTo(link: Link, event: Offer, operation: Operation, offered: Offered[]): Promise<void> {
     const { method, args } = event
     const frame = () => new CallContext(link, operation, 'look', true, true)
-    // A copy, so that the code cannot change the arguments of the call.
+    // Pass a copy, so that the interceptor cannot modify the call's arguments.
     const copy = () => structuredClone(args)
     if (link.intercepts.has(method)) {
       try {
@@ -125,7 +130,10 @@ export class Execution {
     }
   }
 
-  /** Runs the code of an interception. After the timeout it may go on, but can neither read nor write through its context. */
+  /**
+   * Runs an interceptor with a timeout. After the timeout the code may keep running, but it can no longer write its state or
+   * call its delegate.
+   */
   #inTime<T>(frame: CallContext, code: () => Promise<T> | T): Promise<T> {
     return new Promise((resolve, reject) => {
       let ticks = 0
@@ -159,17 +167,20 @@ export class Execution {
   }
 }
 
-/** An interceptor, and what it will write if the call succeeds. */
+/** An interceptor and the writes to apply for it if the call succeeds. */
 type Offered = [Link, StateWrite[]]
 
 interface Offer {
   method: string
   args: Value[]
-  /** A call of an SO, which interceptors may refuse. Calls of the current object, and effects, they may not. */
+  /**
+   * True for a direct call to a simulation object, which an interceptor may reject. Interceptors cannot reject effects or calls
+   * to the current object.
+   */
   isCall: boolean
 }
 
-/** Whether a link above this one intercepts, and needs the effects of calls below. */
+/** Whether any link above this one intercepts calls, and therefore needs the effects of calls further down. */
 function hasInterceptors(link: Link): boolean {
   return link.dependents.some((above) => above.fault === null && (above.intercepts.size > 0 || hasInterceptors(above)))
 }
@@ -180,12 +191,12 @@ function checkedEffects(link: Link, effects: Effect[]): Effect[] {
   return effects
 }
 
-/** Errors that mean the same to the caller of this object as to its code. */
+/** The errors from nested calls that are passed on unchanged, because they mean the same to this object's caller. */
 const PASSED_ON: ReadonlySet<string> = new Set<CallErrorName>(['WouldBlock', 'NotCommitted', 'OutcomeUnknown'])
 
 /**
- * The error of a call whose code threw. Most errors of the code's own calls become ApplicationError: that another object was
- * `Unavailable` or `Retired` does not mean that this one is.
+ * Converts an exception from hosted code into the error for the caller. Most errors from nested calls become ApplicationError,
+ * because another object being `Unavailable` or `Retired` does not mean that this object is.
  */
 export function asCallError(error: unknown, link: Link, method: string): CallError {
   const name = nameOf(error)

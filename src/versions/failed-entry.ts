@@ -1,11 +1,12 @@
-/** Names the entry at which a transform function has failed (SPEC H8). */
+/** Adds the key of the offending entry to an error from a transform function (SPEC H8). */
 
-/** A record has 300 characters for the whole reason. */
+/** The maximum length of the key in the message. A peer's record has only 300 characters for the whole reason. */
 const MAX_KEY_TEXT = 80
 
 /**
- * Puts the key in front of the message, where it survives when the reason is shortened. The error keeps its name and its stack. An error
- * with the field `entry` stays as it is, since code of a bundle may have named the entry before the host does.
+ * Prepends the key to the error's message, where it survives truncation. The error keeps its name and stack trace. An error
+ * that already has an `entry` field is returned unchanged, because the bundle's code may have added the key before the host
+ * does.
  */
 export function namingEntry(thrown: unknown, key: string, what: string): Error {
   if (thrown instanceof Error && 'entry' in thrown) return thrown

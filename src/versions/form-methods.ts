@@ -1,7 +1,10 @@
-/** What `pack` adds to classes: methods for simulation objects that follow from a form, and the versions that are one release. */
+/**
+ * The members that `pack` adds to classes: the methods that derived simulation objects use, and the list of earlier versions
+ * that have the same code.
+ */
 import type { Interface, MethodDeclaration } from '../upgrade/manifest.ts'
 
-/** SPEC V16. Callers cannot use them. */
+/** The internal methods through which derived simulation objects access the state (SPEC V16). Ordinary callers cannot use them. */
 export const FORM_METHODS = { formRead: 'observer', formChange: 'mutator' } as const
 
 type Methods = Readonly<Record<string, MethodDeclaration>>
@@ -9,7 +12,7 @@ type Methods = Readonly<Record<string, MethodDeclaration>>
 export const hasFormMethods = (methods: Methods): boolean =>
   Object.keys(FORM_METHODS).every((name) => Object.hasOwn(methods, name))
 
-/** The methods as callers know them. */
+/** Returns only the methods that are visible to callers. */
 export const withoutFormMethods = (methods: Methods): Record<string, MethodDeclaration> =>
   Object.fromEntries(Object.entries(methods).filter(([name]) => !Object.hasOwn(FORM_METHODS, name)))
 
@@ -19,14 +22,15 @@ export const asCalled = (declared: Interface): Interface => ({
 })
 
 /**
- * On a class: earlier versions that are the same release (SPEC Y23), since manifests have no field for it. A rollback brings version 1 back as
- * version 3, and version 4 brings version 2 again. Known to code that other releases have packed.
+ * The key under which a class lists the earlier versions that have the same code (SPEC Y23). For example, a rollback restores
+ * version 1 as version 3, and version 4 reintroduces version 2. Manifests have no field for this. Bundles of other releases use
+ * this symbol, so it must not change.
  */
 export const SAME_AS = Symbol.for('upstart-peer/forms/same-as')
 
 export const versionsLike = (Class: object): readonly number[] =>
   (Class as { [SAME_AS]?: readonly number[] })[SAME_AS] ?? []
 
-// The author's module may lack its default export, which is reported like that of other modules.
+// The author's module may have no default export. That is reported later, as it is for any other module.
 export const sameRelease = <Class extends object>(Class: Class, versions: readonly number[]): Class =>
   typeof Class === 'function' ? Object.assign(Class, { [SAME_AS]: versions }) : Class

@@ -1,21 +1,25 @@
 /**
- * How a transform function lets the host convert a state while its object still serves (SPEC H15). The function itself converts
- * everything at once, for hosts that do not know this. Its code comes with the upgrade, so this only grows.
+ * The interface through which a transform function lets the host convert a state while the object is still serving calls (SPEC
+ * H15). Hosts that do not support it call the function itself, which converts everything at once. The implementation comes from
+ * the upgrade's bundle, so members can be added to this interface but never changed.
  */
 import type { TransformContext } from './author-api.ts'
 
-/** Property of a transform function that makes a `GradualConversion`. */
+/** The property of a transform function that holds a factory for a `GradualConversion`. */
 export const CONVERT_GRADUALLY = Symbol.for('upstart-peer.convert-gradually')
 
-/** Its result is that of the transform function, except for files. Keys are those of the store, which has more than the code of classes sees. */
+/**
+ * An incremental conversion. It produces the same entries as the transform function, but does not handle files. It works with
+ * raw store keys, including those that are hidden from the class's code.
+ */
 export interface GradualConversion {
-  /** Converts the state as it is, one entry with each step. */
+  /** Converts all existing entries, one per iteration step. */
   convert(): Iterable<unknown>
-  /** The old state has an entry changed. Called before it is written and after it. */
+  /** Records that an entry of the old state has changed. It is called both before and after the write. */
   note(key: string): void
-  /** Converts again what was noted, one entry with each step. */
+  /** Converts the entries recorded by `note` again, one per iteration step. */
   follow(): Iterable<unknown>
-  /** The old state has all changes, those of files included. Throws if the result must not be used. */
+  /** Called once the old state, including its files, is final. Throws if the result must not be used. */
   finish?(): void
 }
 

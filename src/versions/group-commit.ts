@@ -1,7 +1,6 @@
 /**
- * Group commit (SPEC V8): mutators of one turn of the event loop share one transaction, which is durable before their replies
- * leave. A group opens with its first mutator and is committed in the turn after, or once the mutator that runs then has ended.
- * So a reply waits for at most one turn and one mutator, and no timer is needed.
+ * Group commit (SPEC V8). The mutators that run in one turn of the event loop share a transaction, which is durable before any
+ * of their responses is sent.
  */
 import { errorMessage } from '../error-codes.ts'
 import { CallError } from '../errors.ts'
@@ -11,22 +10,27 @@ import type { ChainStore } from './state-store.ts'
 export interface CommitComponents {
   lock: ObjectLock
   store: ChainStore
-  /** Runs the callback in a later turn, after what is ready to run now. */
+  /** Runs the callback in a later turn of the event loop, after all work that is ready now. */
   defer(callback: () => void): void
-  /** Makes durable what links keep outside of the store; undefined if there is nothing. */
+  /** Persists the data that links keep outside the store. Returns undefined if there is nothing to flush. */
   flush(): Promise<void> | undefined
-  /** The store failed: memory may be ahead of the disk, so the object must stop. */
+  /** Reports that the store has failed. The state in memory may be ahead of the disk, so the object must stop. */
   fatal(error: Error): void
 }
 
 interface Group {
   settled: Promise<void>
-  /** The flush and commit, once they have begun. */
+  /** The promise for the flush and commit, or null until they have started. */
   finishing: Promise<void> | null
   resolve: () => void
   reject: (error: Error) => void
 }
 
+/**
+ * Manages the open transaction, of which there is at most one. The first mutator opens it. It is committed in the next turn of
+ * the event loop, or as soon as the mutator running at that time has finished. A response therefore waits for at most one turn
+ * and one mutator, and no timer is needed.
+ */
 export class GroupCommit {
   #components: CommitComponents
   #open: Group | null = null
@@ -35,16 +39,19 @@ export class GroupCommit {
     this.#components = components
   }
 
-  /** Resolves once all changes so far are durable; undefined if they are. Rejects with OutcomeUnknown. */
+  /**
+   * A promise that resolves once all changes so far are durable, or undefined if they already are. It rejects with
+   * OutcomeUnknown if the commit fails.
+   */
   get pending(): Promise<void> | undefined {
     return this.#open?.settled
   }
 
-  /** Called by a mutator that has just acquired the lock. */
+  /** Opens a transaction unless one is already open. A mutator calls this right after it has acquired the lock. */
   join(): void {
     if (this.#open !== null) return
     const { promise, resolve, reject } = Promise.withResolvers<void>()
-    // A failed commit is reported by `fatal`: without a waiting caller it must not be an unhandled rejection, too.
+    // A failed commit is reported by `fatal`, so it must not also become an unhandled rejection when no caller is waiting.
     promise.catch(() => undefined)
     this.#components.store.begin()
     this.#open = { settled: promise, finishing: null, resolve, reject }
@@ -59,7 +66,7 @@ export class GroupCommit {
     lock.unseal()
   }
 
-  /** Flushes and commits the open group. Called while the lock is sealed, or closed with all running calls rolled back. */
+  /** Flushes and commits the open transaction. The lock must be sealed, or else closed with all running calls rolled back. */
   async finish(): Promise<void> {
     const group = this.#open
     if (group === null) return
@@ -72,7 +79,7 @@ export class GroupCommit {
     try {
       const flushed = flush()
       if (flushed !== undefined) await flushed
-      if (this.#open !== group) return // abandoned meanwhile
+      if (this.#open !== group) return // The transaction was abandoned during the flush.
       store.commit()
     } catch (cause) {
       this.fail(cause)
@@ -82,7 +89,7 @@ export class GroupCommit {
     group.resolve()
   }
 
-  /** The open group cannot be committed: its calls end as OutcomeUnknown, and the object stops. */
+  /** Handles a transaction that cannot be committed. Its calls fail with OutcomeUnknown, and the object stops. */
   fail(cause: unknown): void {
     const text = errorMessage(cause)
     const error = new CallError('OutcomeUnknown', `the state could not be committed: ${text}; the object stops`, {
@@ -93,7 +100,7 @@ export class GroupCommit {
     this.#components.fatal(error)
   }
 
-  /** Drops the open group, as a crash would. */
+  /** Discards the open transaction, as a crash would. */
   abandon(error: Error): void {
     this.#open?.reject(error)
     this.#open = null

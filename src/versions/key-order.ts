@@ -1,4 +1,4 @@
-/** The order of keys: by code point, as UTF-8 sorts, on every member and in every store (SPEC E8, H3). */
+/** Compares keys by code point, which is the same as UTF-8 byte order. All group members and stores use this order (SPEC E8, H3). */
 export function compareKeys(a: string, b: string): number {
   if (a === b) return 0
   const length = Math.min(a.length, b.length)
@@ -8,8 +8,11 @@ export function compareKeys(a: string, b: string): number {
   return rank(a.charCodeAt(i)) - rank(b.charCodeAt(i))
 }
 
-/** Halves of a surrogate pair stand for code points above all others. */
+/** Ranks surrogates above all other code units, because they encode the highest code points. */
 const rank = (unit: number): number => (unit >= 0xd800 && unit <= 0xdfff ? unit + 0x10000 : unit)
 
-/** The key after which a listing starts. SQLite gets strings as UTF-8, and callers without types pass null for "from the start". */
+/**
+ * Normalizes the `after` option of a listing. Lone surrogates are replaced, as they are when SQLite receives the string as
+ * UTF-8. JavaScript callers may pass null to start at the beginning.
+ */
 export const startOfListing = (after: string | undefined): string => String(after ?? '').toWellFormed()

@@ -1,6 +1,6 @@
 /**
- * A link of a chain: the code of one version with its own state and its context (SPEC V1, V5, V8). The context is the
- * only way from the code to the chain.
+ * A link of a chain, which is the code of one version together with its own state and context (SPEC V1, V5, V8). The code can
+ * reach the chain only through that context.
  */
 
 import { didYouMean } from '../did-you-mean.ts'
@@ -19,16 +19,20 @@ export interface LinkInit {
   role: LinkRole
   interface: Interface
   intercepts: readonly string[]
-  /** Directory of the link's own files. */
+  /** The directory for the link's own files. */
   directory: string
-  /** Earlier versions that are the same release. @default none */
+  /** The earlier versions that have the same code. @default none */
   sameAs?: readonly number[]
-  /** Whether there are files in its directory. @default there are none */
+  /** Returns whether the link's directory contains any files. @default the directory is assumed to be empty */
   hasFiles?: () => boolean
-  /** Makes the instance; null for `past: 'subtype'`: calls pass to the next link as they are. */
+  /** Creates the instance. It is null for `past: 'subtype'`, where calls are passed to the delegate unchanged. */
   construct: ((context: SimulationContext) => HostedObject) | null
 }
 
+/**
+ * One version in a chain, which is either the current object or a simulation object. It holds the instance of the author's
+ * class and its connections to the adjacent links. Locking and transactions are handled by `Chain` and `Execution`.
+ */
 export class Link {
   readonly version: number
   readonly className: string
@@ -36,15 +40,15 @@ export class Link {
   readonly interface: Interface
   readonly intercepts: ReadonlySet<string>
   readonly space: KeyValueStore
-  /** Next link toward the current object; null for the current object. */
+  /** The adjacent link in the direction of the current object, or null for the current object itself. */
   readonly delegate: Link | null
-  /** Started links whose delegate this is: at most one past and one future. */
+  /** The started links that use this link as their delegate. There is at most one past and one future dependent. */
   dependents: Link[] = []
   readonly #init: LinkInit
   instance: HostedSimulation | null = null
-  /** A link toward the object that is the same release, and serves the callers of this one. */
+  /** A link closer to the current object that runs the same code, and that serves this link's callers in its place. */
   #release: Link | undefined
-  /** Why the link is not served; null if it is. */
+  /** The reason why the link is not served, or null if it is served. */
   fault: string | null = null
 
   constructor(init: LinkInit, space: KeyValueStore, delegate: Link | null) {
@@ -62,7 +66,7 @@ export class Link {
     return `${this.className}@${this.version}`
   }
 
-  /** The declaration of a method, or NoSuchMethod. */
+  /** Returns the declaration of a method. @throws CallError NoSuchMethod */
   declared(method: string): MethodDeclaration {
     if (Object.hasOwn(this.interface.methods, method)) return this.interface.methods[method]!
     const known = Object.keys(withoutFormMethods(this.interface.methods))
@@ -73,15 +77,16 @@ export class Link {
   }
 
   /**
-   * Finds the link that brings this release back, for its callers: between the two they would be translated to another release and back,
-   * and lose what that cannot express. What this one has stored for them is known to it alone, and then it goes on serving them. So it
-   * does where it, or a link that rests on it, intercepts: those know their own calls by the way that these take.
+   * Looks for a later link that restores this version's code, so that it can serve this version's callers directly. Otherwise
+   * their calls would be translated to an intermediate version and back, which can lose information.
    *
-   * @param links ascending; those toward the object have found theirs
+   * The shortcut is not used if this link has stored data that only it can read. It is also not used if this link or an older
+   * one intercepts calls, because interceptors recognize their own calls by the path that they take.
+   * @param links all links in ascending order. This method must already have run on the links closer to the current object.
    */
   findRelease(links: readonly Link[]): void {
     const { methods } = this.interface
-    // The hand-written SO of a rollback may pass the methods of forms on without being derived from a form.
+    // The hand-written simulation object of a rollback may forward the form methods without being derived from a form.
     const isDerived = hasFormMethods(methods) && !(Symbol.for('upstart-peer/forms/passes') in Object(this.instance))
     const isLinked = isDerived || HTTP_METHOD in methods || 'replicaVote' in methods
     const isIntercepted = links.some((one) => one.version <= this.version && one.intercepts.size > 0)
@@ -92,7 +97,7 @@ export class Link {
     this.#release = found?.serving
   }
 
-  /** The link that executes the calls at this version. */
+  /** The link that executes the calls for this version. */
   get serving(): Link {
     return this.#release?.fault === null ? this.#release : this
   }
@@ -118,11 +123,11 @@ export class Link {
     this.instance = instance
   }
 
-  /** Whether the link can translate calls below it into its own version, for interceptors above it. */
+  /** Whether the link can translate calls further down the chain into its own version, for the interceptors above it. */
   get emits(): boolean {
     if (this.role === 'current') return true
     if (this.#init.construct !== null) return typeof this.instance?.effects === 'function'
-    // A subtype link passes on the mutators that its own type has. For others there is no translation.
+    // A subtype link can pass on only the mutators that its own version has.
     const { methods } = this.delegate!.interface
     return Object.keys(methods).every(
       (name) => methods[name]!.kind === 'observer' || Object.hasOwn(this.interface.methods, name)
@@ -134,13 +139,13 @@ export class Link {
   }
 }
 
-/** Instance of a `subtype` link: every method is the next link's method of the same name. */
+/** Creates the instance for a `subtype` link. Each of its methods calls the delegate's method of the same name. */
 function passThrough(link: Link, context: SimulationContext<Methods>): HostedSimulation {
   const methods: Methods = {}
   for (const method of Object.keys(link.interface.methods)) {
     methods[method] = (...args) => context.delegate[method]!(...args)
   }
-  // A mutator that this type does not have has no effect in its words.
+  // A mutator that this version lacks cannot be expressed as an effect.
   const effects = (method: string, args: Value[]): Effect[] =>
     link.interface.methods[method]?.kind === 'mutator' ? [[method, ...args]] : []
   return { ...methods, effects } as unknown as HostedSimulation

@@ -1,31 +1,38 @@
 /**
- * Which code of a chain runs now, and what it may do (SPEC V4 to V6). A context belongs to one run of a method (or of `start`,
- * `initial`, `intercept` …) of one link; an operation is a call from outside with all the runs that it leads to. The context
- * follows the code through its awaits, so that `context.delegate` and `context.state` know the run that uses them.
+ * Tracks which code of a chain is running and what it is allowed to do (SPEC V4 to V6).
+ *
+ * An operation is one external call, including all nested calls that it causes. A call context covers one invocation of a
+ * method or hook (such as `start` or `intercept`) on one link. It is propagated across awaits, so that `context.delegate` and
+ * `context.state` know which invocation is using them.
  */
 import { AsyncLocalStorage } from 'node:async_hooks'
 
-/** What the code may change. look: nothing; set-up: the link's own state; change: its own state and its delegate. */
+/**
+ * What the running code may change.
+ * - `look`: nothing.
+ * - `set-up`: the link's own state.
+ * - `change`: the link's own state and its delegate.
+ */
 export type Permission = 'look' | 'set-up' | 'change'
 
-/** A call that entered the chain. */
+/** An external call to the chain, including all nested calls that it causes. */
 export interface Operation {
   readonly callId: string | undefined
-  /** The method called; undefined for work of the chain itself. */
+  /** The called method, or undefined for the chain's own work. */
   readonly method: string | undefined
-  /** Milliseconds until its caller gives up. */
+  /** Returns the number of milliseconds until the caller's timeout. */
   readonly leftMs: () => number
-  /** Outward calls made so far, for ids that are the same when the call is retried. */
+  /** The number of outgoing calls made so far. It is used to derive call ids that stay the same when the operation is retried. */
   outward: number
-  /** Open savepoints of this operation. */
+  /** The number of savepoints that this operation has open. */
   depth: number
-  /** waiting: nothing of it was executed; ended: only the commit is missing. */
+  /** `waiting` means that no code has run yet. `ended` means that the code has finished and only the commit remains. */
   stage: 'waiting' | 'running' | 'ended'
-  /** The host stopped it: whatever its code still does has no effect on the state. */
+  /** Whether the host has aborted the operation. Its code may still be running, but can no longer change the state. */
   cut: boolean
 }
 
-/** Links compare themselves with the owner of the running code. */
+/** The link that owns the running code. Links compare it with themselves by identity. */
 interface CodeOwner {
   readonly title: string
 }
@@ -34,14 +41,18 @@ export function operationOf(callId?: string, leftMs = () => Number.POSITIVE_INFI
   return { callId, method, leftMs, outward: 0, depth: 0, stage: 'waiting', cut: false }
 }
 
+/**
+ * One invocation of a method or hook on one link. It does not end until all delegate calls that it started have finished. After
+ * it has ended, the code counts as background work and cannot write state.
+ */
 export class CallContext {
-  /** The link whose code runs. */
+  /** The link whose code is running. */
   readonly link: CodeOwner
   readonly operation: Operation
   readonly permission: Permission
-  /** This operation holds the lock of this object. */
+  /** Whether this operation holds this object's lock. */
   readonly holds: boolean
-  /** The lock of this or of another object is held: only concurrent methods may be called, or calls could deadlock. */
+  /** Whether this operation holds the lock of any object. If so, it may call only concurrent methods, since other calls could deadlock. */
   readonly held: boolean
   ended = false
   #tail: Promise<unknown> | null = null
@@ -54,7 +65,7 @@ export class CallContext {
     this.held = held
   }
 
-  /** Runs the delegate calls of one context one after the other, since their savepoints must nest. */
+  /** Runs this context's delegate calls one at a time, because their savepoints must nest. */
   inOrder<T>(run: () => Promise<T> | T): Promise<T> | T {
     const result = this.#tail === null ? run() : this.#tail.then(run)
     if (!(result instanceof Promise)) return result
@@ -66,13 +77,16 @@ export class CallContext {
     return result
   }
 
-  /** Ends the context, unless a delegate call still runs: then `end` waits for it. */
+  /** Ends the context and returns true, unless a delegate call is still running. In that case, use `end` to wait for it. */
   endsAtOnce(): boolean {
     this.ended = this.#tail === null
     return this.ended
   }
 
-  /** A delegate call that the code did not await still belongs to the operation, and has to end while the lock is held. */
+  /**
+   * Waits for the remaining delegate calls and ends the context. A call that the code did not await is still part of the
+   * operation, and must finish while the lock is held.
+   */
   async end(): Promise<void> {
     for (let tail = this.#tail; tail !== null; tail = this.#tail === tail ? null : this.#tail) await tail
     this.ended = true
@@ -81,15 +95,15 @@ export class CallContext {
 
 const frames = new AsyncLocalStorage<CallContext>()
 
-/** The context of the running code; undefined in the background, such as in timers or after the call has ended. */
+/** Returns the context of the running code, or undefined for background work, such as a timer that fires after the call has finished. */
 export function currentContext(): CallContext | undefined {
   const frame = frames.getStore()
   return frame === undefined || frame.ended || frame.operation.cut ? undefined : frame
 }
 
 /**
- * Runs code in a context, and waits for its delegate calls. An answer without a promise stays one: a promise for each layer
- * of each link would cost more than most methods do.
+ * Runs code in a context and waits for its delegate calls. A synchronous result is returned synchronously, because creating
+ * promises at every layer of every link would cost more than most methods do.
  */
 export function runInContext<T>(frame: CallContext, code: () => Promise<T> | T): Promise<T> | T {
   let answer: Promise<T> | T
@@ -111,6 +125,6 @@ function ended<T>(frame: CallContext, answer: Promise<T> | T): Promise<T> {
   )
 }
 
-/** Any thenable: hosted code may use a promise library. */
+/** Accepts any thenable, since hosted code may use a promise library. */
 const isPromise = (value: unknown): boolean =>
   typeof value === 'object' && value !== null && typeof (value as PromiseLike<unknown>).then === 'function'

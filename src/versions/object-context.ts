@@ -1,21 +1,21 @@
 /**
- * The context that the code of one link receives (SPEC V1, V5): its state, its group, calls to itself, to its delegate and to other
- * objects, and its log. Writes are refused outside of the link's own mutators.
+ * Builds the context that the code of one link receives (SPEC V1, V5). It gives the code access to its state, its group and its
+ * log, and lets it call itself, its delegate and other objects.
  */
 import type { CallTarget, GroupMember, KeyValueStore, SimulationContext, Value } from './author-api.ts'
 import { calledObject, type Methods } from './called-object.ts'
 import { currentContext } from './nested-calls.ts'
 
-/** What the context reads of its link. */
+/** The properties of a link that its context needs. */
 interface ContextOwner {
   readonly version: number
   readonly title: string
   readonly space: KeyValueStore
-  /** Null for the current object. */
+  /** The link's delegate, or null for the current object. */
   readonly delegate: object | null
 }
 
-/** What a link's code can do through its context. */
+/** The operations that the chain provides to a link's context. */
 export interface LinkPorts<Link> {
   readonly peer: string
   readonly group: string | null
@@ -46,7 +46,7 @@ export function contextOf<Link extends ContextOwner>(
       ports.callOutward(link, className, method, args, target),
     object: (className: string, target: CallTarget = {}) =>
       calledObject((method, args) => ports.callOutward(link, className, method, args, target)),
-    // Hosts that show what classes count replace it.
+    // Hosts that export metrics replace this no-op.
     metrics: { count: () => undefined },
     log: (message: string, fields: Record<string, Value> = {}) => ports.log(message, { link: link.title, ...fields })
   }
@@ -57,8 +57,8 @@ export function contextOf<Link extends ContextOwner>(
 }
 
 /**
- * The link's part of the store. Only a mutator of the link (or `start`, `initial`, `stop`) may write to it: any other write
- * would be outside of a transaction, or in that of another call.
+ * Wraps the link's part of the store so that only the link's own mutators, `start`, `initial` and `stop` can write to it. Any
+ * other write would happen outside a transaction, or inside the transaction of an unrelated call.
  */
 function guarded(link: ContextOwner): KeyValueStore {
   const check = (key: string) => {

@@ -1,7 +1,4 @@
-/**
- * The lock of an object (SPEC V3, where it is called its section): mutators run one at a time over the whole chain, observers
- * beside each other but not beside a mutator. It is fair: an observer that comes after a waiting mutator waits behind it.
- */
+/** The readers-writer lock of an object (SPEC V3, which calls it the object's section). */
 export type Hold = 'shared' | 'exclusive'
 
 interface Waiter {
@@ -10,15 +7,22 @@ interface Waiter {
   refuse: (error: Error) => void
 }
 
+/**
+ * One lock covers the whole chain. Mutators hold it exclusively, and observers share it. Waiters are admitted in arrival order,
+ * so an observer that arrives after a waiting mutator queues behind it.
+ */
 export class ObjectLock {
   #waiting: Waiter[] = []
   #sealing: (() => void) | null = null
   #shared = 0
-  /** A mutator runs, or a commit has sealed the lock. */
+  /** Whether a mutator is running or a commit has sealed the lock. */
   #exclusive = false
   #closed: (() => Error) | null = null
 
-  /** Resolves when the lock is held; undefined if it was free, so that an idle object costs no turn of the event loop. */
+  /**
+   * Acquires the lock. Returns undefined if the lock was acquired immediately, which saves an await on an idle object.
+   * Otherwise it returns a promise that resolves once the lock is held.
+   */
   acquire(hold: Hold): Promise<void> | undefined {
     if (this.#closed !== null) throw this.#closed()
     if (this.#waiting.length === 0 && this.#admissible(hold)) {
@@ -37,8 +41,8 @@ export class ObjectLock {
   }
 
   /**
-   * Keeps mutators out during a commit. It comes before all waiters, and does not wait for running observers: a slow one must
-   * not delay the replies of mutators that have ended. Only one caller may seal at a time.
+   * Blocks new calls during a commit. Sealing takes priority over all waiters. It does not wait for running observers, because
+   * a slow observer must not delay the responses of finished mutators. Only one caller may seal the lock at a time.
    */
   seal(): Promise<void> | undefined {
     if (!this.#exclusive) {
@@ -54,7 +58,7 @@ export class ObjectLock {
     this.release('exclusive')
   }
 
-  /** Refuses all that wait or come later with the error that `refusal` makes: they were not executed. */
+  /** Rejects all current and future waiters with the error that `refusal` creates. Their calls have not been executed. */
   close(refusal: () => Error): void {
     this.#closed = refusal
     for (const waiter of this.#waiting.splice(0)) waiter.refuse(refusal())

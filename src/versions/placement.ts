@@ -1,19 +1,20 @@
 /**
- * Where the SOs of a call run (SPEC G1, G2, G5): on the callee's node if it serves the version called, else on the caller's, for
- * the versions between that one and the nearest that the callee serves.
+ * Decides where the simulation objects for a call run (SPEC G1, G2, G5). If the callee serves the called version, they run on
+ * the callee's node. Otherwise the caller's node runs those between the called version and the closest version that the callee
+ * serves.
  */
 import { CallError, type CallErrorName, type ServedRange } from '../errors.ts'
 import type { Entry, Interface, Simulation } from '../upgrade/manifest.ts'
 import type { Needs } from '../upgrade/permissions.ts'
 import type { LineageVersion } from '../upgrade/version-schema.ts'
 
-/** The SO of one version that the caller's node would host, and the entry whose bundle holds its code. */
+/** A simulation object that the caller's node would run, together with the upgrade whose bundle contains its code. */
 export interface PlacedLink {
   version: number
   className: string
   role: 'past' | 'future'
   simulation: Simulation | 'subtype'
-  /** The type that the SO implements. */
+  /** The interface that the simulation object implements. */
   interface: Interface
   entry: Entry
   needs: Needs | undefined
@@ -21,14 +22,17 @@ export interface PlacedLink {
 
 export type Placement =
   | { where: 'callee' }
-  /** `links`: nearest to the delegate first, the version called last. */
+  /** `links` starts with the link closest to the delegate and ends with the called version. */
   | { where: 'caller'; links: PlacedLink[]; delegate: LineageVersion }
   | { where: 'nowhere'; reason: string }
 
-/** Whether callers may host the past SO of a version, which its retirement can forbid. */
+/** Whether callers may run the past simulation object of a version. Retiring the version can forbid that. */
 export type MayHost = (version: number) => boolean
 
-/** Errors of the delegate's own code, which its SO may handle. Any other error of the delegate call ends the call (G7). */
+/**
+ * The errors that come from the delegate's own code, which the simulation object may catch. Any other error from the delegate
+ * fails the whole call (G7).
+ */
 export const APPLICATION_ERRORS: ReadonlySet<string> = new Set<CallErrorName>([
   'Disallowed',
   'ApplicationError',
@@ -41,8 +45,9 @@ interface Called {
 }
 
 /**
- * @param versions of the object, ascending
- * @param serves the versions that the callee serves, as it said
+ * Chooses where a call's simulation objects run.
+ * @param versions the object's versions in ascending order
+ * @param serves the range of versions that the callee has said it serves
  */
 export function place(
   versions: readonly LineageVersion[],
@@ -70,7 +75,7 @@ export function place(
   return { where: 'caller', links, delegate: versions[from]! }
 }
 
-/** @throws CallError Misplaced if a link here serves a version nearer to the simulated one than the delegate's */
+/** @throws CallError Misplaced if this chain serves a version that is closer to the simulated version than `delegate` is */
 export function checkPlacement(
   links: readonly { version: number; fault: string | null }[],
   delegate: number,
@@ -84,7 +89,10 @@ export function checkPlacement(
   throw new CallError('Misplaced', `version ${better} is served here now; call it directly`, { serves })
 }
 
-/** Whether a call can run on the caller's node at all: some SO of that version declares the method stateless. */
+/**
+ * Whether a call could run on the caller's node at all. That requires a simulation object of the called version that declares
+ * the method stateless.
+ */
 export function mayBePlaced(versions: readonly LineageVersion[], { version, method }: Called): boolean {
   const at = versions.findIndex((one) => one.version === version)
   if (at < 0) return false
@@ -92,7 +100,10 @@ export function mayBePlaced(versions: readonly LineageVersion[], { version, meth
   return links.some((link) => link !== undefined && claimsStateless(link, method))
 }
 
-/** The future SO of a version comes with its own upgrade, the past SO with the next one. */
+/**
+ * Returns a version's simulation object. The future one is part of that version's own upgrade, and the past one is part of the
+ * next upgrade.
+ */
 function linkAt(versions: readonly LineageVersion[], at: number, role: 'past' | 'future'): PlacedLink | undefined {
   const { version, className, upgrade, entry } = versions[at]!
   const bringer = role === 'future' ? { upgrade, entry } : versions[at + 1]
@@ -109,7 +120,7 @@ function linkAt(versions: readonly LineageVersion[], at: number, role: 'past' | 
   }
 }
 
-/** A `subtype` has no code, so that each of its methods is stateless. */
+/** Whether the link declares the method stateless. A `subtype` link has no code, so all of its methods are stateless. */
 function claimsStateless({ simulation, interface: type }: PlacedLink, method: string): boolean {
   if (simulation === 'subtype') return Object.hasOwn(type.methods, method)
   const declared = Object.hasOwn(simulation.interface.methods, method)

@@ -1,29 +1,32 @@
 /**
- * The store that an object and its SOs share, and the part of it that each link has (SPEC V8, V9). One call is one savepoint in
- * the transaction of its commit group.
+ * The store that an object shares with its simulation objects, and how it is divided among them (SPEC V8, V9). Each call runs
+ * in a savepoint within the transaction of its group commit.
  */
 import type { KeyValueStore } from './author-api.ts'
 
 export interface ChainStore {
-  /** The part of the store that belongs to one link (`spaceOf`) or to the chain itself (`CHAIN_SPACE`). */
+  /** Returns the part of the store that belongs to one link (`spaceOf`) or to the chain itself (`CHAIN_SPACE`). */
   space(name: string): KeyValueStore
   begin(): void
-  /** Opens a savepoint inside the last one. */
+  /** Opens a nested savepoint. */
   savepoint(): void
-  /** Closes the innermost savepoint, and keeps what was written since. */
+  /** Closes the innermost savepoint and keeps its writes. */
   release(): void
-  /** Closes the innermost savepoint, and undoes what was written since. */
+  /** Closes the innermost savepoint and discards its writes. */
   rollback(): void
-  /** Durable on return. */
+  /** Commits the transaction. The changes are durable when this method returns. */
   commit(): void
 }
 
 export const MAX_KEY_LENGTH = 1024
 export const MAX_VALUE_BYTES = 8 * 1024 * 1024
-/** Arrays, maps, dates and bigints of a value. Each takes one or two bytes encoded, and up to a hundred decoded. */
+/**
+ * The maximum number of arrays, maps, dates and bigints in one value. Each needs only one or two bytes when encoded, but up to
+ * a hundred in memory.
+ */
 export const MAX_OBJECTS = 500_000
 
-/** @throws TypeError if no store keeps anything under it */
+/** Returns the key. @throws TypeError if the key is not valid */
 export function checkedKey(key: string): string {
   if (typeof key === 'string' && key.length > 0 && key.length <= MAX_KEY_LENGTH && key.isWellFormed()) return key
   throw new TypeError(
@@ -31,10 +34,10 @@ export function checkedKey(key: string): string {
   )
 }
 
-/** Side rows of forms have keys that begin with the last character of Unicode (SPEC V17). */
+/** The key prefix that is reserved for the side rows of forms (SPEC V17). It is the highest Unicode code point. */
 export const RESERVED = '\u{10FFFF}'
 
-/** @throws TypeError for a key that belongs to side rows */
+/** @throws TypeError if the key is in the range reserved for side rows */
 export function checkUnreserved(key: string): void {
   if (String(key).startsWith(RESERVED))
     throw new TypeError('keys that begin with U+10FFFF are reserved; choose another key')
@@ -43,8 +46,8 @@ export function checkUnreserved(key: string): void {
 export type LinkRole = 'past' | 'current' | 'future'
 
 /**
- * The name of a link's part of the store, and of its directory. The version alone identifies an SO: one attempt never has both
- * a past and a future SO of a version.
+ * Returns the name of a link's part of the store, which is also the name of its directory. The version is enough to identify a
+ * simulation object, because one upgrade attempt never has both a past and a future one for the same version.
  */
 export function spaceOf(role: LinkRole, version: number): string {
   return role === 'current' ? 'object' : simulationSpace(version)
@@ -53,19 +56,19 @@ export function simulationSpace(version: number): string {
   return `so-${version}`
 }
 
-/** The chain's own part: which SOs were started here, and which are quarantined. */
+/** The chain's own part of the store, which records the simulation objects that have been started or quarantined. */
 export const CHAIN_SPACE = 'chain'
 const STARTED = 'started/'
 const QUARANTINED = 'quarantined/'
 
-/** The durable marks of an object's SOs. */
+/** Records in the store which of an object's simulation objects have been started on this node, and which are quarantined. */
 export class QuarantineMarks {
   #space: KeyValueStore
   constructor(space: KeyValueStore) {
     this.#space = space
   }
 
-  /** Versions whose SO was started here (its `initial` has run, or a TF has made its state). */
+  /** Returns the versions whose simulation object has been initialized here, either by its `initial` method or by a transform function. */
   started(): number[] {
     return [...this.#space.entries({ prefix: STARTED })].map(([key]) => Number(key.slice(STARTED.length)))
   }
@@ -75,7 +78,10 @@ export class QuarantineMarks {
   start(version: number): void {
     this.#space.put(STARTED + version, true)
   }
-  /** Why the SO is quarantined: its state may have missed calls. */
+  /**
+   * Returns the reason why a simulation object is quarantined, or null if it is not. Quarantine means that its state may have
+   * missed calls.
+   */
   quarantined(version: number): string | null {
     const reason = this.#space.get(QUARANTINED + version)
     return typeof reason === 'string' ? reason : null

@@ -1,14 +1,14 @@
-/** The types of `context.state` for a class that declares its entries by key prefix (SPEC V23). Nothing here exists at run time. */
+/** Types for the `context.state` of a class that declares its entries by key prefix (SPEC V23). This file has no runtime code. */
 
-/** The keys that begin with one of the prefixes. */
+/** A key that starts with one of the declared prefixes. */
 export type EntryKey<Entries> = `${keyof Entries & string}${string}`
 
-/** The type of the entries whose keys begin like this key. */
+/** The value type of the prefix that `Key` starts with. */
 export type EntryValue<Entries, Key extends string> = {
   [Prefix in keyof Entries & string]: Key extends `${Prefix}${string}` ? Entries[Prefix] : never
 }[keyof Entries & string]
 
-/** `context.state` with the type of each entry. `Entries` maps key prefixes, which must exclude each other, to the types of their values. */
+/** A typed `context.state`. `Entries` maps each key prefix to the type of its values. The prefixes must not overlap. */
 export interface TypedStore<Entries> {
   get<Key extends EntryKey<Entries>>(key: Key): EntryValue<Entries, Key> | undefined
   put<Key extends EntryKey<Entries>>(key: Key, value: EntryValue<Entries, Key>): void
@@ -20,19 +20,19 @@ export interface TypedStore<Entries> {
   }): Iterable<[`${Prefix}${string}`, EntryValue<Entries, Prefix>]>
 }
 
-/** Carries `Entries` for the compiler. The second member makes it assignable whatever the entries are. */
+/** Attaches `Entries` to a type at compile time. The `| object` keeps the type assignable regardless of the entries. */
 export interface WithEntries<Entries> {
   readonly entryTypes?: { declared: Entries } | object
 }
 
-/** The entries that a store or a form carries; `unknown` if it carries none. */
+/** Extracts the entries that are attached to a store or form type. It is `unknown` if there are none. */
 export type EntriesIn<Carrier> = Carrier extends { readonly entryTypes?: infer Carried }
   ? [Extract<Carried, { declared: unknown }>] extends [never]
     ? unknown
     : Extract<Carried, { declared: unknown }>['declared']
   : unknown
 
-/** These signatures cannot be called. They let a subclass declare other entries than its base class. */
+/** These overloads cannot be called. They exist so that a subclass can declare different entries from its base class. */
 export interface OverridableStore {
   get(key: never): never
   put(key: never, value: never): never
@@ -40,12 +40,12 @@ export interface OverridableStore {
   entries(options: never): never
 }
 
-/** Assignable to that of other entries only if every prefix of those has the same type here. */
+/** A type for comparing entries. `Unchanged<A>` is assignable to `Unchanged<B>` only if every prefix of B has the same type in A. */
 export type Unchanged<Entries> = {
   [Prefix in keyof Entries]-?: (value: Required<Entries[Prefix]>) => Required<Entries[Prefix]>
 }
 
-/** Whether the form of a class leads to these entries. */
+/** Whether the class has a form that produces these entries. */
 export type HasFormFor<Self, Entries> = Self extends { form: infer Form }
   ? Unchanged<EntriesIn<Form>> extends Unchanged<Entries>
     ? true
@@ -53,8 +53,8 @@ export type HasFormFor<Self, Entries> = Self extends { form: infer Form }
   : false
 
 /**
- * The type of `context.state`. The compiler reports `changedWithoutForm` when a subclass changes the type of a prefix and has no form for
- * its entries. With such a form the field is `never`, which every base class accepts.
+ * The type of `context.state`. If a subclass changes the type of a prefix without declaring a form, the compiler reports an
+ * error that mentions `changedWithoutForm`. With a form, that field is `never`, which is compatible with every base class.
  */
 export type DeclaredStore<Self, Entries, Untyped> = unknown extends Entries
   ? Untyped
@@ -64,7 +64,7 @@ export type DeclaredStore<Self, Entries, Untyped> = unknown extends Entries
         readonly changedWithoutForm?: HasFormFor<Self, Entries> extends true ? never : Unchanged<Entries>
       }
 
-/** The empty mapped type makes the compiler compare two contexts field by field. Otherwise it would miss a new optional field. */
+/** The empty mapped type forces the compiler to compare two contexts field by field. Otherwise it would miss a new optional field. */
 export type StoreOf<Self, Entries, Untyped> = { [Prefix in keyof Entries as never]-?: never } & DeclaredStore<
   Self,
   Entries,
