@@ -1,11 +1,11 @@
-/** Who receives a change of the own record, and how soon (SPEC O5, O21). */
+/** Decides which peers receive a change of this peer's record, and how soon (SPEC O5, O21). */
 import type { Components } from './components.ts'
 import { countsOf } from './gossip/census-line.ts'
 import type { RecordContent } from './gossip/self-record.ts'
 import type { ObjectRecord } from './protocol/record.ts'
 import type { HostedObject } from './rollout/object-upgrade.ts'
 
-/** Members of the group receive at once what they act on. Other changes go with the next round, which they may bring forward. */
+/** Pushes the changes that group members act on to them at once. Other changes are sent in the next round, which may start early. */
 export function announce(peer: Components, now: number): void {
   const { context, gossip, membership } = peer
   const { ownRecord, census, antiEntropy, view } = gossip
@@ -13,17 +13,17 @@ export function announce(peer: Components, now: number): void {
   const present = contentOf(peer)
   const hadChanged = ownRecord.hasChanged
   const change = ownRecord.update(present, now)
-  // The census also counts what no record has said, so it has to learn that this is over.
+  // The census also counts changes that have not been signed yet, so it must be updated when such a change is reverted.
   if (change !== undefined || hadChanged)
     antiEntropy.scheduleWithin(census.setOwn(countsOf(present, context.log), now), now)
   if (change === undefined) return
-  // In a large fleet only neighbours know this peer's record well, so they receive at once what they count.
+  // In a large fleet, only neighbours track this peer's record closely, so a change in readiness is pushed to them at once.
   const isCounted = !fleet.awaitsEveryChange && view.judged.isReadinessNews(present)
   if (present.left || isCounted) antiEntropy.push(neighbours, ownRecord.seal())
   else if (context.group !== null && (change.forGroup || peer.objects.all.some(isServer)))
     antiEntropy.push(membership.groupNeighbours(), ownRecord.seal())
   else if (neighbours.length === 0) ownRecord.seal()
-  // In a large fleet other peers wait only for failures, new addresses, and records of judged peers.
+  // In a large fleet, other peers wait only for failures, new addresses, and the records that schedules depend on.
   const isAwaited = change.forAll || (change.isMinor !== true && view.judged.isAwaited(context.self))
   if (isAwaited || fleet.awaitsEveryChange) antiEntropy.wake(now, isAwaited ? [context.self] : [])
 }

@@ -1,28 +1,29 @@
 /**
- * Steps that share one durable write (SPEC D20). Events that arrive while a peer waits for its disk are taken one after the other, each
- * settled by itself, and their effects are joined here. The daemon and the simulator both perform batches, so a crash leaves the same
- * states in both: all persists or none, and after that any number of the other effects, in their order.
+ * Group commit for the steps of a peer (SPEC D20). Events that arrive during a disk write are processed one at a time, and
+ * their effects are combined into a batch with a single write. The daemon and the simulator both use batches, so a crash leaves
+ * the same states in both: either all writes of a batch are durable or none is, and only then can a prefix of its other effects
+ * have happened.
  */
 import type { Effect, Persist } from './protocol/events.ts'
 
-/** An effect that others can see: it waits until what the peer has decided is durable. */
+/** An externally visible effect. It must wait until the peer's decisions are durable. */
 export type Action = Exclude<Effect, { type: 'persist' }>
 
 export interface Batch {
-  /** Is durable before the first action; undefined if no step persists anything. */
+  /** The write that must be durable before the first action, or undefined if no step persists anything. */
   readonly persist: Persist | undefined
   readonly actions: readonly Action[]
 }
 
 export const isAction = (effect: Effect): effect is Action => effect.type !== 'persist'
 
-/** @param effects of consecutive steps, in their order */
+/** @param effects the effects of consecutive steps, in order */
 export function batchOf(effects: readonly Effect[]): Batch {
   const persists = effects.filter((effect) => effect.type === 'persist')
   return { persist: persists.length > 1 ? merged(persists) : persists[0], actions: effects.filter(isAction) }
 }
 
-/** The last write or deletion of each key counts. */
+/** Merges writes so that the last write or deletion of each key wins. */
 function merged(persists: readonly Persist[]): Persist {
   const put = new Map<string, unknown>()
   const deleted = new Set<string>()

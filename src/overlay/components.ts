@@ -1,6 +1,6 @@
 /**
- * The components of one peer, built from the lowest layer up (docs/internals/architecture.md). Which of them run after a change, and in which
- * order, is the table in `reconcile.ts`.
+ * Constructs the components of one peer, from the lowest layer up (see docs/internals/architecture.md). The table in
+ * `reconcile.ts` defines which components run after a change, and in which order.
  */
 import { SmallMap } from '../small-map.ts'
 import { BundleRetention } from './bundles/retention.ts'
@@ -22,7 +22,7 @@ export class Components {
   readonly host: ObjectHost
   readonly objects: HostedObjects
 
-  /** @param snapshot what earlier steps persisted: key → plain value. */
+  /** @param snapshot the key-value pairs that earlier steps persisted */
   constructor(init: PeerInit, authority: Authority, snapshot: ReadonlyMap<string, unknown>) {
     const objects = new SmallMap<string, HostedObject>()
     const context = new PeerContext(init, authority, objects)
@@ -35,7 +35,7 @@ export class Components {
     this.objects = new HostedObjects(context, this.host, objects)
   }
 
-  /** Why a peer that is ordered to leave the fleet must stay for now (SPEC O12); undefined if it may go. */
+  /** Returns why a peer that was told to leave the fleet must stay for now, or undefined if it may leave (SPEC O12). */
   obstacleToLeaving(): string | undefined {
     const unready = this.objects.all.find((object) => !object.busy && object.state.awaitsReady === true)
     if (unready !== undefined)

@@ -1,6 +1,7 @@
 /**
- * One peer of a fleet, without I/O: `step(event, now) → ordered effects` (SPEC O1). The daemon and the simulator are two
- * loops around this class; what is simulated is what runs.
+ * One peer of a fleet, as a state machine without I/O (SPEC O1). `step` passes an event to the component that handles it, runs
+ * the components that the resulting changes wake, and returns the effects in order. The daemon and the simulator both drive
+ * this class, so simulations test the production code.
  */
 import type { Refusal } from '../errors.ts'
 import type { Halt } from '../schedule/guard.ts'
@@ -45,20 +46,20 @@ type ObjectEvent = Extract<
 
 export class Peer {
   readonly #components: Components
-  /** Those of `#components`: each event begins with them. */
+  /** These are shortcuts into `#components`, because every event uses them. */
   readonly #context: PeerContext
   readonly #gossip: Gossip
   readonly #reconciler: Reconciler
-  /** Half of all events are about pieces. */
+  /** This is a shortcut too, because half of all events concern pieces. */
   readonly pieces: PieceTransfer
-  /** What the snapshot holds of objects that are not hosted yet. */
+  /** The stored states of objects that are not hosted yet. */
   readonly #states: SmallMap<string, ObjectState>
-  /** The wake that was asked for last; undefined once it came. */
+  /** The time of the pending `wake` event, or undefined if there is none. */
   #wakeAt: number | undefined
   #knownLog = -1
   #hasBooted = false
 
-  /** @param snapshot what earlier steps persisted: key → plain value. */
+  /** @param snapshot the key-value pairs that earlier steps persisted */
   constructor(init: PeerInit, authority: Authority, snapshot: ReadonlyMap<string, unknown>) {
     this.#components = new Components(init, authority, snapshot)
     this.#context = this.#components.context
@@ -106,11 +107,11 @@ export class Peer {
   get limits(): PeerLimits {
     return this.#context.limits
   }
-  /** Whether this peer left the fleet in an earlier process: it takes no part until an event `boot` returns it. */
+  /** Whether this peer left the fleet in an earlier run. It stays inactive until a `boot` event makes it rejoin. */
   get isAway(): boolean {
     return this.#host.departure.isAway
   }
-  /** Why a peer that is ordered to leave the fleet is still there; undefined if it is to stay. */
+  /** The status of a peer that was told to leave the fleet, or undefined if it was not. */
   get leaving(): string | undefined {
     const { departure } = this.#host
     if (departure.isAway) return 'it has left; "upstart return" on its host lets it join again'
@@ -119,23 +120,23 @@ export class Peer {
   get neighbours(): Neighbours {
     return this.#components.membership.neighbours
   }
-  /** Where to dial a peer: its own addresses, then those by way of its relays. */
+  /** Returns the addresses at which to dial a peer: first its direct addresses, then those through its relays. */
   dialAddresses(peer: string): readonly string[] {
     return this.membership.dialAddresses(peer)
   }
-  /** The permit's state, for operators and checkers. */
+  /** The state of the permit, for status output and invariant checks. */
   get permit(): Readonly<PermitState> {
     return this.#host.permit.state
   }
-  /** Locks by which local programs delay upgrades. */
+  /** The locks with which local programs delay upgrades. */
   get locks(): readonly Lock[] {
     return this.#host.conditions.locks(this.now)
   }
-  /** The state of its objects, and since when, as in its next record. */
+  /** The state of this peer's objects, as its next record will show it. */
   get objectRecords(): Readonly<Record<string, ObjectRecord>> {
     return this.#gossip.ownRecord.objects
   }
-  /** Classes that begin with the data of a service of this host, by name. */
+  /** The classes that start with the data of an existing service on this host, by name. */
   get adoptions(): ReadonlyMap<string, Adoption> {
     return this.#host.adopted.all
   }
@@ -145,38 +146,38 @@ export class Peer {
   get now(): number {
     return this.#context.time
   }
-  /** The time of day at a moment of `now`, Unix ms (S27). */
+  /** Converts a monotonic time to Unix milliseconds (S27). */
   timeAt(now: number): number {
     return this.#context.timeAt(now)
   }
-  /** Whether a peer counts no more: it has left, or an operator said that it is gone, and it is not connected here (O32). */
+  /** Whether a peer no longer counts, because it has left, or an operator has declared it gone and it is not connected (O32). */
   isGone(record: PeerRecord): boolean {
     return hasLeft(record) || (isWrittenOff(record, this.statements) && !this.neighbours.isConnected(record.peer))
   }
-  /** Of all known peers. The own one is as of now, while the view has it as it was last sent. */
+  /** Returns the records of all known peers. Pending changes to this peer's record are signed first. */
   records(): PeerRecord[] {
     this.#gossip.ownRecord.seal()
     return this.view.all().map(({ record }) => record)
   }
-  /** What is wrong with the time of day of this peer, as a clause; undefined if nothing is known to be. */
+  /** A clause that describes what is wrong with this peer's clock, or undefined if no problem is known. */
   get clockProblem(): string | undefined {
     return this.#gossip.clock.problem(this.now, 2)
   }
-  /** What a peer says beside its record; of this one as it is now. */
+  /** Returns a peer's annex. For this peer, it includes changes that have not been signed yet. */
   annexOf(peer: string): AnnexFields {
     return peer === this.id ? this.#context.annex : (this.view.annexes.get(peer)?.annex ?? NO_FIELDS)
   }
-  /** Why a guard holds peers back from a version; undefined if none does. */
+  /** Returns why a guard has halted the rollout of a version, or undefined if no guard has. */
   haltOf({ entry, upgrade }: LineageVersion, object: string): (Halt & { waiting: number }) | undefined {
     this.#gossip.ownRecord.seal()
     return this.#host.guards.halt(entry, object, upgrade.schedule)
   }
-  /** Where other live processes have this peer's identity; undefined while none is known. */
+  /** The addresses of other live processes with this peer's identity, or undefined if none is known. */
   get duplicates(): readonly string[] | undefined {
     return this.#context.duplicates
   }
 
-  /** The newest roster of the own group; empty without one. Objects count majorities of it, so it is never a guess. */
+  /** Returns the newest roster of this peer's group, or an empty list. Objects compute majorities from it, so it is never guessed. */
   members(): { peer: string; self: boolean; reachable: boolean }[] {
     const { group } = this.#context
     const roster = group === null ? undefined : this.statements.roster(group, this.statements.newestRoster(group))
@@ -186,23 +187,23 @@ export class Peer {
     })
   }
 
-  /** What a caller means by a class: by the chain, or by a branch that an object here runs. */
+  /** Resolves a caller's class and version, by the upgrade log or by a branch of a fork that a local object runs. */
   resolve(className: string, version: number): Resolved | undefined {
     return resolveClass(this.log, this.objects.values(), className, version)
   }
 
-  /** The schema that knows the version that an object runs, or is on its way to, whatever branch that is on. */
+  /** Returns the schema that contains the version that an object runs or is upgrading to, even on another branch of a fork. */
   schemaFor(object: string, version: number): Schema {
     const current = this.objects.get(object)?.state.current
     return current?.version === version ? this.log.schemaOf(current.entry) : this.log.schema
   }
 
-  /** Validates a broadcast before it is passed on (O6). */
+  /** Validates a broadcast before it is forwarded (O6). */
   judge(topic: Topic, bytes: Uint8Array): 'accept' | 'ignore' | 'reject' {
     return this.#gossip.ingest.judge(topic, bytes)
   }
 
-  /** Whether an operator may inject this entry here. The bundle is not needed for the answer, and nothing changes. */
+  /** Checks whether an operator may inject this entry. The check needs no bundle and has no side effects. */
   checkEntry(bytes: Uint8Array): Entry | Refusal {
     return this.#submissions.checkEntry(bytes)
   }
@@ -218,7 +219,7 @@ export class Peer {
     return this.#context.outbox.drain()
   }
 
-  /** For warm starts (`warm-start.ts`): the consequences of these events, and of what `prepare` sets, are decided once. */
+  /** Handles several events and the changes of `prepare` as a single step. It is used for warm starts (`warm-start.ts`). */
   stepAll(events: readonly Event[], now: number, prepare?: (components: Components) => void): Effect[] {
     this.#context.time = Math.max(this.now, now)
     for (const event of events) this.#handle(event)
@@ -227,7 +228,7 @@ export class Peer {
     return this.#context.outbox.drain()
   }
 
-  /** Runs components though nothing has changed. Something follows from that only where a change was not reported (SPEC M76). */
+  /** Runs components although no change was reported. Any resulting effect reveals a change that went unreported (SPEC M76). */
   recheck(components: readonly ComponentName[]): Effect[] {
     this.#components.retention.recheck()
     this.#host.permit.recheck()
@@ -235,12 +236,12 @@ export class Peer {
     return this.#context.outbox.drain()
   }
 
-  /** When each component runs next without a change, ms; Infinity if nothing is planned. */
+  /** The time at which each component next runs on its own, or Infinity if nothing is scheduled. */
   get plannedRuns(): Readonly<Record<string, number>> {
     return this.#reconciler.plannedRuns
   }
 
-  /** This process has stopped its objects for good, since another one with its identity goes on (SPEC I8). */
+  /** Records that this process has stopped its objects permanently, in favour of another process with the same identity (SPEC I8). */
   withdraw(reason: string, duplicates: readonly string[]): void {
     this.#context.annex = changedFields(this.#context.annex, { duplicates })
     for (const peer of this.neighbours.connected) this.#onDisconnected(peer)
@@ -250,7 +251,7 @@ export class Peer {
     }
   }
 
-  /** Signs what has changed in the own record, as when another peer needs it. */
+  /** Signs the pending changes to this peer's record, as if another peer had requested it. */
   sign(): void {
     this.#gossip.ownRecord.seal()
   }
@@ -335,7 +336,7 @@ export class Peer {
   }
 
   #onObjectEvent(event: ObjectEvent): void {
-    // Nothing waits for the removal of old directories.
+    // No component waits for the removal of old directories.
     if (event.type === 'done' && event.command === 'clean' && event.ok) return
     this.#context.report('objectEvent')
     const object = this.objects.get(event.object)
@@ -368,7 +369,7 @@ export class Peer {
 
   #onClock(event: Extract<Event, { type: 'clock' }>): void {
     this.#host.conditions.on(event, this.now)
-    // Neighbours compare it with their clocks.
+    // Start a round soon, so that neighbours can compare the new time with their clocks.
     this.#gossip.antiEntropy.wake(this.now)
   }
 
@@ -401,12 +402,13 @@ export class Peer {
     this.#hasBooted = true
     this.#host.departure.join()
     this.#host.adopted.boot()
-    // By the clock, so that records of an earlier process that this disk does not know of are older (P12).
+    // The incarnation comes from the clock, so that it also exceeds those of earlier runs that this disk does not know of
+    // (P12).
     this.#gossip.ownRecord.startIncarnation(Math.floor(this.#context.unixTime() / 1000) - 1)
     this.roots.persist()
     this.pieces.boot(bundles)
     this.#onLogChange()
-    // Objects start after the code that they need has been unpacked again, where the disk lost it.
+    // If the disk has lost code that objects need, it is unpacked again before they start.
     this.#components.retention.tick(this.now)
     const objects = [...this.objects.values()]
     this.#host.permit.start(
@@ -423,7 +425,7 @@ export class Peer {
     const isStrange = learned.what === 'forged' && learned.refusal.code === 'UnknownKey'
     if (isStrange && roots.toleratesUnknownKey(from)) return this.#askOnce(from)
     this.#isAcceptable(from, learned)
-    // A broadcast was lost: of its parent, or perhaps of this entry at other peers.
+    // The broadcast of this entry's parent was lost, so fetch it from the sender.
     if (learned.what === 'orphan') this.#askOnce(from)
     if (learned.what === 'new') antiEntropy.wakeAfterBroadcast(this.now)
   }
@@ -464,11 +466,11 @@ export class Peer {
       case 'neighbour': {
         const added = this.membership.onNeighbour(from, message, this.now)
         const { changes } = this.view
-        // A peer that asks has not received this peer's record yet, so its own is no report (P12).
+        // The sender of an `ask` has not seen this peer's record yet, so its record does not count as a report of grants (P12).
         const isReport = message.what === 'accept'
         if (message.record !== undefined && !this.#onRecordBytes(from, message.record, this.now, isReport)) return
         if (added !== undefined) this.#greet(added)
-        // In a small fleet other peers wait for the record that came with it.
+        // In a small fleet, other peers wait for the record that came with the message.
         if (this.view.changes !== changes && this.#context.fleet.awaitsEveryChange)
           this.#gossip.antiEntropy.wake(this.now)
         return
@@ -482,9 +484,9 @@ export class Peer {
     }
   }
 
-  /** A new neighbour receives at once what it needs: a summary, and the pieces that are held here. */
+  /** Sends a new neighbour a summary and the list of pieces that this peer has. */
   #greet(peer: string): void {
-    // A member of the group may have missed what was pushed to neighbours before it became one.
+    // A group member may have missed records that were pushed before it became a neighbour.
     if (this.membership.isGroupMember(peer))
       for (const { bytes } of this.view.forGroup()) this.#gossip.antiEntropy.push([peer], bytes)
     this.#gossip.antiEntropy.greet(peer)
@@ -515,7 +517,7 @@ export class Peer {
       if (!this.#isAcceptable(from, learned)) return
       news ||= learned.what === 'new'
     }
-    // The broadcast did not reach this peer, so it may not have reached its neighbours: they get a summary now.
+    // The broadcast missed this peer, so it may have missed its neighbours too. Send them a summary now.
     if (news) for (const peer of this.neighbours.all()) if (peer !== from) this.#gossip.antiEntropy.sendSummary(peer)
     if (!isMember) return
     for (const [at, bytes] of delta.records.entries()) {
@@ -523,11 +525,11 @@ export class Peer {
     }
     for (const bytes of delta.annexes ?? []) if (!this.#onAnnexBytes(from, bytes)) return
     if (delta.more) this.#gossip.antiEntropy.pull(from)
-    // The delta had entries without their predecessors, which an honest peer would have sent. Ask again, but rate-limited.
+    // The delta had entries without their parents, which an honest peer would have sent. Ask again, subject to the rate limit.
     else if (orphans) this.#askOnce(from)
   }
 
-  /** Returns false if the record is forged: the session with its sender ends. */
+  /** Returns false if the record is forged, in which case the sender is disconnected. */
   #onRecordBytes(from: string, bytes: Uint8Array, heardAt: number, isReport = true): boolean {
     const learned = this.#gossip.ingest.receiveRecord(bytes, heardAt)
     if (!this.#isAcceptable(from, learned)) return false
@@ -547,10 +549,11 @@ export class Peer {
     return this.#isAcceptable(from, learned)
   }
 
-  /** A peer has sent its own record, as it is now (P12). */
+  /** Handles a current record that a peer has sent about itself, which counts as a report of its grants (P12). */
   #onReport(record: PeerRecord): void {
     const known = this.view.get(record.peer)
-    // If its clock was behind at its start, a newer record is known here. It signs a newer one as soon as it receives that.
+    // If the sender's clock was behind at startup, a newer record is known here. The sender will supersede that record when it
+    // sees it.
     if (known?.incarnation !== record.incarnation || known.counter !== record.counter) return
     this.#host.permit.onReport(record)
   }
@@ -561,7 +564,7 @@ export class Peer {
     else if (record.group !== null && record.group === this.#context.init.group) this.#gossip.antiEntropy.wake(this.now)
   }
 
-  /** Several records of an earlier process may arrive, in any order, since their senders may be behind. */
+  /** Several records of an earlier process may arrive in any order, because the peers that forward them may be out of date. */
   #onRecordWithOwnKey({ incarnation, permit, addresses }: PeerRecord, isNew: boolean): void {
     if (isNew || incarnation < (this.view.get(this.id)?.incarnation ?? 0)) this.#host.permit.recall(permit)
     if (!isNew) return
@@ -569,7 +572,7 @@ export class Peer {
     this.#context.outbox.send({ type: 'contested', addresses })
   }
 
-  /** Returns false for a forgery, which ends the session with its sender and has no other consequence. */
+  /** Returns false for a forgery. The only consequence of a forgery is that its sender is disconnected. */
   #isAcceptable(from: string, learned: Ingested): boolean {
     if (learned.what === 'forged') {
       this.#blame(from, `${learned.refusal.name}: ${learned.refusal.message}`)
@@ -596,9 +599,9 @@ export class Peer {
     this.#gossip.antiEntropy.pullRateLimited(peer, this.now)
   }
 
-  /** Runs the components that the event concerns. */
+  /** Runs the components that the event has woken. */
   #settle(woken?: readonly ComponentName[]): void {
-    // Only `boot` says what the disk holds. The host's clock may be set before that.
+    // The content of the disk is unknown until `boot`, but a `clock` event can arrive earlier.
     if (!this.#hasBooted) return
     if (this.#context.changes.size > 0 && this.#knownLog !== this.log.size) this.#onLogChange()
     this.#wake(this.#reconciler.run(this.now, woken))
@@ -611,7 +614,7 @@ export class Peer {
     this.#context.outbox.send({ type: 'wake', at: next })
   }
 
-  /** New entries may bring classes that are hosted here. Objects run next, and report how much there is of their bundles. */
+  /** Adds the objects that new entries introduce. The objects run next, and report the download progress of their bundles. */
   #onLogChange(): void {
     this.#knownLog = this.log.size
     for (const state of hostedStates(this.#states, this.log, this.#context.init.classes)) {
@@ -627,7 +630,7 @@ export class Peer {
   #restore(snapshot: ReadonlyMap<string, unknown>): void {
     this.#gossip.roots.restore(keptBytes(snapshot, 'root/'))
     this.#gossip.ingest.restore(keptBytes(snapshot, 'entry/'), entriesUnder(snapshot, 'statement/'))
-    // What was just read is already durable.
+    // Discard the resulting writes, because the restored data is already durable.
     this.#context.outbox.drain()
   }
 }

@@ -1,6 +1,6 @@
 /**
- * What follows from an event (SPEC O13): the components that a change has woken, and those whose time has come, run in the order of
- * `COMPONENTS` until none is left.
+ * Runs a peer's components after an event (SPEC O13). A component runs if a change has woken it or its timer is due. Components
+ * run in the order of `COMPONENTS`, repeatedly, until none is due.
  */
 
 import { announce } from './announce.ts'
@@ -8,7 +8,7 @@ import { PATIENCE_MS } from './bundles/retention.ts'
 import type { Components } from './components.ts'
 import type { Change } from './protocol/changes.ts'
 
-/** Turns in one step; what is unsettled then goes on in the next step. */
+/** The maximum number of passes over the components in one step. Any remaining work continues in the next step. */
 const MAX_TURNS = 4
 const NEVER = Number.POSITIVE_INFINITY
 const NONE: readonly ComponentName[] = []
@@ -16,11 +16,11 @@ const NONE: readonly ComponentName[] = []
 interface Component {
   readonly name: ComponentName
   readonly wokenBy: readonly Change[]
-  /** Frequent changes that mostly do not concern it, each with the condition under which it does. */
+  /** Frequent changes that wake the component only if the given condition holds. */
   readonly wokenIf?: Partial<Record<Change, (peer: Components) => boolean>>
-  /** From this time on it runs when the peer wakes for another component, which saves a wake of its own, ms. */
+  /** Returns the time from which the component may run early, when the peer wakes for another component. This saves a timer. */
   readonly earliestAt?: (peer: Components, dueAt: number) => number
-  /** Returns when it has something to do without a change, ms. Undefined: never. */
+  /** Runs the component. Returns the time at which it must run again even without a change, or undefined for never. */
   readonly tick: (peer: Components, now: number) => number | undefined
 }
 
@@ -43,8 +43,8 @@ export type ComponentName =
 const readsOthers = ({ context, host }: Components): boolean => context.group !== null || host.observesPeers
 
 /**
- * Who wakes whom; `protocol/changes.ts` says what each change is, such as `signed` for a new entry or statement. What one component does
- * concerns mostly those after it, so most events take one turn.
+ * The components, and the changes that wake each of them. `protocol/changes.ts` describes the changes. A component mostly
+ * affects those later in the list, so most events need only one pass.
  */
 const COMPONENTS: readonly Component[] = [
   {
@@ -70,7 +70,7 @@ const COMPONENTS: readonly Component[] = [
       contacts: readsOthers,
       counts: ({ context, objects }) => objects.readsCensus && context.fleet.estimatesByCensus
     },
-    // A lock expires, or a load is no longer watched: schedules that still need it run first, and ask for it again.
+    // When a lock expires or a load threshold lapses, the schedules run first, so that they can renew what they still need.
     earliestAt: ({ host }) => host.conditions.dueAt,
     tick: ({ objects }, now) => objects.tick(now)
   },
@@ -132,7 +132,7 @@ const COMPONENTS: readonly Component[] = [
 
 export const COMPONENT_NAMES: readonly ComponentName[] = COMPONENTS.map(({ name }) => name)
 
-/** The same table by change. */
+/** The same table, indexed by change. */
 const READERS = Map.groupBy(
   COMPONENTS.flatMap(({ wokenBy, wokenIf = {} }, place) => [
     ...wokenBy.map((change) => ({ change, place, isConcerned: undefined })),
@@ -143,9 +143,9 @@ const READERS = Map.groupBy(
 
 export class Reconciler {
   readonly #peer: Components
-  /** When each of `COMPONENTS` runs next, ms. At the start all are due but `judged`, which only passes on what has changed. */
+  /** The next run of each component. At startup all are due except `judged`, which only forwards changes. */
   readonly #dueAt = COMPONENTS.map(({ name }) => (name === 'judged' ? NEVER : 0))
-  /** The first of these times. */
+  /** The earliest time in `#dueAt`. */
   #nextAt = 0
 
   constructor(peer: Components) {
@@ -156,7 +156,10 @@ export class Reconciler {
     return Object.fromEntries(COMPONENT_NAMES.map((name, place) => [name, this.#dueAt[place]!]))
   }
 
-  /** Runs what is due. Returns when to run again without an event, ms. @param woken components that run whatever has changed */
+  /**
+   * Runs the components that are due, and returns the time of the next run.
+   * @param woken components that run even if nothing has changed
+   */
   run(now: number, woken: readonly ComponentName[] = NONE): number {
     const { departure } = this.#peer.host
     if (departure.isGone) return departure.tick(now)
@@ -164,7 +167,7 @@ export class Reconciler {
     if (this.#nextAt <= now) this.#wakeEarly(now)
     this.#wakeReaders(now)
     for (const name of woken) this.#wake(COMPONENT_NAMES.indexOf(name), now)
-    // What keeps a peer from leaving may be any of many things.
+    // Almost any event can remove the last obstacle to leaving, so the objects are checked in every step.
     if (isLeaving) this.#wake(COMPONENT_NAMES.indexOf('objects'), now)
     for (let turn = 0; this.#nextAt <= now; turn++) {
       if (turn === MAX_TURNS) return now
@@ -202,7 +205,7 @@ export class Reconciler {
     this.#nextAt = now
   }
 
-  /** O12: the last record, then the neighbours are given up. */
+  /** Sends the last record, and then drops the neighbours (O12). */
   #leave(now: number): number {
     const { host, membership } = this.#peer
     host.departure.farewell(now)

@@ -1,4 +1,7 @@
-/** Entries, statements and roots that an operator submits to this peer: checked, answered, and sent to all peers at once (SPEC T5, T10, O12). */
+/**
+ * Handles the entries, statements and roots that an operator submits to this peer (SPEC T5, T10, O12). Each submission is
+ * validated, gets a response, and is sent to the fleet at once if it is accepted.
+ */
 import { Refusal } from '../errors.ts'
 import type { Entry } from '../upgrade/manifest.ts'
 import type { Components } from './components.ts'
@@ -10,7 +13,7 @@ export class Submissions {
   readonly #components: Components
   readonly #onLogChange: () => void
 
-  /** @param onLogChange called when the log has a new entry */
+  /** @param onLogChange called when the upgrade log has a new entry */
   constructor(components: Components, onLogChange: () => void) {
     this.#components = components
     this.#onLogChange = onLogChange
@@ -30,7 +33,7 @@ export class Submissions {
     for (const peer of neighbours) antiEntropy.sendSummary(peer)
   }
 
-  /** Whether this peer would accept an entry once it has the bundle; changes nothing. */
+  /** Checks whether this peer would accept an entry once it has the bundle. The check has no side effects. */
   checkEntry(bytes: Uint8Array): Entry | Refusal {
     const { host, gossip } = this.#components
     return host.departure.isGone || host.departure.isOrdered ? leaves() : gossip.ingest.checkEntry(bytes)
@@ -70,7 +73,7 @@ export class Submissions {
   }
 }
 
-/** A second submission changes nothing, and the answer says so. */
+/** A repeated submission changes nothing, and the response says so. */
 const becomes = (isNew: boolean): string =>
   isNew ? 'is accepted and on its way' : 'was known here already, and is sent again'
 

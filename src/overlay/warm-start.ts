@@ -1,22 +1,22 @@
 /**
- * Puts a peer that has just started into the state that it would reach by ten minutes of messages in a fleet larger than its view
- * (SPEC M32). Only the simulator does that, since these messages would cost more than the roll-out that is to be tried.
- * `test/sim/fleet/warm-start.test.ts` holds this state against the one that the messages give.
+ * Fast-forwards a new peer to the state that it would reach after ten minutes in a fleet larger than its view (SPEC M32). Only
+ * the simulator uses this, because simulating those messages would cost more than the rollout under test.
+ * `test/sim/fleet/warm-start.test.ts` compares the result with the state that real messages produce.
  */
 import type { Components } from './components.ts'
 import type { Contact } from './membership/passive-view.ts'
 import { BEYOND_VIEW } from './protocol/fleet-size.ts'
 import type { MessageOf } from './protocol/messages.ts'
 
-/** What a peer has learned of its fleet, but for records: these exist only when all peers have started, and `View.fill` takes them. */
+/** What a peer would have learned about its fleet. Records exist only after all peers have started, so `View.fill` adds them later. */
 export interface Acquaintance {
   readonly neighbours: readonly string[]
-  /** Complete at each neighbour and here. */
+  /** The bundles that this peer and all its neighbours have completely. */
   readonly bundles: readonly string[]
-  /** Other peers, to replace neighbours by. */
+  /** The spare contacts from which lost neighbours are replaced. */
   readonly contacts: readonly Contact[]
   readonly census: readonly MessageOf<'census'>[]
-  /** How long after its start its rounds and shuffles have become rare, ms. */
+  /** The time after startup at which rounds and shuffles have backed off fully. */
   readonly restsAfterMs: number
 }
 
@@ -25,7 +25,7 @@ export function assumeRest(peer: Components, acquaintance: Acquaintance): void {
   const { neighbours, bundles, contacts, census, restsAfterMs } = acquaintance
   const restsAt = context.time + restsAfterMs
   for (const message of census) gossip.census.onMessage(neighbours[0]!, message, context.time)
-  // From here on counts that changed would be sent soon.
+  // This must come after the merge above, or the merged counts would be scheduled for sending.
   context.fleet = BEYOND_VIEW
   context.connected = neighbours
   context.neighbours = neighbours

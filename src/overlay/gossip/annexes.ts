@@ -1,4 +1,7 @@
-/** The annexes of the peers in a view (SPEC O29). Each is of the same incarnation as its peer's record, and is dropped with it. */
+/**
+ * Stores the annexes of the peers in a view (SPEC O29). An annex always has the same incarnation as its peer's record, and is
+ * dropped together with that record.
+ */
 
 import { SetDigest } from '../../digest.ts'
 import { SmallMap } from '../../small-map.ts'
@@ -18,12 +21,12 @@ export class Annexes {
     return this.#byPeer.get(peer)
   }
 
-  /** Digest of all annexes; undefined if there is none. */
+  /** The digest of all annexes, or undefined if there are none. */
   get digest(): string | undefined {
     return this.#byPeer.size === 0 ? undefined : this.#digest.text
   }
 
-  /** Stores an annex if it is newer. The caller has checked that its incarnation is the record's. */
+  /** Stores an annex if it is newer. The caller must have checked that it has the same incarnation as the record. */
   put(signed: SignedAnnex): boolean {
     const { peer, counter } = signed.annex
     if (this.#counterOf(peer) >= counter) return false
@@ -40,7 +43,7 @@ export class Annexes {
     this.#digest.remove(known.weight)
   }
 
-  /** @param records the version vector that the annexes' one refers to */
+  /** Lists the stored annexes for a digest. @param records the records of that digest, to which the indexes refer */
   vector(records: readonly Stamp[]): AnnexStamp[] {
     if (this.#byPeer.size === 0) return NONE
     const stamps: AnnexStamp[] = []
@@ -51,7 +54,7 @@ export class Annexes {
     return stamps
   }
 
-  /** Annexes that a neighbour lacks, or has older ones of, for records that it has. */
+  /** Returns the annexes that a neighbour lacks or has in an older version, for the records that it has. */
   newerThan(records: readonly Stamp[], annexes: readonly AnnexStamp[]): SignedAnnex[] {
     if (this.#byPeer.size === 0) return NONE
     const counters = new Map(annexes)
@@ -76,5 +79,5 @@ export class Annexes {
   }
 }
 
-/** Shared by all views without annexes; never changed. */
+/** The empty set, which all views without annexes share. It must never be modified. */
 export const NO_ANNEXES = new Annexes()

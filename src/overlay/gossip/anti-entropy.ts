@@ -28,8 +28,9 @@ type Summary = MessageOf<'summary'>
 type Digest = MessageOf<'digest'>
 
 /**
- * The state of the exchange with a neighbour. It is `greeted` until the first summary or digest is handled, and `met` afterwards. After a
- * summary that differed, it holds a hash of both peers' states, and the number of earlier rounds in a row that found the same difference.
+ * The state of the exchange with a neighbour. It is `greeted` until the first summary or digest is handled, and `met`
+ * afterwards. After a summary that differed, it holds a hash of both peers' states, and the number of consecutive earlier
+ * rounds that found the same difference.
  */
 type Exchange = 'greeted' | 'met' | { readonly states: number; readonly repeated: number }
 
@@ -40,7 +41,7 @@ interface Scope {
 }
 const EVERYTHING: Scope = { statements: 'all', records: 'all' }
 
-/** Bounded views can differ for good. After this many rounds for each slice of the statements, the same difference is ignored. */
+/** Bounded views can differ permanently. After this many rounds for each slice of the statements, the same difference is ignored. */
 const MAX_REPEATED = 3
 /** The number of neighbours that receive new counts of the census at once. With two, the counts reach nearly all peers. */
 const COUNTS_FANOUT = 2
@@ -74,7 +75,7 @@ export class AntiEntropy {
   readonly #schedule: ExchangeSchedule
   readonly #exchanges = new SmallMap<string, Exchange>()
   readonly #pulledAt = new SmallMap<string, number>()
-  /** It is undefined while no update is pending, which is most of the time. */
+  /** This is undefined while no update is pending, which is most of the time. */
   #updates: PendingUpdates | undefined
   /** The slice of the statements that the last digest listed. */
   #slice = 0
@@ -131,7 +132,7 @@ export class AntiEntropy {
     return nextAt
   }
 
-  /** Of two new neighbours, the one with the lower id starts a round. After a partition, each may know what no other neighbour does. */
+  /** Starts a round with a new neighbour if this peer has the lower id. After a partition, either side may have unique data. */
   greet(peer: string): void {
     if (this.#exchanges.has(peer)) return
     this.#exchanges.set(peer, 'greeted')
@@ -144,7 +145,7 @@ export class AntiEntropy {
     this.#updates?.forget(peer)
   }
 
-  /** A new neighbour has a different view, as after a partition. In a small fleet, the peers on both sides wait for each other's records. */
+  /** Handles a new neighbour whose view differs, as after a partition. In a small fleet, the records of each side must spread quickly. */
   #onOtherSide(now: number): void {
     if (this.#context.fleet.awaitsEveryChange) this.wake(now)
   }
@@ -197,7 +198,7 @@ export class AntiEntropy {
     this.#sendDigest(from, scope, { answer: true })
   }
 
-  /** A summary without `annexes` comes from a release that does not know them, or from a peer that has none and starts a round itself. */
+  /** Ignores annexes if the summary has none. Its sender either does not support them, or will fetch them in a round of its own. */
   #agreesOnView({ records, annexes }: Summary): boolean {
     return (annexes === undefined || annexes === this.#view.annexes.digest) && records === this.#view.digest
   }
@@ -348,7 +349,7 @@ export class AntiEntropy {
 
   // ---- between full exchanges: urgent records only
 
-  /** Requests the urgent records that a summary names and this peer lacks, and names in return those that the summary did not. */
+  /** Requests the urgent records from a summary that this peer lacks, and announces the urgent records that the summary did not list. */
   #exchangeUpdates(from: string, summary: Summary, isFirst: boolean): void {
     const theirs = summary.fresh ?? NONE
     // Most rounds of a large fleet stop here, before the comparison of the views, which is the most expensive part.

@@ -1,6 +1,6 @@
 /**
- * A line of the census: HyperLogLog sketches of the peers that run, simulate or failed one version of one object (SPEC O21).
- * Lines merge by union and are never changed in place, so simulated peers that count the same share them.
+ * A line of the census holds HyperLogLog sketches of the peers that run, simulate or have failed one version of one object
+ * (SPEC O21). Lines merge by union. They are immutable, so simulated peers with equal counts can share them.
  */
 import { shortHash } from '../../names.ts'
 import { listOf } from '../../small-map.ts'
@@ -12,19 +12,22 @@ import { MAX_COUNTED_VERSIONS, type MessageOf } from '../protocol/messages.ts'
 import type { ObjectRecord } from '../protocol/record.ts'
 
 export const HOUR_MS = 3_600_000
-/** A `called` hour of a neighbour that is further ahead of this peer's clock is ignored. */
+/** A neighbour's `called` hour is ignored if it is more than this far ahead of this peer's clock. */
 const MAX_SKEW_HOURS = 24
 const FNV_PRIME = 0x01000193
 
-/** `run`: it is the current version. `simulate`: a future SO answers calls at it. `failed`: the upgrade to it was rolled back. */
+/**
+ * A peer counts under `run` for its current version, under `simulate` if a future simulation object serves the version, and
+ * under `failed` if the upgrade was rolled back.
+ */
 export const COUNTED = ['run', 'simulate', 'failed'] as const
 export type Counted = (typeof COUNTED)[number]
 
-/** One sketch that a peer adds itself to. */
+/** Identifies one sketch that a peer adds itself to. */
 export interface Count {
   object: string
   version: number
-  /** First 16 digits of the entry's hash. */
+  /** The first 16 digits of the entry's hash. */
   entry: string
   what: Counted
 }
@@ -32,26 +35,26 @@ export interface Count {
 export interface Line {
   readonly object: string
   readonly version: number
-  /** First 16 digits of the entry's hash. */
+  /** The first 16 digits of the entry's hash. */
   readonly entry: string
   readonly run?: Sketch | undefined
   readonly simulate?: Sketch | undefined
   readonly failed?: Sketch | undefined
-  /** Fleet-wide `retry` statements for the entry: a later one invalidates earlier failures. */
+  /** The number of fleet-wide `retry` statements for the entry. A new statement invalidates earlier failures. */
   readonly retries: number
-  /** The last hour, counted from 1970, in which any peer answered a call at this version; 0 if none is known. */
+  /** The last hour, counted from 1970, in which any peer served a call to this version, or 0 if none is known. */
   readonly called: number
 }
 
-/** The key of a line. */
+/** Returns the key of a line. */
 export const keyOf = (object: string, entry: string): string => `${object}/${entry}`
 
-/** A version that lines count. */
+/** A version that has a line in the census. */
 export interface CountedVersion {
-  /** Of its line. */
+  /** The key of its line. */
   readonly key: string
   readonly object: string
-  /** First 16 digits of the entry's hash. */
+  /** The first 16 digits of the entry's hash. */
   readonly short: string
   readonly entry: Entry
 }
@@ -64,7 +67,7 @@ export interface CountedVersions {
 
 const COUNTED_BY = new WeakMap<Schema, CountedVersions>()
 
-/** The newest versions of each object. */
+/** Returns the versions that the census counts, which are the newest few of each object. */
 export function countedVersions(schema: Schema): CountedVersions {
   const known = COUNTED_BY.get(schema)
   if (known !== undefined) return known
@@ -82,7 +85,7 @@ export function countedVersions(schema: Schema): CountedVersions {
   return counted
 }
 
-/** What a peer counts itself as, derived from its record. */
+/** Returns the sketches that a peer with this record belongs in. */
 export function countsOf(
   record: { objects: Readonly<Record<string, ObjectRecord>>; left?: boolean | undefined },
   log: UpgradeLog
@@ -103,7 +106,7 @@ export function countsOf(
   return listOf(counts)
 }
 
-/** The union of two lines. Returns one of the two where it already is the union, so that peers can share it. */
+/** Returns the union of two lines. If either line already is the union, it is returned itself, so that peers can share it. */
 export function mergeLines(line: Line, other: MessageOf<'census'>['lines'][number], time: number): Line {
   const isAhead = other.called > time / HOUR_MS + MAX_SKEW_HOURS
   const called = isAhead ? line.called : Math.max(line.called, other.called)
@@ -119,7 +122,7 @@ export function mergeLines(line: Line, other: MessageOf<'census'>['lines'][numbe
   return { object, version, entry, run, simulate, failed, retries, called }
 }
 
-/** The most urgent sketch that a merge has added peers to. Those that the last epoch had counted are not new. */
+/** Returns the most urgent sketch to which a merge has added peers. Peers that the previous epoch counted do not count as added. */
 export function mostUrgentNew(line: Line, merged: Line, lastEpoch: Line | undefined): Counted | undefined {
   const isNew = (what: Counted): boolean => {
     const sketch = merged[what]
@@ -137,7 +140,7 @@ function unionOf(a: Sketch | undefined, b: Sketch | undefined): Sketch | undefin
   return union(a, b)
 }
 
-/** 32-bit checksum of a line; the census's digest is the sum of them. */
+/** Returns a 32-bit checksum of a line. The digest of the census is the sum of these checksums. */
 export function checksumOf(key: string, line: Line): number {
   // FNV-1a.
   let sum = 0x811c9dc5

@@ -1,33 +1,34 @@
 /**
- * How often a peer exchanges the counts of the census (SPEC O21). In a small fleet new counts bring the next round of anti-entropy forward.
- * In a large one they change all the time while an upgrade rolls out, so each peer limits its rate: from `LARGE` peers on to one exchange in
- * `censusLargeMs` (20 minutes by default). Counts that schedules may wait for go within `censusMs` (a minute). Unchanged ones are not spread.
+ * Limits how often a peer exchanges the counts of the census (SPEC O21). In a small fleet, new counts bring the next round of
+ * anti-entropy forward. In a large fleet, counts change constantly during a rollout, so each peer limits its rate. With `LARGE`
+ * or more peers, the limit is one exchange per `censusLargeMs` (20 minutes by default). Counts that schedules may wait for are
+ * sent within `censusMs` (one minute). Unchanged counts are not sent.
  */
 import type { PeerContext } from '../protocol/peer-context.ts'
 
-/** Peers from which on counts are exchanged most rarely; in smaller fleets there is less to send. */
+/** The fleet size at which the interval between exchanges reaches its maximum. Smaller fleets have less to send. */
 const LARGE = 2000
 
 export class CensusPace {
   readonly #context: PeerContext
-  /** The last exchange with a neighbour, and the next one that is due, ms. */
+  /** The times of the last exchange with a neighbour, and of the next scheduled exchange. */
   #sentAt: number | undefined
   #dueAt: number | undefined
-  /** Until then exchanges are frequent, ms. */
+  /** Exchanges are frequent until this time. */
   #urgentUntil: number | undefined
-  /** Peers of the fleet, at most `LARGE`. */
+  /** The estimated number of peers in the fleet, capped at `LARGE`. */
   #size = 0
 
   constructor(context: PeerContext) {
     this.#context = context
   }
 
-  /** When counts are to be sent in a large fleet, ms; Infinity if there are no new ones. */
+  /** The time at which a large fleet sends its new counts, or Infinity if there are none. */
   get dueAt(): number {
     return this.#dueAt ?? Number.POSITIVE_INFINITY
   }
 
-  /** Whether counts go with a summary now. Slightly early with one that is sent anyway costs less than another one soon after. */
+  /** Whether to attach the counts to a summary now. Sending them slightly early is cheaper than sending a separate message soon after. */
   isDue(now: number): boolean {
     return now >= this.dueAt - this.#intervalMs(now) / 5
   }
@@ -40,30 +41,36 @@ export class CensusPace {
     this.#sentAt = now
   }
 
-  /** The counts that were due are sent. @param countPeers is not called once the fleet is known to be large */
+  /**
+   * Records that the due counts were sent.
+   * @param countPeers estimates the fleet's size. It is skipped once the fleet is known to be large.
+   */
   onSpread(now: number, countPeers: () => number): void {
     this.#sentAt = now
     this.#dueAt = undefined
     if (this.#size < LARGE) this.#size = Math.min(LARGE, countPeers())
   }
 
-  /** Schedules may wait for a count that has changed. */
+  /** Speeds up exchanges for a while, because schedules may be waiting for a count that has changed. */
   onUrgentNews(now: number): void {
     this.#urgentUntil = now + this.#context.limits.censusLargeMs / 2
   }
 
-  /** The fleet may have become smaller. */
+  /** Forgets the size of the fleet, because it may have shrunk. */
   onNewEpoch(): void {
     this.#size = 0
   }
 
-  /** There are new counts. Returns within which time a round should spread them, ms; undefined in a large fleet, where `dueAt` says that. */
+  /**
+   * Schedules the sending of new counts. In a small fleet, it returns the delay within which a round should start. In a large
+   * fleet, it sets `dueAt` and returns undefined.
+   */
   schedule(soonMs: number, now: number): number | undefined {
     if (!this.#context.fleet.estimatesByCensus) return soonMs
     const isUrgent = this.#isUrgent(now)
     if (!isUrgent && this.#dueAt !== undefined) return undefined
     const intervalMs = isUrgent ? soonMs : this.#slowMs
-    // Peers that send at different times pass news on several times within an interval, not once.
+    // With random delays, new counts can make several hops within one interval instead of only one.
     const hopAt = now + Math.ceil(intervalMs * this.#context.generator.fraction())
     const allowedAt = this.#sentAt === undefined ? now : this.#sentAt + intervalMs
     this.#dueAt = Math.min(this.dueAt, Math.max(hopAt, allowedAt))
@@ -72,8 +79,9 @@ export class CensusPace {
   }
 
   /**
-   * How long news takes from any peer to all, ms. In each interval all that have it pass it on, so it takes the logarithm of the fleet.
-   * @param isWatched every change of this count is urgent
+   * Estimates how long a change takes to reach all peers. Every peer that has the change forwards it in each interval, so the
+   * time is logarithmic in the size of the fleet.
+   * @param isWatched whether every change of this count is urgent
    */
   spreadMs(peers: number, isWatched: boolean): number {
     const { fleet, limits, time } = this.#context
@@ -86,13 +94,13 @@ export class CensusPace {
     return this.#urgentUntil !== undefined && now < this.#urgentUntil
   }
 
-  /** Least time between two exchanges. */
+  /** Returns the minimum time between two exchanges. */
   #intervalMs(now: number): number {
     if (!this.#context.fleet.estimatesByCensus) return 0
     return this.#isUrgent(now) ? this.#context.limits.censusMs / 12 : this.#slowMs
   }
 
-  /** The same while counts are not urgent. */
+  /** The minimum time between two exchanges while no count is urgent. */
   get #slowMs(): number {
     const { censusMs, censusLargeMs } = this.#context.limits
     return Math.max(2 * censusMs, Math.round((censusLargeMs * this.#size) / LARGE))

@@ -1,6 +1,7 @@
 /**
- * From sketches to numbers of peers (SPEC O21). Within an epoch a sketch forgets no peer, so one that has moved on to a later version is
- * still in the sketch of the earlier one: a reading takes it out again. `Census.read` decides when there is a reading, and how old it may be.
+ * Converts the sketches of the census to numbers of peers (SPEC O21). A sketch cannot forget a peer within an epoch, so a peer
+ * that has upgraded is still in the sketch of its previous version, and has to be subtracted. `Census.read` decides when a
+ * reading is available, and how old it may be.
  */
 import { EMPTY, estimate, REGISTERS, type Sketch, union } from '../protocol/hyperloglog.ts'
 import type { Counted } from './census-line.ts'
@@ -9,14 +10,14 @@ import type { Counted } from './census-line.ts'
 export type Sketches = ReadonlyMap<number, Readonly<Record<Counted, Sketch>>>
 
 export interface PeerCounts {
-  /** Peers at this version or a later one. */
+  /** The number of peers on this version or a later version. */
   reached: number
   run: number
   simulate: number
   failed: number
 }
 
-/** @param version one of `sketches` */
+/** @param version must be a key of `sketches` */
 export function countPeers(sketches: Sketches, version: number): PeerCounts {
   const { run, simulate, failed } = sketches.get(version)!
   const thisOrLater = reaching(sketches, version)
@@ -25,15 +26,15 @@ export function countPeers(sketches: Sketches, version: number): PeerCounts {
     reached: Math.round(reached),
     run: countCurrent(estimate(run), reached, estimate(reaching(sketches, version + 1))),
     simulate: countCurrent(estimate(simulate), countHosts(sketches), reached),
-    // A peer that failed, and later reached the version by a retry, does not count as failed.
+    // A peer that failed, but reached the version after a retry, does not count as failed.
     failed: countCurrent(estimate(failed), estimate(union(failed, thisOrLater)), reached)
   }
 }
 
-/** Peers that run any version. */
+/** Estimates the number of peers that run any version. */
 export const countHosts = (sketches: Sketches): number => Math.round(estimate(reaching(sketches, 1)))
 
-/** Peers that run this version or a later one. */
+/** Returns the sketch of the peers that run version `least` or a later version. */
 function reaching(sketches: Sketches, least: number): Sketch {
   let all = EMPTY
   for (const [version, { run }] of sketches) if (version >= least) all = union(run, all)
@@ -41,8 +42,9 @@ function reaching(sketches: Sketches, least: number): Sketch {
 }
 
 /**
- * Peers that still are what they were counted as. `counted` includes those that moved on, and `all - beyond` does not, but its error grows
- * with `all`: so it is used only where the two differ by more than a standard deviation.
+ * Estimates how many peers are still in the state in which they were counted. `counted` includes peers that have moved on. `all
+ * - beyond` excludes them, but its error grows with `all`, so it is used only if the two differ by more than a standard
+ * deviation.
  */
 function countCurrent(counted: number, all: number, beyond: number): number {
   const current = Math.max(0, all - beyond)

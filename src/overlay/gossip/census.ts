@@ -1,8 +1,10 @@
 /**
- * The census: how many peers of the whole fleet run, simulate or failed a version (SPEC O21 to O24). Each peer adds itself to
- * HyperLogLog sketches, which neighbours merge, so the state is constant in the size of the fleet. Sketches cannot forget, so they are
- * rebuilt in numbered epochs: in a new one each peer adds only what it is then. Peers enter the highest epoch that they receive, and no
- * clocks are compared.
+ * The census estimates how many peers in the whole fleet run, simulate or have failed each version (SPEC O21 to O24). Each peer
+ * adds itself to HyperLogLog sketches, and neighbours merge them, so the size of the state does not depend on the size of the
+ * fleet.
+ *
+ * Elements cannot be removed from a sketch, so the sketches are rebuilt in numbered epochs. In a new epoch, each peer adds only
+ * its current state. Peers adopt the highest epoch that they receive, so their clocks need not agree.
  */
 
 import { shortHash } from '../../names.ts'
@@ -32,9 +34,9 @@ const NONE: readonly Count[] = []
 const NOT_COUNTED: CountedVersions = { byKey: new Map(), byObject: new Map() }
 
 export interface CensusReading extends PeerCounts {
-  /** The counts may include peers that changed up to this time ago, ms. */
+  /** The counts may include states that peers left up to this long ago. */
   ageMs: number
-  /** News of the last so many ms has not come from everywhere. */
+  /** Changes more recent than this may not have arrived from all peers yet. */
   newsMs: number
 }
 
@@ -49,21 +51,21 @@ export class Census {
   readonly #pace: CensusPace
   #epoch = 1
   #enteredAt: number | undefined
-  /** First `tick` of this process. */
+  /** The time of the first `tick` in this process. */
   #startedAt: number | undefined
-  /** When a new epoch begins, ms; undefined until this one counts a peer as something that it no longer is. */
+  /** The time at which the next epoch starts. It is undefined as long as no count in this epoch is outdated. */
   #endsAt: number | undefined
   #lines: Lines = new SmallMap()
-  /** The lines of the last epoch, which complete the readings until this one has settled. */
+  /** The lines of the previous epoch. Readings include them until the current epoch has settled. */
   #previous: Lines = new SmallMap()
   #own: readonly Count[] = NONE
-  /** All that neighbours counted is merged here. There are no readings before that. */
+  /** Whether the counts of the neighbours have been merged. No readings are available before then. */
   #isComplete = false
   #digest: string | undefined
-  /** Grows with whatever may change a reading. */
+  /** A counter that increases whenever a reading may have changed. */
   #changes = 0
   #reads = 0
-  /** What lines count, for the log and the statements of these sizes. */
+  /** The counted versions, and the sizes of the upgrade log and the statement set from which they were computed. */
   #counted = NOT_COUNTED
   #knownLog = -1
   #knownStatements = -1
@@ -78,17 +80,17 @@ export class Census {
     this.#changes += 1
     this.#context.report('counts')
   }
-  /** For one that keeps what it made of earlier readings until this grows. */
+  /** Returns the change counter. A caller can cache results that are based on readings until the counter increases. */
   readChanges(): number {
     this.#reads += 1
     return this.#changes
   }
-  /** Calls of `read` and `readChanges`. What was decided while this grew has to be decided again when the counts change. */
+  /** The number of calls to `read` and `readChanges`. A decision during which it increased depends on the census. */
   get reads(): number {
     return this.#reads
   }
 
-  /** Equal on peers with equal lines. */
+  /** A digest that is equal on peers whose lines are equal. */
   get digest(): string {
     this.#refresh()
     if (this.#digest !== undefined) return this.#digest
@@ -100,14 +102,15 @@ export class Census {
     return this.#digest
   }
 
-  /** Sets what this peer counts itself as. What it no longer is stays counted until the next epoch. Returns as `onMessage` does. */
+  /** Sets the sketches that this peer belongs in. It stays in its old sketches until the next epoch. See `onMessage` for the result. */
   setOwn(counts: readonly Count[], now: number): number | undefined {
     const isStill = (count: Count) => counts.some((one) => same(one, count))
     const hasAll = this.#own.every(isStill)
-    // The sketches hold it already: an epoch begins with it, and a merge takes nothing away.
+    // The sketches already contain this peer, because it is added at the start of each epoch and merges never remove it.
     if (hasAll && counts.length === this.#own.length) return undefined
     if (!hasAll) this.#expire(now)
-    // After a change of log or statements this adds what `#own` says, and would hide that it is new.
+    // Refresh before `#own` changes. Otherwise the refresh could add the new counts, and `#addOwn` would not report them as
+    // new.
     this.#refresh()
     this.#own = counts
     const added = this.#addOwn()
@@ -116,12 +119,12 @@ export class Census {
     return this.#pace.schedule(this.#context.limits.censusMs, now)
   }
 
-  /** When counts are to be sent in a large fleet, with a round of anti-entropy or without one, ms; Infinity if there are no new ones. */
+  /** The time at which a large fleet sends its new counts, even if no round is due. It is Infinity if there are none. */
   get dueAt(): number {
     return this.#pace.dueAt
   }
 
-  /** The counts to send with a summary now; undefined if none are due. */
+  /** Returns the counts to attach to a summary now, or undefined if none are due. */
   takeDue(now: number): Counts | undefined {
     this.#checkAge(now)
     if (!this.#pace.isDue(now)) return undefined
@@ -130,12 +133,12 @@ export class Census {
     return this.#countsToSend(false)
   }
 
-  /** A peer left the fleet, or its record was dropped. */
+  /** Schedules a new epoch, because a peer has left the fleet or its record was dropped. */
   onRemoved(now: number): void {
     this.#expire(now)
   }
 
-  /** Starts a new epoch when one is due. Returns when that is, ms. */
+  /** Starts a new epoch if one is due. Returns the time at which to run again. */
   tick(now: number): number {
     this.#enteredAt ??= now
     this.#checkAge(now)
@@ -149,7 +152,7 @@ export class Census {
     return this.#previous.size > 0 ? Math.min(endsAt, this.#enteredAt + this.#settleMs) : endsAt
   }
 
-  /** After some rounds the counts include those of all neighbours. */
+  /** Assumes that the counts of all neighbours have arrived once this peer has run for several rounds. */
   #checkAge(now: number): void {
     this.#startedAt ??= now
     if (now >= this.#startedAt + this.#context.limits.epochMs / 6) this.#markComplete()
@@ -160,19 +163,19 @@ export class Census {
     this.#isComplete = true
   }
 
-  /** If the neighbour's counts differ, both send theirs. Returns as `onMessage` does. */
+  /** Starts an exchange of counts if the neighbour's digest differs. See `onMessage` for the result. */
   onSummary(from: string, { census, counts }: MessageOf<'summary'>, now: number): number | undefined {
     if (counts !== undefined) return this.#receive(from, { ...counts, digest: census, answer: !counts.whole }, now)
-    // The digest costs more than all else here.
+    // Check the rate limit first, because computing the digest is the most expensive part.
     if (!this.#pace.mayExchange(now) || census === this.digest) return undefined
     this.#pace.onExchanged(now)
     this.#send(from, true, false)
     return undefined
   }
 
-  /** Returns within which time a round should spread new counts, ms; undefined if there are none, or `dueAt` covers them. */
+  /** Returns the delay within which a round should spread new counts, or undefined if there are none or `dueAt` covers them. */
   onMessage(from: string, message: MessageOf<'census'>, now: number): number | undefined {
-    // The answer to it reaches one neighbour, so this counts as an exchange.
+    // The response sends the counts to one neighbour, so this counts as an exchange.
     if (message.answer) this.#pace.onExchanged(now)
     return this.#receive(from, message, now)
   }
@@ -182,7 +185,7 @@ export class Census {
     if (message.epoch > this.#epoch && this.#mayEnter(message.epoch, now)) this.#enter(message.epoch, now)
     let soonMs: number | undefined
     if (message.epoch === this.#epoch) {
-      // What a peer that has just started learns from one that ran is no news to others.
+      // The counts that a newly started peer learns from an established peer are not new to the rest of the fleet.
       const isNews = this.#isComplete || !message.whole
       soonMs = this.#merge(this.#lines, message.lines, isNews, now)
       if (message.before.length > 0) {
@@ -193,28 +196,28 @@ export class Census {
       if (message.whole) this.#markComplete()
       if (soonMs !== undefined) this.#onChange()
     }
-    // The digest costs more than all else here, and most messages want no answer.
+    // Avoid computing the digest, which is expensive, for the many messages that need no response.
     const mayLack = message.answer && message.epoch <= this.#epoch
     if (mayLack && ((this.#isComplete && !message.whole) || message.digest !== this.digest))
       this.#send(from, false, !message.whole)
     return soonMs === undefined ? undefined : this.#pace.schedule(soonMs, now)
   }
 
-  /** Schedules may wait for a changed count: then exchanges are frequent for some time. @param before what the line counted as running it */
+  /** Speeds up exchanges if schedules may be waiting for the changed count. @param before the line's `run` sketch before the change */
   #noteNews(key: string, before: Sketch | undefined, now: number): void {
     const share = leastNews(this.#context.log.schema, key)
     if (share === undefined) return
     if (share === 0 || this.#hasGrown(key, before ?? EMPTY, share)) this.#pace.onUrgentNews(now)
   }
 
-  /** Peers that the last epoch had counted are not new: each epoch would begin with a burst. */
+  /** Ignores the peers that the previous epoch counted. Otherwise every epoch would start with a burst of messages. */
   #hasGrown(key: string, before: Sketch, share: number): boolean {
     const last = this.#previous.get(key)?.run ?? EMPTY
     const count = estimate(union(this.#lines.get(key)?.run ?? EMPTY, last))
     return count - estimate(union(before, last)) >= share * count
   }
 
-  /** The estimated numbers of peers; undefined while the census is incomplete. */
+  /** Returns the estimated numbers of peers, or undefined if the census is incomplete or does not count the version. */
   read(entry: Entry, object: string, now: number): CensusReading | undefined {
     this.#reads += 1
     const key = keyOf(object, shortHash(entry.hash))
@@ -228,12 +231,12 @@ export class Census {
     }
   }
 
-  /** How many peers host an object with state. */
+  /** Estimates the number of peers that run any version of an object. */
   countHosts(object: string): number {
     return countHosts(this.#sketchesOf(object))
   }
 
-  /** Of this epoch and the last together. */
+  /** Returns the union of the sketches of the current and the previous epoch. */
   #sketchesOf(object: string): Sketches {
     const sketches = new SmallMap<number, Record<Counted, Sketch>>()
     for (const counted of this.#refresh().byObject.get(object) ?? []) {
@@ -244,13 +247,13 @@ export class Census {
     return sketches
   }
 
-  /** This peer has served a call at this version of an object. */
+  /** Records that this peer has served a call to this version of an object. */
   onCall(object: string, version: number): void {
     this.#refresh()
     this.#noteCall(object, version, Math.floor(this.#context.unixTime() / HOUR_MS))
   }
 
-  /** A version without a line counts for the oldest one that has a line: retiring that version would retire the older ones, too. */
+  /** A call to a version without a line is credited to the oldest line, because retiring that line's version retires older ones too. */
   #noteCall(object: string, version: number, hour: number): void {
     const versions = this.#counted.byObject.get(object) ?? []
     const counted = versions.findLast(({ entry }) => entry.version <= version) ?? versions[0]
@@ -261,18 +264,18 @@ export class Census {
     this.#digest = undefined
   }
 
-  /** The oldest version of an object that has a line; 0 if the object is not known. */
+  /** Returns the oldest version of an object that has a line, or 0 if the object is unknown. */
   oldestVersion(object: string): number {
     return this.#refresh().byObject.get(object)?.[0]?.entry.version ?? 0
   }
 
-  /** Start of the hour in which any peer last answered a call at this version, Unix ms; 0 if none is known. */
+  /** Returns the start of the last hour in which any peer served a call to this version, in Unix milliseconds, or 0 if none is known. */
   lastCall(object: string, entry: Entry): number {
     this.#refresh()
     return (this.#lines.get(keyOf(object, shortHash(entry.hash)))?.called ?? 0) * HOUR_MS
   }
 
-  /** Counts take longer to reach every peer of a large fleet, where exchanges are rarer. */
+  /** Epochs are longer in a large fleet, because counts take longer to reach every peer. */
   get #epochMs(): number {
     return this.#context.limits.epochMs * this.#context.fleet.epochFactor
   }
@@ -280,7 +283,7 @@ export class Census {
     return (this.#epochMs * 2) / 3
   }
 
-  /** Limits how fast epochs pass, so that a faulty peer can neither keep the census unsettled nor exhaust their numbers (SPEC O22). */
+  /** Limits how fast epochs advance, so that a faulty peer can neither keep the census unsettled nor exhaust the numbers (SPEC O22). */
   #mayEnter(epoch: number, now: number): boolean {
     const leastMs = this.#context.limits.epochMs / 4
     if (epoch > Math.max(this.#epoch + 1, this.#context.unixTime() / leastMs)) return false
@@ -303,13 +306,13 @@ export class Census {
 
   #expire(now: number): void {
     if (this.#endsAt !== undefined) return
-    // The first peer to start an epoch takes all others along. The random part makes it few that start at once.
+    // All peers follow the first peer that starts an epoch. The jitter keeps many peers from starting it at the same time.
     const waitMs = this.#epochMs * (1 + this.#context.generator.fraction() / 2)
     this.#endsAt = Math.ceil(Math.max(now, (this.#enteredAt ?? now) + waitMs))
     this.#context.report('epoch')
   }
 
-  /** Adds this peer to the sketches. Returns a line in which it is new, if any, and what that counted as running it before. */
+  /** Adds this peer to its sketches. If a line changed, returns the key of that line and its previous `run` sketch. */
   #addOwn(): { key: string; before: Sketch | undefined } | undefined {
     let added: { key: string; before: Sketch | undefined } | undefined
     for (const { object, entry, what } of this.#own) {
@@ -325,7 +328,7 @@ export class Census {
     return added
   }
 
-  /** A line without failures that a later `retry` invalidated; undefined if the version is not counted. */
+  /** Returns a line without the failures that a later `retry` has invalidated, or undefined if the version is not counted. */
   #lineAt(lines: Lines, key: string): Line | undefined {
     const counted = this.#refresh().byKey.get(key)
     return counted === undefined ? undefined : this.#lineOf(lines, counted)
@@ -339,7 +342,7 @@ export class Census {
     return { ...rest, retries }
   }
 
-  /** Merges a neighbour's lines. Returns within which time the result should spread, ms; undefined if nothing changed. */
+  /** Merges a neighbour's lines. Returns the delay within which the result should be sent on, or undefined if nothing changed. */
   #merge(lines: Lines, theirs: MessageOf<'census'>['lines'], isNews: boolean, now: number): number | undefined {
     let soonMs: number | undefined
     const { byObject } = this.#refresh()
@@ -354,7 +357,7 @@ export class Census {
       this.#digest = undefined
       const what = mostUrgentNew(line, merged, this.#previous.get(key))
       if (isNews && what !== undefined) this.#noteNews(key, what === 'failed' ? undefined : line.run, now)
-      // Counts of the last epoch are not new, but spread until all peers have equal lines.
+      // Counts that the previous epoch already had are not urgent, but they must spread until all peers have equal lines.
       const { censusMs } = this.#context.limits
       const withinMs = what === undefined ? censusMs * 5 : what === 'failed' ? censusMs / 5 : censusMs
       soonMs = Math.min(soonMs ?? withinMs, withinMs)
@@ -376,7 +379,7 @@ export class Census {
     }
   }
 
-  /** Recomputes the counted versions after a change of log or statements. */
+  /** Recomputes the counted versions if the upgrade log or the statements have changed. */
   #refresh(): CountedVersions {
     const { log, statements } = this.#context
     if (log.size === this.#knownLog && statements.size === this.#knownStatements) return this.#counted

@@ -1,49 +1,50 @@
 /**
- * The time of day that a peer uses (SPEC D21, S27). `now` is monotonic; the host's clock may be wrong, and may be set while the peer runs.
- * A new setting is adopted only if the neighbours' clocks, or the times of what operators signed, support it.
+ * Decides which wall-clock time a peer uses (SPEC D21, S27). `now` is monotonic, but the host's clock may be wrong, and may be
+ * set while the peer runs. The peer adopts such a change only if it is consistent with the neighbours' clocks and with the
+ * times of operators' signatures. All times are in milliseconds.
  */
 
 import { formatDuration } from '../../schedule/duration.ts'
 import { SmallMap } from '../../small-map.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 
-/** Tolerated difference between two clocks. */
+/** The maximum tolerated difference between two clocks. */
 const MAX_SKEW_MS = 300_000
-/** Neighbours without which no clock is considered wrong. */
+/** The number of neighbours that it takes to declare this peer's clock wrong. */
 const QUORUM = 3
-/** A clock that shows an earlier time is wrong: this software did not exist yet. */
+/** A clock that shows an earlier time must be wrong, because this software did not exist yet. */
 const EARLIEST = Date.UTC(2026, 0)
-/** Tolerance for the clock of a signing operator, which may take local time for UTC. */
+/** The tolerance for the clock of an operator who signs. That machine may mistake local time for UTC. */
 const MAX_SIGNER_SKEW_MS = 24 * 3_600_000
-/** Time after the start within which a neighbour, if there is one, has sent its time. */
+/** If the peer has any neighbour, it receives a neighbour's time within this long after startup. */
 const SETTLE_MS = 15_000
-/** Time between two checks of a setting that was not adopted. */
+/** The interval at which a rejected change of the clock is checked again. */
 const RETRY_MS = 60_000
 
 export class ClockSkew {
   readonly #context: PeerContext
-  /** How far each peer's clock is ahead of `now`, to the second, ms. */
+  /** The offset of each peer's clock from `startTimeAt(now)`, rounded to a second. */
   readonly #peerClocks = new SmallMap<string, number>()
-  /** How far the host's clock is ahead of `now`, ms. */
+  /** The offset of the host's clock from `startTimeAt(now)`. */
   #hostMs = 0
-  /** Since when a new setting of the host's clock is not adopted, ms; undefined if there is none. */
+  /** The time since which a change of the host's clock has been rejected, or undefined if none is. */
   #refusedAt: number | undefined
   #isReported = false
   #startedAt: number | undefined
   #isSettled = false
-  /** A neighbour's clock differs from the time in use by more than `MAX_SKEW_MS`: what follows from it may end when neighbours change. */
+  /** Whether a neighbour's clock is off by more than `MAX_SKEW_MS`. If so, a change of neighbours can change this class's verdicts. */
   areApart = false
 
   constructor(context: PeerContext) {
     this.#context = context
   }
 
-  /** The time that the host's clock shows, Unix ms. It is sent to other peers, whether this peer uses it or not. */
+  /** Returns the Unix time on the host's clock. It is sent to other peers even if this peer does not trust it. */
   hostTimeAt(now: number): number {
     return this.#context.startTimeAt(now) + this.#hostMs
   }
 
-  /** The host's clock was set, or the host slept. @param aheadMs how far it is ahead of `now` */
+  /** Handles a jump of the host's clock, because it was set or the host was suspended. @param aheadMs its new offset from `now` */
   onHostClock(aheadMs: number, now: number): void {
     this.#hostMs = aheadMs
     this.#refusedAt = undefined
@@ -51,7 +52,7 @@ export class ClockSkew {
     this.#compare(now)
   }
 
-  /** A summary contained the time of the sender's host. Its latency is ignored. */
+  /** Records the time from a neighbour's summary. The latency of the message is ignored. */
   onPeerTime(peer: string, theirs: number | undefined, now: number): void {
     if (theirs === undefined) return
     const isDoubtful = this.areApart || Math.abs(theirs - this.#context.timeAt(now)) > MAX_SKEW_MS
@@ -63,7 +64,7 @@ export class ClockSkew {
     if (this.#conclusions(now) !== before) this.#context.report('conditions')
   }
 
-  /** All that schedules conclude from the neighbours' clocks, to be compared. It also changes when neighbours come and go. */
+  /** Summarises everything that schedules derive from the neighbours' clocks, so that a change can be detected. */
   #conclusions(now: number): string {
     return [this.areApart, this.problem(now) !== undefined, this.#lag(now)].join()
   }
@@ -73,12 +74,11 @@ export class ClockSkew {
   }
 
   /**
-   * What is wrong with the time that this peer uses, as a clause; undefined if nothing is known to be.
-   *
-   * @param quorum neighbours needed for that: two that agree are too few for a decision, and enough to tell an operator
+   * Returns a clause that describes what is wrong with this peer's clock, or undefined if no problem is known.
+   * @param quorum how many neighbours must disagree with it. Two are enough to warn an operator, but too few for a decision.
    */
   problem(now: number, quorum = QUORUM): string | undefined {
-    // What starts a peer may ask before its first event, which brings the time.
+    // The driver may call this before the first event, when the time is not known yet.
     if (now === 0) return undefined
     const time = this.#context.timeAt(now)
     if (time < EARLIEST) return `the clock of this peer shows ${new Date(time).toISOString().slice(0, 10)}`
@@ -89,15 +89,16 @@ export class ClockSkew {
   }
 
   /**
-   * The time at which pauses expire: this peer's, or the neighbours' if that is far behind. Since it is never later than this peer's,
-   * neighbours that lie can prolong a pause, but not end it. Before the first neighbour's time, or `SETTLE_MS`, no pause expires.
+   * Returns the time against which pauses expire. It is this peer's time, or the neighbours' time if that is far behind.
+   * Neighbours that lie can therefore prolong a pause, but cannot end it. No pause expires until a neighbour has sent its time
+   * or `SETTLE_MS` has passed.
    */
   fleetTime(now: number): number {
     if (!this.#isSettled) return Number.NEGATIVE_INFINITY
     return this.#context.timeAt(now) - (this.areApart ? this.#lag(now) : 0)
   }
 
-  /** Returns when the next check is due, ms. */
+  /** Returns the time of the next check. */
   tick(now: number): number {
     this.#startedAt ??= now
     if (!this.#isSettled && now >= this.#startedAt + SETTLE_MS) this.settle()
@@ -109,7 +110,7 @@ export class ClockSkew {
     return Math.min(settlesAt, now + RETRY_MS)
   }
 
-  /** From now on pauses expire: a neighbour has sent its time, or none did for long. */
+  /** Allows pauses to expire, because a neighbour has sent its time or `SETTLE_MS` has passed. */
   settle(): void {
     if (this.#isSettled) return
     this.#isSettled = true
@@ -126,7 +127,7 @@ export class ClockSkew {
     this.areApart = this.#clocks(now).some((ms) => Math.abs(ms - this.#context.clockAheadMs) > MAX_SKEW_MS)
   }
 
-  /** Whether a new setting of the host's clock is to be adopted. */
+  /** Whether to adopt a change of the host's clock. */
   #isTrusted(now: number): boolean {
     const clocks = this.#clocks(now, this.#hostMs)
     const isNear = (one: number, other: number): boolean => Math.abs(one - other) <= MAX_SKEW_MS
@@ -138,8 +139,8 @@ export class ClockSkew {
   }
 
   /**
-   * How far the neighbours' clocks are ahead of `now`, ms, ascending. Clocks that show a time before a known signature are left out, if
-   * `ownMs` itself is after it.
+   * Returns the offsets of the neighbours' clocks in ascending order. A clock that shows a time before a known signature is
+   * omitted, unless the clock with the offset `ownMs` does so too.
    */
   #clocks(now: number, ownMs = this.#context.clockAheadMs): number[] {
     const clocks: number[] = []
@@ -154,7 +155,7 @@ export class ClockSkew {
     return clocks.filter((ms) => time + ms >= floor).sort((a, b) => a - b)
   }
 
-  /** How far this peer is behind the median of its neighbours, ms; undefined if tolerable. */
+  /** Returns how far this peer is behind the median of its neighbours, or undefined if the difference is tolerable. */
   #skew(now: number, quorum: number): { ms: number; neighbours: number } | undefined {
     const clocks = this.#clocks(now)
     const areApart = clocks.length < QUORUM && clocks.at(-1)! - clocks[0]! > MAX_SKEW_MS
@@ -163,7 +164,10 @@ export class ClockSkew {
     return Math.abs(ms) <= MAX_SKEW_MS ? undefined : { ms, neighbours: clocks.length }
   }
 
-  /** How far the neighbours are behind this peer, ms; 0 if tolerable. The median counts, or of one or two the latest. */
+  /**
+   * Returns how far the neighbours are behind this peer, or 0 if that is tolerable. It uses the median of their clocks, or the
+   * latest clock if there are fewer than three.
+   */
   #lag(now: number): number {
     const clocks = this.#clocks(now)
     if (clocks.length === 0) return 0
@@ -183,7 +187,7 @@ export class ClockSkew {
   }
 }
 
-/** @param sorted at least one */
+/** @param sorted must not be empty */
 function medianOf(sorted: readonly number[]): number {
   const middle = sorted.length >> 1
   return sorted.length % 2 === 1 ? sorted[middle]! : (sorted[middle - 1]! + sorted[middle]!) / 2

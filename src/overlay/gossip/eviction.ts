@@ -1,11 +1,12 @@
 /**
- * Which record a full view drops (SPEC O3). It drops the stranger with the highest rank. If no stranger is left, it drops a pinned peer,
- * then a neighbour, and last a member of its own group, whose record is needed to obtain a permit. It never drops its own record.
+ * Decides which record a full view evicts (SPEC O3). The first choice is the stranger with the highest pseudorandom rank; a
+ * stranger is a peer with no other role. If no stranger is left, the view evicts a pinned peer, then a neighbour, and last a
+ * member of its own group, whose record is needed to obtain a permit. It never evicts its own record.
  */
 import type { PeerRecord, SignedRecord } from '../protocol/record.ts'
 import { hashOf, type PeerTable } from './peer-table.ts'
 
-/** What another peer is to this peer. `judged-peers.ts` decides which peers are pinned. */
+/** The role of a peer from this peer's point of view. `judged-peers.ts` decides which peers are pinned. */
 export type Role = 'self' | 'member' | 'neighbour' | 'pinned' | 'stranger'
 
 export interface Roles {
@@ -39,7 +40,7 @@ export function victimOf(records: Records, salt: number, roles: Roles): SignedRe
   return worstStranger(records, salt, roles) ?? last('pinned') ?? last('neighbour') ?? last('member')
 }
 
-/** The stranger that is dropped first. @param mayHaveFailed false skips the peers on which a version has failed */
+/** Returns the stranger that is evicted first. @param mayHaveFailed if false, peers on which a version has failed are skipped */
 export function worstStranger(
   records: Records,
   salt: number,

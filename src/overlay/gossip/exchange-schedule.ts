@@ -1,4 +1,4 @@
-/** When a peer exchanges state with its neighbours (SPEC O4, O5). `anti-entropy.ts` says what it sends then. */
+/** Decides when a peer exchanges state with its neighbours (SPEC O4, O5). `anti-entropy.ts` decides what it sends. */
 import { listOf } from '../../small-map.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 
@@ -10,7 +10,7 @@ const ROUNDS_UNTIL_REST = 3
 const AWAITING = 1 / 6
 /** The interval between pulls grows up to this factor while nothing is new, because a pull and its response list the whole view. */
 const MAX_PULL_FACTOR = 4
-/** Only a round that is rarer than this may be delayed to carry the counts of the census. */
+/** A round may be delayed to carry the counts of the census only if the interval between rounds is longer than this. */
 const DELAYABLE_MS = 60_000
 const NO_PEERS: never[] = []
 
@@ -24,7 +24,7 @@ const NO_PEERS: never[] = []
 export class ExchangeSchedule {
   readonly #context: PeerContext
   #intervalMs: number
-  /** It is 0 until the peer has its first neighbour. */
+  /** The time of the next round, or 0 until the peer has its first neighbour. */
   #roundAt = 0
   /** The next round may be this late, so that one message can also carry the counts of the census. */
   #slackMs = 0
@@ -76,7 +76,7 @@ export class ExchangeSchedule {
     this.#remaining = generator.shuffle(neighbours.slice()).slice(ROUNDS_UNTIL_REST)
   }
 
-  /** The time of the next round. It is the time at which the census has counts to send, unless that would be too late. */
+  /** Returns the time of the next round. The round is moved to the time at which census counts are due, unless that is too late. */
   nextRoundAt(countsDueAt: number, now: number): number {
     if (this.#roundAt === 0) this.#roundAt = now + this.#context.generator.jittered(this.#intervalMs)
     return countsDueAt <= this.#roundAt + this.#slackMs ? countsDueAt : this.#roundAt

@@ -1,4 +1,4 @@
-/** The components by which a peer learns the state of its fleet, and spreads its own. */
+/** The components with which a peer learns the state of its fleet and spreads its own state. */
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { AntiEntropy } from './anti-entropy.ts'
 import { Census } from './census.ts'
@@ -20,7 +20,7 @@ export class Gossip {
   readonly antiEntropy: AntiEntropy
   readonly ingest: Ingest
 
-  /** @param snapshot what earlier steps persisted: key → plain value */
+  /** @param snapshot the key-value pairs that earlier steps persisted */
   constructor(context: PeerContext, snapshot: ReadonlyMap<string, unknown>) {
     this.clock = new ClockSkew(context)
     this.history = new PeerHistory(context, snapshot)

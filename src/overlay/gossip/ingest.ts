@@ -1,6 +1,6 @@
 /**
- * Verification of received entries, statements, records and annexes, before they are stored or passed on (SPEC T, O6).
- * Refusals are returned, not thrown: the peer decides whether the sender is to blame.
+ * Verifies received entries, statements, records and annexes before they are stored or forwarded (SPEC T, O6). Refusals are
+ * returned instead of thrown, so that `Peer` can decide whether to blame the sender.
  */
 import { attempt, Refusal } from '../../errors.ts'
 import type { Statement } from '../../statements/statement.ts'
@@ -17,13 +17,13 @@ import type { View } from './view.ts'
 
 export type Ingested =
   | { what: 'new' | 'known' | 'orphan' }
-  /** Signed by keys that the newest root no longer covers (SPEC T14). Its sender may not know that root yet. */
+  /** The data is signed by keys that the newest root no longer covers (SPEC T14). The sender may not know that root yet. */
   | { what: 'lapsed' }
-  /** The record of a peer that is not admitted; it is not stored. */
+  /** The record belongs to a peer that is not admitted, so it is not stored. */
   | { what: 'stranger' }
-  /** Malformed or not correctly signed: the sender should have noticed. */
+  /** The data is malformed or has a bad signature, which the sender should have noticed. */
   | { what: 'forged'; refusal: Refusal }
-  /** Correctly signed, but it violates a rule of the log. */
+  /** The data is correctly signed, but violates a rule of the upgrade log. */
   | { what: 'unfit'; refusal: Refusal }
 
 export class Ingest {
@@ -47,8 +47,8 @@ export class Ingest {
   }
 
   /**
-   * Restores what this peer had stored, lapsed or not (SPEC T14). An entry may replace others that come later in the list, so
-   * orphans are retried.
+   * Restores the stored entries and statements, even if they have lapsed (SPEC T14). An entry may replace entries that come
+   * later in the list, so orphans are retried.
    */
   restore(entries: readonly Uint8Array[], statements: Parameters<StatementSet['restore']>[0]): void {
     let left = [...entries]
@@ -66,7 +66,7 @@ export class Ingest {
     return this.#addStatement(opened)
   }
 
-  /** The validator of gossipsub. `ignore`: another root than this peer's may make it valid, so its sender is not to blame (SPEC O27). */
+  /** The validator for gossipsub. `ignore` means that the data may be valid under another root, so the sender is not blamed (SPEC O27). */
   judge(topic: Topic, bytes: Uint8Array): 'accept' | 'ignore' | 'reject' {
     const open = () => (topic === 'entry' ? this.#trust.openEntry(bytes) : this.#trust.openStatement(bytes))
     const opened = attempt(open)
@@ -78,7 +78,7 @@ export class Ingest {
     return this.#roots.trust
   }
 
-  /** @param seenAt the latest sign of life of its peer that was reported, ms */
+  /** @param seenAt the time of the last reported sign of life from the record's peer */
   receiveRecord(bytes: Uint8Array, seenAt: number): Ingested & { signed?: SignedRecord } {
     const signed = attempt(() => this.#context.authority.openRecord(bytes))
     if (signed instanceof Refusal) return { what: 'forged', refusal: signed }
@@ -87,7 +87,10 @@ export class Ingest {
     return { what: this.#view.put(signed, seenAt) ? 'new' : 'known', signed }
   }
 
-  /** An annex counts only beside a stored record of its peer (SPEC O29). `awaitedFrom`: its peer, if schedules wait for its figures (S52). */
+  /**
+   * Stores an annex if the record of its peer is stored (SPEC O29). The result has `awaitedFrom` set to that peer if schedules
+   * are waiting for its traffic figures (S52).
+   */
   receiveAnnex(bytes: Uint8Array): Ingested & { awaitedFrom?: string } {
     const signed = attempt(() => this.#context.authority.openAnnex(bytes))
     if (signed instanceof Refusal) return { what: 'forged', refusal: signed }
@@ -100,8 +103,8 @@ export class Ingest {
   }
 
   /**
-   * Whether an operator may inject an entry; changes nothing. Stricter than `receiveEntry`: the entry must become the log's
-   * head, and each refusal names the fix.
+   * Checks whether an operator may inject an entry, without side effects. This is stricter than `receiveEntry`: the entry must
+   * become the head of the upgrade log. Every refusal includes a fix.
    */
   checkEntry(bytes: Uint8Array): Entry | Refusal {
     const entry = attempt(() => this.#trust.openEntry(bytes))
@@ -121,7 +124,7 @@ export class Ingest {
     return scheduled instanceof Refusal ? scheduled : entry
   }
 
-  /** Adds an operator's entry, whose bundle is complete here. */
+  /** Adds an operator's entry. Its bundle must already be complete on this peer. */
   injectEntry(bytes: Uint8Array): Entry | Refusal {
     const entry = this.checkEntry(bytes)
     if (entry instanceof Refusal) return entry
@@ -134,7 +137,7 @@ export class Ingest {
     return new Refusal('Lapsed', text, { fix: 'make it again, and sign that with keys of that root' })
   }
 
-  /** Manifests of all entries before this one, oldest first. */
+  /** Returns the manifests of all ancestors of an entry, oldest first. */
   #ancestors(entry: Entry): Manifest[] {
     const ancestors: Manifest[] = []
     for (let one = this.#context.log.get(entry.parent); one !== undefined; one = this.#context.log.get(one.parent))
@@ -167,7 +170,7 @@ export class Ingest {
   injectStatement(bytes: Uint8Array): Statement | Refusal {
     const statement = attempt(() => this.#trust.openStatement(bytes))
     if (statement instanceof Refusal) return statement
-    // Peers that do not have it yet would not accept it, even if this one has.
+    // Refuse it even if this peer already has it, because other peers would not accept it.
     if (!this.#trust.covers('statement', bytes)) return this.#lapsed('the statement')
     const { body } = statement
     if (body.what === 'pause' && statement.expires <= this.#context.unixTime())
@@ -211,7 +214,7 @@ export class Ingest {
   #addStatement(statement: Statement): Ingested {
     const addition = this.#context.statements.add(statement)
     if (addition === 'known') return { what: 'known' }
-    // A fleet has a roster for each group, which concerns only its members until there is another one.
+    // The first roster of a group matters only to its members, so it wakes no component on other peers.
     const { body } = statement
     const { group, statements } = this.#context
     const isForeign = body.what === 'roster' && body.group !== group && statements.newestRoster(body.group) === 1

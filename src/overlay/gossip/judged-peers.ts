@@ -1,4 +1,7 @@
-/** The peers whose records a view stores and sends first, and what schedules read of them (SPEC O9, O25, S8, S40 to S43). */
+/**
+ * Tracks the peers that schedules depend on, such as canaries (SPEC O9, O25, S8, S40 to S43). Their records are *pinned*: the
+ * view stores and sends them before other records.
+ */
 import { type Candidate, MAX_JUDGED, type Panel, type PeerSample } from '../../schedule/peer-sample.ts'
 import { type Filter, filterKey, MAX_PANELS, type ReadinessScope } from '../../schedule/schedule.ts'
 import { SmallMap } from '../../small-map.ts'
@@ -18,9 +21,9 @@ interface Reach {
   readonly isAlone: boolean
 }
 
-/** The most peers that are pinned because they are behind (O25). */
+/** The maximum number of peers that are pinned because they run old versions (O25). */
 const MAX_BEHIND = 8
-/** The most unpinned panels that are kept. This is more than the pending upgrades of a peer have. */
+/** The maximum number of cached unpinned panels. It exceeds the number that a peer's pending upgrades can have. */
 const MAX_UNPINNED = 256
 const NONE: never[] = []
 
@@ -70,7 +73,7 @@ export class JudgedPeers implements PanelListener {
     return this.#current().some((one) => one.wouldPin(record))
   }
 
-  /** Whether such a record would displace a peer that no other ranking pins, and that `mayGo`. */
+  /** Whether pinning this record would displace a peer that no other ranking pins, and for which `mayGo` returns true. */
   replaces(record: PeerRecord, mayGo: (peer: string) => boolean): boolean {
     const rankings = this.#current()
     return rankings.some((one) => {
@@ -118,7 +121,7 @@ export class JudgedPeers implements PanelListener {
     return this.#rankings
   }
 
-  /** Existing panels are kept, so that their peers do not become news again with each upgrade. */
+  /** Reuses existing panels, so that their peers are not announced again after each new upgrade. */
   #listRankings(): readonly Ranking[] {
     const { log, limits } = this.#context
     const room = Math.max(1, Math.floor((limits.view - limits.degreeMax) / 2))
@@ -172,7 +175,7 @@ export class JudgedPeers implements PanelListener {
 
   // ---- what schedules read
 
-  /** What the schedule of an upgrade sees of other peers. Time counts as settled only while the peer has a neighbour (S8). */
+  /** Returns the view of other peers that an upgrade's schedule evaluates. Settling time only passes while there is a neighbour (S8). */
   others(entry: Entry, object: string, now: number, { isCutOff, isAlone }: Reach): PeerSample {
     const { self, authority } = this.#context
     const since = (before: number | undefined) => (isCutOff ? undefined : (before ?? now))
@@ -197,7 +200,7 @@ export class JudgedPeers implements PanelListener {
     }
   }
 
-  /** The peers of a panel, for display. Unlike `others`, this does not start the time for which the panel has been settled. */
+  /** Returns the peers of a panel for display. Unlike `others`, this does not start the panel's settling time. */
   members(entry: Entry, object: string, filter: Filter): readonly Candidate[] {
     return this.#panel({ entry, object }, filter).members
   }
@@ -248,7 +251,7 @@ export class JudgedPeers implements PanelListener {
     return counts
   }
 
-  /** Counts the newest roster without excluded and leaving members. A member without a record counts, as one that is not ready. */
+  /** Counts the members of the newest roster that are neither excluded nor leaving. A member without a record counts as not ready. */
   #countMembers(group: string): number {
     const { statements } = this.#context
     const number = statements.newestRoster(group)

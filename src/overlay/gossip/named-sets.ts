@@ -2,7 +2,7 @@ import type { PeerContext } from '../protocol/peer-context.ts'
 import { newestKeptEntry } from '../protocol/snapshot.ts'
 
 const KEY = 'named'
-/** This is more than the newest schedules of an upgrade log name together, because one schedule names at most 16 sets. */
+/** This exceeds the number of sets in the newest schedules together, because one schedule names at most 16 sets. */
 const MAX_SETS = 256
 
 /**
@@ -17,7 +17,7 @@ export class NamedSets {
   /** One hash of upgrade, object and set for each note, with the oldest first. */
   #known: readonly number[]
 
-  /** @param snapshot what earlier steps persisted */
+  /** @param snapshot the key-value pairs that earlier steps persisted */
   constructor(context: PeerContext, snapshot: ReadonlyMap<string, unknown>) {
     this.#context = context
     this.#known = (snapshot.get(KEY) as number[] | undefined) ?? []

@@ -1,4 +1,4 @@
-/** A panel: the peers that the schedule of an upgrade judges, such as its canaries, a wave or a domain (SPEC O9, S7, S40 to S42). */
+/** A panel is a set of peers whose state a schedule depends on, such as the canaries, a wave or a domain (SPEC O9, S7, S40 to S42). */
 import type { Candidate, VersionState } from '../../schedule/peer-sample.ts'
 import { type Filter, type FirstWave, filterKey, MILLION } from '../../schedule/schedule.ts'
 import type { StatementSet } from '../../statements/statement-set.ts'
@@ -9,7 +9,7 @@ import type { NamedSets } from './named-sets.ts'
 import { type PinListener, Ranking, type Records } from './ranking.ts'
 import type { Judged } from './watched-upgrades.ts'
 
-/** This many peers after a first wave are awaited like its members, because they replace members that leave. */
+/** This many peers after the first wave are awaited like its members, because they replace members that leave. */
 const NEXT_IN_LINE = 4
 const NO_PEERS: never[] = []
 
@@ -127,7 +127,7 @@ export class PanelRanking extends Ranking {
       this.ranked.length = this.limit - 1
       this.isStale = true
     }
-    // Another peer moves up to be awaited. Its earlier changes were not news, so other peers may not know them.
+    // Another peer moves up and becomes awaited. Its earlier changes were not announced, so other peers may not know them.
     if (at < awaited && awaited <= this.ranked.length) this.#reportChange(awaited - 1, 'waits')
   }
 
@@ -155,7 +155,7 @@ export class PanelRanking extends Ranking {
   /** Reports the peer at an index if it is awaited, and its state differs from `before` in a way that matters to the schedule. */
   #reportChange(at: number, before: VersionState): void {
     const { peer, state } = this.ranked[at]!
-    // A panel by place treats peers that know of the upgrade like peers that do not.
+    // A panel that selects by place does not distinguish whether a waiting peer knows of the upgrade.
     const isAlike = state === before || (this.#filter.by === 'place' && isWaiting(before) && isWaiting(state))
     if (!isAlike && this.#isAwaitedAt(at)) this.#listener.onNews(peer)
   }

@@ -1,6 +1,6 @@
 /**
- * What happened on this peer (SPEC O26): when it received each entry and statement, and how each upgrade of its own objects went.
- * Bounded and persisted.
+ * A bounded, persistent history of this peer (SPEC O26). It records when the peer received each entry and statement, and the
+ * outcome of each upgrade of its objects.
  */
 import { SmallMap } from '../../small-map.ts'
 import { type ObjectState, targetOf } from '../protocol/lifecycle.ts'
@@ -18,22 +18,22 @@ export interface UpgradeNote {
   object: string
   from: number
   version: number
-  /** Hash of the upgrade's entry. */
+  /** The hash of the upgrade's entry. */
   entry: string
   result: 'upgraded' | 'failed' | 'went back'
   reason: string
-  /** Unix ms. */
+  /** The time in Unix milliseconds. */
   endedAt: number
-  /** Time in each phase, ms, as far as this process measured it. */
+  /** The milliseconds spent in each phase. Time before a restart is not included. */
   phases: Partial<Record<PhaseName, number>>
 }
 
 export class PeerHistory {
   readonly #context: PeerContext
-  /** Hash → Unix time in seconds, with fraction; oldest first. */
+  /** The time at which each hash was received, in fractional Unix seconds, oldest first. */
   readonly #receivedAt: SmallMap<string, number>
   #upgrades: readonly UpgradeNote[]
-  /** Object that is being upgraded → since when it is in its phase, ms, and how long it was in earlier ones. */
+  /** For each object that is upgrading, the start of its current phase and the durations of its earlier phases. */
   #running: SmallMap<string, { since: number; phases: UpgradeNote['phases'] }> | undefined
 
   constructor(context: PeerContext, snapshot: ReadonlyMap<string, unknown>) {
@@ -46,7 +46,7 @@ export class PeerHistory {
     this.#upgrades = (snapshot.get('upgrades') as UpgradeNote[] | undefined) ?? NONE
   }
 
-  /** Unix ms; undefined if it was evicted. */
+  /** Returns the time in Unix milliseconds, or undefined if the history no longer contains the hash. */
   receivedAt(hash: string): number | undefined {
     const seconds = this.#receivedAt.get(hash)
     return seconds === undefined ? undefined : Math.round(seconds * 1000)
@@ -55,7 +55,7 @@ export class PeerHistory {
     return this.#upgrades
   }
 
-  /** Records that an entry, a statement or a root was received. Before the first step the peer only restores its store. */
+  /** Records that an entry, a statement or a root was received. Calls before the first step come from a restore, and are ignored. */
   addReceived(hash: string): void {
     if (this.#context.time === 0 || this.#receivedAt.has(hash)) return
     const seconds = this.#context.unixTime() / 1000

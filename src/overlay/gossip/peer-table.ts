@@ -22,7 +22,7 @@ export class PeerTable<Known> {
   #hashes: readonly number[] = NONE
   #peers: readonly string[] = NONE
   #known: Known[] = NONE
-  /** In seconds, because small integers need no allocation. */
+  /** The times are in seconds, because small integers need no allocation. */
   #lastSeen: number[] = NONE
 
   get size(): number {
@@ -31,7 +31,7 @@ export class PeerTable<Known> {
   get peers(): readonly string[] {
     return this.#peers
   }
-  /** In the order of `peers`. */
+  /** The values, in the same order as `peers`. */
   get values(): readonly Known[] {
     return this.#known
   }
@@ -70,7 +70,7 @@ export class PeerTable<Known> {
     return found
   }
 
-  /** @param seenAt the time of a sign of life, in ms. It is ignored if a later one is known. */
+  /** @param seenAt the time of a sign of life, in milliseconds. It is ignored if a later time is known. */
   set(peer: string, known: Known, seenAt: number): void {
     const at = this.#find(peer)
     if (at < 0) return this.#insert(peer, known, seenAt)

@@ -1,6 +1,6 @@
 /**
- * The chain of trust roots, as far as this peer knows it (SPEC T13 to T16, O27). As in TUF each root signs the next one, and a peer
- * never goes back to an older one.
+ * This peer's copy of the chain of trust roots (SPEC T13 to T16, O27). As in TUF, each root signs the next root, and a peer
+ * never returns to an older root.
  */
 import { Refusal } from '../../errors.ts'
 import { SmallMap, SmallSet } from '../../small-map.ts'
@@ -11,33 +11,33 @@ import type { PeerContext } from '../protocol/peer-context.ts'
 import { rootKey } from '../protocol/snapshot.ts'
 import type { PeerHistory } from './peer-history.ts'
 
-/** Messages with unknown keys that a neighbour may broadcast before it is blamed: its newer root may be on its way (SPEC O27). */
+/** How many broadcasts with unknown keys a neighbour may send before it is blamed. Its newer root may still be in transit (SPEC O27). */
 const MAX_UNKNOWN_KEYS = 4
-/** Forks that are remembered, so that each raises one alarm. */
+/** The maximum number of forks that are remembered, so that each raises only one alarm. */
 const MAX_FORKS = 8
-/** How long before its expiry a root raises an alarm: time for its key holders to meet. */
+/** How long before its expiry a root raises an alarm. This gives the key holders time to sign the next root. */
 const WARN_MS = 14 * 24 * 3_600_000
-/** Hashes named in an alarm. */
+/** The maximum number of hashes that an alarm lists. */
 const MAX_NAMED = 4
 
-/** How another peer's newest root relates to this peer's: `rival` is on another branch. */
+/** How another peer's newest root relates to this peer's. `rival` means that it is on another branch. */
 export type RootOrder = 'same' | 'behind' | 'ahead' | 'rival'
 
 export type ReceivedRoot =
-  /** `orphan`: roots before it are missing here. */
+  /** `orphan` means that this peer lacks some of the preceding roots. */
   { what: 'new' | 'known' | 'orphan' } | { what: 'forged'; refusal: Refusal }
 
 export class Roots {
   readonly #context: PeerContext
   readonly #history: PeerHistory
   #trust: Trusted
-  /** How many roots are persisted, counting the first one, which every start is given. */
+  /** The number of persisted roots. It includes the first root, which always comes from the configuration. */
   #persisted = 1
-  /** Version of the root whose expiry raised an alarm; plus a half once it has expired. */
+  /** The version of the last root that raised an expiry warning. 0.5 is added once the alarm that it has expired was raised. */
   #warned = 0
-  /** Descriptions of known forks of the chain. */
+  /** The descriptions of the known forks of the chain. */
   #forks: SmallSet<string> | undefined
-  /** Neighbour → messages with unknown keys that it broadcast. */
+  /** The number of broadcasts with unknown keys from each neighbour. */
   #unknownKeys: SmallMap<string, number> | undefined
 
   constructor(context: PeerContext, history: PeerHistory) {
@@ -55,7 +55,7 @@ export class Roots {
     return { version, hash }
   }
 
-  /** A field of messages; absent for the first root, which every peer has. */
+  /** The `root` field for messages. It is omitted for the first root, which every peer has. */
   get headField(): { root?: Head } {
     return this.#trust.root.version === 1 ? {} : { root: this.head }
   }
@@ -68,7 +68,7 @@ export class Roots {
     return version === roots.length ? 'same' : 'behind'
   }
 
-  /** The roots that a peer with this newest one lacks. On a fork it is the one that proves the fork. */
+  /** Returns the roots that a peer lacks if its newest root is `theirs`. After a fork, returns the root that proves the fork. */
   missingAt(theirs: Head | undefined): Uint8Array[] {
     const version = theirs?.version ?? 1
     const { roots } = this.#trust
@@ -99,13 +99,13 @@ export class Roots {
     return { what: 'new' }
   }
 
-  /** Restores persisted roots, in their order. The configuration may contain newer ones: see `persist`. */
+  /** Restores the persisted roots, oldest first. The configuration may contain newer roots; see `persist`. */
   restore(persisted: readonly Uint8Array[]): void {
     for (const bytes of persisted) this.#trust = this.#trust.withRoot(bytes)
     this.#persisted = persisted.length + 1
   }
 
-  /** Persists roots from the configuration too, since the next start may be given fewer. */
+  /** Persists the roots from the configuration too, because the next start may be given fewer. */
   persist(): void {
     for (const root of this.#trust.roots.slice(this.#persisted)) this.#persist(root)
   }
@@ -115,7 +115,7 @@ export class Roots {
     this.#persisted = root.version
   }
 
-  /** An operator's root. Returns the answer to the operator. */
+  /** Adds a root that an operator has submitted, and returns the response for the operator. */
   inject(bytes: Uint8Array): string | Refusal {
     try {
       const next = this.#trust.withRoot(bytes)
@@ -132,9 +132,9 @@ export class Roots {
     }
   }
 
-  /** Whether a broadcast with unknown keys is excused: the neighbour may have a newer root that contains them. */
+  /** Whether to tolerate a broadcast with unknown keys, because the neighbour may have a newer root that contains them. */
   toleratesUnknownKey(peer: string): boolean {
-    // Created on demand, since most peers never need it.
+    // The map is created on demand, because most peers never need it.
     this.#unknownKeys ??= new SmallMap()
     const count = (this.#unknownKeys.get(peer) ?? 0) + 1
     this.#unknownKeys.set(peer, count)
@@ -145,7 +145,7 @@ export class Roots {
     this.#unknownKeys?.delete(peer)
   }
 
-  /** Leaves out lapsed entries and those that depend on them (SPEC T14). @param entries parents first */
+  /** Omits lapsed entries and the entries that depend on them (SPEC T14). @param entries must list parents before their children */
   withoutLapsed(entries: readonly Entry[]): Entry[] {
     const withheld = new Set<string>()
     return entries.filter(({ hash, parent, bytes, manifest }) => {
@@ -156,7 +156,7 @@ export class Roots {
     })
   }
 
-  /** Hashes of stored entries and statements that the newest root no longer covers (SPEC T14). */
+  /** Returns the hashes of the stored entries and statements that the newest root no longer covers (SPEC T14). */
   lapsed(): string[] {
     const { log, statements } = this.#context
     const entries = [...log.entries()].filter((one) => !this.#trust.covers('entry', one.bytes))
@@ -164,7 +164,7 @@ export class Roots {
     return [...entries, ...signed].map((one) => one.hash)
   }
 
-  /** Raises one alarm before the newest root expires, and one after (SPEC T16). Returns when to check again, ms. */
+  /** Raises one alarm before the newest root expires, and another after (SPEC T16). Returns the time of the next check. */
   tick(now: number): number {
     const { version, expires } = this.#trust.root
     const warnsAt = expires - WARN_MS

@@ -1,7 +1,9 @@
 /**
- * This peer's own record (SPEC O3, O5). Changes are collected, and signed only when the record is sent. If another process signs with
- * this peer's key, the peer refutes that with a higher incarnation, as in SWIM. It also tells its host (`contested`), which asks that
- * process for a proof of life: if both run, `duplicate-election.ts` decides which one stays.
+ * Maintains this peer's own record (SPEC O3, O5). Changes are collected, and are signed only when the record is sent.
+ *
+ * If another process signs records with this peer's key, the peer refutes them with a higher incarnation, as in SWIM. It also
+ * notifies its driver (`contested`), which asks that process for a proof of life. If both processes are running,
+ * `duplicate-election.ts` decides which of them stays.
  */
 import { Refusal } from '../../errors.ts'
 import { type AnnexFields, isNews, NO_FIELDS } from '../protocol/annex.ts'
@@ -12,22 +14,22 @@ import { gotWorse } from '../protocol/version-status.ts'
 import type { View } from './view.ts'
 
 export const SNAPSHOT_FORMAT = 1
-/** A smaller step of the clock leaves the times in the record as they are, s. */
+/** If the clock is set by fewer seconds than this, the times in the record are not adjusted. */
 const MIN_CLOCK_STEP_S = 60
 
-/** First and longest back-off between two refutations. */
+/** The initial and the maximum back-off between two refutations. */
 const MIN_REFUTE_MS = 1_000
 const MAX_REFUTE_MS = 5 * 60_000
 
-/** The content of a record, without what stays the same while the peer runs. */
+/** The parts of a record that can change while the peer runs. */
 export type RecordContent = Pick<PeerRecord, 'head'> & {
   addresses: readonly string[]
-  /** Sent beside the record as its annex (SPEC O29). */
+  /** These fields are sent separately, as the annex (SPEC O29). */
   annex: AnnexFields
   objects: Record<string, ObjectRecord>
   permit: PermitRecord | null
   left: boolean
-  /** Number of `leave` orders that earlier runs carried out. */
+  /** The number of `leave` commands that earlier runs carried out. */
   obeyed: number
 }
 
@@ -35,7 +37,7 @@ export class SelfRecord {
   readonly #context: PeerContext
   readonly #view: View
   #ticket: string | undefined
-  /** 0 until the first `boot`: no record is signed before it. */
+  /** This is 0 until the first `boot`, and no record is signed before then. */
   #incarnation: number
   #counter = 0
   /** The content of the last record of this incarnation, and of the next one if anything changed. */
@@ -43,17 +45,20 @@ export class SelfRecord {
   #pending: RecordContent | undefined
   /** The content of the last annex of this incarnation. */
   #signedAnnex = NO_FIELDS
-  /** The highest incarnation that another process signed with this key; 0 once it is refuted. */
+  /** The highest incarnation that another process has signed with this key, or 0 once it has been refuted. */
   #foreignIncarnation = 0
-  /** No refutation before this time, ms, and the back-off that led to it. */
+  /** The earliest time of the next refutation, and the current back-off. */
   #refutesAt = 0
   #backoffMs = 0
   /** The objects at the last `update`. */
   #objects: Readonly<Record<string, ObjectRecord>> = {}
-  /** How far the time of day was ahead of `now` then, s. */
+  /** The offset of the wall clock from `now` at the last `update`, in seconds. */
   #aheadS = 0
 
-  /** @param stored what an earlier run stored as `peer`. @throws Refusal DamagedStore for another format */
+  /**
+   * @param stored the value that an earlier run stored under the key `peer`
+   * @throws Refusal DamagedStore if the snapshot has an unknown format
+   */
   constructor(context: PeerContext, view: View, stored: unknown) {
     this.#context = context
     this.#view = view
@@ -73,12 +78,12 @@ export class SelfRecord {
     return this.#incarnation
   }
 
-  /** The current state of this peer's objects, signed or not. */
+  /** The current state of this peer's objects, including changes that have not been signed yet. */
   get objects(): Readonly<Record<string, ObjectRecord>> {
     return this.#objects
   }
 
-  /** Starts an incarnation after this one and `incarnation`, so that its records replace all earlier ones. */
+  /** Starts an incarnation that exceeds both the current one and `incarnation`, so that its records supersede all earlier records. */
   startIncarnation(incarnation: number): void {
     this.#incarnation = Math.max(this.#incarnation, incarnation) + 1
     this.#signed = undefined
@@ -89,8 +94,8 @@ export class SelfRecord {
   }
 
   /**
-   * A record with this peer's key came that this process did not sign: of a run whose disk was lost, or of another live process. That one
-   * refutes too, so both back off exponentially instead of outbidding each other for ever.
+   * Handles a record with this peer's key that this process did not sign. It comes from a run whose disk was lost, or from
+   * another live process. A live process refutes too, so both back off exponentially instead of outbidding each other forever.
    */
   onForeignRecord(incarnation: number, now: number): void {
     this.#foreignIncarnation = Math.max(this.#foreignIncarnation, incarnation)
@@ -98,7 +103,7 @@ export class SelfRecord {
     if (now - this.#refutesAt > 2 * this.#backoffMs) this.#backoffMs = 0
   }
 
-  /** Refutes foreign records if it is time. Returns when that is, ms. */
+  /** Refutes foreign records if the back-off has passed. Returns the time of the next refutation. */
   tick(now: number): number {
     if (this.#foreignIncarnation > 0 && this.#refutesAt <= now) {
       this.startIncarnation(this.#foreignIncarnation)
@@ -109,14 +114,14 @@ export class SelfRecord {
     return this.#foreignIncarnation === 0 ? Number.POSITIVE_INFINITY : this.#refutesAt
   }
 
-  /** The relation to the other process changed: the next refutation is due at once. */
+  /** Allows the next refutation at once, because the state of the conflict with the other process has changed. */
   resetBackoff(): void {
     this.#refutesAt = 0
     this.#backoffMs = 0
     this.#context.report('foreignRecord')
   }
 
-  /** The ticket goes out with the next record. */
+  /** Sets the ticket that the next record will contain. */
   setTicket(ticket: string): void {
     this.#ticket = ticket
     this.#signed = undefined
@@ -128,7 +133,7 @@ export class SelfRecord {
     return this.#pending !== undefined
   }
 
-  /** Returns which peers need the change soon; undefined if the last record has the same content. */
+  /** Sets the content of the next record. Returns which peers need it soon, or undefined if it equals the last record. */
   update(content: RecordContent, now: number): RecordChange | undefined {
     if (this.#incarnation === 0) return undefined
     const time = Math.floor(this.#context.timeAt(now) / 1000)
@@ -137,7 +142,7 @@ export class SelfRecord {
     this.#aheadS += movedS
     const objects = withSince(content.objects, this.#objects, time, movedS)
     this.#objects = objects
-    // The caller made it for this.
+    // The caller created `content` for this call, so it can be modified in place.
     const next: RecordContent = content
     next.objects = objects
     const change = this.#signed === undefined ? { forGroup: true, forAll: false } : changeBetween(this.#signed, next)
@@ -145,13 +150,13 @@ export class SelfRecord {
     return change
   }
 
-  /** The current record, signed; undefined before the first one. */
+  /** The current signed record, or undefined before the first record. */
   get bytes(): Uint8Array | undefined {
     this.seal()
     return this.#view.signed(this.#context.self)?.bytes
   }
 
-  /** Signs pending changes and stores the record in the view. Returns its bytes; undefined if nothing changed. */
+  /** Signs pending changes and stores the record in the view. Returns its bytes, or undefined if nothing has changed. */
   seal(): Uint8Array | undefined {
     const content = this.#pending
     if (content === undefined) return undefined
@@ -167,7 +172,7 @@ export class SelfRecord {
       head,
       group: this.#context.group,
       labels: this.#context.init.labels,
-      // Without a copy all records of this peer share one list.
+      // The list is not copied, so that all records of this peer share it.
       addresses: addresses.length > 8 ? addresses.slice(0, 8) : (addresses as string[]),
       objects: boundedObjects(objects),
       permit,
@@ -181,7 +186,7 @@ export class SelfRecord {
     return bytes
   }
 
-  /** Signs an annex without a record (SPEC D40). The next record comes with the peer's present annex, which replaces this one. */
+  /** Signs an annex without a record (SPEC D40). The next record brings the peer's regular annex, which supersedes this annex. */
   sealAnnexAlone(fields: AnnexFields): Uint8Array | undefined {
     if (this.#signed === undefined) return undefined
     this.#counter += 1
@@ -204,16 +209,16 @@ export class SelfRecord {
   }
 }
 
-/** Conditions on many peers, whose reasons name some of them in turn. */
+/** The kinds of reason that concern many peers. Their text names a changing selection of those peers. */
 const OF_MANY: ReadonlySet<string> = new Set(['canary', 'waves', 'domains', 'afterClass', 'any', 'guard', 'label'])
 
-/** Which peers need a changed record soon; the others get it by anti-entropy. */
+/** Says which peers need a changed record soon. The other peers receive it through anti-entropy. */
 export interface RecordChange {
-  /** The own group acts on permits and on which members serve. */
+  /** The peer's group acts on changes to permits and to whether a member serves. */
   forGroup: boolean
   /** Failures and addresses concern every peer. */
   forAll: boolean
-  /** Only figures of its traffic have changed, and no schedule waits for them. */
+  /** Only the traffic figures have changed, and no schedule is waiting for them. */
   isMinor?: true
 }
 
@@ -234,13 +239,14 @@ function changeBetween(last: RecordContent, next: RecordContent): RecordChange |
   return last.annex === next.annex ? undefined : { forGroup, forAll, isMinor: true }
 }
 
-/** Not serving, for another cause than an upgrade. */
+/** Whether an object is not serving for a reason other than an upgrade. */
 const isDown = (one: ObjectRecord | undefined): boolean =>
   one !== undefined && one.version > 0 && !one.serving && !BEGUN.has(one.phase) && one.why?.kind !== 'ready'
 
 /**
- * Ignores numbers in reasons, and the peers that some reasons name in turn: with every piece they would make a new record. Moments stay the
- * same while a wait goes on, and other peers tell them to operators.
+ * Compares two states, ignoring the numbers in reasons and the changing peers that some reasons name. Otherwise every
+ * downloaded piece would cause a new record. Timestamps are compared, because they are stable during a wait and other peers
+ * show them to operators.
  */
 function isEquivalent(a: ObjectRecord, b: ObjectRecord): boolean {
   const kind = a.why?.kind ?? ''
@@ -257,7 +263,7 @@ function isEquivalent(a: ObjectRecord, b: ObjectRecord): boolean {
   )
 }
 
-/** Deep equality of plain values. */
+/** Compares two plain values deeply. */
 const same = (a: unknown, b: unknown): boolean =>
   a === b || (typeof a === 'object' && typeof b === 'object' && JSON.stringify(a) === JSON.stringify(b))
 
@@ -280,7 +286,7 @@ const isSameState = (a: ObjectRecord, b: ObjectRecord): boolean =>
 const isSameStage = (a: ObjectRecord, b: ObjectRecord): boolean =>
   a.phase === b.phase && a.target === b.target && a.serving === b.serving && a.why?.kind === b.why?.kind
 
-/** Equal in everything but `since`. */
+/** Whether two states are equal in everything except `since`. */
 const isSameObject = (a: ObjectRecord, b: ObjectRecord): boolean =>
   isSameState(a, b) &&
   a.serving === b.serving &&
@@ -290,12 +296,11 @@ const isSameObject = (a: ObjectRecord, b: ObjectRecord): boolean =>
   same(a.failed, b.failed)
 
 /**
- * Sets `since`, the time at which each object entered its phase or began to wait for its present reason (SPEC O20). Objects that did not
- * change are replaced by those of `before`, since many simulated peers hold every version of a record.
- *
- * @param objects is modified: the caller made it for this
- * @param time Unix seconds
- * @param movedS by how much the clock was set since `before`
+ * Sets `since`, the time at which each object entered its phase or started to wait for its current reason (SPEC O20). Unchanged
+ * objects are reused from `before`, which saves memory when many simulated peers hold different versions of a record.
+ * @param objects is modified in place
+ * @param time the current time in Unix seconds
+ * @param movedS the seconds by which the clock was set since `before`
  */
 function withSince(
   objects: Record<string, ObjectRecord>,

@@ -1,6 +1,7 @@
 /**
- * The view: the newest signed record of each peer, reconciled by version vectors as in Scuttlebutt (SPEC O3). It holds a small fleet
- * completely. In a larger one it is bounded: `eviction.ts` says whose records are dropped.
+ * The view holds the newest signed record of each known peer, and is reconciled with version vectors as in Scuttlebutt (SPEC
+ * O3). It holds every record of a small fleet. In a larger fleet it is bounded, and `eviction.ts` decides which records are
+ * evicted. A *stranger* is a peer that is not a neighbour, not in this peer's group, and not pinned for a schedule.
  */
 
 import { SetDigest } from '../../digest.ts'
@@ -19,7 +20,7 @@ import { JudgedPeers } from './judged-peers.ts'
 import type { NamedSets } from './named-sets.ts'
 import { hashOf, PeerTable } from './peer-table.ts'
 
-/** Unknown peers that a full view accepts in an exchange, so that its sample changes. */
+/** The number of unknown peers that a full view accepts in an exchange, so that its sample keeps changing. */
 const STRANGERS_WHEN_FULL = 8
 const MAX_TOMBSTONES = 1024
 const NO_MEMBERS: ReadonlySet<string> = new Set()
@@ -32,23 +33,23 @@ export class View {
   readonly #context: PeerContext
   readonly #census: Census
   readonly named: NamedSets
-  /** Their records are pinned: stored and sent before others. */
+  /** The peers whose records are pinned, which means that they are stored and sent before other records. */
   judged: JudgedPeers
   readonly #records = new PeerTable<SignedRecord>()
-  /** Peers that became known to a full view when a version had failed on them: the records of others are offered far more rarely. */
+  /** The peers that entered a full view with a failed version. Such records are offered far more often, so they bias the sample. */
   readonly #knownAsFailed = new SmallSet<string>()
-  /** Stamps of dropped records, so that neighbours that hold them longer do not bring them back. */
+  /** The stamps of dropped records. They keep neighbours that still have those records from bringing them back. */
   readonly #tombstones = new SmallMap<string, Stamp>()
   #annexes = NO_ANNEXES
   readonly #digest = new SetDigest()
   readonly #salt: number
-  /** More peers are known than fit: of strangers only `limits.strangers` are stored. */
+  /** Whether the view has overflowed. If so, at most `limits.strangers` strangers are stored. */
   #isLarge = false
-  /** Strangers stored, as of the last count. */
+  /** The approximate number of stored strangers. `#countStrangers` corrects it. */
   #strangers = 0
-  /** Grows with every change. */
+  /** A counter that increases with every change. */
   changes = 0
-  /** Members of the own group, for this roster and number of statements; undefined: to be listed again. */
+  /** The cached members of this peer's group, with the roster and the number of statements from which they were computed. */
   #group: { members: ReadonlySet<string>; roster: Roster | undefined; statements: number } | undefined
 
   constructor(context: PeerContext, census: Census, named: NamedSets) {
@@ -62,11 +63,11 @@ export class View {
   get size(): number {
     return this.#records.size
   }
-  /** The fleet is larger than the view, as far as is known. */
+  /** Whether the fleet is known to be larger than the view. */
   get isFull(): boolean {
     return this.#context.fleet === BEYOND_VIEW
   }
-  /** Callers may change the view while they iterate: the list is replaced when a peer comes or goes. */
+  /** Callers may change the view while they iterate, because the array is replaced when a peer is added or removed. */
   all(): readonly SignedRecord[] {
     return this.#records.values
   }
@@ -76,7 +77,7 @@ export class View {
   signed(peer: string): SignedRecord | undefined {
     return this.#records.get(peer)
   }
-  /** The latest sign of life of a peer, ms; 0 if unknown. */
+  /** Returns the time of a peer's last sign of life, or 0 if the peer is unknown. */
   lastSeenAt(peer: string): number {
     return this.#records.lastSeenAt(peer)
   }
@@ -87,7 +88,7 @@ export class View {
     return this.#annexes
   }
 
-  /** Other members of the own group: those of the newest roster, then peers whose records name the group. */
+  /** The other members of this peer's group: first those in the newest roster, then the peers whose records name the group. */
   get groupMembers(): ReadonlySet<string> {
     const { group, statements } = this.#context
     if (group === null) return NO_MEMBERS
@@ -108,15 +109,15 @@ export class View {
     return members
   }
 
-  /** An unbiased sample, for shares of the fleet: without peers that are known only because a version failed on them. */
+  /** Returns an unbiased sample of the fleet. It omits the peers that are stored only because a version failed on them. */
   sample(): PeerRecord[] {
     const biased = this.knownAsFailed()
     return this.all().flatMap(({ record }) => (biased.has(record.peer) ? [] : [record]))
   }
 
   /**
-   * Peers that are known only because a version failed on them, so that they say nothing of a share of the fleet: they were offered for
-   * that, or they stayed for it when other strangers of their rank were evicted.
+   * Returns the peers that are stored only because a version failed on them, and that would therefore bias a sample. Either
+   * they were offered because of the failure, or the failure saved them from eviction.
    */
   knownAsFailed(): ReadonlySet<string> {
     const found = new Set(this.#knownAsFailed)
@@ -130,7 +131,7 @@ export class View {
 
   // ---- what is stored
 
-  /** Stores a verified record if it is newer. @param seenAt the latest sign of life of its peer, ms */
+  /** Stores a verified record if it is newer. @param seenAt the time of the last sign of life from its peer */
   put(signed: SignedRecord, seenAt: number): boolean {
     const { record, stamp } = signed
     const known = this.signed(record.peer)
@@ -161,14 +162,14 @@ export class View {
     const { record, weight } = signed
     this.#records.set(record.peer, signed, seenAt)
     this.#digest.add(weight)
-    // Components know this peer's own state; only a group, or a schedule that judges peers, looks at its record.
+    // Components know this peer's state directly. Its record matters only to a group, or to a schedule that counts peers.
     const isSeen = record.peer !== this.#context.self || record.group !== null || this.judged.mayCountSelf
     if (isSeen) this.#note()
     else this.changes += 1
     this.judged.onStored(record)
   }
 
-  /** Stores a verified annex if it is newer, and its peer's record is of the same incarnation (SPEC O29). */
+  /** Stores a verified annex if it is newer and has the same incarnation as its peer's record (SPEC O29). */
   putAnnex(signed: SignedAnnex): boolean {
     const { peer, incarnation } = signed.annex
     const record = this.get(peer)
@@ -180,8 +181,8 @@ export class View {
   }
 
   /**
-   * What a peer holds of a fleet larger than its view after a long time (SPEC M32): the records of its neighbours, and as many strangers as
-   * it stores, those that it prefers. Until then it holds its own record alone, and nothing has failed.
+   * Fills the view as it would be after a long time in a large fleet (SPEC M32), with the neighbours and the lowest-ranked
+   * strangers that fit. The view must contain only this peer's record, and no version may have failed.
    */
   fill(neighbours: readonly SignedRecord[], strangers: readonly SignedRecord[], seenAt: number): void {
     const { limits } = this.#context
@@ -199,12 +200,12 @@ export class View {
     this.#note()
   }
 
-  /** Records a sign of life of a peer. Returns its record. @param at ms */
+  /** Records a sign of life from a peer, and returns its record. */
   markSeen(peer: string, at: number): PeerRecord | undefined {
     return this.#records.markSeen(peer, at)?.record
   }
 
-  /** Drops a record. Only a newer one of its peer is accepted again. */
+  /** Drops a peer's record. Afterwards, only a newer record of that peer is accepted. */
   drop(peer: string): void {
     const known = this.signed(peer)
     if (known === undefined) return
@@ -219,17 +220,17 @@ export class View {
     return dropped !== undefined && !isNewer(stamp, dropped)
   }
 
-  /** An operator said that some peer is gone: it is counted no more. */
+  /** Updates the census after an operator has declared a peer gone. */
   onWrittenOff(): void {
     this.#census.onRemoved(this.#context.time)
   }
 
-  /** The peer with the oldest sign of life, if that was before `before`, ms, and the record may be dropped. */
+  /** Returns the droppable peer that has been silent the longest, if it was last seen before the time `before`. */
   longestSilent(before: number): string | undefined {
     return this.#findLongestSilent(before).peer
   }
 
-  /** The oldest sign of life of a peer whose record may be dropped, ms; Infinity if there is none. */
+  /** The oldest sign of life from any droppable peer, or Infinity if there is no such peer. */
   get oldestLastSeen(): number {
     return this.#findLongestSilent(Number.POSITIVE_INFINITY).seenAt
   }
@@ -244,7 +245,7 @@ export class View {
     return found
   }
 
-  // ---- the bound
+  // ---- the size limit
 
   get #roles(): Roles {
     return { pinned: this.judged.pinned, of: (record) => this.#roleOf(record) }
@@ -261,43 +262,43 @@ export class View {
     return this.#roleOf(record) === 'stranger'
   }
 
-  /** Peers that only claim to be of the group fill what the roster leaves free. */
+  /** Peers that name the group but are not in its roster count as members only while the group has room. */
   #isMember({ peer, group }: PeerRecord): boolean {
     if (group === null || group !== this.#context.group) return false
-    // One less, since this peer is a member too.
+    // Subtract one, because this peer is a member too.
     return this.groupMembers.has(peer) || this.groupMembers.size < MAX_GROUP_MEMBERS - 1
   }
 
-  /** Whether a record is never evicted for that of a stranger or a pinned peer. */
+  /** Whether a record takes priority over those of strangers and pinned peers. */
   #isKept(record: PeerRecord): boolean {
     return this.#context.isNeighbour(record.peer) || this.#isMember(record)
   }
 
-  /** A peer that left is of interest only to its neighbours and its group, whose permits its last record returns (SPEC O12, P3). */
+  /** A peer that has left matters only to its neighbours and to its group, because its last record releases its permits (SPEC O12, P3). */
   #isForgettable(record: PeerRecord): boolean {
     return hasLeft(record) && !this.#isKept(record)
   }
 
-  /** Whether the record of a peer that is unknown here is stored, perhaps in place of another one. */
+  /** Whether to store the record of a previously unknown peer, possibly in place of another record. */
   #admits(signed: SignedRecord): boolean {
     const { record } = signed
     const { self, limits } = this.#context
     if (record.peer === self || this.#isKept(record)) return true
     const isFull = this.size >= limits.view
     if (!isFull && (!this.#isLarge || this.#strangers < limits.strangers)) return true
-    // Only strangers are evicted for a pinned record, not neighbours or members of the group.
+    // Only strangers are evicted for a pinned record. Neighbours and group members are not.
     if (this.judged.wants(record)) return !isFull || this.#hasStranger() || this.#makesStranger(record)
     const worst = this.#worstStranger()
     return worst !== undefined && evictionRankOf(signed, this.#salt) < evictionRankOf(worst, this.#salt)
   }
 
-  /** Whether this record would be pinned in place of one that may be evicted then. */
+  /** Whether pinning this record would turn another pinned peer into a stranger, which could then be evicted. */
   #makesStranger(record: PeerRecord): boolean {
     const { self } = this.#context
     return this.judged.replaces(record, (peer) => peer !== self && !this.#isKept(this.get(peer)!))
   }
 
-  /** Evicts what exceeds the bounds after a record was added. */
+  /** Evicts the records that exceed the limits after a record was added. */
   #bound(): void {
     const { view, strangers } = this.#context.limits
     if (this.size > view) {
@@ -351,7 +352,7 @@ export class View {
 
   // ---- what neighbours exchange
 
-  /** The version vector: ⟨peer, incarnation, counter⟩ of all records. */
+  /** Returns the version vector, which lists ⟨peer, incarnation, counter⟩ for every record. */
   vector(): SignedRecord['stamp'][] {
     return this.all().map(({ stamp }) => stamp)
   }
@@ -364,8 +365,8 @@ export class View {
   }
 
   /**
-   * The delta for a neighbour's vector: newer records, and a sample of at most `room` records of peers that it does not name. Pinned
-   * records are always in it; if `room` is 0, failures are too.
+   * Returns the records to send in response to a neighbour's vector: all newer records, and a sample of at most `room` unlisted
+   * peers. Pinned records are always included. If `room` is 0, records with failures are included too.
    */
   newerThan(vector: readonly Stamp[], room: number, generator: Generator): SignedRecord[] {
     const theirs = new Map(vector.map((stamp) => [stamp[0], stamp]))
@@ -379,7 +380,7 @@ export class View {
       if (known !== undefined) {
         if (isNewer(stamp, known)) fresher.push(signed)
       } else if (hasLeft(record)) {
-        // Not left to the sample: they are few, and their peers will not send them again.
+        // These records bypass the sampling, because there are few of them and their peers will not send them again.
         if (!this.#isForgettable(record)) fresher.push(signed)
       } else if (judged.has(record.peer) || (room === 0 && hasFailed)) pinned.push(signed)
       else others.push(signed)
@@ -388,7 +389,7 @@ export class View {
     return fresher.concat(pinned, others.length <= left ? others : generator.sample(others, left))
   }
 
-  /** The stamps, of these peers, that neighbours need soon: of the own record, pinned ones, failures, and peers that left. */
+  /** Returns the stamps that neighbours need soon, among the given peers: this peer, pinned peers, and peers that failed or left. */
   urgentStamps(peers: readonly string[]): SignedRecord['stamp'][] {
     return peers.flatMap((peer) => {
       const signed = this.signed(peer)
@@ -399,7 +400,7 @@ export class View {
     })
   }
 
-  /** The stamps stored here for records of which `named` has newer ones; counter 0 where none is stored. */
+  /** Returns the local stamps of the records for which `named` lists a newer version. The counter is 0 if no record is stored. */
   olderThan(named: readonly Stamp[]): SignedRecord['stamp'][] {
     const found: SignedRecord['stamp'][] = []
     for (const theirs of named) {
@@ -411,7 +412,7 @@ export class View {
     return found
   }
 
-  /** Stored records that are newer than those named, each once. */
+  /** Returns the stored records that are newer than the given stamps, without duplicates. */
   newerOf(named: readonly Stamp[]): SignedRecord[] {
     const found = new Set<SignedRecord>()
     for (const theirs of named) {
@@ -436,7 +437,7 @@ export class View {
     return this.#annexes.lacks(records, annexes, ([peer, incarnation]) => this.get(peer)?.incarnation === incarnation)
   }
 
-  /** What a new neighbour of the own group needs: the own record, and those of members that left, which return their permits. */
+  /** Returns the records that a new neighbour in this group needs: this peer's, and those with which departed members release permits. */
   forGroup(): SignedRecord[] {
     const { self } = this.#context
     return this.all().filter(({ record }) => record.peer === self || (hasLeft(record) && this.#isKept(record)))

@@ -1,6 +1,7 @@
 /**
- * What the newest schedules of a log watch on other peers: upgrades whose changes must spread fast (SPEC O21, S22), and panels, the sets of
- * peers that they look at (O9, S43). `judged-peers.ts` says whose records are pinned for a panel.
+ * Derives from the newest schedules which information about other peers must spread quickly (SPEC O21, S22). It also lists
+ * their panels, which are the sets of peers that a schedule depends on (O9, S43). `judged-peers.ts` pins the records of each
+ * panel.
  */
 import { shortHash } from '../../names.ts'
 import {
@@ -18,9 +19,9 @@ import type { PeerRecord } from '../protocol/record.ts'
 import { gotWorse, statusIn } from '../protocol/version-status.ts'
 import { keyOf } from './census-line.ts'
 
-/** Of each kind only the newest upgrades are watched. */
+/** Only this many of the newest upgrades of each kind are watched. */
 const MAX_WATCHED = 4
-/** While a fleet goes to another version at once, most exchanges of counts bring a larger share. */
+/** When a whole fleet upgrades at once, most exchanges increase the count by more than this fraction. */
 const SUDDEN_NEWS = 0.02
 
 interface Upgrade {
@@ -29,23 +30,23 @@ interface Upgrade {
 }
 
 interface Watched {
-  /** Upgrades with guards, which halt them when they fail elsewhere. */
+  /** The upgrades with a guard, which halts the rollout if the version fails on other peers. */
   readonly guarded: readonly Upgrade[]
   /**
-   * Keys of the census's lines that spread fast, each with the least share of its count that has to be new for that. Guards and custom
-   * schedules read every change. The newest upgrade spreads fast, too, if all peers begin it at once, but not each peer that joins
-   * later. Those may pass through earlier ones at any time.
+   * The census lines that spread quickly, by key. The value is the fraction by which the count must grow to be urgent. It is 0
+   * for guards and custom schedules, which read every change. The newest upgrade is also urgent if all peers start it at once,
+   * but not when a single peer joins later. Earlier upgrades are not, because a new peer may pass through them at any time.
    */
   readonly lines: ReadonlyMap<string, number>
 }
 
-/** Simulated peers that share a schema share this. */
+/** A cache that is shared by all simulated peers with the same schema. */
 const WATCHED_BY = new WeakMap<Schema, Watched>()
 
-/** Which share of the count of a census's line has to be new for it to spread fast; undefined if it never does. */
+/** Returns the fraction by which a census line must grow to spread quickly, or undefined if it never spreads quickly. */
 export const leastNews = (schema: Schema, key: string): number | undefined => watchedBy(schema).lines.get(key)
 
-/** Whether a record shows a failure that a guard halts for. */
+/** Whether a record shows a failure that may trigger a guard. */
 export function isAlarming(schema: Schema, record: PeerRecord): boolean {
   for (const { object, entry } of watchedBy(schema).guarded) {
     const seen = record.objects[object]
@@ -80,23 +81,23 @@ function watchedBy(schema: Schema): Watched {
   return watched
 }
 
-/** Schedules of the log's newest upgrades whose peers are pinned, of all classes together. */
+/** The maximum number of schedules whose peers are pinned, across all classes. The newest upgrades are chosen. */
 const MAX_SCHEDULES = 4
 
-/** The version of an upgrade's entry, of one object. */
+/** Identifies one upgrade of one object. */
 export interface Judged {
   entry: Entry
   object: string
 }
 
-/** What the newest schedules of a log look at. */
+/** The sets of peers that the newest schedules depend on. */
 export interface WatchedPanels {
   panels: readonly (Judged & { filter: Filter; firstWave: FirstWave })[]
-  /** Upgrades whose schedules count the peers that are ready. */
+  /** The upgrades whose schedules count the peers that are ready. */
   readiness: readonly Judged[]
 }
 
-/** Peers that share a schema share this. */
+/** A cache that is shared by all peers with the same schema. */
 const PANELS_BY = new WeakMap<Schema, WatchedPanels>()
 
 export function panelsWatchedBy(schema: Schema): WatchedPanels {

@@ -1,6 +1,6 @@
 /**
- * What the overlay asks before it exchanges anything with another peer (SPEC A4, A5). In an open fleet every peer takes
- * part; `membership/ticket-admission.ts` answers for private ones.
+ * Decides which peers may exchange messages with this peer (SPEC A4, A5). An open fleet admits every peer.
+ * `membership/ticket-admission.ts` implements this interface for private fleets.
  */
 import type { Ticket } from '../../trust/ticket.ts'
 import type { Head } from '../../upgrade/log.ts'
@@ -8,31 +8,31 @@ import type { Message } from './messages.ts'
 import type { SignedRecord } from './record.ts'
 
 export interface Admission {
-  /** What this peer shows; undefined in an open fleet. */
+  /** The ticket that this peer presents, or undefined in an open fleet. */
   readonly own: Ticket | undefined
-  /** Whether a connected peer has shown that it is a member. */
+  /** Whether a connected peer has proved that it is a member of the fleet. */
   admits(peer: string): boolean
-  /** Whether the peer of a ticket is admitted now. */
+  /** Whether the ticket currently admits its holder. */
   isGood(ticket: Ticket): boolean
-  /** Whether a record may be kept and passed on. */
+  /** Whether a record may be stored and forwarded. */
   covers(signed: SignedRecord): boolean
   maySend(to: string, kind: Message['kind']): boolean
   mayReceive(from: string, kind: Message['kind']): boolean
-  /** Takes one entry or statement of a stranger from the budget of all strangers. Returns whether there was one left. */
+  /** Charges one entry or statement to the budget that all unadmitted peers share. Returns false if the budget is used up. */
   spend(): boolean
   onConnected(peer: string): void
-  /** @param root the newest that its sender trusts, if the message names it */
+  /** @param root the newest root that the sender trusts, if the message names it */
   onTicket(from: string, text: string, root?: Head): void
-  /** A peer that asks to become a neighbour shows its record, and with it its ticket. */
+  /** Handles the record of a peer that asks to become a neighbour. The record contains that peer's ticket. */
   onIntroduction(from: string, record: Uint8Array): void
-  /** This peer has been given a new ticket. */
+  /** Replaces this peer's ticket. */
   renew(text: string): void
   forget(peer: string): void
-  /** Disconnects peers whose tickets have ended. Returns when to run again, ms. */
+  /** Disconnects peers whose tickets are no longer valid. Returns the time of the next check. */
   tick(now: number): number
 }
 
-/** All peers of open fleets in one process share it. */
+/** Admits every peer. It has no state, so all peers in one process can share it. */
 export const OPEN_FLEET: Admission = {
   own: undefined,
   admits: () => true,

@@ -1,4 +1,4 @@
-/** The alarms that a peer raises, with what they mean and what to do. docs/signals.md is written from this table. */
+/** The alarms that a peer raises, each with its meaning and its fix. docs/signals.md is generated from this table. */
 import { type ErrorMeaning, REFUSALS, type RefusalName } from '../../errors.ts'
 
 export type AlarmMeaning = Omit<ErrorMeaning, 'retry'>
@@ -85,11 +85,11 @@ const OWN_ALARMS = {
   }
 } as const satisfies Record<string, AlarmMeaning>
 
-/** An alarm about an input that is refused has the name of the refusal. */
+/** An alarm about a refused input is named after the refusal. */
 export type AlarmName = keyof typeof OWN_ALARMS | RefusalName
 
 export const ALARMS: Readonly<Record<keyof typeof OWN_ALARMS, AlarmMeaning>> = OWN_ALARMS
 
-/** Undefined for an alarm of a later release. */
+/** Returns undefined for an alarm that only a later release knows. */
 export const meaningOf = (name: string): AlarmMeaning | undefined =>
   (ALARMS as Readonly<Record<string, AlarmMeaning>>)[name] ?? (REFUSALS as Readonly<Record<string, ErrorMeaning>>)[name]

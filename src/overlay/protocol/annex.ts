@@ -1,6 +1,6 @@
 /**
- * A peer's annex (SPEC O29): what it publishes beside its record, whose form is strict. It is signed by the peer, may
- * hold fields that a release does not know, and is passed on byte for byte, so that later releases can add some.
+ * The annex is a signed document that a peer publishes in addition to its record (SPEC O29). The record has a strict schema,
+ * but an annex may contain unknown fields. Peers forward it byte for byte, so later releases can add fields.
  */
 import { z } from 'zod'
 import { nameSchema, peerIdSchema, peerNameSchema, versionSchema } from '../../names.ts'
@@ -8,10 +8,10 @@ import { MAX_CLASSES } from '../../upgrade/manifest.ts'
 import { addressesSchema } from './record.ts'
 import { fitTraffic, type TrafficFields, trafficSchema } from './traffic-report.ts'
 
-/** The same in all releases: what one of them signs, each of them passes on. */
+/** This limit must never change, because every release has to forward the annexes of every other release. */
 export const MAX_ANNEX_BYTES = 8 * 1024
 
-/** The signature, the peer's id and its counters take less than this. */
+/** An upper bound for the size of the signature, the peer's id and its counters. */
 const ENVELOPE_BYTES = 256
 
 const count = z.int().min(0).max(Number.MAX_SAFE_INTEGER)
@@ -24,33 +24,30 @@ export const MAX_KEPT_BUNDLES = 64
 export const MAX_OLD_CALLS = 8
 export const MAX_OPERATOR_TICKETS = 8
 const MAX_FAULT_FIELDS = 8
-/** The size of all reports in one annex, as JSON. Together with the addresses they must never make an annex too large to be accepted. */
+/** The maximum size of all reports in one annex, as JSON. It leaves room for the addresses within `MAX_ANNEX_BYTES`. */
 const MAX_REPORT_BYTES = 4 * 1024
 
-/**
- * How an object does at its version, as far as its record does not say it. Counts go up in steps, since every change travels
- * to all peers.
- */
+/** Health details of an object that its record lacks. Counts are published in steps, because every change is sent to all peers. */
 const objectHealthSchema = z.object({
   version: versionSchema,
-  /** Ends of its process within a day that no upgrade and no operator caused. */
+  /** How often its process exited within the last day, not counting upgrades and operator commands. */
   restarts: count.optional(),
-  /** The reason of the last one that was reported. */
+  /** The reason for the last reported exit. */
   reason: z.string().max(MAX_FAULT_TEXT).optional(),
-  /** Percent of its calls that fail through its fault. */
+  /** The percentage of its calls that fail because of the object itself. */
   failing: z.int().min(1).max(100).optional(),
   /** The restarts have stopped: the process has run for much longer than it did between any two of them. */
   recovered: z.literal(true).optional()
 })
 
 /**
- * A problem of the peer or its host. The peer does not say how to fix it, because operators run the commands that they read. The
- * reader's release makes the fix from `kind` and `fields`.
+ * A problem of the peer or its host. It contains no fix, because operators run the commands that they read, and another peer
+ * must not dictate them. The reader's release derives the fix from `kind` and `fields`.
  */
 const faultSchema = z.object({
-  /** Such as `disk` or `port`. A reader shows a kind that it does not know by its text. */
+  /** For example `disk` or `port`. If the reader does not know the kind, it shows only `text`. */
   kind: z.string().max(32),
-  /** `bad`: it does not work; `poor`: it will soon not work, or the peer works without it. */
+  /** `bad` means that something does not work. `poor` means that it will soon stop working, or that the peer can do without it. */
   grade: z.enum(['poor', 'bad']),
   text: z.string().max(MAX_FAULT_TEXT),
   /** The facts that the fix needs, such as a path. Their names and types depend on the kind. */
@@ -75,13 +72,16 @@ const listenerSchema = z.object({
 /** A neighbour whose connection broke, with its incarnation and its `alive` number at that time (SPEC O31). */
 const lostPeerSchema = z.object({ peer: peerIdSchema, incarnation: count, alive: count })
 
-/** The last hour, counted from 1970, in which the peer served a call at a version that is too old for the census (SPEC R7). */
+/** The last hour, counted from 1970, in which the peer served a call to a version that is too old for the census (SPEC R7). */
 const oldCallSchema = z.object({ object: nameSchema, version: versionSchema, hour: count })
 
 /** An operator's ticket that the peer has seen (SPEC A22). */
 const operatorTicketSchema = z.object({ peer: peerIdSchema, number: count, expires: count })
 
-/** How far a server is with `upstart finish` (SPEC X9). `agreed`: it has durably given up the rollback. `done`: its hook has succeeded. */
+/**
+ * A server's progress with `upstart finish` (SPEC X9). `agreed` means that it has durably given up the option to roll back.
+ * `done` means that its hook has succeeded.
+ */
 const finishStepSchema = z.object({ version: versionSchema, step: z.enum(['agreed', 'done']) })
 
 export type FinishStep = Readonly<z.infer<typeof finishStepSchema>>
@@ -93,20 +93,20 @@ export type OperatorTicket = Readonly<z.infer<typeof operatorTicketSchema>>
 export type LostPeer = Readonly<z.infer<typeof lostPeerSchema>>
 
 /**
- * What this release understands. A field that has another form is read as absent and costs the sender nothing: releases
- * that do not know the field pass it on unchecked.
+ * The fields that this release understands. A malformed field is treated as absent. The sender is not blamed for it, because
+ * releases that do not know the field forward it unchecked.
  */
 const fields = {
   /** Addresses of relays that hold a reservation for the peer, each ending in `/p2p/⟨relay⟩` (SPEC N24). */
   relays: addressesSchema.optional().catch(undefined),
   /** Addresses of other live processes that have the peer's identity (SPEC I9). */
   duplicates: addressesSchema.optional().catch(undefined),
-  /** What operators call the peer, and what they called it before. */
+  /** The peer's name for operators, and its previous name. */
   name: peerNameSchema.optional().catch(undefined),
   formerName: peerNameSchema.optional().catch(undefined),
-  /** The versions whose bundles it holds completely although it does not need them. The backups of its neighbours leave them out (SPEC D34). */
+  /** The versions whose complete bundles the peer stores without needing them. Its neighbours omit these from backups (SPEC D34). */
   keeps: z.array(versionSchema).max(MAX_KEPT_BUNDLES).optional().catch(undefined),
-  /** The release of upstart-peer that it runs, with its commit. Release 0.1.0 does not state it. */
+  /** The release of upstart-peer that the peer runs, with its commit. Release 0.1.0 does not publish this field. */
   release: z
     .string()
     .regex(/^[\w.+-]{1,64}$/)
@@ -120,7 +120,7 @@ const fields = {
   faults: z.array(faultSchema).max(MAX_FAULTS).optional().catch(undefined),
   listeners: z.array(listenerSchema).max(MAX_LISTENERS).optional().catch(undefined),
   lost: z.array(lostPeerSchema).max(MAX_LOST).optional().catch(undefined),
-  /** The peer raises this number to show that it runs, when another peer lists it as lost. */
+  /** When another peer lists this peer as lost, it raises this number to show that it is still running. */
   alive: count.optional().catch(undefined),
   /** Whether `faults`, `listeners` and `health` are complete. Earlier releases report only a part of them, and lack this field. */
   reportsAll: z.boolean().optional().catch(undefined),
@@ -129,7 +129,7 @@ const fields = {
   traffic: trafficSchema.optional().catch(undefined),
   trafficRevision: count.optional().catch(undefined),
   countsTraffic: z.boolean().optional().catch(undefined),
-  /** Object → the last rollback of a server that it took with data of an earlier version (SPEC X8). */
+  /** For each object, the last rollback of a server in which the object went back to the data of an earlier version (SPEC X8). */
   rolledBack: z
     .record(nameSchema, versionSchema)
     .refine((objects) => Object.keys(objects).length <= MAX_CLASSES)
@@ -163,18 +163,18 @@ export interface AnnexFields extends TrafficFields {
   readonly finish?: Readonly<Record<string, FinishStep>> | undefined
 }
 
-/** ⟨incarnation, counter⟩ are those of the record that the annex was first sent with: both only grow. */
+/** `incarnation` and `counter` are copied from the record that the annex was first sent with. Neither ever decreases. */
 export interface Annex extends AnnexFields {
   readonly peer: string
   readonly incarnation: number
   readonly counter: number
 }
 
-/** An annex whose signature was verified, with the signed bytes that are passed on. Immutable and shared. */
+/** A verified annex, with the signed bytes that are forwarded. It is immutable, so it can be shared. */
 export interface SignedAnnex {
   readonly annex: Annex
   readonly bytes: Uint8Array
-  /** What it adds to the digest of the annexes that a peer keeps. */
+  /** The contribution of this annex to the digest of all annexes that a peer stores. */
   readonly weight: number
 }
 
@@ -184,10 +184,10 @@ export function signedAnnex(annex: Annex, bytes: Uint8Array, hash53: (text: stri
   return { annex, bytes, weight }
 }
 
-/** Shared by all peers that publish nothing. */
+/** The empty annex, which all peers that publish nothing share. */
 export const NO_FIELDS: AnnexFields = Object.freeze({})
 
-/** The fields after a change: the same object if nothing changed, `NO_FIELDS` if none is left. */
+/** Applies a change to the fields. Returns `known` itself if nothing changed, and `NO_FIELDS` if no field is left. */
 export function changedFields(known: AnnexFields, change: AnnexFields): AnnexFields {
   const bounded = fitTraffic(withinBounds({ ...known, ...change }), MAX_ANNEX_BYTES - ENVELOPE_BYTES)
   const said = Object.entries(bounded).filter(([, value]) => value !== undefined)
@@ -195,11 +195,11 @@ export function changedFields(known: AnnexFields, change: AnnexFields): AnnexFie
   return JSON.stringify(fields) === JSON.stringify(known) ? known : fields
 }
 
-/** Whether two annexes of a peer differ in more than figures of its traffic that no other peer waits for. */
+/** Whether two annexes of a peer differ in anything but `traffic`. No other peer waits for a change in those figures alone. */
 export const isNews = (a: AnnexFields, b: AnnexFields): boolean =>
   a !== b && JSON.stringify({ ...a, traffic: undefined }) !== JSON.stringify({ ...b, traffic: undefined })
 
-/** Leaves out the reports that do not fit, the least important first, and withdraws the claim that they are complete. */
+/** Omits the reports that do not fit, starting with the least important. If any is omitted, `reportsAll` becomes false. */
 function withinBounds(fields: AnnexFields): AnnexFields {
   const { health, faults, listeners, lost, operators } = fields
   if ((health ?? faults ?? listeners ?? lost ?? operators) === undefined) return fields

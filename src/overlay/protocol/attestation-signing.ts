@@ -1,6 +1,6 @@
 /**
- * How attestations of live processes are signed (SPEC I1): like a peer's record, by its libp2p key, under a prefix of their
- * own that names the fleet. 64 bytes of signature, then JSON.
+ * Signs and verifies attestations (SPEC I1). Like a record, an attestation is signed with the peer's libp2p key, but under its
+ * own domain prefix, which names the fleet. The format is a 64-byte signature followed by JSON.
  */
 import type { KeyObject } from 'node:crypto'
 import { decode, encode, explain, sha256 } from '../../canonical-json.ts'
@@ -10,7 +10,7 @@ import { type AttestationForm, attestationSchema, MAX_ATTESTATION_BYTES } from '
 
 const SIGNATURE_BYTES = 64
 
-/** @param seed of the peer's key; without one nothing can be sealed */
+/** @param seed the seed of the peer's key. Without it, attestations can only be verified. */
 export function attestationForm(fleet: string, seed?: Uint8Array): AttestationForm {
   const domain = Buffer.from(`upstart-peer process 1\n${fleet}\n`)
   const message = (body: Uint8Array): Uint8Array => Buffer.concat([domain, body])

@@ -1,6 +1,6 @@
 /**
- * What a live process signs when it is asked (SPEC I1): that it holds its peer's key at this moment, and which process it
- * is. Each attestation is over what was asked, so it cannot be older than the question.
+ * An attestation is a signed response to a challenge (SPEC I1). It proves that a process holds its peer's key right now, and
+ * identifies the process. The signature covers the challenge, so an old attestation cannot be replayed.
  */
 import { z } from 'zod'
 import { hashSchema, peerIdSchema } from '../../names.ts'
@@ -11,25 +11,25 @@ export const MAX_ATTESTATION_BYTES = 4 * 1024
 const count = z.int().min(0).max(Number.MAX_SAFE_INTEGER)
 
 /**
- * What a process does about another one with its identity: `staying` has decided that it goes on serving, `stopped` serves
- * no calls for the rest of its life.
+ * What a process has decided about another process with the same identity. `staying` means that it continues to serve.
+ * `stopped` means that it never serves calls again.
  */
 export const ROLES = ['undecided', 'staying', 'stopped'] as const
 
-/** Fields that a release does not know are ignored. */
+/** Unknown fields are ignored. */
 export const attestationSchema = z.object({
   peer: peerIdSchema,
-  /** The number that the process drew at its start. */
+  /** A random number that the process chose when it started. */
   process: z.string().regex(/^[0-9a-f]{16}$/, 'a process number is 16 lower-case hex digits'),
-  /** How many attestations the process has made, this one included. */
+  /** The number of attestations that the process has made, including this one. */
   count: count.min(1),
-  /** Since its start, by a clock that no operator can set. */
+  /** The uptime of the process, measured by a monotonic clock. */
   upMs: count,
-  /** For how long it has had neighbours. */
+  /** How long the process has had neighbours. */
   memberMs: count,
-  /** sha-256 of what it answers: a random text, or the attestation before this one. */
+  /** The SHA-256 of the challenge, which is either a random string or the previous attestation. */
   over: hashSchema,
-  /** Where this process can be dialled. */
+  /** The addresses at which this process can be dialled. */
   addresses: addressesSchema,
   role: z.enum(ROLES)
 })
@@ -37,11 +37,11 @@ export const attestationSchema = z.object({
 export type Role = (typeof ROLES)[number]
 export type Attestation = z.infer<typeof attestationSchema>
 
-/** Signing, verification and hashing, passed in (`src/overlay/protocol/attestation-signing.ts`). */
+/** The cryptographic functions for attestations. `attestation-signing.ts` implements them. */
 export interface AttestationForm {
   seal(attestation: Attestation): Uint8Array
-  /** @throws Refusal where it is none, or not signed by the peer that it names */
+  /** @throws Refusal if the bytes are malformed, or are not signed by the peer that they name */
   open(bytes: Uint8Array): Attestation
-  /** sha-256, hex. */
+  /** Returns the SHA-256 in hexadecimal. */
   hash(bytes: Uint8Array): string
 }

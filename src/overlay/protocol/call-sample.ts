@@ -1,20 +1,20 @@
 /**
- * Calls, failures and durations of one object over some time (SPEC S24). Drivers count them in a `CallWindow` and pass each window to
- * the core, which adds the windows up.
+ * Statistics on the calls, failures and latencies of one object (SPEC S24). The daemon or the simulator counts calls in a
+ * `CallWindow` and passes each window to the core, which adds the windows up.
  */
 import type { CallCounts, Figures } from '../../schedule/traffic-comparison.ts'
 
-/** A driver passes on a window this long after its first call. An object without calls costs no timer and no event. */
+/** A window is reported this long after its first call, so an idle object needs no timer and causes no events. */
 export const WINDOW_MS = 5_000
 
 /** Bucket n holds the durations up to FIRST_BOUND_MS × 2^(n/4), so a quantile is known to within 9%. The last bound is 110 s. */
 const FIRST_BOUND_MS = 0.125
 const PER_DOUBLING = 4
 const LAST_BUCKET = 79
-/** A p99 counts as higher than another one only beyond this many standard deviations of each. */
+/** One p99 counts as higher than another only if the difference exceeds this many standard deviations of each. */
 const LATENCY_DEVIATIONS = 3
 
-/** The counts are fractions once old calls have been given less weight. */
+/** The counts can be fractions, because old calls are given less weight. */
 export interface CallSample extends CallCounts {
   /** The number of calls in each bucket, up to the last one in use. */
   readonly durations: readonly number[]
@@ -50,7 +50,7 @@ export const scaleSample = ({ calls, failed, durations }: CallSample, factor: nu
   durations: durations.map((one) => one * factor)
 })
 
-/** The timed calls, with those from a bucket on in the place of failures, so that two tails compare like two failure rates. */
+/** Counts the timed calls, and treats those in `bucket` or above as failed. Two latency tails can then be compared like failure rates. */
 export function tailOf({ durations }: CallSample, bucket: number): CallCounts {
   let [calls, failed] = [0, 0]
   for (const [at, count] of durations.entries()) {
@@ -60,7 +60,7 @@ export function tailOf({ durations }: CallSample, bucket: number): CallCounts {
   return { calls, failed }
 }
 
-/** The duration that this many calls exceed; undefined if there are no more calls than that. */
+/** Returns the duration that the given number of calls exceed, or undefined if the sample has no more calls than that. */
 function exceededBy({ durations }: CallSample, calls: number): number | undefined {
   let slower = 0
   for (let at = durations.length - 1; at >= 0; at--) {

@@ -1,46 +1,46 @@
 /**
- * What can change in a peer and concern another component (SPEC O13). The place where it changes reports it, by `PeerContext.report`.
- * The table in `reconcile.ts` says which components each change wakes.
+ * The kinds of change that one component of a peer reports to the others (SPEC O13). The code that makes a change calls
+ * `PeerContext.report`. The table in `reconcile.ts` lists the components that each change wakes.
  */
 export type Change =
-  // ---- what is signed
+  // ---- signed data
   /** An entry or a statement was stored. */
   | 'signed'
   | 'root'
   // ---- this peer
-  /** What its record says beside the objects: incarnation, addresses, ticket. */
+  /** The incarnation, the addresses or the ticket in this peer's record changed. */
   | 'identity'
-  /** Another process signs records with its key, or has stopped doing so. */
+  /** Another process has started or stopped signing records with this peer's key. */
   | 'foreignRecord'
-  /** Its clock, its load, a lock, its annex, or what the operator allows. */
+  /** The clock, the load, a lock, the annex, or the permissions that the operator grants have changed. */
   | 'conditions'
-  /** The host, an operator or the code of a schedule has reported on an object. */
+  /** The host, an operator or a custom schedule has reported an event for an object. */
   | 'objectEvent'
-  /** Objects have run: their phases, wishes and reasons may be others. */
+  /** The objects were evaluated, so their phases, requests and reasons may have changed. */
   | 'objectStates'
-  /** What is known of the grants of its group. */
+  /** This peer has learned something new about the grants in its group. */
   | 'grants'
   // ---- other peers
-  /** Connections, neighbours or contacts. */
+  /** The connections, neighbours or contacts changed. */
   | 'contacts'
-  /** The first neighbour has come, or the last one is gone. */
+  /** The peer gained its first neighbour, or lost its last. */
   | 'isolation'
-  /** More contacts are needed, or have come while neighbours or members of the group are missing. */
+  /** More contacts are needed, or new contacts arrived while neighbours or group members are missing. */
   | 'shuffles'
   /** A record or an annex was stored or dropped. */
   | 'view'
-  /** A judged peer has shown something new. */
+  /** A peer that a schedule depends on, such as a canary, has published a new state. */
   | 'judgedPeers'
-  /** The census counts other peers. */
+  /** The counts of the census changed. */
   | 'counts'
-  /** An epoch of the census has begun, or is to end. */
+  /** An epoch of the census has begun, or its end has been scheduled. */
   | 'epoch'
   /** The next round of anti-entropy was brought forward. */
   | 'nextRound'
   // ---- bundles
-  /** A bundle is ready or lost, or a sixteenth more of it is here. */
+  /** A bundle is ready or was lost, or another sixteenth of it has arrived. */
   | 'bundles'
-  /** Pieces do not come. */
+  /** A download has stalled. */
   | 'stalledTransfer'
-  /** Pieces may be requested or announced, or a request of another peer waits. */
+  /** Pieces can be requested or announced, or another peer's request is waiting. */
   | 'transfer'

@@ -1,13 +1,14 @@
 /**
- * The sans-IO contract of a peer (SPEC O1): `Peer.step(event, now) → effects`. The daemon and the simulator are two
- * loops around it. `now` is in milliseconds, counts the time that passes and never goes backwards while a peer lives; it begins with what
- * the host's clock shows at the start, and goes on whatever becomes of that (S27).
+ * The interface between the I/O-free core of a peer and its driver, which is the daemon or the simulator (SPEC O1). The driver
+ * calls `Peer.step(event, now)` and performs the effects that it returns. `now` is a monotonic time in milliseconds. It starts
+ * at the time of the host's clock, and is not affected if that clock is set later (S27).
  *
- * Duties of the driver that performs the effects, in the order given:
- *   E1  a `persist` is durable before any later effect of the same step is performed;
- *   E2  after a crash before it was durable, none of the step's effects has happened;
- *   E3  effects of one step are begun in order; those of later steps never overtake them;
- *   E4  every `run`, `send-piece`, `store-piece`, `reuse-pieces`, `unpack` and `ask-schedule` is answered by exactly one completion event, unless the process dies.
+ * The driver performs the effects in the given order, and guarantees the following:
+ * - E1: A `persist` is durable before any later effect of the same step is performed.
+ * - E2: If the process crashes before the `persist` is durable, none of the step's effects has happened.
+ * - E3: The effects of a step start in order, and the effects of later steps never overtake them.
+ * - E4: Every `run`, `send-piece`, `store-piece`, `reuse-pieces`, `unpack` and `ask-schedule` produces exactly one completion
+ *   event, unless the process dies.
  */
 import type { RefusalName } from '../../errors.ts'
 import type { ScheduleFacts } from '../../schedule/custom-api.ts'
@@ -21,77 +22,87 @@ import type { Annex, AnnexFields, SignedAnnex } from './annex.ts'
 import type { Message } from './messages.ts'
 import type { PeerRecord, SignedRecord } from './record.ts'
 
-/** A root of trust, as far as the overlay reads it. */
+/** The fields of a trust root that the overlay reads. */
 export interface TrustedRoot extends Readonly<Head> {
-  /** ms; Infinity if never. */
+  /** The expiry in Unix milliseconds, or Infinity if the root never expires. */
   readonly expires: number
   readonly bytes: Uint8Array
 }
 
 /**
- * What is trusted by the roots that are known (SPEC T13 to T16). Immutable: peers of one process that know the same roots
- * may share it. Synchronous, memoised by identity of the bytes; all throw Refusal.
+ * Verifies signed data against the known roots (SPEC T13 to T16). It is immutable, so peers in one process that know the same
+ * roots can share it. The methods are synchronous, cache their results by the identity of the bytes, and throw a Refusal for
+ * bad input.
  */
 export interface Trusted {
-  /** The newest one. */
+  /** The newest root. */
   readonly root: TrustedRoot
-  /** All, from version 1 on. */
+  /** All roots, starting with version 1. */
   readonly roots: readonly TrustedRoot[]
-  /** Trust with the next root; this one if the root is known. */
+  /** Returns an instance that also trusts the next root, or this instance if the root is already known. */
   withRoot(bytes: Uint8Array): Trusted
-  /** Opens what any known root covers; `covers` tells whether it is still valid. */
+  /** Verifies and parses an entry that any known root covers. Use `covers` to find out whether it is still valid. */
   openEntry(bytes: Uint8Array): Entry
   openStatement(bytes: Uint8Array): Statement
   /** Whether peers need a ticket to take part (SPEC A1). */
   readonly isPrivate: boolean
-  /** Opens a ticket that the newest root covers; it may have expired. */
+  /** Verifies and parses a ticket that the newest root covers. The ticket may have expired. */
   openTicket(text: string): Ticket
-  /** Whether an entry or statement may be accepted and sent: the newest root covers it, or one vouches for it. */
+  /** Whether an entry or a statement may be accepted and sent, because the newest root covers it or a root vouches for it. */
   covers(topic: Topic, bytes: Uint8Array): boolean
-  /** Whether an entry that is injected (not learned from the chain) is past its expiry. `now` in ms. */
+  /** Whether an entry has expired at `now`, in Unix milliseconds. This matters only when an operator injects the entry. */
   expired(bytes: Uint8Array, now: number): boolean
 }
 
-/** Signing, verification and hashing, passed in: synchronous, memoised by identity of the bytes. All throw Refusal. */
+/**
+ * The functions with which the core signs, verifies and hashes. They are synchronous, cache their results by the identity of
+ * the bytes, and throw a Refusal for bad input.
+ */
 export interface Authority {
-  /** The fleet's hash: parent of version 1. */
+  /** The fleet's hash, which is the parent of version 1. */
   readonly fleet: string
-  /** Where many peers live in one process: what their logs share. */
+  /** The data that the upgrade logs share when many peers run in one process. */
   readonly logs?: SharedLogs
-  /** There, too: the statements that any of them holds. */
+  /** The shared index of statements when many peers run in one process. */
   readonly statements?: StatementIndex
-  /** By the roots that are known at the start. */
+  /** The trust that follows from the roots known at startup. */
   readonly trust: Trusted
   openRecord(bytes: Uint8Array): SignedRecord
   sealRecord(record: PeerRecord): Uint8Array
   openAnnex(bytes: Uint8Array): SignedAnnex
   sealAnnex(annex: Annex): Uint8Array
   /**
-   * Unix time at which the time that steps are given was 0, ms. Simulated peers count from there, since small integers cost less memory
-   * and time. @default 0
+   * The Unix time, in milliseconds, at which `now` was 0. Simulated peers count from a recent time, because small integers need
+   * less memory and CPU time.
+   * @default 0
    */
   readonly epochMs?: number
-  /** A 53-bit hash of a string, for salted orders and shares. */
+  /** Returns a 53-bit hash of a string, which is used to order and sample peers pseudorandomly. */
   hash53(text: string): number
 }
 
-/** For a server without a migration: the earlier attempt whose directory the new version keeps. Nothing is copied then (SPEC X3). */
+/** A server without a migration keeps the state directory of the earlier attempt `inPlace`, so nothing is copied (SPEC X3). */
 interface InPlace {
   inPlace?: number
 }
 
-/** A command to the host of one object. `attempt` names a state directory; it increases and is never reused. */
+/**
+ * A command to the host of one object. `attempt` identifies a state directory; it increases and is never reused. Below, SO
+ * stands for simulation object, and TF for transform function.
+ */
 export type HostCommand =
-  /** Open the state of `attempt` and serve it with the links named (boot, return, restart after a crash). */
+  /** Opens the state of `attempt` and serves it with the listed SOs. It is used at boot, after a rollback and after a crash. */
   | { command: 'start'; object: string; attempt: number; version: number; past: readonly number[]; future: number[] }
   /**
-   * Copy the state of the object that serves into `attempt`, and convert it if the TF can do that in parts. Done when little is left; from
-   * then on the copy follows the object, until a later command names or abandons the attempt. Other commands do not wait for it.
+   * Copies the state of the running object into `attempt`, and converts it if the TF works incrementally. The command completes
+   * when the copy has nearly caught up. The copy then keeps following the object until a later command uses or abandons the
+   * attempt. Other commands do not wait for this command.
    */
   | ({ command: 'copy'; object: string; attempt: number; version: number; future: number[] } & InPlace)
   /**
-   * Start the new child and the TF's child and import their code, and copy the state if that was not ordered before; the old object goes on
-   * serving. `past`: the new one's past SOs; `future`: the old one's future SOs, of which those above `version` go on above the new one.
+   * Starts the processes of the new version and of the TF, and imports their code, while the old object keeps serving. It also
+   * copies the state if no `copy` came before. `past` lists the past SOs of the new object. `future` lists the future SOs of
+   * the old object; those above `version` carry over to the new object.
    */
   | ({
       command: 'warm'
@@ -101,27 +112,27 @@ export type HostCommand =
       past: readonly number[]
       future: number[]
     } & InPlace)
-  /** Run the `leader` hook of the server that `attempt` prepares, while the old version serves. Other commands do not wait for it. */
+  /** Runs the `leader` hook of the server that `attempt` prepares, while the old version serves. Other commands do not wait for it. */
   | { command: 'leader'; object: string; attempt: number; version: number }
-  /** The same for its `beforeStop` hook. */
+  /** Like `leader`, but runs the `beforeStop` hook. */
   | { command: 'hand-over'; object: string; attempt: number; version: number }
-  /** Run the `finish` hook of the server that runs. Other commands do not wait for it. */
+  /** Runs the `finish` hook of the running server. Other commands do not wait for it. */
   | { command: 'finish'; object: string; attempt: number; version: number }
-  /** Stop taking calls (they wait), let running ones end within the bound, then stop the old object and close its state. */
+  /** Queues new calls, gives running calls up to `boundMs` to finish, and then stops the old object and closes its state. */
   | { command: 'drain'; object: string; boundMs: number }
-  /** Copy the state of `from`, run the TF into `attempt`, fsync all. With `from` null: an empty state. */
+  /** Copies the state of `from`, runs the TF into `attempt`, and fsyncs the result. If `from` is null, the state starts empty. */
   | ({
       command: 'transform'
       object: string
       attempt: number
       version: number
       from: { attempt: number; version: number; future: number[] } | null
-      /** It begins with the data of a service, which was copied beside the objects. */
+      /** The object starts with the data of an adopted service, which has already been copied to the data directory. */
       adopted?: true
     } & InPlace)
   /**
-   * Start the new object, its past SOs and the future SOs that go on, on `attempt`, without serving, and probe their health. A server is not
-   * started: only its `check` runs, unless that has run in this attempt already.
+   * Starts the new object and its past and future SOs on `attempt`, and checks their health without serving calls. A server is
+   * not started. Only its `check` runs, unless that has already run in this attempt.
    */
   | ({
       command: 'prove'
@@ -131,45 +142,48 @@ export type HostCommand =
       past: readonly number[]
       future: number[]
     } & InPlace)
-  /** The commit is durable: let the proven object serve, and answer calls that waited. A server is installed and started now. */
+  /** Lets the new object serve after the commit is durable, starting with the queued calls. A server is installed and started now. */
   | { command: 'serve'; object: string; attempt: number; version: number }
-  /** End what belongs to `attempt` and delete its directory. The current object is not touched. */
+  /** Stops the processes of `attempt` and deletes its directory. The current object is not affected. */
   | { command: 'abandon'; object: string; attempt: number; adopted?: true }
-  /** Probe, then start the future SO of `version` on the current object. */
+  /** Checks the future SO of `version`, and then starts it on the current object. */
   | { command: 'simulate'; object: string; version: number }
-  /** Take SOs out of the running object, with their state: retired past ones, or discarded future ones. */
+  /** Removes retired past SOs or discarded future SOs from the running object, and deletes their state. */
   | { command: 'remove'; object: string; versions: number[] }
-  /** Delete the state directories of all attempts but `keep`. */
+  /** Deletes the state directories of all attempts except `keep`. */
   | { command: 'clean'; object: string; keep: number }
 export type HostCommandName = HostCommand['command']
 
 export type Event =
-  /** First event after construction or restart: what the disk holds of bundles. */
+  /** The first event after a start. It lists the bundles that are on disk. */
   | { type: 'boot'; bundles: { bundle: string; pieces: Uint8Array; unpacked: boolean }[] }
-  /** The time asked for by the last `wake` has come. */
+  /** The time that the last `wake` effect requested has come. */
   | { type: 'wake' }
   | { type: 'message'; from: string; message: Message }
-  /** A connection with an authenticated peer is usable, or is gone; `connect-failed` answers a `connect`. */
+  /** A connection to an authenticated peer has opened or closed. `connect-failed` reports that a `connect` effect failed. */
   | { type: 'connected'; peer: string }
   | { type: 'disconnected'; peer: string }
   | { type: 'connect-failed'; peer: string; reason: string }
   /** A call could not reach a peer. */
   | { type: 'unreached'; peer: string }
-  /** A peer of this fleet announced itself on the local network: an address to dial, nothing more. */
+  /** A peer of this fleet announced itself on the local network. This provides only an address to dial. */
   | { type: 'found'; peer: string; addresses: string[] }
-  /** Epidemic broadcast; an entry or a statement. */
+  /** An entry or a statement arrived by broadcast. */
   | { type: 'published'; from: string; topic: Topic; bytes: Uint8Array }
-  /** An operator's entry, statement or root; answered by an `answer` with the same request number. */
+  /** An operator submits an entry, a statement or a root. The core responds with an `answer` that has the same request number. */
   | { type: 'inject'; request: number; topic: Topic | 'root'; bytes: Uint8Array }
-  /** A call or reply carried a log head or a digest of statements that may be newer than ours. */
+  /** A call or a response carried a log head or a digest of statements that may be newer than this peer's. */
   | { type: 'head-seen'; from: string; head: Head; statements: string }
-  /** A call at a version above what the object's chain serves has come. */
+  /** A call arrived for a newer version than the object serves. */
   | { type: 'wanted'; object: string; version: number }
-  /** A call at this version was answered; sent once an hour and version. */
+  /** The object served a call to this version. The event is sent at most once an hour for each version. */
   | { type: 'called'; object: string; version: number }
-  /** A piece has left this node's line, or could not be sent: there is room for the next one. */
+  /** A piece has been sent, or could not be sent. Either way, there is room for the next piece. */
   | { type: 'piece-sent'; to: string; bundle: string; index: number }
-  /** `wrong`: not what its hash says, the sender's fault; `failed`: our disk's, or (`full`) bundles may take no more room (B8). */
+  /**
+   * `wrong` means that the piece does not match its hash, which is the sender's fault. `failed` means that the local disk
+   * failed or, with `full`, that there is no more space for bundles (B8).
+   */
   | {
       type: 'piece-stored'
       bundle: string
@@ -179,9 +193,9 @@ export type Event =
       full?: boolean
     }
   /**
-   * Not ok: `wrong` if the pieces do not give what the table names, or the unpacked code was damaged later and they do
-   * not repair it; `pieces` are those that are still right. Else the disk failed, or (`full`) bundles may take no more room, and it
-   * is tried again.
+   * Reports the result of `unpack`. `wrong` means that the pieces do not yield the content that the bundle's table lists, or
+   * that they cannot repair unpacked code that was damaged later. `pieces` then lists the pieces that are still intact. Any
+   * other failure is retried: either the disk failed or, with `full`, there is no more space for bundles.
    */
   | {
       type: 'unpacked'
@@ -192,11 +206,11 @@ export type Event =
       full?: boolean
       reason: string
     }
-  /** What other bundles here had in common with it is its own, too: all pieces that are held now, as a bit field. */
+  /** The pieces that this bundle shares with other local bundles have been reused. `pieces` is a bit field of all that it now has. */
   | { type: 'pieces-reused'; bundle: string; pieces: Uint8Array }
-  /** A piece that was held does not match its hash any more: the disk damaged it, and it was removed. */
+  /** A stored piece was corrupted on disk and has been removed. */
   | { type: 'piece-lost'; bundle: string; index: number }
-  /** Completion of a HostCommand. */
+  /** A HostCommand has completed. */
   | {
       type: 'done'
       command: HostCommandName
@@ -204,27 +218,30 @@ export type Event =
       attempt: number
       version: number
       ok: boolean
-      /** Not ok, and not the version's fault (a full disk, say): it may be tried again by itself. */
+      /** The failure is not the version's fault, as with a full disk, so the command may be retried automatically. */
       again?: boolean
-      /** Not ok, since a process was killed from outside (L20). */
+      /** The command failed because another program killed a process (L20). */
       interrupted?: boolean
-      /** Not ok, because a hook has answered "not the leader" or "not yet". */
+      /** The command failed because a hook responded with "not the leader" or "not yet". */
       declined?: boolean
       reason: string
-      /** Of `start`: versions whose future SO missed calls and still has state. */
+      /** After `start`, the versions whose future SO has missed calls and still has state. */
       stale?: number[]
     }
-  /** What the code of a custom schedule returned, as it came; or why there is nothing. */
+  /** The unvalidated return value of a custom schedule, or the reason why it failed. */
   | { type: 'schedule-answer'; question: number; value?: unknown; failure?: string }
-  /** A future SO of the running object is served no more (V10). */
+  /** A future SO of the running object broke a rule and no longer serves (V10). */
   | { type: 'quarantined'; object: string; version: number; reason: string }
-  /** The object's process ended without a command; `interrupted`: it was killed from outside; `again`: its disk was full. */
+  /** The object's process exited unexpectedly. `interrupted` means that it was killed, and `again` that its disk was full. */
   | { type: 'died'; object: string; attempt: number; interrupted?: boolean; again?: boolean; reason: string }
   /** The result of a server's `ready` hook has changed. `overdue`: it has failed for longer than expected, which is a fault. */
   | { type: 'readiness'; object: string; version: number; ready: boolean; overdue: boolean; reason: string }
-  /** The copy of the state in `attempt` follows the object no more, since one of their processes ended, or it could not keep up. */
+  /** The copy in `attempt` no longer follows the object, because one of their processes exited or the copy could not keep up. */
   | { type: 'copy-lost'; object: string; attempt: number }
-  /** The calls that an attempt's process has answered since the last such event, as a `CallSample` (SPEC S24). `fault`: how the last failed call failed. */
+  /**
+   * The calls that an attempt's process has served since the last such event, as a `CallSample` (SPEC S24). `fault` describes
+   * the last failure.
+   */
   | {
       type: 'measured'
       object: string
@@ -234,72 +251,74 @@ export type Event =
       durations?: readonly number[]
       fault?: string
     }
-  /** A program on this host holds upgrades up, or does no more; answered by an `answer` with the same request number. */
+  /** A local program blocks or unblocks upgrades. The core responds with an `answer` that has the same request number. */
   | { type: 'lock'; request: number; name: string; reason: string; forMs: number }
   | { type: 'unlock'; request: number; name: string }
-  /** `upstart adopt` orders the next step of a class of this name; answered by an `answer` with the same request number. */
+  /** `upstart adopt` requests the next step for a class. The core responds with an `answer` that has the same request number. */
   | { type: 'adopt'; request: number; name: string; order: AdoptionOrder; discardFuture?: boolean }
-  /** The node's load has gone below a threshold that is watched (`watch-load`), or is not below it any more. */
+  /** The node's load has crossed a threshold from `watch-load`. `quiet` is true if the load is now below the threshold. */
   | { type: 'load'; below: number; quiet: boolean }
-  /** The host's clock was set, or the host slept: it shows a time so far ahead of `now`, ms. At the start that is 0. */
+  /** The host's clock was set, or the host was suspended. The clock is now `aheadMs` ahead of `now`; at startup the offset is 0. */
   | { type: 'clock'; aheadMs: number }
-  /** The operator allows this to confined code from now on (SPEC H11). */
+  /** The operator has changed the permissions of confined code (SPEC H11). */
   | { type: 'allow'; allowed: string[] }
   /** This peer has been given a new ticket. */
   | { type: 'ticket'; ticket: string }
-  /** Addresses at which this peer can be dialled have changed. */
+  /** The addresses at which this peer can be dialled have changed. */
   | { type: 'addresses'; addresses: string[] }
-  /** These fields of the own annex have changed; undefined removes one (SPEC O29). */
+  /** These fields of this peer's annex have changed. An undefined value removes a field (SPEC O29). */
   | { type: 'annex'; fields: AnnexFields }
 
 export type Topic = 'entry' | 'statement'
 
 /**
- * - `prepare`: the service is about to stop, so the object's code is imported;
- * - `install`: the data of the service is copied, and the service has stopped;
- * - `cancel`: the service starts again, so nothing is to be installed;
- * - `begin-empty`: there is no service;
- * - `stop`: the data is to go back, so the object stops for good; `start`: it does not go back after all;
- * - `release`: the data is copied back, and belongs to the service.
+ * The steps of adopting a service and of giving its data back:
+ * - `prepare`: The service is about to stop, so the object's code is imported.
+ * - `install`: The service has stopped, and its data has been copied.
+ * - `cancel`: The service starts again, so nothing is installed.
+ * - `begin-empty`: There is no service, so the object starts without data.
+ * - `stop`: The data will be given back, so the object stops permanently.
+ * - `start`: The data is not given back after all, so the object starts again.
+ * - `release`: The data has been copied back, and belongs to the service.
  */
 export type AdoptionOrder = 'prepare' | 'install' | 'cancel' | 'begin-empty' | 'stop' | 'start' | 'release'
 
-/** Keys and plain values of the durable snapshot; the format is versioned (SPEC D1). */
+/** Changes to the durable key-value snapshot, whose format is versioned (SPEC D1). */
 export type Persist = { put: [key: string, value: unknown][]; delete: string[] }
 
 export type Effect =
   | ({ type: 'persist' } & Persist)
   | { type: 'send'; to: string; message: Message }
-  /** Send a piece that is on disk as a `piece` message (or `lack` if it cannot be read). */
+  /** Sends a stored piece as a `piece` message, or sends `lack` if the piece cannot be read. */
   | { type: 'send-piece'; to: string; bundle: string; index: number }
   | { type: 'publish'; topic: Topic; bytes: Uint8Array }
   | { type: 'connect'; peer: string; addresses: readonly string[] }
-  /** Other peers cannot dial this one, and are connected with `relay`: reserve a place there, if it relays (N24). */
+  /** Reserves a slot at `relay`, if it offers relaying. Other peers cannot dial this peer, but are connected to `relay` (N24). */
   | { type: 'reserve'; relay: string }
-  /** Close the session with a peer: it is not needed any more, or (`blame`) it broke a rule. */
+  /** Closes the session with a peer, because it is no longer needed or, with `blame`, because the peer broke a rule. */
   | { type: 'disconnect'; peer: string; reason: string; blame: boolean }
-  /** Verify a piece against `sha256` off the event loop and store it durably. */
+  /** Verifies a piece against `sha256` outside of the event loop, and stores it durably. */
   | { type: 'store-piece'; bundle: string; index: number; from: string; bytes: Uint8Array; sha256: string }
-  /** Take the pieces that other bundles here have in common with it; answered by `pieces-reused`, whatever comes of it. */
+  /** Reuses the pieces that this bundle shares with other local bundles. A `pieces-reused` event always follows. */
   | { type: 'reuse-pieces'; bundle: string }
-  /** All pieces are there: verify the whole, unpack it durably. */
+  /** Verifies a complete bundle and unpacks it durably. */
   | { type: 'unpack'; bundle: string; version: number }
-  /** Delete all that is stored of a bundle; what is stored of it later stays. No event answers. */
+  /** Deletes everything that has been stored of a bundle so far. Later writes are kept. No completion event follows. */
   | { type: 'remove-bundle'; bundle: string }
   | { type: 'run'; command: HostCommand }
-  /** Run this module of a bundle in a process of its own, within bounds of time and memory (S62). */
+  /** Runs a custom schedule from a bundle in a separate process, with limits on time and memory (S62). */
   | { type: 'ask-schedule'; question: number; bundle: string; module: string; facts: ScheduleFacts }
-  /** What an operator is answered: as text, since it goes to another process. */
+  /** The response to an operator's request. It contains only plain values, because it is sent to another process. */
   | { type: 'answer'; request: number; ok: boolean; refusal?: RefusalName; text: string }
   | { type: 'alarm'; name: AlarmName; text: string }
   /**
-   * Measure the load, in calls a second that this node answers, and report by `load` events on which side of each threshold
-   * it is: at first, and when that changes. Replaces the last one; with none nothing is measured.
+   * Measures this node's load in calls per second. A `load` event reports the initial side of each threshold, and every
+   * crossing. The list replaces the previous list, and an empty list stops the measurement.
    */
   | { type: 'watch-load'; thresholds: number[] }
-  /** Another process signs records with this peer's key, and names these addresses in them (SPEC I7). */
+  /** Another process signs records with this peer's key, and lists these addresses in them (SPEC I7). */
   | { type: 'contested'; addresses: readonly string[] }
-  /** This peer has left the fleet and sent its last record: end the process cleanly, keep all data. */
+  /** This peer has left the fleet and sent its last record. The process should exit cleanly and keep all data. */
   | { type: 'left' }
-  /** When to send `wake`, absolute; replaces the last one. */
+  /** Requests a `wake` event at an absolute time. It replaces the previous request. */
   | { type: 'wake'; at: number }

@@ -1,30 +1,32 @@
 /**
- * How peers behave in a fleet whose records all fit into one view, and in a larger one, of which each knows a sample. Cost a
- * peer must not grow with the fleet, so a larger one gives up what only pays while every peer knows every other.
+ * The settings that differ between a small fleet, in which every peer stores every record, and a large fleet, in which each
+ * peer stores a sample. The cost per peer must not grow with the fleet, so a large fleet turns off whatever is only worthwhile
+ * when all peers know each other.
  */
 const MINUTE_MS = 60_000
 
 export interface FleetSize {
-  /** A record that a neighbour names and that is not here is missing, not left out of the sample. */
+  /** Whether a peer fetches every record that a neighbour lists. Otherwise an unknown record is just not part of its sample. */
   readonly keepsEveryRecord: boolean
-  /** How many peers run a version is read from the census, not counted in the view. */
+  /** Whether the number of peers on a version is estimated by the census, instead of being counted in the view. */
   readonly estimatesByCensus: boolean
-  /** Others wait for each change of a record, so it brings the next round forward; else only for those of judged peers. */
+  /** Whether every change of a record brings the next round forward. Otherwise only the records that schedules depend on do. */
   readonly awaitsEveryChange: boolean
-  /** Neighbours name each other the updates that matter, and compare whole views rarely: no two views are the same. */
+  /** Whether neighbours exchange only the important updates. They then rarely compare whole views, because no two views are equal. */
   readonly comparesSamples: boolean
-  /** A stranger that cannot be dialled is replaced by another one, not searched for. */
+  /** Whether an unreachable peer is simply replaced by another peer, instead of being searched for. */
   readonly replacesStrangers: boolean
-  /** Two members of a group may never meet by chance, so they search for each other. */
+  /** Whether the members of a group search for each other, because they may never meet by chance. */
   readonly searchesForGroup: boolean
   /**
-   * Distance of one peer's explorations. Any peer of a split fleet that crosses reunites it, so fifty do in a minute. In a
-   * larger fleet there are more to cross, and each new neighbour changes what full views hold.
+   * The interval at which a peer connects to a random contact. One connection across a partition heals it, so fifty peers need
+   * about a minute. A large fleet can use a longer interval: more peers try, and each new neighbour changes the content of full
+   * views.
    */
   readonly exploreMs: number
-  /** Longest interval between the shuffles that a peer starts while its neighbours stay the same. */
+  /** The longest interval between the shuffles that a peer starts while its neighbours stay the same. */
   readonly shuffleMaxMs: number
-  /** An epoch of the census lasts so many times `epochMs`: counts are sent more rarely, and take longer to reach every peer. */
+  /** The factor by which an epoch of the census exceeds `epochMs`. In a large fleet, counts take longer to reach every peer. */
   readonly epochFactor: number
 }
 

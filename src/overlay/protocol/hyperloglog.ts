@@ -1,23 +1,23 @@
 /**
- * Sketches: how many different peers were added, in constant space; merging is idempotent, commutative and associative
- * (SPEC O21). HyperLogLog registers of four bits, read by the estimator of Ertl ("New cardinality estimation algorithms
- * for HyperLogLog sketches", 2017, algorithm 6), which needs no corrections for small or large numbers.
- * Sketches are never changed in place: equal ones of many peers can be one array.
+ * HyperLogLog sketches, which estimate the number of distinct peers in constant space (SPEC O21). Merging is idempotent,
+ * commutative and associative. Registers have four bits. The estimator is algorithm 6 of Ertl, "New cardinality estimation
+ * algorithms for HyperLogLog sketches" (2017), which needs no corrections for small or large counts. Sketches are immutable, so
+ * many peers can share one array.
  */
 
-/** Relative standard error 1.04/√640 = 4.1 %; up to 640 · 2¹⁴ ≈ 10 million before registers are full. */
+/** This gives a relative standard error of 1.04/√640 = 4.1%. The registers saturate at 640 · 2¹⁴ ≈ 10 million elements. */
 export const REGISTERS = 640
-/** Two registers a byte. */
+/** Each byte holds two registers. */
 export const SKETCH_BYTES = REGISTERS / 2
-/** The highest rank that a register tells from those above it. */
+/** The highest rank that a register represents exactly. All higher ranks are stored as `MOST + 1`. */
 const MOST = 14
 
-/** Full registers tell no more than this. */
+/** The estimate when all registers are saturated. */
 const CAPACITY = REGISTERS * 2 ** (MOST + 1)
 
 export type Sketch = Uint8Array
 
-/** Where an element of a set goes, and how high: from one 53-bit hash. */
+/** The register and the rank of an element, which are both derived from its 53-bit hash. */
 export interface Element {
   readonly register: number
   readonly rank: number
@@ -45,7 +45,7 @@ export function withElement(sketch: Sketch, { register, rank }: Element): Sketch
   return next
 }
 
-/** The union. One of the two itself, where it holds all of the other. */
+/** Returns the union of two sketches. If one already contains the other, it is returned itself. */
 export function union(a: Sketch, b: Sketch): Sketch {
   if (a === b || b === EMPTY) return a
   if (a === EMPTY) return b
@@ -62,34 +62,37 @@ export function union(a: Sketch, b: Sketch): Sketch {
     if (both !== y) holdsA = false
     LEFT_WORDS[at] = both
   }
-  // Most unions bring nothing new.
+  // Most unions add nothing, so this avoids an allocation.
   if (holdsB) return a
   if (holdsA) return b
   return copyOf(LEFT)
 }
 
-/** Two sketches are compared here, eight registers a word: views of each would cost more than these copies. */
+/** Scratch buffers for comparing two sketches eight registers at a time. Copying is cheaper than creating a view of each sketch. */
 const LEFT = new Uint8Array(SKETCH_BYTES)
 const RIGHT = new Uint8Array(SKETCH_BYTES)
 const LEFT_WORDS = new Int32Array(LEFT.buffer)
 const RIGHT_WORDS = new Int32Array(RIGHT.buffer)
 
-/** Of two words the higher of each register. */
+/** Returns the maximum of each four-bit register of two words. */
 const higher = (x: number, y: number): number =>
   higherOfBytes(x & LOW_REGISTERS, y & LOW_REGISTERS) |
   (higherOfBytes((x >>> 4) & LOW_REGISTERS, (y >>> 4) & LOW_REGISTERS) << 4)
 
 const LOW_REGISTERS = 0x0f0f0f0f
 
-/** For each byte the higher number, of two below 16. */
+/** Returns the maximum of each byte of two words. All bytes must be below 16. */
 function higherOfBytes(x: number, y: number): number {
-  // The fifth bit of a byte survives the subtraction where x is not lower.
+  // The fifth bit of a byte survives the subtraction if that byte of x is at least that of y.
   const notLower = ((x | 0x10101010) - y) & 0x10101010
   const mask = notLower - (notLower >>> 4)
   return (x & mask) | (y & ~mask)
 }
 
-/** Sketches are made in batches, since to allocate a buffer takes microseconds. Larger ones would outlive most of their sketches. */
+/**
+ * Sketches are allocated in batches, because allocating a buffer takes microseconds. A larger batch would waste memory, since
+ * one live sketch keeps the whole batch alive.
+ */
 const BATCH = 8
 let batch = new Uint8Array()
 let made = BATCH
@@ -105,7 +108,7 @@ function copyOf(sketch: Sketch): Sketch {
   return copy
 }
 
-/** A 32-bit sum of the registers, to tell sketches apart. It is kept with the sketch: in a table it would take longer to find. */
+/** Returns a 32-bit checksum of the registers. It is cached on the sketch, because a lookup in a table would be slower. */
 export function checksum(sketch: Sketch & { sum?: number }): number {
   sketch.sum ??= sumOf(sketch)
   return sketch.sum
@@ -119,7 +122,7 @@ function sumOf(sketch: Sketch): number {
 
 const COUNTS = new Float64Array(MOST + 2)
 
-/** How many different elements were added, about. */
+/** Estimates the number of distinct elements that were added. */
 export function estimate(sketch: Sketch): number {
   const counts = COUNTS.fill(0)
   for (let at = 0; at < SKETCH_BYTES; at++) {
@@ -134,7 +137,7 @@ export function estimate(sketch: Sketch): number {
   return Math.min(CAPACITY, (REGISTERS * REGISTERS) / (2 * Math.LN2 * z))
 }
 
-/** What registers that nothing was added to tell. */
+/** Ertl's σ function, which accounts for the share of empty registers. */
 function sigma(share: number): number {
   let [x, y, z] = [share, 1, share]
   for (let before = -1; before !== z; ) {
@@ -146,7 +149,7 @@ function sigma(share: number): number {
   return z
 }
 
-/** What full registers tell. */
+/** Ertl's τ function, which accounts for the share of saturated registers. */
 function tau(share: number): number {
   if (share === 0 || share === 1) return 0
   let [x, y, z] = [share, 1, 1 - share]

@@ -1,18 +1,18 @@
 /**
- * The life of one object with its upgrades (SPEC L): what is durable, and the one table of legal transitions. Each step
- * is durable before the next begins; after a crash `resume` says where a node goes on.
+ * The state machine of an object's upgrades: its durable state and its legal transitions (SPEC L). Each step is durable before
+ * the next step begins. After a crash, `resume` decides where to continue.
  *
- *   L1  upgrades run strictly in order; an object is on its way to at most one version;
- *   L2  the old state is untouched until the commit; the commit is the one write that names the new attempt;
- *   L3  a TF is rerun from untouched inputs into a fresh attempt;
- *   L4  before the commit every failure leads back to the old version; after it there is no way back;
- *   L5  a version that failed here is not tried again, unless a later retry says so.
+ * - L1: Upgrades run strictly in order, and an object upgrades to at most one version at a time.
+ * - L2: The old state is not modified before the commit. The commit is the single write that makes the new attempt current.
+ * - L3: A transform function is rerun from its unmodified inputs, into a new attempt.
+ * - L4: Any failure before the commit rolls back to the old version. After the commit there is no automatic rollback.
+ * - L5: A version that has failed on this peer is not tried again until an operator retries it.
  */
 import type { Progress } from '../../schedule/verdict.ts'
 import type { PhaseName } from './record.ts'
 import type { Baseline } from './traffic-report.ts'
 
-/** `target` and `entry`: number and hash of the upgrade entry that the object is on its way to. */
+/** `target` and `entry` are the version number and the entry hash of the upgrade in progress. */
 export type Phase =
   | { name: 'idle' }
   | { name: 'fetching'; target: number; entry: string }
@@ -24,7 +24,7 @@ export type Phase =
   | { name: 'activating'; target: number; entry: string; attempt: number }
   | { name: 'returning'; target: number; entry: string; attempt: number; reason: string }
 
-/** From each phase, the phases that may follow. `transforming` follows itself after a crash, with a new attempt (L3). */
+/** The phases that may follow each phase. After a crash, `transforming` follows itself with a new attempt (L3). */
 export const TRANSITIONS: Readonly<Record<PhaseName, readonly PhaseName[]>> = {
   idle: ['fetching', 'waiting'],
   fetching: ['waiting', 'fetching', 'idle'],
@@ -37,54 +37,57 @@ export const TRANSITIONS: Readonly<Record<PhaseName, readonly PhaseName[]>> = {
   returning: ['idle']
 }
 
-/** Phases in which the object has stopped serving for the upgrade: the permit may not be given back. */
+/** The phases in which the object has stopped serving for the upgrade, so its permit must not be released. */
 export const BEGUN: ReadonlySet<PhaseName> = new Set(['draining', 'transforming', 'proving', 'activating', 'returning'])
 
 export interface Failure {
   version: number
-  /** Hash of the entry that failed: an entry on another branch is another upgrade. */
+  /** The hash of the entry that failed. The same version number on another branch is a different upgrade. */
   entry: string
   reason: string
-  /** Retries of the entry that had been stated when it failed: one more lifts the failure. */
+  /** The number of `retry` statements for the entry at the time of the failure. One more statement clears the failure. */
   retries: number
 }
 
-/** Durable state of one object on one node. */
+/** The durable state of one object on one node. */
 export interface ObjectState {
   object: string
-  /** The committed version, its entry's hash, and the attempt whose directory holds its state; null while empty. */
+  /** The committed version, its entry's hash, and the attempt whose directory holds its state. It is null before the first install. */
   current: { version: number; entry: string; attempt: number } | null
   phase: Phase
-  /** Highest attempt number ever used. */
+  /** The highest attempt number that has been used. */
   attempts: number
-  /** Versions whose future SO was started on the current object. */
+  /** The versions whose future simulation object was started on the current object. */
   futures: number[]
-  /** Version → hash of the entry that the SO came with: after a fork the number alone is ambiguous (T6). */
+  /** The hash of the entry that each future simulation object came from. After a fork, the version alone is ambiguous (T6). */
   simulated?: Record<number, string>
-  /** Entry hash → time that its `simulate` condition has counted (L21). */
+  /** The progress of each entry's `simulate` condition, by entry hash (L21). */
   simulations?: Record<string, Progress>
-  /** Those of them that the object is started without, since it died with them (L14). The TF still receives their versions. */
+  /**
+   * The versions in `futures` that are not started, because the object crashed with them (L14). The transform function still
+   * receives these versions.
+   */
   withheld: number[]
-  /** Retries that discard future SOs and had been stated when some were withheld: one more lifts that (L15). */
+  /** The number of `retry --discard-future` statements at the time of withholding. One more statement ends the withholding (L15). */
   discards?: number
   failures: Failure[]
-  /** How the calls went on this peer before the current version; null: it had none (S24). */
+  /** The statistics of this peer's calls before the current version, or null if there were no calls (S24). */
   before?: Baseline | null
-  /** How often the upgrade on the way was cut short from outside (L20). */
+  /** How often the upgrade in progress was interrupted because a process was killed (L20). */
   interruptions: number
-  /** Of the target's schedule. */
+  /** The progress of the target version's schedule. */
   progress: Progress
-  /** Hash of the entry that `progress` is of: after a rollback that was not the version's fault, the time counted so far is not lost (L12). */
+  /** The hash of the entry that `progress` belongs to. Progress survives a rollback that was not the version's fault (L12). */
   progressOf?: string
-  /** A server was stopped for an upgrade and has not been ready since, so the permit stays taken (X4). */
+  /** A server was stopped for an upgrade and has not been ready since, so it keeps its permit (X4). */
   awaitsReady?: true
-  /** With `awaitsReady`: the upgrade was committed, so it is the new version that has never been ready here. */
+  /** Set together with `awaitsReady` after the commit. It means that the new version has never been ready on this peer. */
   isUnproven?: true
-  /** Hashes of the entries that have run on the data and restrict downgrades, oldest first (X8). */
+  /** The hashes of the entries that have run on the data and restrict downgrades, oldest first (X8). */
   restricted?: string[]
-  /** The last rollback of a server that this object took with data of an earlier version (X8). */
+  /** The last rollback of a server in which this object went back to the data of an earlier version (X8). */
   rolledBack?: number
-  /** Hash of the entry whose `finish` hook has succeeded here (X9). */
+  /** The hash of the entry whose `finish` hook has succeeded on this peer (X9). */
   finished?: string
 }
 
@@ -100,10 +103,10 @@ export const emptyObject = (object: string): ObjectState => ({
   progress: {}
 })
 
-/** L20: so often an upgrade may be cut short from outside; then it is held to be the cause, and has failed here. */
+/** After this many interruptions, the upgrade itself is assumed to be the cause, and it fails on this peer (L20). */
 export const MOST_INTERRUPTIONS = 5
 
-/** The state with its next phase. An illegal transition is a defect of ours, not of the world. */
+/** Returns the state in the next phase. An illegal transition throws, because it can only be a bug. */
 export function enter(state: ObjectState, phase: Phase): ObjectState {
   if (!TRANSITIONS[state.phase.name].includes(phase.name)) {
     throw new Error(`illegal transition of ${state.object} from ${state.phase.name} to ${phase.name}`)
@@ -115,8 +118,8 @@ export function enter(state: ObjectState, phase: Phase): ObjectState {
 export const targetOf = (phase: Phase): number => ('target' in phase ? phase.target : 0)
 
 /**
- * L2: the commit, one durable write.
- * @param inPlace the earlier attempt whose directory a server keeps (X3). @default the state is in the directory of this attempt
+ * Commits the upgrade, which takes a single durable write (L2).
+ * @param inPlace the earlier attempt whose directory a server keeps (X3). By default, the directory of this attempt is used.
  */
 export function commit(state: ObjectState, inPlace?: number): ObjectState {
   if (state.phase.name !== 'proving') throw new Error(`commit of ${state.object} while ${state.phase.name}`)
@@ -136,14 +139,14 @@ export function commit(state: ObjectState, inPlace?: number): ObjectState {
 const above = <Value>(byVersion: Readonly<Record<number, Value>>, target: number): Record<number, Value> =>
   Object.fromEntries(Object.entries(byVersion).filter(([version]) => Number(version) > target))
 
-/** L4: back to the old version, for a reason that is not the new one's fault. */
+/** Starts a rollback to the old version without recording a failure of the new version (L4). */
 export function goBack(state: ObjectState, reason: string): ObjectState {
   if (!('attempt' in state.phase)) throw new Error(`${state.object} cannot go back while ${state.phase.name}`)
   const { target, entry, attempt } = state.phase
   return enter(state, { name: 'returning', target, entry, attempt, reason })
 }
 
-/** L5: back to the old version, which an object that waits still serves; remembered. */
+/** Records that the target version has failed, and starts a rollback unless the object was still waiting (L5). */
 export function fail(state: ObjectState, reason: string, retries: number): ObjectState {
   const next = state.phase.name === 'waiting' ? enter(state, { name: 'idle' }) : goBack(state, reason)
   if (!('entry' in state.phase))
@@ -154,7 +157,7 @@ export function fail(state: ObjectState, reason: string, retries: number): Objec
   return { ...next, failures, interruptions: 0, progress: {} }
 }
 
-/** L20: the step is done again in a fresh attempt; undefined when that happened too often. */
+/** Repeats an interrupted step in a new attempt. Returns undefined after too many interruptions (L20). */
 export function repeat(state: ObjectState): ObjectState | undefined {
   const { phase } = state
   if (!('attempt' in phase)) throw new Error(`${state.object} has nothing to repeat while ${phase.name}`)
@@ -168,14 +171,14 @@ export function repeat(state: ObjectState): ObjectState | undefined {
   return { ...enter(state, next), interruptions }
 }
 
-/** Where a node goes on after a restart (L3, L4, L20). */
+/** Describes how an object continues after a restart (L3, L4, L20). */
 export type Resumption =
-  /** Serve what is committed; an attempt that had not stopped it is dropped. */
+  /** Serve the committed version. An attempt that had not stopped that version yet is dropped. */
   | { serve: true; state: ObjectState }
-  /** The old object is stopped: go on with the transform, in a fresh attempt. */
+  /** The old object had already stopped, so run the transform function again in a new attempt. */
   | { serve: false; state: ObjectState; from: number }
 
-/** @param retries of the entry on the way that have been stated, should it fail here */
+/** @param retries the number of `retry` statements for the target entry, which is recorded if the upgrade fails now */
 export function resume(state: ObjectState, retries: number): Resumption {
   const { phase } = state
   switch (phase.name) {

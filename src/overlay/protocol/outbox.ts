@@ -1,9 +1,9 @@
-/** Collects one step's effects in the order that their duties ask for: persist, then send, then run (SPEC O1). */
+/** Collects the effects of one step, and orders them as the driver must perform them: persist, then send, then run (SPEC O1). */
 import { SmallMap, SmallSet } from '../../small-map.ts'
 import { type Admission, OPEN_FLEET } from './admission.ts'
 import type { Effect } from './events.ts'
 
-/** Done by this node, after all messages were sent. */
+/** Local work, which starts after all messages have been sent. */
 type Work = Extract<
   Effect,
   { type: 'run' | 'ask-schedule' | 'store-piece' | 'reuse-pieces' | 'unpack' | 'remove-bundle' }
@@ -12,12 +12,12 @@ type Work = Extract<
 const OPEN = { admission: OPEN_FLEET }
 
 export class Outbox {
-  /** All four are undefined between steps, and in most steps. */
+  /** These four collections are allocated on demand, because most steps need none of them. */
   #put: SmallMap<string, unknown> | undefined
   #delete: SmallSet<string> | undefined
   #sends: Effect[] | undefined
   #runs: Effect[] | undefined
-  /** Decides for all components which messages a peer may receive (SPEC A4). */
+  /** Admission is checked here, so that no component can send a message to a peer that must not receive it (SPEC A4). */
   readonly #context: { readonly admission: Admission }
 
   constructor(context: { readonly admission: Admission } = OPEN) {
@@ -36,7 +36,7 @@ export class Outbox {
     this.#delete.add(key)
   }
 
-  /** Messages, connections, answers and alarms. Returns false if admission withholds the message. */
+  /** Queues a message, a connection change, a response or an alarm. Returns false if the recipient is not admitted. */
   send(effect: Exclude<Effect, Work | { type: 'persist' }>): boolean {
     if (effect.type === 'send' && !this.#context.admission.maySend(effect.to, effect.message.kind)) return false
     if (this.#sends === undefined) this.#sends = [effect]
@@ -44,7 +44,7 @@ export class Outbox {
     return true
   }
 
-  /** Work for the host or the piece store, answered by a completion event. */
+  /** Queues work for the host or the piece store, which reports the result with a completion event. */
   run(effect: Work): void {
     if (this.#runs === undefined) this.#runs = [effect]
     else this.#runs.push(effect)

@@ -1,6 +1,6 @@
 /**
- * What every component of one peer uses: its configuration, log, statements, clock, generator and outbox, and the facts
- * that a component of a higher layer decides and lower ones read. Components take this and the components that they use.
+ * The state that all components of a peer share: configuration, upgrade log, statements, clock, random generator and outbox. It
+ * also holds the values that a higher layer sets and lower layers read, so that lower layers need not import higher ones.
  */
 import { Generator } from '../../prng.ts'
 import { listOf, SmallSet } from '../../small-map.ts'
@@ -20,20 +20,20 @@ import type { TrafficReport } from './traffic-report.ts'
 const NO_PEERS: readonly string[] = []
 const NO_OBJECTS: readonly ObjectView[] = []
 
-/** What the layers below the roll-out see of an object that this peer hosts. */
+/** The read-only view of a hosted object for the layers below `rollout`. */
 export interface ObjectView {
   readonly state: ObjectState
-  /** It is between warming and serving again. */
+  /** Whether an upgrade is running, from the start of warming until the object serves again. */
   readonly busy: boolean
-  /** Its schedule waits for what the records of other peers show. */
+  /** Whether its schedule waits for the records of other peers. */
   readonly awaitsOthers: boolean
-  /** Its schedule may count the peers of the view that are ready. Only their neighbours are told of that. */
+  /** Whether its schedule may count the ready peers in the view. A peer pushes its readiness only to its neighbours. */
   readonly countsReadyPeers: boolean
   /** The figures of its calls that belong in the annex. */
   readonly publishedTraffic: TrafficReport | undefined
-  /** Versions below one that past SOs are hosted for, retired ones left out. */
+  /** Returns the versions below `version` that need a past simulation object. Retired versions are excluded. */
   pastOf(version: number): readonly number[]
-  /** Its part of the own record, as it is now. */
+  /** Returns the object's current part of this peer's record. */
   record(): ObjectRecord
 }
 
@@ -47,24 +47,24 @@ export class PeerContext {
   readonly statements: StatementSet
   readonly objects: ReadonlyMap<string, ObjectView>
   #hosted: readonly ObjectView[] = NO_OBJECTS
-  /** Decided by `membership/ticket-admission.ts` in a private fleet. */
+  /** In a private fleet, this is replaced by a `TicketAdmission`. */
   admission: Admission = OPEN_FLEET
-  /** Where this peer can be dialled. */
+  /** The addresses at which this peer can be dialled. */
   addresses: readonly string[]
-  /** H11: what the operator allows to confined code; undefined: it is not confined. */
+  /** The permissions that the operator grants to confined code, or undefined if code is not confined (H11). */
   allowed: readonly string[] | undefined
-  /** Fields of the own annex. */
+  /** The fields of this peer's annex. */
   annex: AnnexFields
-  /** Kept by `membership/neighbours.ts`. A list is replaced when a peer comes or goes, so callers may iterate over it. */
+  /** `membership/neighbours.ts` maintains these two lists. Each change creates a new array, so callers can iterate safely. */
   connected = NO_PEERS
   #neighbours = NO_PEERS
-  /** Kept by `gossip/view.ts`. */
+  /** `gossip/view.ts` maintains this field. */
   fleet = WITHIN_VIEW
-  /** What was reported, and has not woken its readers yet. */
+  /** The reported changes that have not woken their components yet. */
   readonly changes = new SmallSet<Change>()
-  /** Time of the step that is under way, ms. */
+  /** The monotonic time of the current step, in milliseconds. */
   time = 0
-  /** How far the time of day, as `gossip/clock-skew.ts` decides it, is ahead of `time`, ms. */
+  /** How far the wall-clock time is ahead of `time`. `gossip/clock-skew.ts` maintains this field. */
   clockAheadMs = 0
 
   constructor(init: PeerInit, authority: Authority, objects: ReadonlyMap<string, ObjectView>) {
@@ -80,7 +80,7 @@ export class PeerContext {
     this.annex = init.annex ?? NO_FIELDS
   }
 
-  /** The objects as a list, since nearly every step goes through them. They are only ever added. */
+  /** The objects as a cached array, because nearly every step iterates over them. Objects are never removed. */
   get hosted(): readonly ObjectView[] {
     if (this.#hosted.length !== this.objects.size) this.#hosted = listOf(this.objects.values())
     return this.#hosted
@@ -98,11 +98,11 @@ export class PeerContext {
   get group(): string | null {
     return this.init.group
   }
-  /** Addresses of other live processes with this peer's identity; undefined while none is known. */
+  /** The addresses of other live processes with this peer's identity, or undefined if none is known. */
   get duplicates(): readonly string[] | undefined {
     return this.annex.duplicates
   }
-  /** The components that read what has changed run before the step ends. */
+  /** Reports a change. The components that depend on it run before the step ends. */
   report(change: Change): void {
     this.changes.add(change)
   }
@@ -115,20 +115,20 @@ export class PeerContext {
   isNeighbour(peer: string): boolean {
     return this.neighbours.includes(peer)
   }
-  /** Some object waits for what others show: their records are needed soon, not only for the sample. */
+  /** Whether an object's schedule waits for other peers, whose records are therefore needed soon. */
   awaitsOthers(): boolean {
     for (const object of this.hosted) if (object.awaitsOthers) return true
     return false
   }
 
-  /** The time of day, Unix ms (S27): what expires, and what is shown, goes by it; durations are counted by `time`. */
+  /** The wall-clock time in Unix milliseconds (S27). Use it for expiries and for display, and use `time` for durations. */
   unixTime(): number {
     return this.timeAt(this.time)
   }
   timeAt(now: number): number {
     return this.startTimeAt(now) + this.clockAheadMs
   }
-  /** The time of day as the host's clock showed it at the start, and counted on from there. */
+  /** Converts `now` to Unix time by the host's clock at startup, ignoring any later change of that clock. */
   startTimeAt(now: number): number {
     return now + (this.authority.epochMs ?? 0)
   }
@@ -136,14 +136,14 @@ export class PeerContext {
   nowAt(time: number): number {
     return time - (this.authority.epochMs ?? 0) - this.clockAheadMs
   }
-  /** The last time at which an operator signed something that is known here, Unix ms; tickets are numbered by the time. */
+  /** The Unix time of the newest known operator signature, in milliseconds. A ticket's number is the time at which it was signed. */
   get signedAt(): number {
     const { own } = this.admission
     return Math.max(this.statements.signedAt, own !== undefined && own.number < own.expires ? own.number : 0)
   }
 }
 
-/** Peers of one configuration share it: a simulated fleet has one. */
+/** Peers with the same configuration share one object, which saves memory in a simulated fleet. */
 const LIMITS = new WeakMap<object, PeerLimits>()
 
 function limitsOf({ limits }: PeerInit): PeerLimits {

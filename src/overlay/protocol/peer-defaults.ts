@@ -1,71 +1,73 @@
-/** What a peer is configured with (SPEC O1), and the defaults of its limits: neighbours, records, intervals, timeouts. */
+/** The configuration of a peer (SPEC O1), and the defaults for its limits, intervals and timeouts. All times are in milliseconds. */
 
 import type { DailyWindow } from '../../schedule/window.ts'
 import type { AnnexFields } from './annex.ts'
 
-/** Configuration of one peer; all of it is given, nothing is read from the environment. */
+/** The complete configuration of one peer. The core reads nothing from the environment. */
 export interface PeerInit {
   peer: string
   group: string | null
   labels: Record<string, string>
   addresses: string[]
-  /** Classes this node hosts an object of; null: every class of the fleet. */
+  /** The classes that this node hosts, or null for every class of the fleet. */
   classes: string[] | null
-  /** Classes that begin with the data of a service of this host (SPEC Z1). */
+  /** The classes that start with the data of an existing service on this host (SPEC Z1). */
   adopt?: readonly string[]
-  /** H11: what the operator allows to confined code; undefined: it is not confined. */
+  /** The permissions that the operator grants to confined code, or undefined if code is not confined (H11). */
   allowed?: readonly string[] | undefined
-  /** When it sends the bundles of upgrades to other peers; undefined: at any time. */
+  /** The hours in which the peer sends bundles to other peers. By default, it sends them at any time. */
   uploadHours?: DailyWindow | undefined
-  /** What admits this peer to a private fleet: the signed text. */
+  /** The signed ticket that admits this peer to a private fleet. */
   ticket?: string | undefined
-  /** What its first annex says. */
+  /** The initial fields of the peer's annex. */
   annex?: AnnexFields
-  /** Peers to dial at start: addresses with a peer id. */
+  /** The peers to dial at startup. */
   bootstrap: { peer: string; addresses: string[] }[]
-  /** Seed of the peer's own generator. */
+  /** The seed of the peer's random generator. */
   seed: number
   limits?: Partial<PeerLimits>
 }
 
 export interface PeerLimits {
-  /** Neighbours aimed at. @default 8 */
+  /** The target number of neighbours. @default 8 */
   degree: number
-  /** Neighbours accepted at most. @default 12 */
+  /** The maximum number of neighbours. @default 12 */
   degreeMax: number
-  /** Contacts kept beside the neighbours, to replace them and to explore. @default 32 */
+  /** The number of spare contacts, which are used to replace neighbours and to detect partitions. @default 32 */
   passive: number
-  /** Records kept at most. @default 256 */
+  /** The maximum number of stored records. @default 256 */
   view: number
   /**
-   * Of these, strangers kept once the fleet is known to be larger: each costs about 200 bytes, and its part in every
-   * digest; guards judge by them, with an error of about 1/√n. @default 256
+   * The maximum number of records of randomly sampled peers, once the fleet is known to exceed the view. Each costs about 200
+   * bytes and a stamp in every digest. Guards rely on this sample, whose error is about 1/√n.
+   * @default 256
    */
   strangers: number
-  /** A peer that was silent for so long, and cannot be dialled then, is forgotten, ms. @default 259200000 */
+  /** A peer is forgotten if it has been silent for this long and then cannot be dialled. @default 259200000 */
   silentMs: number
-  /** First and longest distance between anti-entropy rounds, ms. @default 1000, 60000 */
+  /** The initial and the maximum interval between rounds of anti-entropy. @default 1000, 60000 */
   roundMs: number
   roundMaxMs: number
   /**
-   * Longest distance between rounds, and between exchanges of records, in a fleet larger than the view, ms. A peer whose schedule
-   * waits for others has a sixth of the first. @default 1800000, 7200000
+   * In a fleet larger than the view, the maximum interval between rounds, and between full exchanges of records. A peer whose
+   * schedule waits for other peers uses a sixth of `roundMaxLargeMs`.
+   * @default 1800000, 7200000
    */
   roundMaxLargeMs: number
   recordsMs: number
-  /** An epoch of the census lasts so long at least, ms: several times what counts take to reach every peer. @default 5400000 */
+  /** The minimum length of a census epoch. It is several times as long as counts need to reach every peer. @default 5400000 */
   epochMs: number
-  /** Changed counts of the census are sent within this time, ms; counts of failures within a fifth of it. @default 60000 */
+  /** Changed census counts are sent within this time, and counts of failures within a fifth of it. @default 60000 */
   censusMs: number
-  /** In a fleet of 2000 peers and more each sends changed counts at most so often, ms, unless a schedule reads them. @default 1200000 */
+  /** With 2000 or more peers, the minimum interval at which each sends changed counts, unless a schedule reads them. @default 1200000 */
   censusLargeMs: number
-  /** Bound on the drain of running calls, ms. @default 10000 */
+  /** How long an upgrade waits for running calls to finish. @default 10000 */
   drainMs: number
-  /** Pieces asked for at once, over all neighbours. @default 8 */
+  /** The maximum number of outstanding piece requests, across all neighbours. @default 8 */
   piecesInFlight: number
-  /** How long a bundle is kept that is neither needed nor to be kept for others any more, ms. @default 600000 */
+  /** How long a bundle is kept after neither this peer nor any other peer needs it. @default 600000 */
   keepMs: number
-  /** A piece not delivered in this time is asked for elsewhere, ms. @default 10000 */
+  /** If a piece does not arrive within this time, it is requested from another peer. @default 10000 */
   pieceTimeoutMs: number
 }
 

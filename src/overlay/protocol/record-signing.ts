@@ -1,9 +1,9 @@
 /**
- * How peers sign what they publish (SPEC T11, O29): record and annex are signed with its libp2p Ed25519 key, and the
- * public key is read from the peer id inside, so no peer can sign for another one, and no key needs to be looked up.
+ * Signs and verifies records and annexes (SPEC T11, O29). A peer signs with its libp2p Ed25519 key. The verifier derives the
+ * public key from the peer id in the document, so no peer can sign for another, and no key has to be looked up.
  *
- * Sealed form: 64 bytes of signature, then the record or annex as JSON; the signature covers a domain prefix and those
- * exact bytes. JSON, not CBOR: a few bytes of CBOR can claim an array of millions.
+ * A sealed document is a 64-byte signature followed by JSON. The signature covers a domain prefix and those exact bytes. The
+ * format is not CBOR, because a few bytes of CBOR can declare an array with millions of elements.
  */
 import type { KeyObject } from 'node:crypto'
 import { hash } from 'node:crypto'
@@ -24,13 +24,13 @@ import type { Authority } from './events.ts'
 import { MAX_RECORD_BYTES, type PeerRecord, recordSchema, type SignedRecord, signedRecord } from './record.ts'
 
 const SIGNATURE_BYTES = 64
-/** Key objects kept, the oldest goes first: a view holds a few hundred peers. */
+/** The size of the cache of public keys, which evicts the oldest key first. A view holds only a few hundred peers. */
 const MAX_KEYS = 1024
 
-/** A kind of document that a peer signs of itself. */
+/** A kind of document that a peer signs about itself. */
 interface Form<Body, Signed> {
   readonly what: string
-  /** The same key signs libp2p's handshakes and the other kinds: the prefix keeps them apart. */
+  /** The prefix of the signed bytes. It is needed because the same key also signs libp2p handshakes and other documents. */
   readonly domain: string
   readonly maxBytes: number
   readonly schema: z.ZodType<Body>
@@ -48,18 +48,18 @@ const ANNEX: Form<Annex, SignedAnnex> = {
 
 const message = (domain: string, body: Uint8Array): Uint8Array => Buffer.concat([Buffer.from(domain), body])
 
-/** Signs a body under a domain, by default that of records. It is not validated. */
+/** Signs a body without validating it. The default domain is that of records. */
 export function seal(body: Uint8Array, signer: Signer, domain = RECORD.domain): Uint8Array {
   return new Uint8Array(Buffer.concat([signer.sign(message(domain, body)), body]))
 }
 
-/** The 53-bit prefix of a text's sha-256: exact as a number, used for salted orders and shares. */
+/** Returns the first 53 bits of a string's SHA-256, which is as much as a number can hold exactly. */
 export function hash53(text: string): number {
   const digest = hash('sha256', text, 'buffer')
   return digest.readUIntBE(0, 6) * 32 + (digest[6]! >> 3)
 }
 
-/** The keys of peers, by their ids. */
+/** Returns a cached lookup from a peer id to its public key. */
 function keyRing(): (peer: string) => KeyObject {
   const keys = new Map<string, KeyObject>()
   return (peer) => {
@@ -72,7 +72,7 @@ function keyRing(): (peer: string) => KeyObject {
   }
 }
 
-/** Opens sealed documents of any peer. Synchronous, memoised by identity of the bytes, throws Refusal. */
+/** Returns a function that verifies and parses sealed documents, or throws a Refusal. It caches results by the identity of the bytes. */
 function opener<Body extends { readonly peer: string }, Signed>(
   form: Form<Body, Signed>,
   keyOf: (peer: string) => KeyObject,
@@ -97,8 +97,8 @@ function opener<Body extends { readonly peer: string }, Signed>(
 }
 
 /**
- * @param peerKey the peer's libp2p Ed25519 private key: 32 bytes of seed, or libp2p's `raw` of 64 that begins with it
- * @returns the functions that `Peer` is given, and the peer's id
+ * @param peerKey the peer's Ed25519 private key, either as a 32-byte seed or as libp2p's 64-byte `raw` form
+ * @returns the cryptographic functions that `Peer` needs, and the peer's id
  */
 export function authority(trust: Trust, peerKey: Uint8Array): Authority & { readonly peer: string } {
   const privateKey = privateKeyFromSeed(peerKey.subarray(0, 32))
@@ -107,7 +107,7 @@ export function authority(trust: Trust, peerKey: Uint8Array): Authority & { read
   const keyOf = keyRing()
   const records = new WeakMap<Uint8Array, SignedRecord>()
   const annexes = new WeakMap<Uint8Array, SignedAnnex>()
-  /** What is signed here need not be verified here. */
+  /** Seals a document and adds it to the cache, so that this peer never verifies its own signature. */
   const sealed = <Body extends { readonly peer: string }, Signed>(
     { what, domain, maxBytes, signed }: Form<Body, Signed>,
     opened: WeakMap<Uint8Array, Signed>,

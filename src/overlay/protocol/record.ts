@@ -1,7 +1,6 @@
 /**
- * A peer's record: the version vector that it signs and that travels between neighbours (SPEC O3).
- * Records are state, not messages: only the newest ⟨incarnation, counter⟩ of a peer counts, so loss, duplication and
- * reordering are harmless. Permits travel in them too (SPEC P).
+ * A record is the signed state that a peer publishes about itself: its versions, phases, addresses and permit (SPEC O3, P).
+ * Only the record with the highest ⟨incarnation, counter⟩ counts, so lost, duplicated and reordered records are harmless.
  */
 import { z } from 'zod'
 import { groupSchema, hashSchema, MAX_GROUP_MEMBERS, nameSchema, peerIdSchema, versionSchema } from '../../names.ts'
@@ -11,13 +10,13 @@ import { MAX_CLASSES } from '../../upgrade/manifest.ts'
 export const MAX_RECORD_BYTES = 64 * 1024
 export const MAX_LABELS = 16
 const MAX_REASON_LENGTH = 300
-/** Failures of one object that its record names, the newest. */
+/** A record lists only this many of an object's most recent failures. */
 const MAX_FAILED = 8
-/** Orders to leave that a peer remembers; older ones are of no peer that is back. */
+/** The maximum number of `leave` commands that are counted for one peer. Further commands are ignored. */
 export const MAX_OBEYED = 64
-/** Peers named as those that an object waits for, at most. */
+/** The maximum number of peers that a record lists as those that an object waits for. */
 const MAX_AWAITED = 4
-/** Of all reasons in one record, as JSON: long reasons must never make a record too large to be accepted. */
+/** The maximum size of all reasons in one record, as JSON. Long reasons must never make a record exceed its size limit. */
 const MAX_REASONS_BYTES = 4 * 1024
 
 const count = z.int().min(0).max(Number.MAX_SAFE_INTEGER)
@@ -26,7 +25,7 @@ export const addressesSchema = z.array(z.string().max(200)).max(8)
 
 export const headSchema = z.strictObject({ version: z.int().min(0), hash: hashSchema })
 
-/** The step of an object's way to its next version; SPEC L has the table of transitions. */
+/** The phases of an upgrade. `lifecycle.ts` defines the transitions. */
 export const PHASES = [
   'idle',
   'fetching',
@@ -45,19 +44,22 @@ const callsSchema = z
   .refine(({ calls, failed }) => failed <= calls, 'no more calls fail than are made')
 
 export const objectRecordSchema = z.strictObject({
-  /** Version and entry hash (first 16 hex digits) of the current object; version 0 while empty. */
+  /** The current version, and the first 16 hex digits of its entry's hash. The version is 0 before the first install. */
   version: z.int().min(0),
   entry: z.string().max(64),
-  /** Lowest and highest version served, past and future SOs included. */
+  /** The lowest and the highest version that the object serves, including its simulation objects. */
   lowest: z.int().min(0),
   highest: z.int().min(0),
   phase: phaseSchema,
-  /** The version to which it upgrades, 0 if none. */
+  /** The version that the object is upgrading to, or 0 if there is none. */
   target: z.int().min(0),
   serving: z.boolean(),
-  /** One sentence: why it waits, or why it rolled back. */
+  /** A sentence that says why the object is waiting or why it rolled back. */
   reason: z.string().max(MAX_REASON_LENGTH),
-  /** What it waits for, as data: the kind of a condition or a constraint, `pause`, `permit` …; for which peers; by which statement. */
+  /**
+   * The reason in machine-readable form. `kind` is the kind of a condition or a constraint, or a value such as `pause` or
+   * `permit`. `peers` and `statement` identify what the object waits for.
+   */
   why: z
     .strictObject({
       kind: z.string().max(32),
@@ -65,16 +67,19 @@ export const objectRecordSchema = z.strictObject({
       statement: hashSchema.optional()
     })
     .optional(),
-  /** Since when phase, target and kind of reason are these, Unix seconds by its own clock; a restart resets it. */
+  /** When the phase, the target or the kind of reason last changed, in Unix seconds on the peer's clock. A restart resets it. */
   since: count.optional(),
-  /** Number of crashes in a row, until it has served for long enough (SPEC L16). Absent: none. */
+  /** The number of consecutive crashes, if there were at least two. It is cleared once the object has served long enough (SPEC L16). */
   crashes: z.int().min(2).max(1_000_000).optional(),
-  /** How many of its calls failed through its fault: at this version, and on this node before it (SPEC S24). */
+  /** The number of calls and of failures that the object caused, for this version and for this node before the upgrade (SPEC S24). */
   calls: z.strictObject({ now: callsSchema, before: callsSchema }).optional(),
   failed: z.array(z.strictObject({ version: versionSchema, reason: z.string().max(MAX_REASON_LENGTH) })).max(MAX_FAILED)
 })
 
-/** `own`: given by this member itself; else inherited from the roster before (SPEC P6), which no holder may count. */
+/**
+ * `own` is true if this member gave the grant. Otherwise it was inherited from the previous roster, and does not count as a
+ * vote (SPEC P6).
+ */
 export const grantSchema = z.strictObject({
   holder: peerIdSchema,
   attempt: count,
@@ -83,21 +88,21 @@ export const grantSchema = z.strictObject({
   own: z.boolean()
 })
 
-/** A member's part in the permits of its group. */
+/** A member's state in the permit protocol of its group. */
 export const permitRecordSchema = z.strictObject({
   group: groupSchema,
-  /** Newest roster adopted, and newest one whose grants it may give (SPEC P5). */
+  /** The newest roster that the member has adopted, and the newest roster under which it may give grants (SPEC P5). */
   adopted: count,
   active: count,
-  /** The attempt asked for or held; 0 if none. */
+  /** The number of the request that is pending or holds the permit, or 0 if there is none. */
   asking: count,
   askedUnder: count,
-  /** The k of the constraint it asks for. */
+  /** How many members may be unavailable at once, according to the constraint behind the request. */
   unavailable: count,
   holding: z.boolean(),
-  /** This and every lower attempt is released for ever. */
+  /** All requests up to this number are permanently released. */
   released: count,
-  /** Outstanding grants that this member gave or inherited. */
+  /** The outstanding grants that this member gave or inherited. */
   grants: z.array(grantSchema).max(4 * MAX_GROUP_MEMBERS)
 })
 
@@ -116,11 +121,11 @@ export const recordSchema = z.strictObject({
     .record(nameSchema, objectRecordSchema)
     .refine((o) => Object.keys(o).length <= MAX_CLASSES, `at most ${MAX_CLASSES} objects`),
   permit: permitRecordSchema.nullable(),
-  /** The peer has left the fleet: its last record, until a newer one after its return (SPEC O12). */
+  /** The peer has left the fleet. This is its last record unless it returns (SPEC O12). */
   left: z.literal(true).optional(),
-  /** Orders to leave that it carried out in earlier lives; one that is known beyond these it obeys now (SPEC O12). */
+  /** The number of `leave` commands that the peer carried out in earlier runs. Any further command is still in force (SPEC O12). */
   obeyed: z.int().min(1).max(MAX_OBEYED).optional(),
-  /** Of a private fleet: what admits the peer (SPEC A5). */
+  /** The ticket that admits the peer to a private fleet (SPEC A5). */
   ticket: z.string().max(MAX_TICKET_BYTES).optional()
 })
 
@@ -130,45 +135,48 @@ export type Grant = z.infer<typeof grantSchema>
 export type PermitRecord = z.infer<typeof permitRecordSchema>
 export type PeerRecord = z.infer<typeof recordSchema>
 
-/** A peer that has left is no neighbour, callee or canary of any other; its permits count as before. */
+/** A peer that has left cannot be a neighbour, a callee or a canary. Its permits still count. */
 export const hasLeft = (record: PeerRecord | undefined): boolean => record?.left === true
 
-/** The statements that say that a peer is gone for good. */
+/** The statements that remove a peer from the fleet. */
 interface Departures {
   excludedAnywhere(peer: string): boolean
   leaveOrders(peer: string): readonly unknown[]
 }
 
-/** Whether a peer has left the fleet, or is ordered to: it starts no upgrade, and its last record may reach few (O12). */
+/**
+ * Whether a peer has left the fleet or has been told to leave. The command counts too, because such a peer starts no upgrade,
+ * and its last record may reach only a few peers (O12).
+ */
 export const isLeaving = (record: PeerRecord, statements: Pick<Departures, 'leaveOrders'>): boolean =>
   hasLeft(record) || Math.min(MAX_OBEYED, statements.leaveOrders(record.peer).length) > (record.obeyed ?? 0)
 
 /**
- * Whether a peer has left, or an operator said that it is gone: it is in no total, estimate or evidence (O32). Permits do not go by it:
- * they end with their release, or with an exclusion from the group.
+ * Whether a peer has left, or an operator has declared it gone. Such a peer is omitted from all totals, estimates and evidence
+ * (O32). Permits are not affected: a permit ends only when it is released or its holder is excluded from the group.
  */
 export const isWrittenOff = (record: PeerRecord, statements: Departures): boolean =>
   isLeaving(record, statements) || statements.excludedAnywhere(record.peer)
 
-/** Names a peer's newest record. */
+/** Identifies one record of a peer. */
 export type Stamp = readonly [peer: string, incarnation: number, counter: number]
 
-/** Of two stamps of one peer. */
+/** Compares two stamps of the same peer. */
 export const isNewer = (a: Stamp, b: Stamp): boolean => a[1] > b[1] || (a[1] === b[1] && a[2] > b[2])
 
-/** A record whose signature was verified, with the signed bytes that are passed on. Immutable and shared. */
+/** A verified record, with the signed bytes that are forwarded. It is immutable, so it can be shared. */
 export interface SignedRecord {
   readonly record: PeerRecord
   readonly bytes: Uint8Array
-  /** ⟨peer, incarnation, counter⟩, as digests name it. */
+  /** The stamp by which digests list this record. */
   readonly stamp: [peer: string, incarnation: number, counter: number]
-  /** What it adds to the digest of a view. */
+  /** The contribution of this record to the digest of a view. */
   readonly weight: number
-  /** Some object of it went back from some version. */
+  /** Whether an upgrade of any of the peer's objects has failed. */
   readonly hasFailed: boolean
 }
 
-/** Computes once what all peers that store the record need of it. */
+/** Precomputes the values that every peer that stores the record needs. */
 export function signedRecord(record: PeerRecord, bytes: Uint8Array, hash53: (text: string) => number): SignedRecord {
   const { peer, incarnation, counter } = record
   const hasFailed = tellsFailure(record)
@@ -177,8 +185,8 @@ export function signedRecord(record: PeerRecord, bytes: Uint8Array, hash53: (tex
 }
 
 /**
- * The objects of a record that can be signed and is accepted: reasons are cut, the older failures' first (O3). What needs
- * no cut is taken as it is.
+ * Truncates reasons so that the record stays within its limits, starting with those of the oldest failures (O3). Returns
+ * `objects` itself if everything clearly fits.
  */
 export function boundedObjects(
   objects: Readonly<Record<string, ObjectRecord>>
@@ -192,7 +200,7 @@ export function boundedObjects(
 const isShort = ({ reason, failed, why }: ObjectRecord, most: number): boolean =>
   failed.length === 0 &&
   reason.length <= MAX_REASON_LENGTH &&
-  // No character takes more than six bytes.
+  // No character takes more than six bytes in JSON.
   6 * reason.length <= most &&
   (why?.peers.length ?? 0) <= MAX_AWAITED
 
@@ -212,10 +220,10 @@ function bounded(object: ObjectRecord, most: number): ObjectRecord {
   return { ...said, ...whom, reason, failed }
 }
 
-/** Bytes of a text between its quotes. */
+/** Returns the size of a string as JSON, without the quotes. */
 const jsonBytes = (text: string): number => new TextEncoder().encode(JSON.stringify(text)).byteLength - 2
 
-/** Whether a version failed on one of its peer's objects. */
+/** Whether an upgrade of any object in the record has failed. */
 export function tellsFailure({ objects }: PeerRecord): boolean {
   for (const object in objects) if (objects[object]!.failed.length > 0) return true
   return false

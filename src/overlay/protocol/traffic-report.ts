@@ -18,7 +18,7 @@ export interface TrafficReport {
   readonly perSecond: number
   /** The calls since the failure rate or the latency last changed. */
   readonly recent: Figures
-  /** How this version usually does on the peer. It is present only while the recent calls fail more often or are slower than that. */
+  /** The usual figures of this version on the peer. They are present only while the recent calls are slower or fail more often. */
   readonly usual?: Figures | undefined
   readonly baseline?: Baseline | undefined
 }
@@ -57,7 +57,7 @@ export interface TrafficFields {
   readonly countsTraffic?: boolean | undefined
 }
 
-/** The report on an object that runs `version`; undefined if the peer does not publish one. */
+/** Returns the report for an object that runs `version`, or undefined if the peer does not publish one. */
 export function trafficAt(
   annex: TrafficFields | undefined,
   object: string,
@@ -70,7 +70,7 @@ export function trafficAt(
   return isIdle ? { version, served: 0, perSecond: 0, recent: { calls: 0, failed: 0 } } : undefined
 }
 
-/** Leaves out the reports that do not fit, those of the oldest versions first, since no roll-out waits for them. */
+/** Omits the reports that do not fit. Those of the oldest versions go first, because no rollout waits for them. */
 export function fitTraffic<Fields extends TrafficFields>(fields: Fields, maxBytes: number): Fields {
   const fits = (one: Fields): boolean => new TextEncoder().encode(JSON.stringify(one)).byteLength <= maxBytes
   if (fields.traffic === undefined || fits(fields)) return fields

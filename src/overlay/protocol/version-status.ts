@@ -1,4 +1,4 @@
-/** What a peer's signed record shows of a version (SPEC S8, S43). */
+/** Derives a peer's status with respect to one version from its record (SPEC S8, S43). */
 import type { VersionState } from '../../schedule/peer-sample.ts'
 import { failsMore } from '../../schedule/traffic-comparison.ts'
 import type { UpgradeLog } from '../../upgrade/log.ts'
@@ -8,7 +8,7 @@ import type { ObjectRecord, PeerRecord } from './record.ts'
 
 type Shows = Pick<PeerRecord, 'head' | 'objects'>
 
-/** A peer that starts, or is down for its next upgrade, has shown nothing against the version. */
+/** A peer that is still starting, or is down for its next upgrade, does not count as unhealthy. */
 export function statusIn(
   { head, objects }: Shows,
   object: string,
@@ -28,7 +28,7 @@ export function statusIn(
   return { state: isStarting ? heard : 'sick', reason: found.reason }
 }
 
-/** Whether the bundle is verified there and the object waits to begin, has begun, or is past it. */
+/** Whether the peer has verified the bundle, and its object is waiting for the upgrade, is upgrading, or has upgraded. */
 export function holdsReady(record: Shows, object: string, entry: Entry): boolean {
   const { state } = statusIn(record, object, entry)
   const { phase, target } = record.objects[object]!
@@ -36,12 +36,12 @@ export function holdsReady(record: Shows, object: string, entry: Entry): boolean
   return state === 'runs' || (target === entry.version && phase !== 'fetching' && phase !== 'idle')
 }
 
-/** Phases with a target whose bundle may be missing. */
+/** The phases in which the target's bundle may be missing. */
 const UNREADY: ReadonlySet<string> = new Set(['fetching', 'returning'])
 
-/** Whether the peer has the whole bundle of the upgrade: an object of it runs the version, or has all that it needs to begin. */
+/** Whether the record implies that the peer has the complete bundle, because an object runs the version or is ready to install it. */
 export function showsBundle(record: Shows | undefined, { version, hash }: Entry, log: UpgradeLog): boolean {
-  // On another branch of a fork the same number is another version.
+  // On another branch of a fork, the same number means a different version.
   if (record === undefined || log.at(record.head.version)?.hash !== record.head.hash) return false
   const { objects } = record
   for (const name in objects) {
@@ -53,8 +53,8 @@ export function showsBundle(record: Shows | undefined, { version, hash }: Entry,
 }
 
 /**
- * S23: whether a peer's calls may add to a halt, so that its record must spread fast. The test is loose on purpose, because guards add up
- * many peers. `failsMore` is the test for a verdict on one peer.
+ * Whether a peer's calls may help to trigger a guard, so that its record must spread quickly (S23). The test is deliberately
+ * loose, because guards add up the calls of many peers. Use `failsMore` for a verdict on a single peer.
  */
 export function gotWorse(calls: ObjectRecord['calls']): boolean {
   if (calls === undefined) return false
