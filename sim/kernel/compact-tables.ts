@@ -1,16 +1,20 @@
 /**
- * Tables that a fleet of a million machines can afford (SPEC M32). Most machines hold few entries, and the same as others: so short lists
- * of all machines lie in one typed array, equal values exist once, and what many disks have in common lies in one image below them.
+ * Memory-efficient tables for simulating a million machines (SPEC M32). Most machines hold only a few entries, and the same
+ * ones as other machines. So the short lists of all machines share one typed array, equal values are stored once, and simulated
+ * disks share a common base image.
  */
 import { SmallMap } from '../../src/small-map.ts'
 
-/** For each node a short list of different numbers, in the order in which they were added. */
+/**
+ * Stores a short list of distinct numbers for each node, in insertion order. All lists have the same capacity and share one
+ * typed array.
+ */
 export class PackedLists {
   readonly #width: number
   readonly #members: Int32Array
   readonly #lengths: Uint16Array
 
-  /** @param width members that a list may have */
+  /** @param width The capacity of each list. */
   constructor(nodes: number, width: number) {
     this.#width = width
     this.#members = new Int32Array(nodes * width)
@@ -26,7 +30,7 @@ export class PackedLists {
   isFull(node: number): boolean {
     return this.#lengths[node] === this.#width
   }
-  /** A view of the list, which changes with it. */
+  /** Returns the node's list as a live view of the underlying array. */
   of(node: number): Int32Array {
     const first = node * this.#width
     return this.#members.subarray(first, first + this.#lengths[node]!)
@@ -37,7 +41,7 @@ export class PackedLists {
   has(node: number, member: number): boolean {
     return this.#place(node, member) >= 0
   }
-  /** The list must not be full. */
+  /** Appends a member. The caller must make sure that the list is not full. */
   add(node: number, member: number): void {
     this.#members[node * this.#width + this.#lengths[node]!++] = member
   }
@@ -59,14 +63,14 @@ export class PackedLists {
   }
 }
 
-/** Distinct values that are kept for sharing; a fleet rarely has more than a few. */
+/** The cache is cleared when it reaches this size. A fleet rarely has more than a few distinct values. */
 const MAX_SHARED = 10_000
 
-/** Values that many machines have alike. A shared value must not be changed, but replaced. */
+/** Lets many machines share one instance of a value. Callers must never modify a shared value. */
 export class SharedValues<Value> {
   readonly #values = new Map<string, Value>()
 
-  /** @param key describes the value completely */
+  /** @param key A string that determines the value completely. */
   share(key: string, make: () => Value): Value {
     const known = this.#values.get(key)
     if (known !== undefined) return known
@@ -77,7 +81,7 @@ export class SharedValues<Value> {
   }
 }
 
-/** By image and beginning. */
+/** Caches the entries of each image by key prefix. */
 const LISTED = new WeakMap<object, Map<string, unknown>>()
 
 function listedUnder<Value>(image: ReadonlyMap<string, Value>, prefix: string): readonly (readonly [string, Value])[] {
@@ -93,10 +97,10 @@ function hasKeyUnder(map: ReadonlyMap<string, unknown>, prefix: string): boolean
   return false
 }
 
-/** A map over a shared image: it holds what was written or deleted since, and the image stays as it is. */
+/** A copy-on-write map on top of a shared base image. It stores only its own writes and deletions, and never modifies the image. */
 export class LayeredMap<Value> implements ReadonlyMap<string, Value> {
   readonly #image: ReadonlyMap<string, Value> | undefined
-  /** Undefined values are deletions. */
+  /** An undefined value marks a deleted key. */
   #changes: SmallMap<string, Value | undefined> | undefined
 
   constructor(image: ReadonlyMap<string, Value> | undefined) {
@@ -127,7 +131,10 @@ export class LayeredMap<Value> implements ReadonlyMap<string, Value> {
     } else this.#changes?.delete(key)
   }
 
-  /** The entries whose keys begin so. Maps over one image that hold no such key of their own return the same list. */
+  /**
+   * Returns the entries whose keys have this prefix. Maps that share an image and have not changed such a key all return the
+   * same array.
+   */
   under(prefix: string): readonly (readonly [string, Value])[] {
     const listed = this.#image === undefined ? [] : listedUnder(this.#image, prefix)
     const changes = this.#changes

@@ -1,15 +1,18 @@
-/** A 4-ary heap of event slots by ⟨time, order of scheduling⟩ (SPEC M3), for the few events of one millisecond. */
+/**
+ * A 4-ary min-heap of event slots (SPEC M3). It orders the few events of the current millisecond by their time, and then by the
+ * order in which they were scheduled.
+ */
 
-/** Length of an event's record; its first two numbers are time and order. */
+/** How many numbers each event record has. The first two are its time and its scheduling order. */
 export const FIELDS = 4
 export const [TIME, ORDER] = [0, 1]
 
 export class EventHeap {
-  /** FIELDS numbers for each slot. */
+  /** The event records, with `FIELDS` numbers per slot. */
   records: Float64Array
   size = 0
   #slots = new Int32Array(256)
-  /** Of each slot in the heap: those of siblings are together in memory, their records are not. */
+  /** A copy of each heap element's time. Comparing siblings here is faster than reading their records, which are scattered in memory. */
   #times = new Float64Array(256)
 
   constructor(records: Float64Array) {
@@ -51,12 +54,12 @@ export class EventHeap {
     if (this.size > 0) this.#sink(this.#slots[this.size]!, this.#times[this.size]!)
   }
 
-  /** Of two events at the same time. */
+  /** Breaks the tie between two events with the same time. */
   #isFirst(slot: number, other: number): boolean {
     return this.records[slot * FIELDS + ORDER]! < this.records[other * FIELDS + ORDER]!
   }
 
-  /** Puts a slot into the empty root, and restores the order. */
+  /** Puts a slot at the vacant root, and sifts it down to restore the heap order. */
   #sink(slot: number, time: number): void {
     const slots = this.#slots
     const times = this.#times

@@ -1,18 +1,20 @@
 /**
- * Virtual clock and event queue (SPEC M1, M3): a timing wheel. Events of the current millisecond are in a small heap, by ⟨time, order of
- * scheduling⟩. Later events are in unordered lists: one for each millisecond of the current span, one for each later span, and one for all
- * beyond the wheel. A list is sorted out when its time comes, so that the cost of an event does not depend on how many wait. Events are
- * records in typed arrays; only payloads are objects.
+ * The simulator's virtual clock and event queue, implemented as a timing wheel (SPEC M1, M3).
+ *
+ * The events of the current millisecond are in a small heap. Later events are in unordered lists: one per millisecond of the
+ * current span, one per later span, and one for everything beyond the wheel. A list is distributed only when its time comes, so
+ * the cost of an event does not depend on how many are waiting. Events are records in typed arrays, and only their payloads are
+ * objects.
  */
 import { EventHeap, FIELDS, ORDER, TIME } from './event-heap.ts'
 
-/** What an event is; `Simulator.#dispatch` handles each. */
+/** The kinds of events. `Simulator.#dispatch` handles each kind. */
 export const EventKind = {
-  /** A peer's timer. */
+  /** A peer's timer fires. */
   wake: 0,
-  /** A message on a connection. */
+  /** A message arrives on a connection. */
   arrive: 1,
-  /** A copy of a broadcast, IHAVE, or a heartbeat. */
+  /** A gossipsub event: a copy of a broadcast, an IHAVE, or a heartbeat. */
   gossip: 2,
   dial: 3,
   connected: 4,
@@ -20,75 +22,91 @@ export const EventKind = {
   disconnected: 6,
   /** A disk has synced. */
   synced: 7,
-  /** A host has carried out a command. */
+  /** A host has finished a command. */
   hostDone: 8,
-  /** A piece store has finished, or another event for the peer is due. */
+  /** A bundle piece has been stored, or some other event is ready for the peer's core. */
   completion: 9,
   fault: 10,
   operator: 11,
-  /** A client's write, or a call between peers. */
+  /** A client writes, or one peer calls another. */
   call: 12,
   /** A machine is switched on. */
   restart: 13,
-  /** Once a second: has the fleet converged? */
+  /** The check, once a second, of whether the fleet has converged. */
   check: 14,
   left: 15,
-  /** The warm start. */
+  /** Sets up a fleet that is already formed (the warm start). */
   form: 16,
-  /** A shared processor has finished what it worked on (SPEC M60). */
+  /** A shared CPU has finished its current work (SPEC M60). */
   processorIdle: 17,
-  /** A machine is switched on or off by the time of the day. */
+  /** A machine is switched on or off according to its daily schedule. */
   presence: 18,
   /** The last part of a piece has left its sender. */
   pieceLeft: 19,
-  /** A timer of a cluster of servers, or of the requests of a peer. The payload is the function to call. */
+  /** A timer fires for a cluster of servers or for a peer's requests. The payload is the function to call. */
   cluster: 20
 } as const
 export type EventKind = (typeof EventKind)[keyof typeof EventKind]
 
-/** Milliseconds of a span, and spans of the wheel: 4 seconds, and 4.7 hours. */
+/** A span has 4096 milliseconds and the wheel has 4096 spans, so the wheel covers 4.7 hours. */
 const SPAN = 4096
 const SPANS = 4096
 const FIRST_CAPACITY = 1024
-/** Fields of an event's record after its time and order: kind and node in one number; a number with a meaning by kind. */
+/**
+ * The remaining fields of an event record. `WHAT` packs the kind and the node into one number, and the meaning of `ABOUT`
+ * depends on the kind.
+ */
 const [WHAT, ABOUT] = [2, 3]
 const KINDS = 32
 const CANCELLED = -1
-/** In place of the previous slot: the slot is in no list. */
+/** These values replace the link to the previous slot when a slot is not in any list. */
 const [IN_HEAP, FREE] = [-20_000, -20_001]
 const BEYOND = SPAN + SPANS
 
+/**
+ * Owns virtual time and dispatches events in order. Time never goes backwards, and events with equal times keep their
+ * scheduling order, so a run is fully determined by its seed.
+ */
 export class Kernel {
   /** Virtual milliseconds since the start of the run. */
   now = 0
-  /** Events dispatched so far. */
+  /** The number of events dispatched so far. */
   events = 0
-  /** The event that `next` took last. `about` is a number whose meaning depends on the kind: a connection, a process … */
+  /**
+   * These four fields describe the event that `next` returned last. The meaning of `about` depends on the kind; it may identify
+   * a connection or a process, for example.
+   */
   kind: EventKind = EventKind.wake
   node = 0
   about = 0
   payload: unknown = undefined
 
-  /** A record of FIELDS numbers for each slot. */
+  /** The event records, with `FIELDS` numbers per slot. */
   #records: Float64Array
   #payloads: unknown[] = []
-  /** By slot: the next slot of its list, and the previous one. At the head of a list the previous one is −1 − list. */
+  /**
+   * Two links per slot, to the next and the previous slot in its list. At the head of a list, the previous link holds −1 minus
+   * the list's index.
+   */
   #links: Int32Array
   readonly #heap: EventHeap
-  /** First slot of each list: milliseconds of this span, later spans, all beyond. */
+  /** The head of each list: first the milliseconds of the current span, then the later spans, then the overflow list. */
   readonly #lists = new Int32Array(SPAN + SPANS + 1).fill(-1)
-  /** The millisecond whose events are in the heap, and its span. */
+  /** The millisecond whose events are in the heap, and the span that contains it. */
   #tick = 0
   #span = 0
   #pending = 0
-  /** First slot that was never used, and first slot of the list of free ones. */
+  /** The first slot that has never been used, and the head of the free list. */
   #fresh = 0
   #free = -1
   #scheduled = 0
   #hashA = 0x811c9dc5 | 0
   #hashB = 0x9e3779b9 | 0
 
-  /** @param expected events that wait at a time; room that is not used takes no memory, and tables that grow make V8 collect garbage */
+  /**
+   * @param expected The expected number of waiting events. Reserving them up front is free until they are used, whereas growing
+   * the tables triggers garbage collection.
+   */
   constructor(expected = 0) {
     const capacity = Math.max(FIRST_CAPACITY, expected)
     this.#records = new Float64Array(capacity * FIELDS)
@@ -100,19 +118,22 @@ export class Kernel {
     return this.#pending
   }
 
-  /** Hash of the event trace so far, 16 hex digits: same seed, same hash, on any machine. */
+  /** A hash of all events so far, as 16 hex digits. The same seed gives the same hash on any machine. */
   get trace(): string {
     return [this.#hashA, this.#hashB].map((word) => (word >>> 0).toString(16).padStart(8, '0')).join('')
   }
 
-  /** Mixes a 32-bit word into the trace. */
+  /** Mixes a 32-bit word into the trace hash. */
   note(word: number): void {
     this.#hashA = Math.imul(this.#hashA ^ word, 0x01000193)
     const mixed = Math.imul(this.#hashB ^ word, 0x85ebca6b)
     this.#hashB = mixed ^ (mixed >>> 15)
   }
 
-  /** Schedules an event at a finite virtual time; a time in the past means now. Returns the slot, for `cancel`. */
+  /**
+   * Schedules an event at a finite virtual time, or immediately if that time is in the past. Returns a slot that can be passed
+   * to `cancel`.
+   */
   at(time: number, kind: EventKind, node: number, about = 0, payload: unknown = undefined): number {
     let slot = this.#free
     if (slot >= 0) this.#free = this.#links[2 * slot]!
@@ -137,7 +158,7 @@ export class Kernel {
     if (before === FREE) throw new Error('this event has happened already')
     this.#pending -= 1
     this.#payloads[slot] = undefined
-    // It leaves the heap when it is the first one.
+    // The heap cannot remove an arbitrary slot, so the event is marked and is skipped when it reaches the top.
     if (before === IN_HEAP) {
       this.#records[slot * FIELDS + WHAT] = CANCELLED
       return
@@ -153,7 +174,7 @@ export class Kernel {
     return this.at(this.now + delayMs, kind, node, about, payload)
   }
 
-  /** Takes the next event that is not later than `until`; false leaves the clock at `until`. */
+  /** Advances to the next event, unless it is later than `until`. In that case it moves the clock to `until` and returns false. */
   next(until: number): boolean {
     while (this.#heap.size === 0) if (!this.#advance(until)) return this.#waitUntil(until)
     const slot = this.#heap.first
@@ -175,7 +196,7 @@ export class Kernel {
     this.#payloads[slot] = undefined
     this.#release(slot)
     this.events++
-    // In microseconds, since times are fractions of a millisecond.
+    // Times are fractions of a millisecond, so they are hashed in microseconds.
     this.note((time * 1000) | 0)
     this.note((this.node << 5) ^ this.kind)
     this.note(this.about)
@@ -187,7 +208,7 @@ export class Kernel {
     return false
   }
 
-  /** Puts a slot into the heap, or into the list of its time. */
+  /** Puts a slot into the heap if it is due in this millisecond, and otherwise into the list for its time. */
   #place(slot: number): void {
     const tick = Math.floor(this.#records[slot * FIELDS + TIME]!)
     if (tick <= this.#tick) {
@@ -226,7 +247,7 @@ export class Kernel {
     return true
   }
 
-  /** Without events the wheel follows the clock. */
+  /** When no events are pending, the wheel jumps straight to `until`. */
   #skip(until: number): false {
     this.#tick = Math.max(this.#tick, Math.floor(until))
     this.#span = Math.floor(this.#tick / SPAN)
@@ -237,11 +258,11 @@ export class Kernel {
     this.#span = span
     this.#tick = span * SPAN
     this.#placeAll(SPAN + (span % SPANS))
-    // Twice in a revolution of the wheel, so that no event in it is late.
+    // The overflow list is distributed twice per revolution of the wheel, so that none of its events is late.
     if (span % (SPANS / 2) === 0) this.#placeAll(BEYOND)
   }
 
-  /** Distributes the events of a list. */
+  /** Empties a list, and places each of its events again. */
   #placeAll(list: number): void {
     const first = this.#lists[list]!
     this.#lists[list] = -1
@@ -263,5 +284,5 @@ export class Kernel {
   }
 }
 
-/** What a machine does with time. */
+/** The part of the kernel that a simulated machine uses. */
 export type Clock = Pick<Kernel, 'now' | 'after' | 'note'>

@@ -1,11 +1,12 @@
 /**
- * The timer of each peer (SPEC M7), in a typed array. A peer has at most one event in the queue. When its timer is set to a later time the
- * event stays, and is scheduled again when it comes: most timers are postponed several times before they fire.
+ * The wake-up timers of all peers, stored in one typed array (SPEC M7). Each peer has at most one event in the queue.
+ * Postponing a timer leaves that event in place, and the event is rescheduled when it fires. This saves work, because most
+ * timers are postponed several times.
  */
 import { EventKind, type Kernel } from './event-queue.ts'
 
 const FIELDS = 3
-/** Fields: when the peer wants to wake; its event in the queue, or NONE; the time of that event. */
+/** The fields for each peer: the requested wake-up time, the slot of its queued event (or `NONE`), and the time of that event. */
 const [WAKE, EVENT, COMES] = [0, 1, 2]
 const NONE = -1
 const NEVER = Number.POSITIVE_INFINITY
@@ -36,7 +37,7 @@ export class Timers {
     columns[first + EVENT] = at === NEVER ? NONE : this.#kernel.at(at, EventKind.wake, node)
   }
 
-  /** The peer's event has come. Returns false if the timer was postponed. */
+  /** Handles a peer's timer event. Returns false if the timer has been postponed, so the peer should not wake yet. */
   fire(node: number): boolean {
     const first = node * FIELDS
     this.#columns[first + EVENT] = NONE
@@ -49,7 +50,7 @@ export class Timers {
     return true
   }
 
-  /** The process ended. */
+  /** Cancels the timer of a peer whose process has exited. */
   clear(node: number): void {
     const first = node * FIELDS
     if (this.#columns[first + EVENT] !== NONE) this.#kernel.cancel(this.#columns[first + EVENT]!)

@@ -1,34 +1,43 @@
-/** Tables of connections in typed arrays (SPEC M5): all connections, and those of each node. A large fleet has millions. */
+/**
+ * The simulator's tables of connections (SPEC M5): one table of all connections, and one index by node. They use typed arrays,
+ * because a large fleet has millions of connections.
+ */
 
-/** What an end's process was told last: nothing, that the connection is open, that it is gone. */
+/** What the process at one end of a connection knows: nothing yet, that the connection is open, or that it is closed. */
 export const NEVER = 0
 export const CONNECTED = 1
 export const GONE = 2
 type Told = typeof NEVER | typeof CONNECTED | typeof GONE
 
 /**
- * The record of a connection: both nodes, flags and latency, four bytes each; and for each end the time at which the last message to it
- * arrives, eight bytes. It fits into one cache line.
+ * The size of a connection's record, which fits into one cache line. It has four bytes each for the two nodes, the flags and
+ * the latency, and eight bytes per end for the arrival time of the last message.
  */
 const RECORD_BYTES = 32
 const [SHORTS, LONGS] = [RECORD_BYTES / 4, RECORD_BYTES / 8]
 const [FLAGS, LATENCY, LAST] = [2, 3, 2]
-/** Bits of the flags: open; for each end two bits of what it was told, and one bit: messages on their way to it are lost. */
+/**
+ * The layout of the flags. One bit says that the connection is open. Each end has two bits for what it knows, and one bit that
+ * says that messages in flight to it are lost.
+ */
 const [OPEN, TOLD, CUT] = [1, 1, 5]
-/** Connections a node, for which there is room from the beginning: half of its neighbours in a fleet that has met, and some more. */
+/**
+ * The initial capacity, in connections per node. Two nodes share each connection, so this is a little more than half the usual
+ * number of neighbours.
+ */
 const EACH = 6
 const FIRST_CAPACITY = 256
 
-/** Connections by id; ids are not reused. An end is `2·id + side`: side 0 dialled side 1. */
+/** All connections, by id. Ids are never reused. Each end of a connection is numbered `2 * id + side`, where side 0 dialled side 1. */
 export class Connections {
   #count = 0
   #records: ArrayBuffer
-  /** Views of the records. */
+  /** Typed views of the same records. */
   #numbers: Int32Array
   #latencies: Float32Array
   #times: Float64Array
 
-  /** Room that is not used takes no memory, and a table that grows makes V8 collect garbage. */
+  /** Capacity is reserved up front, because unused memory costs nothing, whereas growing the table triggers garbage collection. */
   constructor(nodes: number) {
     this.#records = new ArrayBuffer(Math.max(FIRST_CAPACITY, EACH * nodes) * RECORD_BYTES)
     this.#numbers = new Int32Array(this.#records)
@@ -36,7 +45,7 @@ export class Connections {
     this.#times = new Float64Array(this.#records)
   }
 
-  /** Adds an open connection, of which no end has been told. */
+  /** Adds an open connection that neither end knows about yet. */
   add(dialler: number, target: number, latencyMs: number): number {
     const id = this.#count++
     const at = id * SHORTS
@@ -48,7 +57,7 @@ export class Connections {
     return id
   }
 
-  /** By a quarter only: a large fleet makes most of its connections at once. */
+  /** Grows the table by only a quarter, because a large fleet opens most of its connections at the start. */
   #grow(): void {
     const records = new ArrayBuffer(Math.ceil(this.#count * 1.25) * RECORD_BYTES)
     new Uint8Array(records).set(new Uint8Array(this.#records))
@@ -58,7 +67,7 @@ export class Connections {
     this.#times = new Float64Array(records)
   }
 
-  /** A node's end of a connection. */
+  /** Returns the number of a node's end of a connection. */
   end(id: number, node: number): number {
     return this.#numbers[id * SHORTS] === node ? 2 * id : 2 * id + 1
   }
@@ -72,7 +81,7 @@ export class Connections {
     return this.#latencies[id * SHORTS + LATENCY]!
   }
 
-  /** Whether messages sent now are delivered. An end may not have noticed yet that they are not. */
+  /** Whether messages that are sent now will be delivered. An end may not have noticed yet that the connection is closed. */
   isOpen(id: number): boolean {
     return (this.#flags(id) & OPEN) !== 0
   }
@@ -88,7 +97,7 @@ export class Connections {
     this.#numbers[(end >> 1) * SHORTS + FLAGS] = (this.#flags(end >> 1) & ~(3 << shift)) | (told << shift)
   }
 
-  /** Whether messages on their way to this end are lost. */
+  /** Whether messages in flight to this end are lost. */
   isCut(end: number): boolean {
     return (this.#flags(end >> 1) & (1 << (CUT + (end & 1)))) !== 0
   }
@@ -96,7 +105,7 @@ export class Connections {
     this.#numbers[(end >> 1) * SHORTS + FLAGS] = this.#flags(end >> 1) | (1 << (CUT + (end & 1)))
   }
 
-  /** When a message arrives that would arrive at `at` by itself: not before those that were sent earlier. */
+  /** Returns the arrival time of a message: `at`, or later if an earlier message to this end is still in flight. */
   inOrder(end: number, at: number): number {
     const place = (end >> 1) * LONGS + LAST + (end & 1)
     const ordered = Math.max(this.#times[place]!, at)
@@ -109,16 +118,19 @@ export class Connections {
   }
 }
 
-/** Connections that a node has room for at first: its neighbours, and a few others. */
+/** The initial capacity for each node, which covers its neighbours and a few other connections. */
 const FIRST_PLACES = 12
 const ROOM_FIELDS = 4
 const [USES, HAS] = [1, 2]
 
-/** For each node: neighbour → connection, in no particular order. */
+/**
+ * Maps each node's neighbours to the ids of their connections. Every node owns a contiguous range of places in one array, in no
+ * particular order.
+ */
 export class NeighbourTable {
-  /** By node: its first place, how many places it uses, and how many it has. */
+  /** For each node: where its range starts, how many places are used, and the capacity of the range. */
   readonly #rooms: Int32Array
-  /** By place: ⟨neighbour, connection⟩. */
+  /** Each place holds a neighbour and a connection id. */
   #places: Int32Array
   #used: number
 
@@ -186,7 +198,7 @@ export class NeighbourTable {
     return -1
   }
 
-  /** Moves a node's places to the end of the table, with twice the room. The old places stay unused: few nodes move. */
+  /** Moves a node's range to the end of the array, and doubles its capacity. The old range is not reused, because few nodes ever move. */
   #move(node: number): void {
     const at = node * ROOM_FIELDS
     const [first, room] = [this.#rooms[at]!, this.#rooms[at + HAS]! * 2]

@@ -1,6 +1,6 @@
 /**
- * Processors that peers share (SPEC M60), as many peers on one host do. All that a peer does takes time of its processor, and events that
- * come meanwhile wait in order. Without shared processors what peers compute takes no virtual time.
+ * Models CPUs that several peers share, as when many peers run on one host (SPEC M60). Everything that a peer does takes CPU
+ * time, and events that arrive meanwhile wait in a queue. Without this model, computation takes no virtual time.
  */
 
 import type { Event, HostCommand } from '../../src/overlay/protocol/events.ts'
@@ -10,17 +10,17 @@ import { EventKind, type Kernel } from '../kernel/event-queue.ts'
 import { Publication } from './gossipsub.ts'
 import { type BundleSizes, messageBytes } from './message-size.ts'
 
-/** An event that waits for its processor, or that the processor works on. */
+/** An event that is waiting for its CPU, or is being processed. */
 interface Waiting {
   kind: EventKind
   node: number
   about: number
   payload: unknown
-  /** The message has been read from its socket; the step of the core is still to come. */
+  /** Whether the message has been read from its socket, so that only the core's step remains. */
   isReceived: boolean
 }
 
-/** First come, first served. */
+/** A first-in, first-out queue. */
 class Queue {
   #waiting: Waiting[] = []
   #first = 0
@@ -38,23 +38,23 @@ class Queue {
 }
 
 interface Processor {
-  /** When it is idle again, virtual ms. */
+  /** The virtual time at which the CPU becomes idle, in milliseconds. */
   until: number
-  /** The event that it works on, which happens when the work is done. */
+  /** The event that is being processed. It takes effect when the work is finished. */
   current: Waiting | undefined
   /**
-   * The event loop of node alternates between two phases: it reads what its sockets hold, then the cores take their events. Events that
-   * come during a phase wait for the next round.
+   * Node's event loop alternates between two phases: it reads from the sockets, and then the cores process their events. Events
+   * that arrive during a phase wait for the next round.
    */
   readonly arrived: Queue
   readonly steps: Queue
   isReading: boolean
-  /** Events left in the current phase. */
+  /** The number of events left in the current phase. */
   left: number
   isScheduled: boolean
 }
 
-/** The next event of the loop. */
+/** Takes the next event in the order of the event loop. */
 function takeNext(processor: Processor): Waiting | undefined {
   for (let phase = 0; phase < 2 && processor.left === 0; phase++) {
     processor.isReading = !processor.isReading
@@ -65,13 +65,13 @@ function takeNext(processor: Processor): Waiting | undefined {
   return (processor.isReading ? processor.arrived : processor.steps).shift()
 }
 
-/** Time between two events, so that what follows from an event at once, as its commit does, comes before the next one. */
+/** A tiny gap between two events, so that the immediate effects of the first, such as its commit, happen before the second. */
 const STEP_MS = 0.001
 
-/** The largest share of a processor that idle peers take. */
+/** The largest share of a CPU that idle peers may use. */
 const MAX_REST = 0.9
 
-/** Events that a peer's process handles; others need no processor. */
+/** The events that a peer's process handles. Other events take no CPU time. */
 const PROCESS_EVENTS: ReadonlySet<EventKind> = new Set([
   EventKind.wake,
   EventKind.arrive,
@@ -83,14 +83,18 @@ const PROCESS_EVENTS: ReadonlySet<EventKind> = new Set([
   EventKind.completion
 ])
 
+/**
+ * Sits between the kernel and the peers, and delays each event until its CPU has done the work. Each peer always uses the same
+ * CPU, and a CPU processes one event at a time.
+ */
 export class CpuContention {
   readonly #kernel: Kernel
   readonly #options: ProcessorOptions
   readonly #bundles: BundleSizes
   readonly #processors: Processor[]
-  /** How much longer work takes because idle peers use a share of the processors. */
+  /** The factor by which work takes longer, because idle peers use a share of the CPUs. */
   readonly #stretch: number
-  /** Processor time of all peers so far. */
+  /** The total CPU time of all peers so far. */
   spentMs = 0
 
   constructor(kernel: Kernel, options: ProcessorOptions, peers: number, bundles: BundleSizes) {
@@ -98,7 +102,7 @@ export class CpuContention {
     this.#options = options
     this.#bundles = bundles
     const restShare = (options.restMs * peers) / options.count / 1000
-    // Idle peers must leave some time, or the simulation would stand still.
+    // The share of idle peers is capped, or the simulation would make no progress.
     this.#stretch = 1 / (1 - Math.min(restShare, MAX_REST))
     this.#processors = Array.from({ length: options.count }, () => ({
       until: 0,
@@ -111,11 +115,14 @@ export class CpuContention {
     }))
   }
 
-  /** Whether the kernel's event happens now. If not it waits, and an event that waited may replace it in the kernel. */
+  /**
+   * Returns whether an event should be dispatched now. The kernel's current event may be queued instead, and may be replaced by
+   * one whose work has just finished.
+   */
   admit(): boolean {
     const kernel = this.#kernel
     if (kernel.kind === EventKind.processorIdle) return this.#next(this.#processors[kernel.about]!)
-    // A commit blocks its process; it does not wait in a queue.
+    // A commit blocks its process, so it uses CPU time without waiting in the queue.
     if (kernel.kind === EventKind.synced) this.spend(kernel.node, this.#options.commitMs)
     if (!PROCESS_EVENTS.has(kernel.kind)) return true
     const processor = this.#of(kernel.node)
@@ -127,7 +134,7 @@ export class CpuContention {
     return isIdle ? this.#next(processor) : false
   }
 
-  /** A peer works outside of its events. Returns the time until that is done, ms. */
+  /** Charges a peer for work outside an event. Returns the time until that work is finished, in milliseconds. */
   spend(node: number, ms: number): number {
     const processor = this.#of(node)
     processor.until = Math.max(processor.until, this.#kernel.now) + ms * this.#stretch
@@ -136,23 +143,23 @@ export class CpuContention {
     return processor.until - this.#kernel.now
   }
 
-  /** A peer sends so many bytes. Returns the time until they leave, ms. */
+  /** Charges a peer for sending a message. Returns the time until the message leaves, in milliseconds. */
   send(node: number, bytes: number): number {
     const { sendMs, sendKibMs } = this.#options
     return this.spend(node, sendMs + (bytes / 1024) * sendKibMs)
   }
 
-  /** A peer reads a copy of a broadcast that it has already. */
+  /** Charges a peer for reading a copy of a broadcast that it already has. */
   receiveDuplicate(node: number): void {
     this.spend(node, this.#options.copyMs)
   }
 
-  /** A peer opens a new broadcast. */
+  /** Charges a peer for verifying a new broadcast. */
   openBroadcast(node: number): void {
     this.spend(node, this.#options.openMs)
   }
 
-  /** Begins the work on the next event, or lets the event happen whose work is done. */
+  /** Starts work on the next event, or releases the event whose work is finished. */
   #next(processor: Processor): boolean {
     const kernel = this.#kernel
     processor.isScheduled = false
@@ -184,7 +191,7 @@ export class CpuContention {
     return false
   }
 
-  /** Puts an event back into the kernel, as the one that happens now. */
+  /** Makes a finished event the kernel's current event, so that it is dispatched now. */
   #happens(processor: Processor, { kind, node, about, payload }: Waiting): boolean {
     const kernel = this.#kernel
     kernel.kind = kind

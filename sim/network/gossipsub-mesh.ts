@@ -1,26 +1,30 @@
 /**
- * The mesh of gossipsub (SPEC M33): the links on which peers forward broadcasts, by the rules of the library that peers use. Links are
- * grafted when a connection opens, and by heartbeats after one was lost; nothing here happens by itself.
+ * Models the gossipsub mesh, which is the set of links over which peers forward broadcasts (SPEC M33). It follows the rules of
+ * the library that real peers use. Links are grafted when a connection opens, and heartbeats replace lost links. The mesh has
+ * no timers of its own, so `gossipsub.ts` calls it.
  */
 import type { Generator } from '../../src/prng.ts'
 import type { GossipParameters } from '../environment.ts'
 import { PackedLists } from '../kernel/compact-tables.ts'
 
-/** Whether a node dialled the connection that it has with another. */
+/** Whether the first node dialled its connection with the second. */
 type IsDialler = (node: number, other: number) => boolean
 
 export class GossipsubMesh {
   readonly parameters: GossipParameters
-  /** Links of each node, oldest first. */
+  /** The mesh links of each node, oldest first. */
   readonly #links: PackedLists
   readonly #isDialler: IsDialler
   readonly #random: Generator
-  /** Pairs whose link was pruned, in both orders → until when it is not grafted again, virtual ms; in the order of time. */
+  /**
+   * For each pruned link, in both directions, the virtual time until which it may not be grafted again. Entries are ordered by
+   * that time.
+   */
   readonly #backoffs = new Map<number, number>()
 
   constructor(peers: number, parameters: GossipParameters, isDialler: IsDialler, random: Generator) {
     this.parameters = parameters
-    // Until the next heartbeat links that a peer dialled may exceed Dhi.
+    // Outbound links can push a mesh above Dhi until the next heartbeat.
     this.#links = new PackedLists(peers, parameters.Dhi + 8)
     this.#isDialler = isDialler
     this.#random = random
@@ -39,7 +43,10 @@ export class GossipsubMesh {
     return this.#links.has(node, other)
   }
 
-  /** A connection opened: each end grafts the other while its own mesh is below Dlo. Returns GRAFTs and PRUNEs sent. */
+  /**
+   * Handles a new connection. Each end grafts the other if its own mesh is smaller than Dlo. Returns the number of GRAFT and
+   * PRUNE messages sent.
+   */
   onConnection(node: number, other: number, now: number): number {
     const { Dlo } = this.parameters
     const sent = this.size(node) < Dlo ? this.graft(node, other, now) : 0
@@ -47,7 +54,7 @@ export class GossipsubMesh {
     return this.graft(other, node, now)
   }
 
-  /** Asks another node for a link, which prunes it if its mesh is full. Returns messages sent. */
+  /** Asks another node for a link. That node refuses with a PRUNE if its mesh is full. Returns the number of messages sent. */
   graft(node: number, other: number, now: number): number {
     if (this.has(node, other) || this.#isBackedOff(node, other, now)) return 0
     const isRefused = this.size(other) >= this.parameters.Dhi && !this.#isDialler(other, node)
@@ -60,7 +67,7 @@ export class GossipsubMesh {
     return 1
   }
 
-  /** One end has lost the connection. */
+  /** Removes the link at one end, which has noticed that the connection is gone. */
   remove(node: number, other: number): void {
     this.#links.remove(node, other)
   }
@@ -69,7 +76,7 @@ export class GossipsubMesh {
     this.#links.clear(node)
   }
 
-  /** Whether a heartbeat changes nothing, whatever connections the node has. */
+  /** Whether a heartbeat would leave the node's mesh unchanged, whatever other connections the node has. */
   isBalanced(node: number): boolean {
     const { Dlo, Dhi, Dout } = this.parameters
     const size = this.size(node)
@@ -86,7 +93,7 @@ export class GossipsubMesh {
     return this.#countDialled(node) < Dout && others.some((one) => this.#isDialler(node, one))
   }
 
-  /** Fills or prunes the mesh of a node. Returns messages sent. */
+  /** Fills or prunes the mesh of a node. Returns the number of messages sent. */
   heartbeat(node: number, partners: readonly number[], now: number): number {
     const { D, Dlo, Dhi, Dout } = this.parameters
     const candidates = this.#random.shuffle(
@@ -103,7 +110,10 @@ export class GossipsubMesh {
     return sent
   }
 
-  /** Prunes to D links: the oldest Dscore stay, the others at random, among them Dout that this node dialled. */
+  /**
+   * Prunes the mesh down to D links. It keeps the Dscore oldest links and picks the rest at random, but keeps at least Dout
+   * outbound links.
+   */
   #prune(node: number, now: number): number {
     const { D, Dscore, Dout } = this.parameters
     const all = this.of(node)
@@ -141,7 +151,7 @@ export class GossipsubMesh {
       this.#backoffs.delete(pair)
     }
     for (const pair of [this.#pair(node, other), this.#pair(other, node)]) {
-      // Deleted first, so that the map stays in the order of time.
+      // Deleting the entry first keeps the map ordered by time.
       this.#backoffs.delete(pair)
       this.#backoffs.set(pair, now + this.parameters.pruneBackoff)
     }

@@ -1,7 +1,8 @@
 /**
- * Broadcasts, as gossipsub of libp2p sends them (SPEC M6, M33). A publisher sends to its neighbours; a peer that receives a new message
- * forwards it to its mesh (gossipsub-mesh.ts), and announces it (IHAVE) to neighbours outside of the mesh at its next heartbeats, which
- * request it (IWANT) if they lack it. A heartbeat is an event only if it changes something.
+ * Simulates how libp2p's gossipsub spreads broadcasts (SPEC M6, M33). The publisher sends a message to its neighbours. A peer
+ * that receives a new message forwards it to its mesh (gossipsub-mesh.ts). At its next heartbeats it also announces the message
+ * (IHAVE) to neighbours outside the mesh, which request it (IWANT) if they lack it. To save time, a heartbeat is only scheduled
+ * if it will change something.
  */
 import type { Topic } from '../../src/overlay/protocol/events.ts'
 import type { Generator } from '../../src/prng.ts'
@@ -9,44 +10,47 @@ import type { GossipParameters } from '../environment.ts'
 import { EventKind, type Kernel } from '../kernel/event-queue.ts'
 import { GossipsubMesh } from './gossipsub-mesh.ts'
 
-/** The connections that gossip uses. */
+/** What gossipsub needs from the simulated network. */
 export interface GossipTransport {
-  /** Nodes with a connection to this one that both ends know of. */
+  /** Returns the nodes that have a connection with this node which both ends know about. */
   partnersOf(node: number): number[]
-  /** Whether a node dialled the connection that it has with another. */
+  /** Whether the first node dialled its connection with the second. */
   isDialler(node: number, other: number): boolean
-  /** Sends a message. Returns the time until it arrives, ms; undefined if it is lost. */
+  /** Sends a message. Returns the time until it arrives in milliseconds, or undefined if it is lost. */
   carry(from: number, to: number, kind: GossipKind, bytes: number): number | undefined
-  /** A copy arrives that its receiver has already: it only costs the receiver's time. */
+  /** Counts a copy that its receiver already has. Such a copy only costs the receiver CPU time. */
   countDuplicate(to: number): void
   /** Counts control messages whose arrival changes nothing. */
   countControl(from: number, to: number, messages: number, bytes: number): void
-  /** Latency of their connection, ms. */
+  /** Returns the latency of the connection between two nodes, in milliseconds. */
   latencyMs(from: number, to: number): number
-  /** Whether a message arrives: the receiver runs, and no partition is between the two. */
+  /** Whether a message would arrive, which requires that the receiver is up and that no partition separates the two nodes. */
   reaches(from: number, to: number): boolean
 }
-/** Kinds in counts of messages: copies of broadcasts, and control messages. */
+/** The names under which messages are counted: copies of broadcasts, and control messages. */
 export type GossipKind = 'gossip' | 'gossip-control'
 
-/** Length of an IHAVE, IWANT, IDONTWANT, GRAFT or PRUNE for one message. */
+/** The size of an IHAVE, IWANT, IDONTWANT, GRAFT or PRUNE for one message. */
 const CONTROL_BYTES = 60
-/** Length of a copy beside the published bytes: topic, frame, encryption. */
+/** The overhead of each copy for its topic, framing and encryption. */
 const COPY_BYTES = 100
-/** Resolution of the times at which peers received a message, ms: finer than a latency, and coarse enough for 16 bits. */
+/**
+ * The resolution of the recorded arrival times, in milliseconds. It is finer than a network latency, and coarse enough to fit
+ * into 16 bits.
+ */
 const STEP_MS = 2
 const LAST_STEP = 0xffff
 
-/** A broadcast message, identified by its bytes. */
+/** A broadcast message, identified by its bytes. It tracks which peers have received it, and when. */
 export class Publication {
   readonly topic: Topic
   readonly bytes: Uint8Array
   readonly atMs: number
-  /** When the last peer received it, ms. */
+  /** When a peer most recently received the message, in milliseconds. */
   newestMs: number
-  /** By peer: when it received the message, in steps since `atMs`, plus one; 0: it has not. */
+  /** Each peer's arrival time, as one plus the number of steps since `atMs`. Zero means that the peer has not received the message. */
   readonly #received: Uint16Array
-  /** By peer that lacks it: when the first copy on its way arrives, ms. */
+  /** For each peer that lacks the message, the arrival time of the earliest copy in flight, in milliseconds. */
   readonly #due = new Map<number, number>()
 
   constructor(topic: Topic, bytes: Uint8Array, atMs: number, peers: number) {
@@ -72,12 +76,12 @@ export class Publication {
     this.#received[node] = 0
     this.#due.delete(node)
   }
-  /** Whether a copy is on its way that arrives by this time, ms. */
+  /** Whether a copy in flight will reach the node by the given time. */
   isDue(node: number, by: number): boolean {
     const first = this.#due.get(node)
     return first !== undefined && first <= by
   }
-  /** A copy arrives at this time, ms. Returns whether it is the first one. */
+  /** Records that a copy will arrive at the given time. Returns whether it will be the first to arrive. */
   expect(node: number, at: number): boolean {
     const first = this.#due.get(node)
     if (first !== undefined && first <= at) return false
@@ -86,7 +90,7 @@ export class Publication {
   }
 }
 
-/** An IHAVE whose receiver lacked the messages when it was sent. */
+/** An IHAVE for messages that its receiver lacked when it was sent. */
 class Announcement {
   readonly publications: readonly Publication[]
   constructor(publications: readonly Publication[]) {
@@ -94,8 +98,12 @@ class Announcement {
   }
 }
 
+/**
+ * The gossipsub routers of all simulated peers. Copies and control messages that cannot change anything are counted as traffic,
+ * but are not scheduled as events.
+ */
 export class SimulatedGossipsub {
-  /** Copies that reached a peer which had the message already. */
+  /** The number of copies that reached a peer which already had the message. */
   duplicates = 0
   readonly mesh: GossipsubMesh
   readonly #kernel: Kernel
@@ -103,16 +111,16 @@ export class SimulatedGossipsub {
   readonly #random: Generator
   readonly #peers: number
   readonly #passMs: number
-  /** Messages of the last `seenTTL` by their bytes, oldest first. */
+  /** The messages published within the last `seenTTL`, keyed by their bytes, oldest first. */
   readonly #known = new Map<Uint8Array, Publication>()
-  /** Messages that a node published without a connection, by node (N5). */
+  /** The messages that each node published while it had no connection (N5). */
   readonly #waiting = new Map<number, Publication[]>()
   /** Whether a node's next heartbeat is scheduled as an event. */
   readonly #isScheduled: Uint8Array
-  /** Number of the last heartbeat for which a node's announcements have been counted. */
+  /** For each node, the last heartbeat whose announcements have already been counted as traffic. */
   readonly #countedUntil: Int32Array
 
-  /** @param passMs time that a peer takes to open a copy before it forwards it */
+  /** @param passMs The time that a peer takes to verify a copy before it forwards it. */
   constructor(
     kernel: Kernel,
     transport: GossipTransport,
@@ -133,7 +141,7 @@ export class SimulatedGossipsub {
 
   // ---- connections
 
-  /** Both ends of a connection know of it. */
+  /** Called once both ends know about a new connection. */
   opened(node: number, other: number): void {
     this.#countControl(node, other, 2 + this.mesh.onConnection(node, other, this.#kernel.now))
     this.#publishWaiting(node)
@@ -152,13 +160,13 @@ export class SimulatedGossipsub {
     if (this.#announces(node, publication, this.#nextHeartbeat(node, this.#kernel.now))) this.#scheduleHeartbeat(node)
   }
 
-  /** One end has lost it. */
+  /** Called when one end notices that a connection is gone. */
   closed(node: number, other: number): void {
     this.mesh.remove(node, other)
     this.#scheduleIfNeeded(node)
   }
 
-  /** The process ended, and has lost what it knew. */
+  /** Called when a node's process exits. The node forgets its mesh and all messages. */
   crashed(node: number): void {
     this.mesh.clear(node)
     this.#waiting.delete(node)
@@ -179,7 +187,8 @@ export class SimulatedGossipsub {
   }
 
   /**
-   * An event of kind `gossip`. Returns a message that is new to the node: its driver verifies it, and calls `forward` if it is valid.
+   * Handles an event of kind `gossip`. If it returns a message, that message is new to the node; the caller then verifies it,
+   * and calls `forward` if it is valid.
    */
   act(node: number, from: number, payload: unknown): Publication | undefined {
     if (payload instanceof Publication) return this.#onCopy(node, from, payload) ? payload : undefined
@@ -224,7 +233,7 @@ export class SimulatedGossipsub {
     for (const publication of waiting) this.#publish(node, publication)
   }
 
-  /** A copy for a peer that has the message already, or will have it by then, changes nothing: it is counted, and is no event. */
+  /** Sends a copy of a message. If the receiver already has the message or will get it sooner, the copy is only counted. */
   #copy(from: number, to: number, publication: Publication): void {
     const ms = this.#transport.carry(from, to, 'gossip', COPY_BYTES + publication.bytes.byteLength)
     if (ms === undefined) return
@@ -235,12 +244,12 @@ export class SimulatedGossipsub {
     } else this.#kernel.after(delayMs, EventKind.gossip, to, from, publication)
   }
 
-  /** Whether a copy is new to its receiver. */
+  /** Delivers a copy, and returns whether the message is new to its receiver. */
   #onCopy(node: number, from: number, publication: Publication): boolean {
     if (!this.#transport.reaches(from, node)) {
       if (publication.has(node)) return false
       publication.forget(node)
-      // Its neighbours relied on this copy.
+      // The neighbours skipped their announcements because this copy was in flight, so they have to make them now.
       for (const other of this.#transport.partnersOf(node)) if (publication.has(other)) this.#scheduleHeartbeat(other)
       return false
     }
@@ -279,7 +288,10 @@ export class SimulatedGossipsub {
 
   // ---- announcements
 
-  /** A node has a message that it announces at its next heartbeats. Their control messages are counted here, all at once. */
+  /**
+   * Arranges for a node to announce a message at its next heartbeats. The traffic of all those announcements is counted here in
+   * advance.
+   */
   #announceLater(node: number, publication: Publication): void {
     const { mcacheGossip } = this.mesh.parameters
     const next = this.#nextHeartbeat(node, this.#kernel.now)
@@ -293,7 +305,7 @@ export class SimulatedGossipsub {
     if (listeners.some(lacks)) this.#scheduleHeartbeat(node)
   }
 
-  /** Neighbours outside of the mesh that receive a heartbeat's announcements. */
+  /** Picks the neighbours outside the mesh that receive the announcements of a heartbeat. */
   #listeners(node: number): number[] {
     const { Dlazy, gossipFactor } = this.mesh.parameters
     const others = this.#transport.partnersOf(node).filter((one) => !this.mesh.has(node, one))
@@ -319,7 +331,7 @@ export class SimulatedGossipsub {
       if (!this.#announces(node, publication, heartbeat)) continue
       const lacking = listeners.filter((other) => !publication.has(other))
       for (const other of lacking) announcements.set(other, [...(announcements.get(other) ?? []), publication])
-      // The request or its answer may be lost: announce again to those that still lack it.
+      // The request or its response may be lost, so the message is announced again at the next heartbeat.
       if (lacking.length > 0 && this.#announces(node, publication, heartbeat + 1)) this.#scheduleHeartbeat(node)
     }
     for (const [other, publications] of announcements) {
@@ -328,7 +340,7 @@ export class SimulatedGossipsub {
     }
   }
 
-  /** The receiver requests what it lacks (IWANT), and is sent it. */
+  /** The receiver of an announcement requests the messages that it lacks (IWANT), and the announcer sends them. */
   #onAnnouncement(node: number, from: number, { publications }: Announcement): void {
     if (!this.#transport.reaches(from, node)) return
     const lacking = publications.filter((one) => !one.has(node))
@@ -351,12 +363,12 @@ export class SimulatedGossipsub {
 
   // ---- heartbeats
 
-  /** Number of a node's first heartbeat after a moment. Each node has a phase of its own. */
+  /** Returns the number of a node's first heartbeat after the given time. Each node's heartbeats have their own offset. */
   #nextHeartbeat(node: number, now: number): number {
     return Math.floor((now - this.#phase(node)) / this.mesh.parameters.heartbeatInterval) + 1
   }
 
-  /** When a node has the heartbeat with this number, ms. */
+  /** Returns the time of a node's heartbeat with the given number, in milliseconds. */
   #timeOf(node: number, heartbeat: number): number {
     return this.#phase(node) + heartbeat * this.mesh.parameters.heartbeatInterval
   }

@@ -1,11 +1,11 @@
 /**
- * The neighbours of a formed fleet (SPEC M32): a random graph in which every peer has the same number of neighbours, and its whole group
- * beside them.
+ * Builds the neighbour graph for a fleet that starts already formed (SPEC M32). Every peer gets the same number of random
+ * neighbours, and is also connected to all members of its group.
  */
 import type { Generator } from '../../src/prng.ts'
 import { PackedLists } from '../kernel/compact-tables.ts'
 
-/** Attempts to avoid an edge that exists already; in a small fleet a few edges are left out. */
+/** How often to retry when a random edge already exists. In a small fleet the retries can run out, and the edge is then left out. */
 const MAX_TRIES = 100
 
 const areJoined = (graph: PackedLists, a: number, b: number): boolean => a === b || graph.has(a, b)
@@ -16,10 +16,10 @@ function join(graph: PackedLists, a: number, b: number): void {
 }
 
 /**
- * Joins the peers by cycles through all of them, each in a random order: a cycle gives every peer two edges, and the first one makes the
- * graph connected. For an odd degree every other edge of a last cycle is used.
- * @param nodes peers and those that join later
- * @param groups members of a group are joined to each other, beside `degree` other peers
+ * Builds the graph from random cycles through all peers. Each cycle gives every peer two edges, and the first cycle makes the
+ * graph connected. If the degree is odd, the last cycle contributes only every second edge.
+ * @param nodes The total number of nodes, including those that join later.
+ * @param groups The members of each group are connected to each other, in addition to `degree` other peers.
  */
 export function formedGraph(
   peers: readonly number[],
@@ -38,14 +38,14 @@ export function formedGraph(
   return graph
 }
 
-/** @param step 2: only every other edge */
+/** @param step With 2, only every second edge of the cycle is added. */
 function addCycle(graph: PackedLists, peers: readonly number[], random: Generator, step: 1 | 2): void {
   const order = random.shuffle(peers.slice())
   const { length } = order
   const last = step === 2 ? length - 1 : length === 2 ? 1 : length
   for (let at = 0; at < last; at += step) {
     const [here, next] = [order[at]!, (at + 1) % length]
-    // A next peer that is joined already changes places with a random later one.
+    // If this peer is already connected to the next one, swap that one with a random peer later in the cycle.
     for (let tries = 0; tries < MAX_TRIES && next > at && areJoined(graph, here, order[next]!); tries++) {
       const chosen = next + random.below(length - next)
       const replaced = order[next]!

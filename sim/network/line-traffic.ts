@@ -1,34 +1,35 @@
 /**
- * What peers send and receive over each kind of line (SPEC M73): by the labels that `bandwidth` selects, or by region. An operator pays for
- * lines by the gigabyte.
+ * Measures the traffic and its cost for each kind of network link (SPEC M73). Peers are grouped by the labels that `bandwidth`
+ * selects, or else by region. The cost assumes a price per gigabyte.
  */
 import type { Price } from '../environment.ts'
 import type { Scenario } from '../scenario.ts'
 import { labelsOf, matches, placeOf } from './topology.ts'
 import { type Peak, TrafficMeter } from './traffic-meter.ts'
 
-/** Regions above this number are one kind. */
+/** With more regions than this, traffic is not broken down by region. */
 const MOST_PLACES = 32
 const GIGABYTE = 1e9
 
 export interface LineBytes {
-  /** The labels that select the line, like line=thin; `others`, or `all`. */
+  /** The labels that select this kind of link, such as `line=thin`, or else `others` or `all`. */
   line: string
   peers: number
   sentBytes: number
   receivedBytes: number
-  /** Of all these lines together. Absent in results of earlier releases. */
+  /** The peaks of all links of this kind together. Results from earlier releases do not have them. */
   peakSent?: Peak
   peakReceived?: Peak
-  /** At the price of the line; absent if none is known. */
+  /** The cost of the traffic. It is absent if the scenario gives no price. */
   cost?: number
 }
 
 type Kind = { name: string; price: Price | undefined }
 
+/** Accumulates the bytes sent and received during a run, for each kind of link. */
 export class LineTraffic {
   readonly #kinds: readonly Kind[]
-  /** By peer; undefined: all lines are of one kind. */
+  /** The kind of each peer's link, or undefined if there is only one kind. */
   readonly #kindOf: Uint8Array | undefined
   readonly #peers: Float64Array
   readonly #sent: TrafficMeter
@@ -58,7 +59,7 @@ export class LineTraffic {
     for (let node = 0; node < peers; node++) this.#peers[this.#kindOf?.[node] ?? 0]! += 1
   }
 
-  /** @param leftMs when it has left the sender's line @param arrivedMs when it has entered the receiver's */
+  /** @param leftMs When the message left the sender's link. @param arrivedMs When it had passed the receiver's link. */
   add(from: number, to: number, bytes: number, leftMs: number, arrivedMs: number): void {
     this.#sent.add(this.#kindOf === undefined ? 0 : this.#kindOf[from]!, bytes, leftMs)
     this.#received.add(this.#kindOf === undefined ? 0 : this.#kindOf[to]!, bytes, arrivedMs)

@@ -1,6 +1,7 @@
 /**
- * How long messages take (SPEC M25): the latency between two places, and the time that a message of some length needs to leave its
- * sender's line, to cross the links of clusters, and to enter its receiver's line. Counts the bytes that each peer sends.
+ * Computes how long messages take (SPEC M25). The delay is the latency between two places, plus the time that the message needs
+ * to pass the sender's link, the links between regions, and the receiver's link. This module also counts the bytes that each
+ * peer sends.
  */
 
 import type { Message } from '../../src/overlay/protocol/messages.ts'
@@ -14,10 +15,10 @@ import { SiteTraffic } from './site-traffic.ts'
 import { type Sites, sitesOf, WITHIN_SITE_MS } from './sites.ts'
 import { labelsOf, matches, placeOf } from './topology.ts'
 
-/** Streams are served in turn, so a message that is shorter than this does not wait for a longer one. */
+/** A message shorter than this does not wait behind a long one, because real connections interleave their streams. */
 const SHORT_BYTES = 16 * 1024
 
-/** Lines of limited bandwidth, in one direction: bytes leave in the order in which they were sent. */
+/** One direction of a set of links with limited bandwidth. Each link transmits bytes in the order in which they were sent. */
 class Lines {
   readonly #freeAt: Float64Array
   readonly #bytesPerMs: Float64Array
@@ -25,7 +26,7 @@ class Lines {
     this.#freeAt = new Float64Array(count)
     this.#bytesPerMs = Float64Array.from({ length: count }, (_, index) => bytesPerMs(index))
   }
-  /** When the last byte of a message has passed whose first byte arrives at `from`, ms. */
+  /** Queues a message that reaches a link at time `from`, and returns the time at which its last byte has passed. */
   pass(line: number, bytes: number, from: number): number {
     const takesMs = bytes / this.#bytesPerMs[line]!
     if (takesMs === 0) return from
@@ -35,20 +36,24 @@ class Lines {
   }
 }
 
+/**
+ * The bandwidth limits and latencies of the whole simulated network. It remembers how busy each link is, so earlier messages
+ * delay later ones.
+ */
 export class Links {
-  /** By peer, since the start. */
+  /** The bytes that each peer has sent since the start of the run. */
   readonly sentBytes: Float64Array
   bytes = 0
   readonly traffic: LineTraffic
   readonly #kernel: Kernel
   readonly #scenario: Scenario
   readonly #bundles: Pick<BundleSizes, 'pieceBytes'>
-  /** Undefined: sending costs no processor time. */
+  /** The shared CPUs, or undefined if sending takes no CPU time. */
   readonly processors: CpuContention | undefined
   readonly #places: Uint16Array | undefined
   readonly #sites: Sites | undefined
   readonly siteTraffic: SiteTraffic | undefined
-  /** Lines of the peers, or of their sites, and links of the places; undefined: not limited. */
+  /** The uplinks and downlinks of peers or sites, and the outgoing and incoming links of regions. Each is undefined if it is unlimited. */
   readonly #up: Lines | undefined
   readonly #down: Lines | undefined
   readonly #out: Lines | undefined
@@ -83,7 +88,7 @@ export class Links {
       listedPeer(scenario, node)?.[way] ??
       bandwidth.find((one) => matches(labelsOf(scenario, node), one.where))?.[way] ??
       Number.POSITIVE_INFINITY
-    // The line of a site is that of its first peer.
+    // A site's link has the bandwidth of the site's first peer.
     const first = this.#sites?.first
     const count = first?.length ?? peers
     this.#up = new Lines(count, (line) => bound(first?.[line] ?? line, 'upBytesPerMs'))
@@ -94,7 +99,7 @@ export class Links {
     return this.#sites !== undefined && this.#sites.of[one] === this.#sites.of[other]
   }
 
-  /** Mean latency from one node to another, ms. */
+  /** Returns the mean latency from one node to another, in milliseconds. */
   delayMs(from: number, to: number): number {
     if (this.#areTogether(from, to)) return WITHIN_SITE_MS
     const { places, network } = this.#scenario
@@ -102,7 +107,7 @@ export class Links {
     return places.delaysMs[this.#places[from]!]![this.#places[to]!]!
   }
 
-  /** Sends a message. Returns the time that its length adds to the latency, ms. */
+  /** Sends a message, and returns the transmission time that it takes on top of the latency, in milliseconds. */
   carry(from: number, to: number, message: Message): number {
     return this.carryBytes(from, to, messageBytes(message, this.#bundles))
   }

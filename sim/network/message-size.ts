@@ -1,20 +1,20 @@
-/** Length of a message (SPEC M25): about what the driver's encoding takes. */
+/** Estimates the size that a message would have on the wire between real peers (SPEC M25). */
 import type { Message } from '../../src/overlay/protocol/messages.ts'
 
-/** Real lengths of bundles. */
+/** The sizes that the simulated bundles stand for. */
 export interface BundleSizes {
   pieceBytes(bundle: string): number
   bundleBytes(bundle: string): number
 }
 
-/** Frame, kind and encryption of a message; a hash in hexadecimal with its length; the name and counters of a record. */
+/** The approximate sizes of a message's framing and encryption, of a hash in hex, and of a record's peer id and counters. */
 const FRAME_BYTES = 40
 const HASH_BYTES = 66
 const COUNTERS_BYTES = 64
 
 const lengthOf = (all: readonly Uint8Array[]): number => all.reduce((sum, one) => sum + one.byteLength, 0)
 
-/** @param bundles tells the length of pieces, since simulated ones have no content */
+/** @param bundles Supplies the size of a piece, because simulated pieces have no content. */
 export function messageBytes(message: Message, bundles: Pick<BundleSizes, 'pieceBytes'>): number {
   switch (message.kind) {
     case 'summary':

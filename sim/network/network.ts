@@ -1,7 +1,9 @@
 /**
- * The simulated network (SPEC M5; broadcasts: gossipsub.ts). As with libp2p, a connection delivers messages in order and without loss
- * while it is open. Loss, a crash or a partition breaks it, and each side notices that after a delay of its own. `raw` is a harsher mode
- * in which single messages are lost, doubled and reordered.
+ * The simulated network (SPEC M5). Broadcasts are in gossipsub.ts.
+ *
+ * As in libp2p, an open connection delivers all messages in order. Packet loss, a crash or a partition breaks the connection,
+ * and each side notices that after its own delay. `raw` is a harsher mode in which individual messages are lost, duplicated and
+ * reordered.
  */
 
 import type { Message } from '../../src/overlay/protocol/messages.ts'
@@ -12,16 +14,20 @@ import { CONNECTED, Connections, GONE, NEVER, NeighbourTable } from './connectio
 import { type GossipKind, type GossipTransport, SimulatedGossipsub } from './gossipsub.ts'
 import type { Links } from './message-delay.ts'
 
-/** What the network asks of the machines. `processOf` is the number of a machine's process. */
+/** What the network needs to know about the machines. `processOf` identifies a machine's current process, and changes with each restart. */
 export interface Machines {
   processOf(node: number): number
   isUp(node: number): boolean
 }
 
+/**
+ * Opens, breaks and carries messages over the connections between all simulated peers. Each end is told at most once that a
+ * connection has opened, and at most once that it has closed.
+ */
 export class Network implements GossipTransport {
   readonly options: NetworkOptions
   readonly gossip: SimulatedGossipsub
-  /** Cell of each node; undefined: the network is not partitioned. */
+  /** The side of the partition that each node is on, or undefined if the network is not partitioned. */
   #cells: Int32Array | undefined
   readonly #neighbours: NeighbourTable
   readonly #connections: Connections
@@ -31,14 +37,14 @@ export class Network implements GossipTransport {
   readonly #links: Links
   readonly #slownessMs: Float64Array
   sent = 0
-  /** Messages sent, by kind; those of gossipsub are `gossip` (copies) and `gossip-control`. */
+  /** The number of messages sent, by kind. Gossipsub's messages count as `gossip` (copies) and `gossip-control`. */
   readonly sentByKind: Record<string, number> = {}
 
   constructor(kernel: Kernel, links: Links, options: NetworkOptions, random: Generator, machines: Machines) {
     const count = links.sentBytes.length
     this.#kernel = kernel
     this.#links = links
-    // A copy, since faults change them and a scenario may run again.
+    // The options are copied, because faults modify them and the same scenario may be run again.
     this.options = { ...options }
     this.#random = random
     this.#machines = machines
@@ -48,7 +54,7 @@ export class Network implements GossipTransport {
     this.gossip = new SimulatedGossipsub(kernel, this, random.fork(), count, options.gossip, options.passMs)
   }
 
-  /** Delays all that is sent to a node. */
+  /** Adds a delay to everything that is sent to a node. */
   slow(node: number, delayMs: number): void {
     this.#slownessMs[node] = delayMs
   }
@@ -58,8 +64,8 @@ export class Network implements GossipTransport {
   }
 
   /**
-   * Sends a message on the connection of two nodes. Without an open one it is lost, as on a socket that has not noticed its end.
-   * @returns when it has left the lines, ms from now
+   * Sends a message over the connection between two nodes. If the connection is not open, the message is silently lost.
+   * @returns The time until the message has been transmitted, in milliseconds.
    */
   send(from: number, to: number, message: Message, extraMs = 0): number {
     this.#count(message.kind)
@@ -70,7 +76,8 @@ export class Network implements GossipTransport {
       return 0
     }
     const heldMs = extraMs + this.#links.carry(from, to, message)
-    // Pieces travel in parts, and other messages between these: it takes its place among them when its last part is sent.
+    // Real peers send a piece in parts, with other messages in between. So a piece joins the ordered stream only when its last
+    // part has been sent.
     if (message.kind === 'piece' && heldMs > 0) this.#kernel.after(heldMs, EventKind.pieceLeft, to, id, message)
     else this.#deliver(id, to, message, heldMs)
     if (this.options.raw && this.#random.chance(this.options.duplication)) this.#deliver(id, to, message, heldMs)
@@ -98,14 +105,14 @@ export class Network implements GossipTransport {
     return this.#connections.inOrder(this.#connections.end(id, to), at)
   }
 
-  /** The sender of an arriving message; −1 if its connection broke before it could deliver the message. */
+  /** Returns the sender of an arriving message, or −1 if the connection broke while the message was in flight. */
   senderOf(node: number, id: number): number {
     const end = this.#connections.end(id, node)
     const alive = !this.#connections.isCut(end) && this.#connections.told(end) === CONNECTED
     return alive ? this.#connections.otherAt(end) : -1
   }
 
-  /** Connects two nodes of a formed fleet (SPEC M32). */
+  /** Connects two nodes at once, for a fleet that starts already formed (SPEC M32). */
   join(a: number, b: number): void {
     const latencyMs = this.#links.delayMs(a, b) * (0.5 + this.#random.fraction())
     const id = this.#connections.add(a, b, latencyMs)
@@ -135,7 +142,10 @@ export class Network implements GossipTransport {
     return this.#connections.isOpen(id) && this.#connections.told(this.#connections.end(id, node)) === CONNECTED
   }
 
-  /** A dial reaches its target. Returns what the target is told: that an older connection is gone, that a new one is open. */
+  /**
+   * Handles a dial that reaches its target. The result says what to tell the target: that an older connection is gone, and that
+   * a new one is open.
+   */
   onDial(to: number, from: number, process: number): { gone: boolean; connected: boolean } {
     const nothing = { gone: false, connected: false }
     if (!this.#machines.isUp(from) || this.#machines.processOf(from) !== process) return nothing
@@ -150,7 +160,7 @@ export class Network implements GossipTransport {
       return nothing
     }
     const existing = this.#neighbours.get(to, from)
-    // Both dialled at once: they share one connection, and each side is told of it once.
+    // If both nodes dialled at the same time, they share one connection, and each side is told about it once.
     if (existing !== undefined && this.#connections.isOpen(existing)) {
       this.#kernel.after(backMs, EventKind.connected, from, existing)
       return { gone: false, connected: this.#tell(existing, to) }
@@ -165,7 +175,7 @@ export class Network implements GossipTransport {
     existing: number | undefined
   ): { gone: boolean; connected: boolean } {
     const at = this.#kernel.now + latencyMs + this.#slownessMs[from]!
-    // An end that has not noticed that its older connection broke is told so before it is told of the new one.
+    // If the dialler has not noticed that its previous connection broke, it is told that before it is told about the new one.
     const stale = this.#neighbours.get(from, to)
     if (stale !== undefined) this.#kernel.after(0, EventKind.disconnected, from, stale)
     const gone = existing !== undefined && this.onDisconnected(to, existing) >= 0
@@ -177,7 +187,7 @@ export class Network implements GossipTransport {
     return { gone, connected: this.#tell(id, to) }
   }
 
-  /** Tells an end that the connection is open. Returns false if it was told before. */
+  /** Tells one end that the connection is open. Returns false if that end has been told before. */
   #tell(id: number, node: number): boolean {
     const end = this.#connections.end(id, node)
     if (this.#connections.told(end) !== NEVER) return false
@@ -186,13 +196,16 @@ export class Network implements GossipTransport {
     return true
   }
 
-  /** Once both ends know of a connection, gossip flows. */
+  /** Starts gossip on a connection once both ends know about it. */
   #ready(end: number): void {
     const connections = this.#connections
     if (connections.told(end ^ 1) === CONNECTED) this.gossip.opened(connections.nodeAt(end), connections.otherAt(end))
   }
 
-  /** The dialling side learns of its connection: the other node; −1 if it knows already. */
+  /**
+   * Tells the dialling side about its connection. Returns the other node, or −1 if the dialler already knew or the connection
+   * has broken.
+   */
   onConnected(node: number, id: number): number {
     const end = this.#connections.end(id, node)
     if (this.#connections.told(end) !== NEVER) return -1
@@ -208,7 +221,10 @@ export class Network implements GossipTransport {
     return -1
   }
 
-  /** A side notices that its connection is gone. Returns the other node; −1 if the side knows, or was never told of the connection. */
+  /**
+   * Tells one side that its connection is gone. Returns the other node, or −1 if this side already knew or never learned of the
+   * connection.
+   */
   onDisconnected(node: number, id: number): number {
     const end = this.#connections.end(id, node)
     const other = this.#connections.otherAt(end)
@@ -219,7 +235,7 @@ export class Network implements GossipTransport {
     return other
   }
 
-  /** Closes a connection; messages sent before still arrive. */
+  /** Closes a connection. Messages that were sent before still arrive. */
   close(node: number, other: number): void {
     const id = this.#neighbours.get(node, other)
     if (id === undefined) return
@@ -243,7 +259,7 @@ export class Network implements GossipTransport {
     return detectionMs + this.#random.fraction() * (detectionMaxMs - detectionMs)
   }
 
-  /** The node's process ended: messages that it sent still arrive, messages to it are lost. */
+  /** Handles the exit of a node's process. Messages that it has sent still arrive, but messages in flight to it are lost. */
   crash(node: number): void {
     for (const id of this.#neighbours.connectionsOf(node)) {
       const end = this.#connections.end(id, node)
@@ -257,14 +273,14 @@ export class Network implements GossipTransport {
     this.gossip.crashed(node)
   }
 
-  /** Breaks a share of a node's connections. */
+  /** Breaks a random share of a node's connections. */
   flap(node: number, share: number): void {
     for (const id of this.#neighbours.connectionsOf(node)) {
       if (this.#connections.isOpen(id) && this.#random.chance(share)) this.#break(id)
     }
   }
 
-  /** Separates nodes of different cells; undefined: heals the partition. */
+  /** Partitions the network so that nodes in different cells cannot reach each other. Passing undefined heals the partition. */
   partition(cells: Int32Array | undefined): void {
     this.#cells = cells
     if (cells === undefined) return

@@ -1,6 +1,7 @@
 /**
- * When the machines of peers are switched on (SPEC M65): times of the day in the time zone of each peer, on some days of the week, all of
- * that time or for a part of it. Times follow from the scenario's seed and the index of a peer.
+ * Computes when each peer's machine is switched on (SPEC M65). A machine is on during certain hours in its own time zone, on
+ * certain days of the week, either for all of those hours or for a part of them. The times are derived from the scenario's seed
+ * and the peer's index.
  */
 import { Cron } from 'croner'
 import type { OnlineTimes } from '../environment.ts'
@@ -23,30 +24,30 @@ export function onlineTimesOf(scenario: Scenario, node: number): OnlineTimes | u
   return scenario.online.find(({ where }) => matches(labels, where))?.times
 }
 
-/** A time in which a machine is on, virtual ms. */
+/** A period during which a machine is on, in virtual milliseconds. */
 export interface Session {
   fromMs: number
   toMs: number
 }
 
-/** The times of all peers with the same hours in the same zone, from a moment on; they are worked out when they are asked for. */
+/** The daily periods that are shared by all peers with the same hours and time zone. They are computed on demand and cached. */
 class Calendar {
   readonly #sessions: Session[] = []
   readonly #opens: Cron
   readonly #closes: Cron
   #nextMs: number
 
-  /** @param startsAtMs Unix ms of virtual time 0 */
+  /** @param startsAtMs The Unix time that corresponds to virtual time 0, in milliseconds. */
   constructor({ fromMinute, toMinute, days }: OnlineTimes, timezone: string, startsAtMs: number) {
     const cron = (minute: number, on: string) =>
       new Cron(`${minute % 60} ${Math.floor(minute / 60) % 24} * * ${on}`, { timezone, paused: true })
     this.#opens = cron(fromMinute, days.join(','))
     this.#closes = cron(toMinute, '*')
-    // A time that began on the day before may last.
+    // A period that began on the previous day may still be running at the start.
     this.#nextMs = startsAtMs - 2 * DAY_MS
   }
 
-  /** @param index 0 is the first time that may last at the start, or the one before */
+  /** @param index Counts the periods, beginning up to two days before the start of the run. */
   at(index: number): Session {
     while (this.#sessions.length <= index) {
       const fromMs = this.#opens.nextRun(new Date(this.#nextMs))!.getTime()
@@ -61,13 +62,13 @@ class Calendar {
 const DAY_MS = 86_400_000
 
 /**
- * A session at any time of every day. The days of such a peer begin at a moment of its own: if all began at midnight no session would pass it,
- * and more peers were on at noon.
+ * Whether a session may fall at any time of any day. Each such peer's day starts at its own random time. If all days started at
+ * midnight, no session would span midnight, and too many peers would be on at noon.
  */
 const isAtAnyTime = ({ fromMinute, toMinute, days, sessionMs }: OnlineTimes): boolean =>
   sessionMs !== null && days.length === 7 && (toMinute - fromMinute) % 1440 === 0
 
-/** The sessions of each peer, in their order. */
+/** Hands out each peer's sessions in chronological order, and remembers how far each peer has got. */
 export class OnlineSessions {
   readonly #scenario: Scenario
   readonly #calendars = new Map<string, Calendar>()
@@ -78,13 +79,13 @@ export class OnlineSessions {
     this.#next = new Int32Array(scenario.peers)
   }
 
-  /** The next session, each once, that ends after a moment; undefined: the peer is always on. */
+  /** Returns the peer's next unused session that ends after `nowMs`, or undefined if the peer is always on. */
   after(node: number, nowMs: number): Session | undefined {
     const times = onlineTimesOf(this.#scenario, node)
     if (times === undefined) return undefined
     const calendar = this.#calendarOf(times, timezoneOf(this.#scenario, node))
     const { startsAtMs } = this.#scenario
-    // A peer has the same delay every day, so that one whose days follow each other stays on.
+    // A peer's offset is the same every day, so a peer whose sessions are back to back stays on without a gap.
     const lateMs = this.#drawn(node, 'late') * (isAtAnyTime(times) ? DAY_MS : times.spreadMs)
     for (;;) {
       const index = this.#next[node]!++

@@ -1,8 +1,8 @@
-/** What each site sends to others and receives from them, and the busiest of them (SPEC M73). */
+/** Measures the traffic between each site and the other sites, and reports the busiest sites (SPEC M73). */
 import type { Sites } from './sites.ts'
 import { type Peak, TrafficMeter } from './traffic-meter.ts'
 
-/** Sites that are named in a result. */
+/** The maximum number of sites that a result lists. */
 const MOST_NAMED = 8
 
 export interface SiteBytes {
@@ -15,9 +15,9 @@ export interface SiteBytes {
 
 export interface SitesReport {
   sites: number
-  /** Those with the highest peaks, the busiest first. */
+  /** The sites with the highest peaks, busiest first. */
   busiest: SiteBytes[]
-  /** Where the last upgrade was injected. */
+  /** The site at which the last upgrade was injected. */
   source?: SiteBytes
 }
 
@@ -39,7 +39,7 @@ export class SiteTraffic {
     this.#received.add(receiver, bytes, arrivedMs)
   }
 
-  /** @param source peer at which the last upgrade was injected */
+  /** @param source The peer at which the last upgrade was injected. */
   report(source: number | undefined): SitesReport {
     const { names, of } = this.#sites
     const peaks = names.map((_, site) =>

@@ -1,26 +1,26 @@
 /**
- * Sites (SPEC M73): peers that share one line to all others, like the tills of a shop. Without `sites` each peer has a line of its own, and
- * traffic is told by region.
+ * Groups peers into sites (SPEC M73). The peers of a site share one link to the rest of the fleet, like the tills in a shop. If
+ * a scenario has no `sites`, each peer has its own link, and traffic is reported by region.
  */
 import { groupOf, listedPeer } from '../inventory.ts'
 import { groupName } from '../names.ts'
 import type { Scenario } from '../scenario.ts'
 import { labelsOf, placeOf } from './topology.ts'
 
-/** One way between two peers of a site, ms. */
+/** The one-way latency between two peers of the same site, in milliseconds. */
 export const WITHIN_SITE_MS = 0.5
 
 export interface Sites {
-  /** By peer: index of its site. */
+  /** The index of each peer's site. */
   readonly of: Int32Array
   readonly names: readonly string[]
-  /** By site: its first peer, where sites have lines. */
+  /** The first peer of each site. It is empty if the sites are only regions. */
   readonly first: readonly number[]
-  /** Whether the peers of a site share its line, and reach each other without it. */
+  /** Whether the peers of a site share one link, which they do not need in order to reach each other. */
   readonly shareLine: boolean
 }
 
-/** Undefined: the scenario has neither sites nor regions. */
+/** Returns undefined if the scenario has neither sites nor regions. */
 export function sitesOf(scenario: Scenario): Sites | undefined {
   const { peers, places, sites } = scenario
   if (sites === undefined) {
@@ -44,7 +44,7 @@ export function sitesOf(scenario: Scenario): Sites | undefined {
   return { of, names: [...numbers.keys()], first, shareLine: true }
 }
 
-/** A peer without a group, or without the label, is a site of its own. */
+/** A peer that lacks the group or label that defines sites forms a site by itself. */
 function siteName(scenario: Scenario, sites: string | number, node: number): string {
   if (typeof sites === 'number') return `site ${Math.floor(node / sites) + 1}`
   const alone = listedPeer(scenario, node)?.name ?? `peer ${node + 1}`

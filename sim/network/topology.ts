@@ -1,6 +1,6 @@
 /**
- * Labels, places and bootstrap contacts of simulated peers (SPEC M24). Labels and places follow from the scenario's seed and the index of
- * a peer, so that they need no table.
+ * Assigns labels, regions and bootstrap contacts to simulated peers (SPEC M24). Labels and regions are derived from the
+ * scenario's seed and the peer's index, so they need not be stored.
  */
 
 import type { Generator } from '../../src/prng.ts'
@@ -12,10 +12,10 @@ import type { Scenario } from '../scenario.ts'
 export const matches = (labels: Readonly<Record<string, string>>, where: Where): boolean =>
   Object.entries(where).every(([label, values]) => values.includes(labels[label] ?? ''))
 
-/** A number from 0 to 1 that follows from a text. */
+/** Hashes a string to a number between 0 and 1. */
 const fractionOf = (text: string): number => hash53(text) / 2 ** 53
 
-/** The index whose share of the whole contains this point, from 0 to 1. */
+/** Makes a weighted choice: returns the index of the share that contains `point`, a number between 0 and 1. */
 function indexAt(shares: readonly number[], point: number): number {
   let left = point * shares.reduce((sum, share) => sum + share, 0)
   for (let index = 0; index < shares.length; index++) {
@@ -25,24 +25,27 @@ function indexAt(shares: readonly number[], point: number): number {
   return shares.length - 1
 }
 
-/** Index of a node's place; 0 where there is only one. */
+/** Returns the index of a node's region, or 0 if the scenario has no regions. */
 export function placeOf(scenario: Scenario, node: number): number {
   const { places, seed, sites } = scenario
   if (places === null) return 0
   const listed = places.names.indexOf(listedPeer(scenario, node)?.labels['region'] ?? '')
   if (listed >= 0) return listed
-  // Peers that share a line are in one place.
+  // Peers that share a link are in the same region.
   if (typeof sites === 'number') return indexAt(places.shares, fractionOf(`${seed}/place/S${Math.floor(node / sites)}`))
   const seat = seatOf(scenario, node)
   if (seat === undefined) return indexAt(places.shares, fractionOf(`${seed}/place/${node}`))
-  // Members at equal distances on the line of all shares are in as many places as the shares allow.
+  // Spacing the members of a group evenly spreads them over as many regions as the shares allow.
   const apart = places.groupsTogether || sites === 'group' ? 0 : seat.member / seat.of
   return indexAt(places.shares, (fractionOf(`${seed}/place/G${seat.group}`) + apart) % 1)
 }
 
 const NO_LABELS: Record<string, string> = {}
 
-/** `region` is the peer's place, or one of `regions` in turn; other labels follow their shares, independently. A list has precedence. */
+/**
+ * Returns a peer's labels. `region` is the peer's place, or is assigned round-robin from `regions`. Every other label is drawn
+ * independently according to its shares. Labels from an inventory take precedence.
+ */
 export function labelsOf(scenario: Scenario, node: number): Record<string, string> {
   const { regions, places, seed } = scenario
   const listed = listedPeer(scenario, node)?.labels
@@ -57,15 +60,15 @@ export function labelsOf(scenario: Scenario, node: number): Record<string, strin
   return listed === undefined ? labels : Object.assign(labels, listed)
 }
 
-/** Attempts to find an earlier peer in the same place; more are needed only if the place is tiny. */
+/** How many draws are made to find an earlier peer in the same region. Only a tiny region would need more. */
 const MAX_TRIES = 24
 
-/** Draws the bootstrap contacts of each peer from those with a lower index. To be asked in the order of indexes. */
+/** Draws each peer's bootstrap contacts from the peers with a lower index. It must be called for the peers in index order. */
 export class Introductions {
   readonly #scenario: Scenario
   readonly #random: Generator
   readonly #places: Uint16Array | undefined
-  /** Both ends of every contact so far: a random one of them is a peer in proportion to its contacts. */
+  /** Both ends of every contact so far. Picking from this list chooses a peer with a probability proportional to its number of contacts. */
   readonly #ends: number[] = []
 
   constructor(scenario: Scenario, random: Generator) {

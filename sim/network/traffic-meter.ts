@@ -1,18 +1,18 @@
-/** Bytes by line or site, and the busiest minute of each (SPEC M73). */
+/** Counts the bytes of each link or site, and finds its busiest minute (SPEC M73). */
 
 const MINUTE_MS = 60_000
 
 export interface Peak {
-  /** Mean of the busiest minute. */
+  /** The mean rate during the busiest minute. */
   bytesPerSecond: number
-  /** When that minute began, virtual ms. */
+  /** The virtual time at which that minute began, in milliseconds. */
   atMs: number
 }
 
 export class TrafficMeter {
   readonly bytes: Float64Array
   readonly #minute: Int32Array
-  /** In the minute that each counts now, and in its busiest one. */
+  /** The bytes in the current minute, and the bytes in the busiest minute. */
   readonly #now: Float64Array
   readonly #most: Float64Array
   readonly #busiest: Int32Array
@@ -28,7 +28,8 @@ export class TrafficMeter {
   add(index: number, bytes: number, atMs: number): void {
     this.bytes[index]! += bytes
     const minute = Math.floor(atMs / MINUTE_MS)
-    // Short messages overtake long ones: what is late by a little counts now.
+    // Short messages overtake long ones, so times can arrive slightly out of order. Late bytes count towards the current
+    // minute.
     if (minute > this.#minute[index]!) {
       this.#minute[index] = minute
       this.#now[index] = 0
