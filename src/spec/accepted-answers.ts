@@ -1,6 +1,6 @@
 /**
- * Answers that are right though they are not those of the model (SPEC Q35): where a contract leaves something open, such as the
- * order of a list, one state of the model stands for all of them.
+ * Accepts results that are correct although they differ from the model's (SPEC Q35). If a contract leaves something
+ * unspecified, such as the order of a list, one model state can then represent all variants.
  */
 import { answerKeyOf, same } from './deep-equality.ts'
 import { frozen } from './frozen.ts'
@@ -8,14 +8,17 @@ import { modelled, type Outcome } from './model.ts'
 import { type Names, namesIn, rename } from './opaque.ts'
 import type { Accepts, MethodModel, Specification } from './specification.ts'
 
-/** For `accepts`: two lists with the same members, in any order. What is no list must be equal. */
+/** A comparison for `accepts` that ignores the order of a list. Values that are not lists must be equal. */
 export function anyOrder(answer: unknown, expected: unknown): boolean {
   if (!Array.isArray(answer) || !Array.isArray(expected)) return same(answer, expected)
   const keysOf = (list: readonly unknown[]) => list.map(answerKeyOf).sort()
   return same(keysOf(answer), keysOf(expected))
 }
 
-/** For `accepts`: numbers, also in lists and fields, differ by at most this much. All else must be equal. */
+/**
+ * Creates a comparison for `accepts` that lets numbers differ by at most `most`, including numbers nested in lists and objects.
+ * Everything else must be equal.
+ */
 export function near(most: number): Accepts {
   const isNear = (answer: unknown, expected: unknown): boolean => {
     if (typeof answer === 'number' && typeof expected === 'number' && Math.abs(answer - expected) <= most) return true
@@ -33,24 +36,27 @@ export function near(most: number): Accepts {
 const isCompound = (value: unknown): value is Record<string, unknown> =>
   typeof value === 'object' && value !== null && !(value instanceof Date) && !ArrayBuffer.isView(value)
 
-/** Whether the author takes an answer for another one, which the model gives. */
+/** Whether the method's `accepts` function allows `answer` in place of the model's result. */
 export function isAccepted(method: string, model: MethodModel<any>, answer: unknown, expected: unknown): boolean {
   const { accepts } = model
   if (accepts === undefined || typeof answer === 'symbol' || typeof expected === 'symbol') return false
   return modelled(`accepts of ${method}`, accepts, [frozen(answer), frozen(expected)])
 }
 
-/** Whether callers take two outcomes of a method for the same. */
+/** Whether two outcomes of a method are equivalent according to its `accepts` function. */
 export const isAlike = (method: string, model: MethodModel<any>, one: Outcome, other: Outcome): boolean =>
   'value' in one && 'value' in other && isAccepted(method, model, one.value, other.value)
 
-/** Of more made-up values that callers see for the first time, only the order of the answer is tried. */
+/**
+ * If a result contains more new generated values than this, they are matched only in their order of appearance instead of in
+ * every permutation.
+ */
 const MAX_UNKNOWN = 4
 
 /**
- * @param answer with the names of made-up values that the code answered
- * @param expected with those of the model
- * @returns the names with which the answer is accepted, in every way that there is
+ * Finds every way of matching the model's generated values to the code's under which the result is accepted.
+ * @param answer the code's result, with placeholders for its generated values
+ * @param expected the model's result, with the model's placeholders
  */
 export function acceptedNames(
   method: string,
@@ -73,7 +79,7 @@ export function acceptedNames(
   })
 }
 
-/** All lists of so many of these names, each once unless it is one of those that repeat. */
+/** Returns all ordered selections of `count` names. Only the names in `repeating` may be selected more than once. */
 function choicesOf(count: number, names: readonly string[], repeating: ReadonlySet<string>): string[][] {
   if (count === 0) return [[]]
   return names.flatMap((one) => {
@@ -82,15 +88,15 @@ function choicesOf(count: number, names: readonly string[], repeating: ReadonlyS
   })
 }
 
-/** Whether an exception of the code is one that the model allows. @param text of the call's error */
+/** Whether an error from the code matches the error that the model throws. @param text the message of the failed call */
 export function isExpectedError(errors: Specification['errors'], text: string, expected: string): boolean {
   if (errors === undefined || errors === 'any') return true
   const thrown = thrownText(text)
   return errors === 'message' ? thrown === expected : errorName(thrown) === errorName(expected)
 }
 
-/** `NotFound` of `NotFound: atlas`. */
+/** Extracts the name from an error message, for example `NotFound` from `NotFound: atlas`. */
 export const errorName = (text: string): string | undefined => /^\w+(?=: )/.exec(text)?.[0]
 
-/** What the code threw: before it the text of a call's error names the method, and each one that threw it again. */
+/** Returns the message that the code threw, without the method names that each link has prefixed to it. */
 export const thrownText = (text: string): string => text.replace(/^(?:\S+@\d+\.\w+: )+/, '')

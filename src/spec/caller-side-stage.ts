@@ -1,6 +1,6 @@
 /**
- * A stage on which callers run the SO methods that are declared stateless (SPEC Q14). The same histories must have the same
- * answers as on the callee's node, and the declaration must hold in every run.
+ * A stage that runs the stateless methods of simulation objects on the caller's side (SPEC Q14). Histories must give the same
+ * results as on the callee's node, and the methods must really be stateless in every run.
  */
 import type { Interface } from '../upgrade/manifest.ts'
 import type { Value } from '../versions/author-api.ts'
@@ -10,7 +10,7 @@ import type { CheckedCode, Stage, Subject } from './stage.ts'
 
 const isStateless = (declared: Interface, method: string): boolean => declared.methods[method]?.stateless === true
 
-/** Whether callers may run any method of the SOs. Every method of a subtype is stateless. */
+/** Whether any method of the simulation objects can run on the caller's side. All methods of a `subtype` can. */
 export function claimsStateless({ future, past }: CheckedCode): boolean {
   if (past === 'subtype') return true
   return [future, past].some(
@@ -23,6 +23,7 @@ export const callersStage = (code: CheckedCode, inner: Stage): Stage => ({
   open: async (hooks) => new CallersSubject(code, await inner.open(hooks))
 })
 
+/** Wraps a node under test. It runs stateless methods through `CallerSideLinks`, and passes everything else to the wrapped node. */
 class CallersSubject implements Subject {
   readonly #code: CheckedCode
   readonly #inner: Subject

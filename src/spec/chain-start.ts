@@ -1,12 +1,12 @@
-/** Tests that the chain of an upgrade and that of its rollback start on an empty state (SPEC Q41). */
+/** Tests that an upgrade and its rollback can start on an empty state, together with all their simulation objects (SPEC Q41). */
 import { type Finding, historyRows } from './findings.ts'
 import { type ChainSetup, INSTALLATION_SEED, type Move, play, type Response } from './paired-histories.ts'
 
 export interface ChainStart {
-  /** The level of the oldest version that can be served. Undefined if no history can be played. */
+  /** The level (the index in the chain) of the oldest version that can be served, or undefined if no history can be run at all. */
   first: number | undefined
   findings: Finding[]
-  /** What cannot be checked, and why. */
+  /** Descriptions of what cannot be checked, and why. */
   gaps: string[]
 }
 
@@ -15,18 +15,19 @@ interface Failure {
   history: Finding['history']
 }
 
-/** Installs the first of these levels, and goes to each of the others in turn. */
+/** Installs the first level, moves to each of the other levels in turn, and returns the failure, if there is one. */
 async function failureOf(setup: ChainSetup, [first, ...levels]: readonly number[]): Promise<Failure | undefined> {
   const steps = levels.map((level): Move => ({ do: 'move', levels: [level, level], seed: 1 }))
   const responses = await play(setup, { first: first!, steps }, 0)
   const response = responses.at(-1)
   if (response === undefined) return await installationFailure(setup, first!)
   const history = historyRows(setup, { first: first!, steps: steps.slice(0, responses.length) }, [responses])
-  // A migration may rely on data that every real peer has. The histories with calls report its errors.
+  // Ignore conversion errors here, because a migration may rely on data that every real peer has. Histories with calls report
+  // them.
   return response.kind === 'none' && response.obstacle !== 'conversion' ? { response, history } : undefined
 }
 
-/** Installs a level, and starts the future SOs up to another one. */
+/** Installs a level, starts the future simulation objects up to the level `simulated`, and returns the failure, if there is one. */
 async function installationFailure(setup: ChainSetup, level: number, simulated = level): Promise<Failure | undefined> {
   const peer = setup.open()
   try {
@@ -41,7 +42,7 @@ async function installationFailure(setup: ChainSetup, level: number, simulated =
 const levelsFrom = (first: number, last: number): number[] =>
   Array.from({ length: last - first + 1 }, (_, at) => first + at)
 
-/** @param needsHost whether the code reads files of its host, which this machine may lack */
+/** @param needsHost whether the code reads files on its host, which may not exist on this machine */
 export async function startChain(setup: ChainSetup, needsHost: boolean): Promise<ChainStart> {
   const { versions, target } = setup
   const [base, { version }] = [target - 1, versions[target]!]
@@ -69,7 +70,7 @@ export async function startChain(setup: ChainSetup, needsHost: boolean): Promise
     if (failure === undefined) break
     const old = versions[first]!.version
     found.gaps.push(`version ${old}, because its adapter does not start`)
-    // If the released versions fail in the same way, the fleet has retired this version already.
+    // If the already released versions fail too, the fleet must have retired this version.
     if ((await failureOf(setup, levelsFrom(first, base))) !== undefined) continue
     found.findings.push({
       severity: 'different',

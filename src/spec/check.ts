@@ -1,6 +1,7 @@
 /**
- * The check of a class upgrade (SPEC Q3 to Q10): first the specification by itself, then the real code against it, in several
- * passes. The report is plain data, which `upstart check` prints and `pack` records.
+ * Checks a class upgrade against its specification (SPEC Q3 to Q10). It first checks that the specification is consistent, and
+ * then tests the real code against it in several passes. The report is plain data, which `upstart check` prints and `pack`
+ * records.
  */
 import type { Interface } from '../upgrade/manifest.ts'
 import { hasFormMethods } from '../versions/form-methods.ts'
@@ -35,32 +36,35 @@ import { type CheckSetup, FAILED_BEFORE, isOfGroup, isPossible, type Step, type 
 import { Work } from './work.ts'
 
 export interface Effort {
-  /** Approximate number of calls in all exhaustive passes together. */
+  /** The approximate total number of calls in the exhaustive passes. */
   calls: number
-  /** Random histories. */
+  /** The number of random histories. */
   histories: number
-  /** Steps of the longest random histories. @default 30, as of the others */
+  /** The number of steps in the longest random histories. @default 30, the same as for ordinary random histories */
   steps?: number
-  /** Random histories in processes that are killed. */
+  /** The number of random histories that run in real processes, which get killed. */
   killed: number
   seed: number
-  /** A history costs more than its calls, as on a disk: there are fewer random ones, and observers follow each of their steps. */
+  /**
+   * Set if starting a history is expensive, as it is on disk. There are then fewer random histories, and the observers are
+   * called after every step.
+   */
   isSlow?: boolean
-  /** Time passes also for specifications that say nothing of it. */
+  /** Whether to advance time even if the specification declares no durations. */
   isTimed?: boolean
-  /** Histories that failed before. While one of them fails, no others are tried. */
+  /** Histories that failed in an earlier check. If any of them still fails, no other histories are tried. */
   known?: readonly (readonly Step[])[]
 }
 
 export interface PassReport {
   name: string
-  /** Most mutators in a history; null for random histories. */
+  /** The maximum number of mutators in a history, or null for random histories. */
   mutators: number | null
-  /** Share of the longest histories that was tried. */
+  /** The fraction of the histories of maximum length that were tried. */
   share: number
   histories: number
   calls: number
-  /** Steps of the longest history. */
+  /** The number of steps in the longest history. */
   longest: number
   violation: Violation | null
 }
@@ -68,10 +72,13 @@ export interface PassReport {
 export interface CheckReport {
   breaches: Breach[]
   undecided: Undecided[]
-  /** Refusals that this design does not need, and refusals that SOs which intercept every mutator would not need. */
+  /**
+   * The refusals that are unnecessary in this design. `droppableByInterception` lists those that would become unnecessary if
+   * the simulation objects intercepted every mutator.
+   */
   droppable: Droppable[]
   droppableByInterception: Droppable[]
-  /** What could not be decided. */
+  /** Descriptions of what the check could not decide. */
   notes: string[]
   passes: PassReport[]
   coverage: CoverageRow[]
@@ -83,9 +90,9 @@ export interface CheckReport {
 interface Pass {
   name: string
   weave: Weave
-  /** Of the effort. */
+  /** This pass's fraction of the total call budget. */
   share: number
-  /** Mutators in a history. */
+  /** The minimum and maximum number of mutators in a history. */
   least: number
   most: number
   alike?: number
@@ -101,10 +108,13 @@ const PASSES: readonly Pass[] = [
   { name: 'one call to another class is lost', weave: unansweredAnywhere, share: 0.05, least: 2, most: 3, alike: 1 },
   { name: 'time passes', weave: elapseAnywhere, share: 0.1, least: 1, most: 3, alike: 1 }
 ]
-/** Share of the effort for SOs that run on callers' nodes. */
+/** The fraction of the call budget for simulation objects that run on the caller's node. */
 const CALLERS_SHARE = 0.1
 
-/** The mutators of its delegate that an SO learns of: one that follows from a form, or votes in a group, rests on the state that they change. */
+/**
+ * Returns the delegate's mutators that a simulation object can observe. If it is derived from a form or belongs to a replicated
+ * class, it shares the delegate's state and so observes all of them.
+ */
 const seenBy = ({ interface: own, intercepts }: CheckedSimulation, delegate: Interface): readonly string[] =>
   hasFormMethods(own.methods) || hasVotes(own) ? Object.keys(delegate.methods) : intercepts
 
@@ -115,26 +125,33 @@ export function interceptionsOf({ future, past, ...code }: Omit<CheckedCode, 'tr
   }
 }
 
-/** Approximate share of the whole time that the exhaustive passes take, for the progress bar. */
+/** The approximate fraction of the total time that the exhaustive passes take, for the progress bar. */
 const EXHAUSTIVE = 0.7
-/** Steps of most random histories. */
+/** The maximum number of steps in an ordinary random history. */
 const RANDOM_STEPS = 30
-/** A call in a group makes some twenty calls among its members, so that there are fewer histories. */
+/**
+ * The number of group histories, as a fraction of the random histories. It is small because each call causes about twenty calls
+ * between members.
+ */
 const GROUPS_SHARE = 0.04
 const GROUP_STEPS = 24
 const IN_GROUPS = 'three members of both versions, one away at times'
-/** Evaluations of a model that cost as much as one call of the code. Less is spent on hints than on the check. */
+/** The budget for hints, in model evaluations per call of the code. It is chosen so that the hints cost less than the check itself. */
 const HINTS_PER_CALL = 1
 const SLOW_HINTS_PER_CALL = 60
 
 interface Stages {
   main: Stage
   processes?: Stage
-  /** For a replicated class. */
+  /** The stage for a group, which exists only for replicated classes. */
   group?: Stage | undefined
   stacked?: (codes: readonly CheckedCode[]) => Stage
 }
 
+/**
+ * One run of the check. It runs the passes in order, and records each pass's coverage and first violation. After a violation,
+ * the remaining passes are shortened or skipped.
+ */
 class Check {
   readonly passes: PassReport[] = []
   readonly #spec: Specification
@@ -190,7 +207,10 @@ class Check {
     }
   }
 
-  /** Without durations only where the code looks at the time, and where there is time to look for what is lost too early. */
+  /**
+   * Whether to run histories in which time passes. Without declared durations, this happens only if the effort allows it and
+   * the code has read the clock.
+   */
   get #isTimed(): boolean {
     const { durationsMs } = this.#spec
     return (
@@ -202,7 +222,7 @@ class Check {
     return this.passes.some(({ violation }) => violation !== null)
   }
 
-  /** Share of the effort: what is wrong in another way, too, is mostly found soon. */
+  /** The fraction of the budget to use. It is reduced after a violation, because any other bugs usually show up quickly. */
   get #effortShare(): number {
     return this.#isViolated ? EFFORT_AFTER_VIOLATION : 1
   }
@@ -282,7 +302,7 @@ class Check {
 
   async #random(): Promise<void> {
     const { seed, histories, killed, steps = RANDOM_STEPS, isSlow = false } = this.#effort
-    // Few histories must each show much.
+    // On a slow stage there are few histories, so make each of them long.
     const calls = isSlow ? steps : Math.min(steps, RANDOM_STEPS)
     const random = {
       seed,
@@ -298,9 +318,9 @@ class Check {
       violation: await tryRandom(this.#setup, random, this.#coverage)
     }))
     const { processes } = this.#stages
-    // Each of these histories takes a second: what fails is known already.
+    // Each of these histories takes about a second, so skip them if a violation is already known.
     if (processes === undefined || killed === 0 || this.#isViolated) return
-    // Processes have the time of the machine, in which something may expire that the model keeps.
+    // Real processes use the real clock, so data could expire that the model still has.
     if (this.#spec.durationsMs !== undefined) return
     const few = { seed, histories: killed, calls: 8, restarts: 10 }
     await this.#pass('random histories in processes that are killed', 0.9, async () => ({
@@ -308,7 +328,7 @@ class Check {
     }))
   }
 
-  /** Only if one node alone is right: then a violation is the group's. */
+  /** Runs the group histories. It does so only if a single node passed, so that any violation is specific to groups. */
   async #inGroups(): Promise<void> {
     const { group: stage } = this.#stages
     if (stage === undefined || this.#isViolated) return
@@ -320,7 +340,7 @@ class Check {
     }))
   }
 
-  /** They cost less than the check itself. What was not decided is added to the notes. */
+  /** Computes hints about the design, with a smaller budget than the check itself. If the budget runs out, that is added to the notes. */
   #hints(notes: string[]): Pick<CheckReport, 'undecided' | 'droppable' | 'droppableByInterception'> {
     const sight = interceptionsOf(this.#code)
     const everything: Interceptions = { before: mutatorsOf(this.#spec.old), after: mutatorsOf(this.#spec.new) }
@@ -343,7 +363,10 @@ class Check {
   }
 }
 
-/** Where methods let others run beside them, that is what goes wrong. Elsewhere the host lets one mutator run at a time. */
+/**
+ * Returns the fraction of calls to pause or kill. It is higher if the code has concurrent methods, since otherwise the host
+ * runs one mutator at a time anyway.
+ */
 function heldShare({ old, new: next, future, past }: CheckedCode): number {
   const links = [old, next, future, past === 'subtype' ? null : past]
   const isConcurrent = links.some((link) =>
@@ -353,13 +376,13 @@ function heldShare({ old, new: next, future, past }: CheckedCode): number {
 }
 
 const EFFORT_AFTER_VIOLATION = 0.25
-/** For the specification by itself: enough for all states of most types that have an end. */
+/** The minimum budget for checking the specification itself. It is enough to explore all states of most finite types. */
 const MIN_LAWS = 20_000
 const LAWS_SHARE = 0.2
-/** Hints after a violation that was found at once. */
+/** The minimum budget for hints, which matters when a violation was found after very few calls. */
 const MIN_HINTS = 30_000
 
-/** Holds the code of a class upgrade against its specification. @throws Refusal Malformed if a model is none */
+/** Checks the code of a class upgrade against its specification. @throws Refusal Malformed if a model is invalid */
 export const check = (
   spec: Specification,
   code: CheckedCode,
@@ -380,7 +403,10 @@ const hasAlike = (spec: Specification): boolean =>
     )
   )
 
-/** How many more calls histories of one more mutator take, with the upgrade at one more position. */
+/**
+ * Estimates the factor by which the number of calls grows when histories get one more mutator, and so one more position for the
+ * upgrade.
+ */
 function growthOf(spec: Specification, alike?: number): number {
   const mutators = smallCalls(spec, 'old', 'mutator', alike).length + smallCalls(spec, 'new', 'mutator', alike).length
   return Math.max(1, mutators) * 1.5

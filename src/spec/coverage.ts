@@ -1,4 +1,4 @@
-/** Counts what the histories of a check have exercised. */
+/** Counts the calls and histories that a check has run, by method and by phase. */
 import type { Call, Phase, Side } from './model.ts'
 import { mutatorsOf, type Specification } from './specification.ts'
 
@@ -13,10 +13,10 @@ export interface CoverageRow {
 export class Coverage {
   calls = 0
   histories = 0
-  /** Steps of the longest history since this was last set. */
+  /** The number of steps in the longest history since this field was last reset. */
   longest = 0
   readonly #rows: Record<Side, Map<string, Record<Phase, CoverageRow> & { name: string; isMutator: boolean }>>
-  /** Ordered pairs of mutators that came one after the other. */
+  /** The ordered pairs of mutators that have been called one after the other. */
   readonly #followed = new Set<string>()
   #last = ''
 
@@ -39,7 +39,7 @@ export class Coverage {
     this.#rows = { old: rowsOf('old'), new: rowsOf('new') }
   }
 
-  /** @param steps of the history that begins */
+  /** Records the start of a history. @param steps the number of steps in that history */
   begin(steps = 0): void {
     this.histories += 1
     this.longest = Math.max(this.longest, steps)
@@ -59,7 +59,7 @@ export class Coverage {
   rows(): CoverageRow[] {
     return this.#methods().flatMap(({ before, after }) => [before, after])
   }
-  /** Ordered pairs of mutators that came one after the other, of all that there are. */
+  /** The number of ordered mutator pairs that have been called one after the other, and the number of possible pairs. */
   get interleavings(): { seen: number; all: number } {
     return { seen: this.#followed.size, all: this.#methods().filter(({ isMutator }) => isMutator).length ** 2 }
   }

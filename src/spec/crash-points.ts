@@ -1,6 +1,6 @@
 /**
- * Adds points to the code of a link, at which the check lets another call run or kills the process (SPEC Q8): around delegate
- * calls, and after a mutator or an interception, before its commit.
+ * Instruments a link's code with interruption points, at which the check can run another call or kill the process (SPEC Q8).
+ * There are points before and after each delegate call, and between a mutator or interception and its commit.
  */
 import type { Interface } from '../upgrade/manifest.ts'
 import type { HostedObject, SimulationContext, Value } from '../versions/author-api.ts'
@@ -10,7 +10,10 @@ import type { Hooks } from './stage.ts'
 type Construct = (context: any) => HostedObject
 type Method = (...args: Value[]) => unknown
 
-/** Delegate calls of running methods, so that a method ends after its calls even if the code does not await them. */
+/**
+ * The delegate calls of each running method. They are tracked so that a method finishes only after its calls do, even if the
+ * code does not await them.
+ */
 type Calls = WeakMap<CallContext, Promise<unknown>[]>
 
 export function withHooks(construct: Construct, { methods }: Interface, { point }: Hooks): Construct {
@@ -23,7 +26,7 @@ export function withHooks(construct: Construct, { methods }: Interface, { point 
       get: (target, name) => {
         const member = Reflect.get(target, name) as unknown
         if (typeof member !== 'function') return member
-        // `this` stays the object itself, not the proxy, which has no access to its private fields.
+        // Bind `this` to the object itself, because its private fields are not accessible through the proxy.
         if (typeof name === 'symbol') return member.bind(target)
         return async (...args: Value[]) => {
           const frame = currentContext()
@@ -46,7 +49,7 @@ function aroundDelegate(context: SimulationContext, point: NonNullable<Hooks['po
       return (...args: Value[]) => {
         const call = (async () => {
           const held = point()
-          // Without a hold the call is made in the same turn, as without the check.
+          // Await only if the call is paused, so that the timing is otherwise the same as in production.
           if (held !== undefined) await held
           const result = await target[name](...args)
           await point()

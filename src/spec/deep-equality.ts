@@ -1,12 +1,19 @@
 /**
- * Texts of plain values, equal for equal values, whatever the order of keys and of members of sets and maps. They also stand in
- * reports. Undefined, null, NaN, the infinities, 0 and '0' have different texts (SPEC Q28). -0 equals 0, as it does for `===`.
+ * Converts plain values to canonical strings, which are used for comparisons and in reports (SPEC Q28). Equal values have equal
+ * strings, regardless of the order of object keys and of Set or Map members. Undefined, null, NaN, the infinities, 0 and '0'
+ * are all distinct. -0 equals 0, as it does for `===`.
  */
 
-/** The text of a state of a model. A field that is undefined is as good as none, which authors do not tell apart there. */
+/**
+ * Returns the canonical string of a model state. A field that is undefined is treated as missing, since model authors do not
+ * distinguish the two.
+ */
 export const keyOf = (value: unknown): string => textOf(value, false)
 
-/** The text of an answer. A field that is undefined is sent as such. A call without an answer answers null. */
+/**
+ * Returns the canonical string of a call's result. Undefined fields are significant because they are sent to the caller. A
+ * result of undefined counts as null.
+ */
 export const answerKeyOf = (value: unknown): string => (value === undefined ? 'null' : textOf(value, true))
 
 function textOf(value: unknown, isWhole: boolean): string {
@@ -24,7 +31,7 @@ function textOf(value: unknown, isWhole: boolean): string {
     .join()}}`
 }
 
-// Loops, since a check spends most of its time here.
+// These functions use plain loops because the check spends most of its time here.
 function textsOf(values: Iterable<unknown>, isWhole: boolean): string[] {
   const texts: string[] = []
   for (const value of values) texts.push(textOf(value, isWhole))
@@ -48,10 +55,10 @@ function fieldsOf(value: Record<string, unknown>, isWhole: boolean): string[] {
 
 export const same = (a: unknown, b: unknown): boolean => textOf(a, true) === textOf(b, true)
 
-/** Texts that could be taken for another value without their quotes. */
+/** The strings that would look like another value if they were printed without quotes. */
 const AMBIGUOUS: ReadonlySet<string> = new Set(['null', 'undefined', 'true', 'false', 'NaN', 'Infinity'])
 const WORD = /^\p{L}[\p{L}\p{N}_ ./@:-]*$/u
 
-/** An argument as reports write it: words without quotes. */
+/** Formats an argument for reports. Simple words are printed without quotes. */
 export const argumentText = (value: unknown): string =>
   typeof value === 'string' && WORD.test(value) && !AMBIGUOUS.has(value) ? value : textOf(value, true)

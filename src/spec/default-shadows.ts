@@ -1,10 +1,10 @@
 /**
- * What a specification need not say (SPEC Q1): a method that is the same at both versions has the same effect on both states, and so
- * has every method where both states are equal.
+ * Derives the shadows that a specification may omit (SPEC Q1). A shadow is a mutator's effect on the other version's state. It
+ * can be derived if both versions have the same method, or if both states are always equal.
  */
 import { keyOf } from './deep-equality.ts'
 
-/** What counts here of the model of a method. */
+/** The parts of a method's model that this file needs. */
 interface Method {
   readonly kind: string
   readonly args: readonly { readonly small: readonly unknown[] }[]
@@ -14,15 +14,15 @@ interface Type {
   readonly methods: Readonly<Record<string, Method>>
 }
 
-/** What is known of the two states. */
+/** What is known about the relation between the two states. */
 interface Relation {
-  /** They are equal at every moment. */
+  /** Whether the two states are always equal. */
   readonly isEqual: boolean
-  /** Methods that differ, and that only one of the two types has at a time: it changes both states. */
+  /** The methods in which the new version fixes a bug. Only one version's behaviour applies at a time, and it changes both states. */
   readonly corrected: readonly string[]
 }
 
-/** The shadows of the mutators of the other type on the own state: the given ones, and those that follow from the models. */
+/** Returns the shadows of `other`'s mutators on `own`'s state. Explicitly given shadows take precedence over derived ones. */
 export function defaultShadows<Shadow>(
   own: Type,
   other: Type,
@@ -40,11 +40,14 @@ export function defaultShadows<Shadow>(
   return { ...shadows, ...given }
 }
 
-/** Whether two methods are called with the same values: minutes and seconds are numbers, and not the same. */
+/**
+ * Whether two methods have the same small argument values. Comparing types would not be enough, since minutes and seconds are
+ * both numbers.
+ */
 export function hasSameArguments(one: Method, other: Method): boolean {
   const valuesOf = (model: Method) => model.args.map(({ small }) => small)
   return keyOf(valuesOf(one)) === keyOf(valuesOf(other))
 }
 
-/** Without a mapping the states of both types are the same. */
+/** The default invariant when there is no mapping, which requires both states to be equal. */
 export const isSameState = (old: unknown, next: unknown): boolean => keyOf(old) === keyOf(next)

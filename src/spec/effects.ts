@@ -1,6 +1,7 @@
 /**
- * Checks the `effects` of an SO against the shadows (SPEC Q18). No history of two versions calls them: only another SO on top of
- * this one does. So a probe takes the place of that SO, and records what it is offered.
+ * Checks a simulation object's `effects` method against the shadows in the specification (SPEC Q18). That method is called only
+ * when another simulation object is stacked on top, which never happens with just two versions. The check therefore stacks a
+ * probe on top, which records the effects that it receives.
  */
 
 import type { Coverage } from './coverage.ts'
@@ -24,16 +25,16 @@ import { type CheckSetup, formatCall, type Line, type Violation, versionOf } fro
 
 type StageOf = (codes: readonly CheckedCode[]) => Stage
 
-/** Most mutators in a history; the effects of the last one are checked. */
+/** The maximum number of mutators in a history. */
 const LENGTH = 2
 
-/** Whether the future SO (before), or the past SO (after), has `effects`. */
+/** Whether the simulation object of a phase has an `effects` method. That is the future one for 'before', and the past one for 'after'. */
 export function emits({ future, past }: CheckedCode, phase: Phase): boolean {
   const so = phase === 'before' ? future : past
   return so !== null && so !== 'subtype' && so.effects === true
 }
 
-/** @returns the first history after which the effects and the shadow lead to different states */
+/** Returns the first history in which the effects and the shadow lead to different states, or undefined if there is none. */
 export async function checkEffects(
   spec: Specification,
   code: CheckedCode,
@@ -95,7 +96,8 @@ async function checkHistory(
 }
 
 async function begin(subject: Subject, phase: Phase): Promise<void> {
-  // Before: the SO, then the probe. After: the upgrade that has the probe, then the one under check.
+  // For 'before', start the simulation object and then the probe. For 'after', run the probe's upgrade and then the upgrade
+  // under test.
   if (phase === 'before') {
     await subject.simulate()
     await subject.simulate()
@@ -118,7 +120,7 @@ function violationOf(
   return { rule: 'effects', lines, expected: wanted, text }
 }
 
-/** The code with one more version next to the SO's own, which only intercepts all its mutators. */
+/** Adds a probe version next to the simulation object's version. The probe does nothing but intercept all mutators of that version. */
 function withProbe(
   code: CheckedCode,
   phase: Phase,
@@ -151,7 +153,7 @@ function withProbe(
     }
     return [code, above]
   }
-  // The probe's own version is below all others, so that they keep their numbers.
+  // Give the probe the lowest version, so that the other versions keep their numbers.
   return [
     { from: code.from - 1, to: code.from, old: empty, new: code.old, future: null, past: probe, transform: null },
     code

@@ -1,6 +1,6 @@
 /**
- * Whether callers could tell two states apart (SPEC Q3). States that only look different, such as lists in another order that no
- * answer shows, are one state to them.
+ * Decides whether callers could tell two model states apart (SPEC Q3). States that differ only internally, such as in the order
+ * of a list that no method reveals, are treated as equivalent.
  */
 import { isAlike } from './accepted-answers.ts'
 import {
@@ -18,7 +18,7 @@ import { makesUp, type Specification } from './specification.ts'
 import { KNOWN_STEP, type NumberedPair, pairsOf } from './state-graph.ts'
 import type { Work } from './work.ts'
 
-/** What each call answers in a state, and where it leads. */
+/** The result of one call in a state, and the state after the call. */
 interface Seen<State> {
   call: Call
   outcome: string
@@ -26,7 +26,7 @@ interface Seen<State> {
   next: State
 }
 
-/** Pairs of states that are compared, at most. What has not differed by then counts as alike. */
+/** The maximum number of state pairs to compare. If no difference has appeared by then, the states count as equivalent. */
 const MAX_COMPARED = 60
 
 function differ<State>(
@@ -52,7 +52,7 @@ function differ<State>(
     work.spend((seen.length + others.length) * KNOWN_STEP)
     for (const [at, { call, outcome, answer, next }] of seen.entries()) {
       const second = others[at]!
-      // What is undetermined is never answered.
+      // An undetermined result is never returned to a caller, so it cannot reveal a difference.
       const isSame = outcome === second.outcome || outcome === 'undetermined' || second.outcome === 'undetermined'
       if (!isSame && !isAlike(call.method, methodOf(spec, call), answer, second.answer)) return true
       add(next, second.next)
@@ -64,9 +64,9 @@ function differ<State>(
 const callsOf = (spec: Specification, sides: readonly Side[]): Call[] =>
   sides.flatMap((side) => [...smallCalls(spec, side, 'observer'), ...smallCalls(spec, side, 'mutator')])
 
-/** Whether calls of either type can tell two pairs apart. */
+/** Whether calls of either type can distinguish two pairs of states. */
 export function differInCalls(spec: Specification, one: NumberedPair, other: NumberedPair, work: Work): boolean {
-  // Which opaque texts are equal shows only over a whole history.
+  // Whether generated values are equal can be seen only over a whole history, so assume that distinct pairs differ.
   if (makesUp(spec)) return one.number !== other.number
   const pairs = pairsOf(spec)
   const calls = callsOf(spec, ['old', 'new'])
@@ -78,7 +78,7 @@ export function differInCalls(spec: Specification, one: NumberedPair, other: Num
   return differ(spec, one, other, ({ number }) => number, look, work)
 }
 
-/** What the calls of one type answer in a state of it, and the states after them. */
+/** Tries every small call of one type in a state, and returns each call's result and next state. */
 export function lookAt(spec: Specification, side: Side, state: unknown): Seen<unknown>[] {
   return callsOf(spec, [side]).map((call) => {
     const { args } = resolveArgs(spec, { old: state, next: state }, call)
@@ -87,7 +87,7 @@ export function lookAt(spec: Specification, side: Side, state: unknown): Seen<un
   })
 }
 
-/** Whether callers of one type can tell two of its states apart. */
+/** Whether callers of one type can distinguish two of its states. */
 export function differInType(spec: Specification, side: Side, one: unknown, other: unknown, work: Work): boolean {
   if (makesUp(spec)) return stateKey(one) !== stateKey(other)
   const look = (state: unknown) => {

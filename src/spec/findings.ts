@@ -1,24 +1,29 @@
-/** What the check reports about an upgrade without using a specification (SPEC Q41), as plain data. */
+/** The findings that the check reports about an upgrade without using a specification, and their formatting (SPEC Q41). */
 import { exactDuration } from '../schedule/duration.ts'
 import { answerKeyOf, argumentText } from './deep-equality.ts'
 import type { ChainCall, ChainSetup, PairedHistory, Response } from './paired-histories.ts'
 
 /**
- * `broken`: the upgrade is certainly wrong, and `pack` refuses it. `different`: callers can notice the upgrade, which may be intended,
- * so it fails only with `--strict`. `warning`: the code failed for generated input that real callers may never send.
+ * How serious a finding is.
+ * - `broken`: the upgrade is certainly wrong, and `pack` rejects it.
+ * - `different`: callers can notice the upgrade. That may be intended, so it fails only with `--strict`.
+ * - `warning`: the code failed on generated input that real callers may never send.
  */
 export type Severity = 'broken' | 'different' | 'warning'
 
 export interface Finding {
   severity: Severity
-  /** `response`: two peers respond differently. `type`: a response does not fit its type. `stored`: see `missed-writes.ts`. */
+  /**
+   * The kind of finding. `response` means that two peers responded differently. `type` means that a response does not match its
+   * declared type. For `stored`, see `missed-writes.ts`.
+   */
   rule: 'start' | 'conversion' | 'response' | 'type' | 'stored'
   text: string
-  /** The shortest history that was found: each step, and what it did on one or two peers. */
+  /** The shortest failing history that was found, with the outcome of each step on one or two peers. */
   history: { step: string; responses: string[] }[]
   /** What to do if the behaviour is not intended. */
   fix?: string
-  /** If it is intended, these methods belong in `changes`. */
+  /** The methods to list in `changes` if the behaviour is intended. */
   declare: string[]
 }
 
@@ -36,7 +41,7 @@ export function responseText(response: Response | undefined): string {
   return `${response.kind === 'error' ? 'throws' : 'fails:'} ${clipped(response.text)}`
 }
 
-/** @param runs the responses of the first peer, or of both */
+/** Formats a history as table rows. @param runs the responses of the first peer, or of both peers */
 export function historyRows(
   setup: ChainSetup,
   { first, steps }: PairedHistory,

@@ -1,6 +1,6 @@
 /**
- * What models get cannot be changed (SPEC Q29): a model that changes its state in place would change the states of other histories,
- * and no comparison would mean anything.
+ * Deep-freezes the values that are passed to models (SPEC Q29). States are shared between histories, so a model that modified
+ * its state in place would corrupt all comparisons.
  */
 
 const CHANGING = ['set', 'add', 'delete', 'clear'] as const
@@ -11,9 +11,8 @@ function refuseChange(): never {
 }
 
 /**
- * The same value, which cannot be changed. Dates and bytes stay as they are.
- *
- * @param before a frozen value, such as the state before a call: the parts that it has in the same place need no visit
+ * Deep-freezes a value in place and returns it. Dates and byte arrays are not frozen.
+ * @param before an already frozen value, such as the state before a call. Parts that it shares with `value` are skipped.
  */
 export function frozen<Kind>(value: Kind, before?: any): Kind {
   if (value === before) return value
@@ -25,7 +24,7 @@ export function frozen<Kind>(value: Kind, before?: any): Kind {
     for (const one of value) frozen(one)
     return value
   }
-  // What is frozen was frozen here, with all that is in it; or is empty.
+  // Assume that a frozen object was deep-frozen by this function, or is empty.
   if (Object.isFrozen(value)) return value
   Object.freeze(value)
   if (Array.isArray(value)) for (let at = 0; at < value.length; at++) frozen(value[at], before?.[at])
@@ -33,7 +32,7 @@ export function frozen<Kind>(value: Kind, before?: any): Kind {
   return value
 }
 
-/** A copy that can be changed. */
+/** Returns a mutable deep copy. */
 export function thawed(value: unknown): unknown {
   if (typeof value !== 'object' || value === null) return value
   if (value instanceof Date) return new Date(value)

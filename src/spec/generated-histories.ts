@@ -1,4 +1,7 @@
-/** Generates histories of calls for a class without a specification, and the moments at which peers upgrade in them (SPEC Q40). */
+/**
+ * Generates histories of calls for a class that has no specification, and chooses the moments at which peers upgrade during
+ * them (SPEC Q40). A *level* is the index of a version in the chain.
+ */
 import type { Generator } from '../prng.ts'
 import { GeneratedArguments } from './generated-arguments.ts'
 import {
@@ -14,13 +17,13 @@ import {
   type Response
 } from './paired-histories.ts'
 
-/** The moments of a history at which a peer may upgrade, roll back or restart. */
+/** The number of moments in a history at which a peer may upgrade, roll back or restart. */
 const MOMENTS = 3
-/** More than ten, since "10" sorts before "2". */
+/** How often a repetitive history repeats a mutator. It exceeds ten so that it exposes ordering bugs, since "10" sorts before "2". */
 const REPEATS = 12
-/** A migration that reads only its first page of entries needs more than a page. */
+/** A larger repeat count, which exposes a migration that reads only the first page of entries. */
 const MANY_REPEATS = 130
-/** A little more than a second, a minute, an hour and a day. */
+/** Durations slightly longer than a second, a minute, an hour and a day. */
 const DURATIONS_MS = [1_500, 90_000, 90_000, 5_400_000, 129_600_000]
 const MAX_LAST_OBSERVERS = 12
 const SEEDS = 2 ** 30
@@ -28,26 +31,29 @@ const SEEDS = 2 ** 30
 export interface HistoryOptions {
   /** The level at which the peer is installed. Older versions are not called. */
   first: number
-  /** The level of the newest version that is called. The peer stays at its first level if that is the same. */
+  /** The level of the newest version that is called. If it equals `first`, the peer never upgrades. */
   last: number
   mayBeUnusual: boolean
   mayBeLarge: boolean
   mayRollBack: boolean
   isCallable(level: number, method: ChainMethod): boolean
-  /** Is told of each call that is left out of the history, since it had no response. */
+  /** Called for each call that is omitted from the history because it got no response. */
   leftOut(call: ChainCall, response: Response): void
 }
 
 export interface GeneratedHistory extends PairedHistory {
-  /** The responses of the first peer, from which later arguments were taken. */
+  /** The responses of the first peer, which supplied the arguments of later calls. */
   responses: Response[]
-  /** The same calls with other moments for the second peer. */
+  /** Copies of the history in which the second peer upgrades at different moments. */
   variants: PairedHistory[]
 }
 
 type Callable = readonly [level: number, method: ChainMethod]
 
-/** Makes one history while it plays it on a peer. Each history uses only some of the versions and methods, so that these meet often. */
+/**
+ * Generates one history while running it on a peer, so that later calls can use earlier responses. Each history favours a
+ * subset of the versions and methods, so that its calls interact often.
+ */
 export class HistoryGenerator {
   readonly #setup: ChainSetup
   readonly #draws: Generator
@@ -113,7 +119,7 @@ export class HistoryGenerator {
     }
   }
 
-  /** The levels through which a peer comes to this one. It may skip versions that were replaced. */
+  /** Picks the sequence of levels through which a peer reaches `level`. The sequence may skip replaced versions. */
   #pathTo(level: number): number[] {
     const { first } = this.#options
     if (level === first) return [first]
@@ -121,7 +127,7 @@ export class HistoryGenerator {
     return [...this.#pathTo(before), level]
   }
 
-  /** For each of several peers, its level after each moment. The first peer is the one on which the history is generated. */
+  /** Chooses the level of each of several peers after each moment. The history is generated on the first of these peers. */
   #placements(base: number): number[][] {
     const { target, versions } = this.#setup
     const draws = this.#draws
@@ -131,7 +137,7 @@ export class HistoryGenerator {
     const rollback = versions[target + 1]
     if (rollback === undefined || !this.#options.mayRollBack) return draws.shuffle(plain)
     const upgrade = draws.below(MOMENTS - 1)
-    // A peer that has not upgraded when the rollback arrives skips the new version.
+    // A peer that has not yet upgraded when the rollback arrives skips the new version.
     const isSkipping = rollback.reachedFrom.includes(base) && draws.chance(0.3)
     const back = isSkipping ? placed(MOMENTS, upgrade + 1) : placed(upgrade, draws.between(upgrade + 1, MOMENTS - 1))
     return [...draws.shuffle(plain), back]
@@ -165,7 +171,7 @@ export class HistoryGenerator {
     }
   }
 
-  /** Ends the history with observers of all versions, which show what the calls have left behind. */
+  /** Finishes the history with observer calls for all versions, which reveal the resulting state. */
   async #observe(): Promise<void> {
     const observers = this.#served(this.#all).filter(([, { kind }]) => kind === 'observer')
     const twice = observers.flatMap((one) => (one[1].parameters.length === 0 ? [one] : [one, one]))
@@ -188,7 +194,8 @@ export class HistoryGenerator {
     this.#isOver = isFinal(step, response)
     if (response.kind === 'value') this.#arguments.learn(response.value)
     const isConversion = response.kind === 'none' && /conversion$/i.test(response.obstacle)
-    // A refused call has no effect here. It would end the comparison with every peer that executes it.
+    // Omit a call that got no response. It had no effect on this peer, so it would cut short the comparison with any peer that
+    // executes it.
     if (step.do === 'call' && response.kind === 'none' && !isConversion) return this.#options.leftOut(step, response)
     this.#steps.push(step)
     this.#responses.push(response)

@@ -1,6 +1,6 @@
 /**
- * Random histories of a group (SPEC Q7): calls at any member, while members upgrade one after the other, restart, and are away one at
- * a time.
+ * Generates random histories for a replicated group (SPEC Q7). Calls go to any member while the members upgrade one by one,
+ * restart, and get disconnected one at a time.
  */
 import { Generator as Draws } from '../prng.ts'
 import type { Coverage } from './coverage.ts'
@@ -10,17 +10,20 @@ import { type Pools, RandomHistory, type RandomOptions } from './random-historie
 import { inOrder, shortened } from './shorten.ts'
 import { type CheckSetup, callStep, MEMBERS, type Step, type Violation } from './steps.ts'
 
-/** Shares of the steps. Most histories end with two or three members upgraded. */
+/** The probabilities of the different kinds of steps. Most histories end with two or three members upgraded. */
 const UPGRADES = 0.14
 const ABSENCES = 0.16
 const RESTARTS = 0.04
 const ELAPSES = 0.05
-/** Share of mutators after which the observers of some member are called. A read may repair a member, so that most have none. */
+/**
+ * The probability that a mutator is followed by observer calls on some member. It is low because a read can repair a member and
+ * so hide a bug.
+ */
 const LOOKS = 0.2
 
 const ALL = Array.from({ length: MEMBERS }, (_, at) => at)
 
-/** @returns the first violation, shortened */
+/** Runs random group histories, and returns the first violation after shrinking it. */
 export async function tryInGroups(
   setup: CheckSetup,
   options: RandomOptions,
@@ -36,6 +39,7 @@ export async function tryInGroups(
   return undefined
 }
 
+/** Generates one history. It tracks which members are upgraded or disconnected, so that every call goes to a member that can serve it. */
 class GroupHistory {
   readonly #setup: CheckSetup
   readonly #options: RandomOptions
@@ -86,7 +90,7 @@ class GroupHistory {
     return this.#served(member).flatMap((side) => this.#calls.observers[side].map((call) => ({ ...call, member })))
   }
 
-  /** A member that is away has no majority. */
+  /** Picks a connected member, since a disconnected member cannot reach a majority. */
   #present(): number {
     return this.#draws.pick(ALL.filter((member) => member !== this.#away))
   }

@@ -1,6 +1,6 @@
 /**
- * A group of nodes in memory, for a replicated class (SPEC Q7). Each member has its own store and chain, and upgrades by itself.
- * Its calls to the own class go to the other members, unless one of the two is away.
+ * An in-memory group of nodes for checking a replicated class (SPEC Q7). Each member has its own store and chain, and upgrades
+ * independently. Its calls to its own class go to the other members, unless either side is disconnected.
  */
 import { CallError } from '../errors.ts'
 import type { Interface } from '../upgrade/manifest.ts'
@@ -12,33 +12,33 @@ import { passed } from './plain-values.ts'
 import type { CheckedCode, Member, Stage, Subject } from './stage.ts'
 import { MEMBERS } from './steps.ts'
 
-/** Code that runs beside other code, with timers of its own. */
+/** A simulated process, which has its own timers. */
 export interface CodeProcess {
   run<Result>(code: () => Result): Result
-  /** Its timers no longer run. */
+  /** Cancels the process's timers, as if it had exited. */
   end(): void
 }
 
 export interface GroupClock extends CodeClock {
   spawn(): CodeProcess
-  /** Runs the timers of at most this length, though no time passes. Resolves when the code can only wait. */
+  /** Fires all timers of up to `mostMs` without advancing the clock. Resolves when the code has nothing left to do but wait. */
   hurry(mostMs: number): Promise<void>
 }
 
 type GroupSurroundings = MemorySurroundings & { clock: GroupClock }
 
 const GROUP = 'the-group-under-check'
-/** Members wait less than this before they try again, ms. They do so in no time, which leaves the time of the model exact. */
+/** An upper bound on the retry delays of members. Such timers fire without advancing the clock, which keeps it in step with the model. */
 const PAUSE_MS = 500
-/** Attempts that members need to found their group, or to vote again after a start. */
+/** The number of attempts that members need to found their group, or to resume voting after a start. */
 const JOIN_ATTEMPTS = 4
-/** Attempts of one call, after which its time begins to pass, until it gives up. */
+/** The number of free retries for one call. After that, the clock advances until the call times out. */
 const CALL_ATTEMPTS = 20
 const CALL_TIMEOUT_MS = 10_000
 
 export const hasVotes = ({ methods }: Interface): boolean => Object.hasOwn(methods, 'replicaVote')
 
-/** Whether both versions keep their state by the votes of a group. */
+/** Whether the class is replicated in both versions. */
 export const isReplicated = ({ old, new: next }: CheckedCode): boolean =>
   hasVotes(old.interface) && hasVotes(next.interface)
 
@@ -79,17 +79,21 @@ async function rejoin(clock: GroupClock): Promise<void> {
   for (let attempt = 0; attempt < JOIN_ATTEMPTS; attempt++) await clock.hurry(PAUSE_MS)
 }
 
+/**
+ * One member of the group. Each start, restart or upgrade runs in a new simulated process, so that the timers of the previous
+ * process stop.
+ */
 class GroupNode implements Member {
   readonly #code: CheckedCode
   readonly #around: GroupSurroundings
   readonly #group: readonly GroupNode[]
   readonly #peer: string
   readonly #node: MemoryNode
-  /** Undefined until it has begun. */
+  /** The current process, or undefined until the member has started. */
   #process: CodeProcess | undefined
   #isAway = false
 
-  /** @param group the members before this one; the others follow before it begins */
+  /** @param group the shared member list. It holds only the earlier members now, and is complete before `begin` is called. */
   constructor(code: CheckedCode, around: GroupSurroundings, group: readonly GroupNode[]) {
     this.#code = code
     this.#around = around
@@ -174,7 +178,8 @@ class GroupNode implements Member {
 
   async #receive({ version: named, method, args, callId, held }: OutwardCall): Promise<Value> {
     const { from, to } = this.#code
-    // The past SOs of still older versions are not part of this upgrade. They pass votes on as they are.
+    // Map votes for even older versions to `from`. Their past simulation objects are not part of this upgrade, and only forward
+    // votes unchanged.
     const version = named < to ? from : to
     if (version > this.#node.highest) await this.#node.simulate()
     return await this.#node.answer({ version, method, args, callId, held })

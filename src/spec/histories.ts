@@ -1,4 +1,4 @@
-/** All histories up to a length over small values, the shortest first (SPEC Q7). */
+/** Enumerates and runs all histories up to a given length, using small argument values and starting with the shortest (SPEC Q7). */
 import { Generator as Draws } from '../prng.ts'
 import type { Coverage } from './coverage.ts'
 import { judge, type Observers, observersOf, someOf } from './judge.ts'
@@ -11,34 +11,40 @@ export { tryRandom } from './random-histories.ts'
 export { shortened }
 
 export interface Bounds {
-  /** Most mutators in a history. */
+  /** The maximum number of mutators in a history. */
   mutators: number
-  /** Values that are used of domains with interchangeable values. @default all */
+  /** How many values to use from each domain of interchangeable values. @default all */
   alike?: number | undefined
   seed?: number
 }
 
-/** Puts events among calls, in every possible way. */
+/** Generates histories by inserting events, such as the upgrade or a crash, into a sequence of calls in every possible way. */
 export type Weave = (calls: readonly CallStep[], setup: CheckSetup, alike?: number) => Weaving
-/** Yields histories. The judge of each answers whether the call to be held reached its point. */
+/**
+ * A generator of histories. After running each history, the consumer passes back whether the call to be interrupted reached its
+ * interruption point.
+ */
 type Weaving = Generator<Step[], void, boolean>
 
 const SIMULATE: Step = { do: 'simulate' }
 const UPGRADE: Step = { do: 'upgrade' }
 
-/** The upgrade at every position; the future SO from the start. */
+/** Inserts the upgrade at every position. The future simulation object runs from the beginning. */
 export function* upgradeAnywhere(calls: readonly CallStep[], setup: CheckSetup): Generator<Step[]> {
   for (const at of placesIn(calls)) yield [...begun(setup), ...upgradedAt(at, calls)]
 }
 
 /**
- * Positions of the upgrade. The end comes first: observers follow every step, so that this is also the history without an
- * upgrade, and violations before it are shown without one.
+ * Returns the positions for the upgrade, starting with the end. Observers run after every step, so that case also covers the
+ * history without an upgrade, and violations that do not need one are reported without it.
  */
 const placesIn = (calls: readonly Step[]): number[] => [calls.length, ...calls.keys()]
 const upgradedAt = (at: number, steps: readonly Step[]): Step[] => steps.toSpliced(at, 0, UPGRADE)
 
-/** The future SO starts at every position before the upgrade, or never: calls of the new version come after it. */
+/**
+ * Starts the future simulation object at every position before the upgrade, or not at all. Calls for the new version come only
+ * after it or the upgrade.
+ */
 export function* simulateAnywhere(calls: readonly CallStep[], { future }: CheckSetup): Generator<Step[]> {
   if (!future) return
   for (let at = 1; at <= calls.length; at++) {
@@ -51,7 +57,10 @@ export function* simulateAnywhere(calls: readonly CallStep[], { future }: CheckS
     if (!calls.slice(0, at).some((call) => call.side === 'new')) yield upgradedAt(at, calls)
 }
 
-/** One crash of the object's process at every position, of the TF after a few writes, beside the upgrade at every position. */
+/**
+ * For every position of the upgrade, inserts one crash at every position, and also interrupts the transform function after a
+ * few writes.
+ */
 export function* crashAnywhere(calls: readonly CallStep[], setup: CheckSetup): Generator<Step[]> {
   for (const steps of upgradeAnywhere(calls, setup)) {
     for (let at = 1; at <= steps.length; at++) yield [...steps.slice(0, at), { do: 'restart' }, ...steps.slice(at)]
@@ -60,10 +69,10 @@ export function* crashAnywhere(calls: readonly CallStep[], setup: CheckSetup): G
   }
 }
 
-/** Points of one call that are tried, at most. */
+/** The maximum number of interruption points to try in one call. */
 const MAX_POINTS = 32
 
-/** The last two calls at once, or an observer beside the last one; before the upgrade and after it. */
+/** Runs the last call concurrently with the preceding call or with an observer, both before and after the upgrade. */
 export function* togetherAnywhere(calls: readonly CallStep[], setup: CheckSetup, alike?: number): Weaving {
   const last = calls.at(-1)
   if (last === undefined) return
@@ -78,20 +87,20 @@ export function* togetherAnywhere(calls: readonly CallStep[], setup: CheckSetup,
   }
 }
 
-/** The process is killed in the middle of any one call; beside the upgrade at every position. */
+/** For every position of the upgrade, kills the process in the middle of each call in turn. */
 export function* cutAnywhere(calls: readonly CallStep[], setup: CheckSetup): Weaving {
   yield* disturbAnywhere(calls, setup, (first, heldAt) => ({ do: 'cut', first, heldAt }))
 }
 
-/** One call to another class is lost, in any one call; beside the upgrade at every position. */
+/** For every position of the upgrade, makes each nested call to another class fail in turn. */
 export function* unansweredAnywhere(calls: readonly CallStep[], setup: CheckSetup): Weaving {
   yield* disturbAnywhere(calls, setup, (first, lostAt) => ({ do: 'unanswered', first, lostAt }))
 }
 
-/** Most clock steps in a history. */
+/** The maximum number of times that the clock advances in a history. */
 const MAX_ELAPSES = 2
 
-/** Time passes once or twice, after any calls; beside the upgrade at every position. */
+/** For every position of the upgrade, advances the clock once or twice after any of the calls. */
 export function* elapseAnywhere(calls: readonly CallStep[], setup: CheckSetup): Generator<Step[]> {
   const waits = (setup.spec.durationsMs ?? UNNAMED_MS).map((ms): Step => ({ do: 'elapse', ms }))
   function* waited(steps: readonly Step[], from: number, left: number): Generator<Step[]> {
@@ -102,12 +111,15 @@ export function* elapseAnywhere(calls: readonly CallStep[], setup: CheckSetup): 
         if (left > 1) yield* waited(longer, at + 1, left - 1)
       }
   }
-  // What no call has begun is not over later.
+  // Time passes only after the first call, since nothing can expire before that.
   for (const steps of calls.length === 0 ? [] : waited(calls, 1, MAX_ELAPSES))
     for (const at of placesIn(steps)) yield [...begun(setup), ...upgradedAt(at, steps)]
 }
 
-/** One of each unit: a time that is taken for one of another unit is over too early after one of them. */
+/**
+ * The durations to use if the specification declares none. There is one per time unit, which exposes data that expires too
+ * early because of a unit mix-up.
+ */
 const UNNAMED_MS: readonly number[] = [1_000, 60_000, 3_600_000, 86_400_000, 30 * 86_400_000]
 
 function* disturbAnywhere(
@@ -123,12 +135,12 @@ function* disturbAnywhere(
 
 const begun = ({ future }: CheckSetup): Step[] => (future ? [SIMULATE] : [])
 
-/** Holds a call at each of its points in turn. */
+/** Interrupts a call at each of its points in turn, until the call finishes without reaching the point. */
 function* atEachPoint(steps: (heldAt: number) => Step[]): Weaving {
   for (let heldAt = 0; heldAt < MAX_POINTS; heldAt++) if (!(yield steps(heldAt))) return
 }
 
-/** Tries every history within these bounds, the shortest first. @returns the first violation, shortened */
+/** Runs every history within the bounds, shortest first. @returns the first violation, after shrinking it */
 export async function tryAll(
   setup: CheckSetup,
   bounds: Bounds,
@@ -144,29 +156,32 @@ export async function tryAll(
 }
 
 export interface Tried {
-  /** Mutators of the longest histories that were tried. */
+  /** The number of mutators in the longest histories that were tried. */
   mutators: number
-  /** Share of these that was tried. */
+  /** The fraction of the histories of that length that were tried. */
   share: number
   violation: Violation | undefined
 }
 
 export interface Budget {
-  /** Approximate number of calls. */
+  /** The approximate number of calls to make. */
   calls: number
-  /** Histories of so many mutators are tried at least in part. */
+  /** Histories with up to this many mutators are always tried, at least in part. */
   least: number
   most: number
   alike?: number | undefined
   seed: number
-  /** How many more histories there are of one more mutator. */
+  /** The factor by which the number of histories grows with each additional mutator. */
   growth: number
 }
 
-/** Histories of one length that have less of the calls left are not begun. */
+/** The search does not start on a new length if less than this fraction of the budget remains. */
 const MIN_SHARE_LEFT = 0.2
 
-/** Tries ever longer histories: all of a length where the calls suffice for them, else a part that the seed draws. */
+/**
+ * Runs histories of increasing length. For each length it runs all histories if the budget allows, and otherwise a seeded
+ * random sample.
+ */
 export async function tryWithin(
   setup: CheckSetup,
   { calls, least, most, alike, seed, growth }: Budget,
@@ -181,7 +196,7 @@ export async function tryWithin(
     const [left, needed] = [end - before, last * growth]
     if (length > least && needed > left && left < calls * MIN_SHARE_LEFT)
       return { mutators: length - 1, share, violation: undefined }
-    // What is first tried of a type may be more than all that it may take.
+    // Even the shortest histories of a type may need more calls than the whole budget.
     const isWhole = length === 0 || needed <= Math.max(left, calls * MIN_SHARE_LEFT)
     const allowed = Math.max(left, calls * MIN_SHARE_LEFT)
     const violation = await (isWhole ? trial.all(length, allowed * 2) : trial.some(length, allowed))
@@ -193,13 +208,14 @@ export async function tryWithin(
   return { mutators: most, share, violation: undefined }
 }
 
-/** Histories that are drawn in vain, where hardly any can happen. */
+/** Sampling stops after this many consecutive impossible histories. */
 const MAX_VAIN = 1_000
-/** Up to this length observers are asked again in another order, since one may change what the next one sees. */
+/** Up to this length, the observers are called again in reverse order, in case one of them affects the result of another. */
 const TWICE_UP_TO = 1
 
+/** Runs the histories of one pass, either exhaustively or by sampling, and adds their calls to the coverage. */
 class Trial {
-  /** `all` ended early. */
+  /** Whether the last call of `all` ran out of budget before it had tried every history. */
   wasCut = false
   readonly #setup: CheckSetup
   readonly #alike: number | undefined
@@ -219,7 +235,7 @@ class Trial {
     this.#observers = observersOf(setup.spec, alike)
   }
 
-  /** @param most calls, after which it ends */
+  /** Runs all histories of one length. @param most the number of calls after which to stop */
   async all(length: number, most = Number.POSITIVE_INFINITY): Promise<Violation | undefined> {
     const end = this.#coverage.calls + most
     this.wasCut = false
@@ -238,7 +254,7 @@ class Trial {
     return undefined
   }
 
-  /** Histories that are drawn among all of this length, until so many calls were made. */
+  /** Runs randomly sampled histories of one length until `most` calls have been made. */
   async some(length: number, most: number): Promise<Violation | undefined> {
     const end = this.#coverage.calls + most
     if (this.#calls.length === 0) return undefined
@@ -249,7 +265,7 @@ class Trial {
       const weaving = this.#weave(sequence, this.#setup, this.#alike)
       let next = weaving.next()
       for (let left = this.#draws.below(count); left > 0; left--) next = weaving.next(false)
-      // If a call is drawn for its first point, it is tried at all of them.
+      // If the sampled history interrupts a call, try all interruption points of that call.
       for (let wasHeld = true; wasHeld && !next.done; next = weaving.next(wasHeld)) {
         const judged = await this.#judge(next.value, length)
         if (judged.violation !== undefined) return await inOrder(this.#setup, judged.violation)
@@ -277,7 +293,7 @@ class Trial {
   }
 }
 
-/** Histories of a weaving, with calls held at their first point only. */
+/** Counts the histories that a generator yields if each call is interrupted only at its first point. */
 function countOf(weaving: Weaving): number {
   let count = 0
   for (let next = weaving.next(); !next.done; next = weaving.next(false)) count += 1
@@ -289,12 +305,12 @@ function mutatorCalls(spec: Specification, alike?: number): CallStep[] {
   return sides.flatMap((side) => smallCalls(spec, side, 'mutator', alike)).map(callStep)
 }
 
-/** All sequences of this many mutators of both sides, with small arguments. */
+/** Generates all sequences of `length` mutator calls of either version, with small arguments. */
 export function mutatorSequences(spec: Specification, length: number): Generator<CallStep[]> {
   return sequences(spec, mutatorCalls(spec), length)
 }
 
-/** All sequences of a length. Of those that differ only by exchanging interchangeable values, the first. */
+/** Generates all sequences of a given length. Sequences that differ only by swapping interchangeable values are generated once. */
 function* sequences(spec: Specification, calls: readonly CallStep[], length: number): Generator<CallStep[]> {
   const places = new Map(calls.map((call) => [call, placesOf(spec, call).filter(([domain]) => domain.alike)]))
   const used = new Map<Domain<any>, number>()

@@ -1,4 +1,4 @@
-/** What authors of specifications import from 'upstart-peer/spec'. */
+/** The 'upstart-peer/spec' entry point, for authors of specifications. */
 export { anyOrder, near } from './accepted-answers.ts'
 export { fresh } from './opaque.ts'
 export {

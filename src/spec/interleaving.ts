@@ -1,22 +1,24 @@
-/** Stops a call at one of its points, while another call runs or the process is killed (SPEC Q8). */
+/** Pauses a call at one of its interruption points, so that another call can run or the process can be killed (SPEC Q8). */
 
-/** A call that has not ended after this many turns of the event loop waits for the one that is held. */
+/** A call that has not finished after this many microtasks is assumed to be blocked by the paused call. */
 const PATIENCE_TURNS = 100
 
 async function someTurns(): Promise<void> {
   for (let turn = 0; turn < PATIENCE_TURNS; turn++) await undefined
 }
 
+/** Counts the interruption points that a call passes, and stops the call at the chosen point. It holds at most one call at a time. */
 export class CallGate {
-  /** Points before the one at which the call is held; undefined: it is not to be held. */
+  /** The number of points to pass before pausing, or undefined if no call is to be paused. */
   #left: number | undefined
   #arrived: (isHeld: boolean) => void = () => undefined
   #release: () => void = () => undefined
   #isKilled = false
 
   /**
-   * @param end what happens at that point
-   * @returns `held`: whether the call reached that point, or ended before; `answer`: that of the call
+   * Starts a call and pauses it at point `heldAt`.
+   * @param end whether the call will later be resumed or killed
+   * @returns `held`, which says whether the call reached that point before finishing, and `answer`, the call's result
    */
   hold<T>(
     heldAt: number,
@@ -48,7 +50,7 @@ export class CallGate {
     })
   }
 
-  /** A point of synchronous code, which can be killed there but not held. */
+  /** Counts an interruption point in synchronous code, which can be killed but not paused. Returns true if it should be killed here. */
   isKilled(): boolean {
     if (this.#left === undefined || !this.#isKilled) return false
     this.#left -= 1
@@ -58,7 +60,7 @@ export class CallGate {
     return true
   }
 
-  /** Runs another call, and releases the held one when that has ended or waits for it. */
+  /** Waits until another call has finished or is blocked, resumes the paused call, and returns the other call's result. */
   async releaseBeside<T>(call: Promise<T>, patience = someTurns): Promise<T> {
     const ended = call.then(
       () => undefined,
@@ -70,7 +72,7 @@ export class CallGate {
     return await call
   }
 
-  /** The process of the held call was killed: its code never continues, not even with an error. */
+  /** Abandons the paused call because its process was killed. Its code never resumes, not even with an error. */
   kill(): void {
     this.#left = undefined
     this.#release = () => undefined

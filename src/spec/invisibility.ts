@@ -1,6 +1,6 @@
 /**
- * Tests that an upgrade is invisible (SPEC Q39 to Q42): the same calls get the same responses wherever in the history a peer upgrades,
- * restarts or rolls back. The released code takes the place of a specification.
+ * Tests that an upgrade is invisible to callers (SPEC Q39 to Q42). The same calls must get the same responses no matter when a
+ * peer upgrades, restarts or rolls back. The already released code serves as the specification.
  */
 import { Generator } from '../prng.ts'
 import { startChain } from './chain-start.ts'
@@ -19,15 +19,15 @@ import {
 import { judgeDifference, judgeFailure, judgeMisfit, misfitAt, ofOnePeer, type Suspicion } from './suspicions.ts'
 
 export interface InvisibilityInit extends Suspicion {
-  /** The methods that the form sends `through` the new class. They change on purpose, like those in `changes`. */
+  /** The methods that the form routes to the new class with `through`. Like the methods in `changes`, they change on purpose. */
   through: readonly string[]
-  /** Whether the code reads files of its host. */
+  /** Whether the code reads files on its host. */
   needsHost: boolean
   histories: number
   seed: number
-  /** `method@version` → why it is not called. */
+  /** The methods that are not called, as `method@version`, each with the reason. */
   excluded: ReadonlyMap<string, string>
-  /** Ends the search early, for code whose calls are slow. */
+  /** Returns true to stop the search early, which is needed for code with slow calls. */
   isOutOfTime(): boolean
   progress(share: number): void
 }
@@ -37,34 +37,37 @@ export interface MethodEvidence {
   version: number
   /** How many of its responses were compared between two peers. */
   compared: number
-  /** Why the method does not count as exercised. Null if it does. */
+  /** The reason why the method does not count as tested, or null if it does. */
   gap: string | null
-  /** Whether it declares a result type that responses could be compared with. */
+  /** Whether the method declares a result type against which responses could be checked. */
   isTyped: boolean
 }
 
 export interface InvisibilityReport {
   histories: number
-  /** The responses that were compared between two peers, and how many of these came from histories with a rollback. */
+  /** The number of responses that were compared between two peers. `comparedWithRollback` counts those that followed a rollback. */
   compared: number
   comparedWithRollback: number
   methods: MethodEvidence[]
   findings: Finding[]
   /** The declared changes that explained a difference. */
   intended: string[]
-  /** What else was not checked, and why. */
+  /** Descriptions of anything else that was not checked, and why. */
   gaps: string[]
 }
 
-/** One finding is enough to stop, but authors who declare their changes want to see several at once. */
+/** The maximum number of findings. One would be enough to fail, but authors who declare their changes want to see several at once. */
 const MAX_FINDINGS = 6
-/** So many differences of one method are shortened and judged, which takes much longer than finding them. */
+/** The maximum number of differences per method to shrink and diagnose, which takes much longer than finding them. */
 const MAX_EXAMINED = 3
-/** The first histories have only ordinary arguments, so that a fault is shown with these if possible. */
+/**
+ * The fraction of histories, at the start, that use only ordinary arguments. A fault is then reported with ordinary arguments
+ * if possible.
+ */
 const ORDINARY_SHARE = 0.6
-/** For the same reason, the very first histories have no rollback. */
+/** The fraction of histories, at the start, that have no rollback. A fault is then reported without a rollback if possible. */
 const FORWARD_SHARE = 0.2
-/** Histories of one version alone, which show whether its class keeps to its own result types. */
+/** The number of histories that run one version alone, to see whether its class respects its own result types. */
 const OWN_HISTORIES = 25
 const LARGE_FROM_HISTORIES = 500
 
@@ -81,18 +84,21 @@ const OBSTACLES: Readonly<Record<Obstacle, string>> = {
 
 interface Tally {
   compared: number
-  /** Compared responses that were no errors. */
+  /** The number of compared responses that were not errors. */
   returned: number
   obstacle?: string
-  /** Set once its responses cannot be compared. */
+  /** The reason why the method's responses cannot be compared, once one is known. */
   gap?: string
-  /** The misfits that were examined, or that the class has by itself. */
+  /** The type mismatches that have already been examined, or that also occur without an upgrade. */
   misfits: Set<string>
 }
 
 const isDifferent = ({ severity }: Finding): boolean => severity === 'different'
 
-/** The search through random histories. It goes on after a finding, and then ignores further differences of the same method. */
+/**
+ * The search through random histories. It continues after a finding unless the upgrade is proven broken, and it does not report
+ * the same method's difference twice.
+ */
 class Search {
   readonly findings: Finding[] = []
   readonly intended = new Set<string>()
@@ -103,10 +109,10 @@ class Search {
   readonly #first: number
   readonly #draws: Generator
   readonly #tallies = new Map<ChainMethod, Tally>()
-  /** Name of a method → the findings about its responses at any version. */
+  /** The findings about each method's responses, by method name and across all versions. */
   readonly #differences = new Map<string, Finding[]>()
   readonly #failures = new Set<Obstacle>()
-  /** The levels whose classes were run alone. */
+  /** The levels whose classes have been run without an upgrade. */
   readonly #tried = new Set<number>()
 
   constructor(init: InvisibilityInit, first: number) {
@@ -154,7 +160,7 @@ class Search {
   }
 
   #generate(options: Pick<HistoryOptions, 'first' | 'last' | 'mayBeUnusual'>): Promise<GeneratedHistory> {
-    // Differences after a mutator that changes on purpose prove nothing, so half of the histories have no such mutator.
+    // Differences that follow an intentionally changed mutator prove nothing, so half of the histories avoid such mutators.
     const avoided = this.#draws.chance(0.5) ? this.#suspicion.changes : new Set<string>()
     return new HistoryGenerator(this.#init.setup, this.#draws, {
       ...options,
@@ -177,7 +183,7 @@ class Search {
       this.findings.push(finding)
   }
 
-  /** Looks for what one peer shows by itself: conversions that throw, and responses that do not fit their types. */
+  /** Looks for faults that are visible on a single peer, such as conversions that throw and responses that do not match their types. */
   async #examine(history: PairedHistory, side: 0 | 1, responses: readonly Response[]): Promise<void> {
     let isOrdinary = true
     for (const [at, response] of responses.entries()) {
@@ -201,7 +207,10 @@ class Search {
     }
   }
 
-  /** Types are often imprecise. What a class returns without any upgrade is not held against the upgrade. */
+  /**
+   * Records the type mismatches that a class has without any upgrade. Declared types are often imprecise, and the upgrade is
+   * not to blame for that.
+   */
   async #runAlone(level: number): Promise<void> {
     if (this.#tried.has(level)) return
     this.#tried.add(level)
@@ -221,7 +230,7 @@ class Search {
       isKnown: ({ method }, isSameCode) => {
         const earlier = this.#differences.get(method.name) ?? []
         if (this.tallyOf(method).gap !== undefined || earlier.length >= MAX_EXAMINED) return true
-        // If the same code ran, another look at a known difference may prove the upgrade broken.
+        // If both peers ran the same code, examining a known difference again may prove that the upgrade is broken.
         return !isSameCode && (earlier.some(isDifferent) || this.findings.length >= MAX_FINDINGS)
       }
     })

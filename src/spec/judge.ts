@@ -1,5 +1,5 @@
 /**
- * Runs one history on a node and compares every answer with the specification (SPEC Q6). A violation is named by the
+ * Runs one history on a node and compares every result with the specification (SPEC Q6). Each violation is labelled with the
  * requirement that it breaks: *type*, *sequence* or *disallow*.
  */
 import type { Generator as Draws } from '../prng.ts'
@@ -50,22 +50,22 @@ import { AN_EXCEPTION, hasOtherName, judgeUnstated } from './unstated.ts'
 import { isExplained } from './violation-kind.ts'
 
 export interface JudgeOptions {
-  /** Called after every step. */
+  /** The observers to call after every step. */
   observers?: Observers
-  /** Called after the last step. */
+  /** The observers to call after the last step. */
   last?: Observers
-  /** The observers are called again at the end, in another order: an observer that changes something shows it to the next one. */
+  /** Whether to call the observers again at the end, in reverse order. This exposes an observer that changes the state. */
   twice?: boolean
   coverage?: Coverage
-  /** Whether a call that was to be held reached its point. */
+  /** Called with whether a call that was to be interrupted reached its interruption point. */
   held?: (isHeld: boolean) => void
-  /** Of a violation only the history counts, not which rule it violates. */
+  /** Skips the expensive classification of a violation, for callers that only need the failing history. */
   draft?: boolean
-  /** Told of every step that has ended, with the states of the model after it. */
+  /** Called after every step, with the model's states after that step. */
   trace?: (line: Line, must: string, pair: Pair) => void
 }
 
-/** Runs a history. @returns the first violation */
+/** Runs a history and returns its first violation, if there is one. */
 export const judge = (
   setup: CheckSetup,
   steps: readonly Step[],
@@ -111,16 +111,16 @@ const hooksOf = (gate: CallGate): Hooks => ({ point: () => gate.point(), isKille
 
 export type Observers = Readonly<Record<Side, readonly CallStep[]>>
 
-/** All observers with small arguments. Of interchangeable values only the first `alike` are used. */
+/** Returns all observer calls with small arguments. Only the first `alike` values of each interchangeable domain are used. */
 export const observersOf = (spec: Specification, alike?: number): Observers => ({
   old: smallCalls(spec, 'old', 'observer', alike).map(callStep),
   new: smallCalls(spec, 'new', 'observer', alike).map(callStep)
 })
 
-/** Observers that follow one step, at most. Of more, each history has others. */
+/** The approximate maximum number of observer calls after one step. If there are more, each history uses a different random subset. */
 const MAX_OBSERVERS = 40
 
-/** All of these observers, or as many as one history can ask. */
+/** Returns all of the observer calls, or a random subset if there are too many. */
 export function someOf(observers: Observers, draws: Draws): Observers {
   const all = observers.old.length + observers.new.length
   if (all <= MAX_OBSERVERS) return observers
@@ -128,55 +128,62 @@ export function someOf(observers: Observers, draws: Draws): Observers {
   return { old: drawn(observers.old), new: drawn(observers.new) }
 }
 
-/** One model of the node that explains all answers so far. */
+/** One possible model state that is consistent with all results so far. */
 interface World {
   pair: Pair
   names: Names
 }
 
-/** One of those that are the same. */
+/** Removes duplicate worlds. */
 function distinct(worlds: readonly World[]): World[] {
   const keyOf = ({ pair, names }: World) => [pair.old, pair.next, ...names].map(answerKeyOf).join(' / ')
   const found = new Map(worlds.map((world) => [keyOf(world), world]))
   return [...found.values()]
 }
 
-/** A call with the arguments of the model, and with those of the code. */
+/** A call in two forms: `given` has the model's arguments, and `real` has the arguments for the code. */
 interface PreparedCall {
   given: Call
   real: Call
-  /** The name for opaque texts that it makes. */
+  /** The placeholder name for values that this call generates. */
   made: string
-  /** Those of the model to which the arguments belong. */
+  /** The mapping of placeholder names that `given` uses. */
   names: Names
 }
 
-/** Worlds times the mutators of a history. */
+/** The limit on the number of worlds multiplied by the number of mutators in a history. */
 const MAX_UNCERTAINTY = 300
 
-/** Each call that is held or killed may double the worlds, for good if no observer shows what it did. States grow with the mutators. */
+/**
+ * Returns the maximum number of worlds for a history. Each paused or killed call can double the number of worlds, permanently
+ * if no observer reveals its outcome. Longer histories have larger states, so they get fewer worlds.
+ */
 function mostWorldsOf(spec: Specification, steps: readonly Step[]): number {
   const mutators = steps.filter((step) => step.do !== 'call' || methodOf(spec, step).kind === 'mutator')
   return Math.max(1, MAX_UNCERTAINTY / mutators.length)
 }
 
-/** How far a node is with the upgrade. */
+/** How far a node has progressed through the upgrade. */
 interface NodeProgress {
   phase: Phase
-  /** The future SO has started, or the node has upgraded. */
+  /** Whether the node serves the new version, because its future simulation object has started or it has upgraded. */
   isSimulated: boolean
 }
 
 type Event = Exclude<Step, { do: 'call' | 'unanswered' | 'together' | 'cut' }>
 
+/**
+ * Applies the steps of one history to both the real node and the model. After concurrent or killed calls the model's state is
+ * ambiguous, so it tracks every state that is still possible. A result is a violation if none of those states explains it.
+ */
 class Run {
   readonly lines: Line[] = []
-  /** With more, no call is held or killed. */
+  /** While there are more worlds than this, calls are run normally instead of being paused or killed. */
   mostWorlds = Number.POSITIVE_INFINITY
   readonly #answers = new Map<Line, Answer>()
-  /** Several after concurrent or killed calls, until later answers rule some out. */
+  /** The possible model states. There can be several after concurrent or killed calls, until later results rule some out. */
   #worlds: World[]
-  /** By member; one node alone is the first. */
+  /** The progress of each member. A single node counts as member 0. */
   readonly #nodes: NodeProgress[]
   readonly #setup: CheckSetup
   readonly #subject: Subject
@@ -197,7 +204,7 @@ class Run {
     this.#answered = makesUp(setup.spec) ? new OpaqueTexts(formsOf(setup.spec)) : undefined
   }
 
-  /** Those of the versions that one node alone answers now. */
+  /** Returns the observer calls for the versions that the first node currently serves. */
   served({ old, new: next }: Observers): readonly CallStep[] {
     const { phase, isSimulated } = this.#nodes[0]!
     if (phase === 'before' ? isSimulated : this.#setup.past) return [...old, ...next]
@@ -212,7 +219,7 @@ class Run {
   async #traced(step: Step, trace: NonNullable<JudgeOptions['trace']>): Promise<Violation | undefined> {
     const before = this.lines.length
     const violation = await this.#apply(step)
-    // The start of a future SO that the step needed has been traced by itself.
+    // If the step started a future simulation object first, that start has already been traced separately.
     if (this.lines.length > before && this.lines.at(-1)!.step === step)
       trace(this.lines.at(-1)!, violation?.expected ?? '', this.#worlds[0]!.pair)
     return violation
@@ -225,7 +232,7 @@ class Run {
     return this.#worlds.length > this.mostWorlds ? this.#plainly(step) : this.#heldCall(step)
   }
 
-  /** The calls of a step one after the other, each to its end. */
+  /** Runs the calls of a step sequentially, without interrupting them. */
   async #plainly(step: Step): Promise<Violation | undefined> {
     for (const call of callsOf(step)) {
       const violation = await this.apply(callStep(call))
@@ -280,7 +287,7 @@ class Run {
     return this.#nodes[member]!.phase
   }
 
-  /** An SO, a TF or an object that fails is a violation whatever the specification says. */
+  /** Reports a failure to start or upgrade. That is a violation regardless of what the specification says. */
   #broken(step: Step, { name, message }: Error): Violation {
     if (name === 'NeedsDirectory') throw new NeedsDirectory(message)
     const text = name === 'RerunDiffers' ? message : `${step.do} failed: ${name}: ${message}`
@@ -297,7 +304,10 @@ class Run {
     return this.#compare(step, asked, await this.#answer(asked))
   }
 
-  /** A call that loses one of its own changes nothing and throws, or has managed without the answer. */
+  /**
+   * Runs a call while one of its nested calls fails. The call must either throw without changing anything, or still behave like
+   * the model.
+   */
   async #unansweredCall(step: Extract<Step, { do: 'unanswered' }>): Promise<Violation | undefined> {
     const missing = await this.#simulateFor(step.first)
     if (missing !== undefined) return missing
@@ -337,7 +347,7 @@ class Run {
     return undefined
   }
 
-  /** The worlds in which an answer is right. */
+  /** Returns the worlds that result from a call if `got` is a correct result, or an empty list if it is not. */
   #explained(call: Call, expected: readonly Expected[], got: Answer, names: Names): World[] {
     for (const { outcome, pair } of expected) {
       const matched = this.#matched(call, outcome, got, names)
@@ -347,12 +357,12 @@ class Run {
   }
 
   #expected({ pair, names }: World, { given, made, names: own }: PreparedCall): Expected[] {
-    // Several worlds may have different names for the made-up value that was given.
+    // Different worlds may use different placeholder names for a generated value in the arguments.
     const call = names === own ? given : { ...given, args: renamed(given.args, own, names) }
     return expectations(this.#setup.spec, pair, this.#phaseOf(given), call, made)
   }
 
-  /** The names with which an answer is right: none if it is wrong, several where it can be read in several ways. */
+  /** Returns the placeholder mappings under which a result is correct. There are none if it is wrong, and several if it is ambiguous. */
   #matched(call: Call, outcome: Outcome, got: Answer, names: Names): Names[] {
     const { spec } = this.#setup
     const model = methodOf(spec, call)
@@ -364,7 +374,10 @@ class Run {
     return isWrong ? [] : [known]
   }
 
-  /** Undefined if the call needs an opaque text that the code has not answered: no caller could make it. */
+  /**
+   * Prepares a call. Returns undefined if it needs a generated value that the code has not returned yet, since no real caller
+   * could make such a call.
+   */
   #asked(call: Call): PreparedCall | undefined {
     const made = `${++this.#calls}`
     const { pair, names } = this.#worlds[0]!
@@ -380,13 +393,16 @@ class Run {
     return answer.then((got) => ('value' in got ? { value: answered.named(got.value, real.side) } : got))
   }
 
-  /** Starts the future SO, if the call is the first one that needs it. */
+  /** Starts the future simulation object if this is the first call that needs it. */
   #simulateFor({ side, member }: Call): Promise<Violation | undefined> | undefined {
     if (side === 'old' || this.#nodes[member ?? 0]!.isSimulated) return undefined
     return this.apply({ do: 'simulate', ...(member !== undefined && { member }) })
   }
 
-  /** Two concurrent calls must be explained by one order of them, a killed call by all of its effect or none. */
+  /**
+   * Runs a concurrent or killed call. Two concurrent calls must be equivalent to one of their serial orders. A killed call must
+   * take effect either completely or not at all.
+   */
   async #heldCall(step: Extract<Step, { do: 'together' | 'cut' }>): Promise<Violation | undefined> {
     for (const call of step.do === 'cut' ? [step.first] : [step.first, step.second]) {
       const missing = await this.#simulateFor(call)
@@ -424,7 +440,7 @@ class Run {
     return { rule: 'sequence', lines: this.lines, expected: 'the answers of one order', text }
   }
 
-  /** The worlds after these calls in this order, if it explains their answers. */
+  /** Returns the worlds that result from running the calls in this order, or an empty list if the order does not explain their results. */
   #inOrder(world: World, calls: readonly PreparedCall[], got: readonly Answer[]): World[] {
     let worlds = [world]
     for (const [at, call] of calls.entries())
@@ -463,5 +479,5 @@ class Run {
   }
 }
 
-/** Errors of calls that the node does not serve. */
+/** The errors which mean that the node does not serve a call. */
 const NOT_SERVED: ReadonlySet<string> = new Set(['Disallowed', 'NoSuchMethod', 'Unavailable', 'Retired'])

@@ -1,16 +1,16 @@
-/** Whether histories of an earlier check still mean something (SPEC Q33): the specification may have changed since. */
+/** Decides whether a history saved by an earlier check is still valid, since the specification may have changed (SPEC Q33). */
 import fc from 'fast-check'
 import { same } from './deep-equality.ts'
 import type { Domain, Specification } from './specification.ts'
 import { callsOf, type Step } from './steps.ts'
 
-/** Whether the specification has the methods of all calls, and allows their arguments. */
+/** Whether the specification has every method that the history calls, and allows the arguments. */
 export const isModelled = (spec: Specification, steps: readonly Step[]): boolean =>
   steps.flatMap(callsOf).every(({ side, method, args, isGiven }) => {
     const { methods } = spec[side]
     if (!Object.hasOwn(methods, method)) return false
     const domains = methods[method]!.args as readonly Domain<unknown>[]
-    // Arguments that depend on the state were resolved when the history was recorded.
+    // Arguments that depend on the state were already resolved when the history was recorded, so they are not checked.
     return domains.length === args.length && (isGiven === true || domains.every((one, at) => isMember(one, args[at])))
   })
 
@@ -20,6 +20,6 @@ function isMember({ small, any, isOpen }: Domain<unknown>, value: unknown): bool
   if (small.some((one) => same(one, value))) return true
   if (isOpen !== true) return false
   const isRecognised = (one: unknown): boolean => any.canShrinkWithoutContext(one)
-  // A generator that maps the values of others does not even recognise its own.
+  // A generator built with `map` cannot recognize even its own values, so accept any value in that case.
   return isRecognised(value) || !fc.sample(any, { numRuns: SAMPLES, seed: 1 }).every(isRecognised)
 }

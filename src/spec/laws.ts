@@ -1,6 +1,8 @@
 /**
- * The laws of a specification by itself (SPEC Q3): MF is total, meets the invariant I and agrees with the shadows; shadows preserve
- * I, and are effects that the other type can have; no call is answered from an undetermined state.
+ * Checks that a specification is consistent in itself, without running any code (SPEC Q3). The laws are:
+ * - The mapping is defined for every old state, satisfies the invariant, and agrees with the shadows.
+ * - Each shadow preserves the invariant, and has an effect that the affected type's own mutators could have.
+ * - No call returns a result that depends on an undetermined part of a state.
  */
 
 import { keyOf } from './deep-equality.ts'
@@ -31,17 +33,17 @@ export type Law = 'invariant' | 'mapping' | 'shadow' | 'undetermined'
 
 export interface Breach {
   law: Law
-  /** One sentence. */
+  /** A one-sentence description of the breach. */
   text: string
-  /** Calls that lead to the state in which the law is broken. */
+  /** The calls that lead to the state in which the law is broken. */
   calls: readonly (Call | ElapseStep)[]
 }
 
-/** Limit of pairs that are checked. Small domains have fewer. */
+/** The maximum number of state pairs to check. Specifications with small domains have fewer. */
 const MAX_PAIRS = 2_000
-/** Of the work, to find the pairs. */
+/** The fraction of the budget that is spent on finding the reachable pairs. */
 const REACH_SHARE = 0.25
-/** Of the work that is left, to find calls that have the effect of one shadow. */
+/** The fraction of the remaining budget that may be spent on finding calls that are equivalent to one shadow. */
 const SHADOW_SHARE = 0.1
 
 export interface Reached {
@@ -50,7 +52,7 @@ export interface Reached {
   calls: Breach['calls']
 }
 
-/** Which SOs there are: without one, its version is not called in its phase. */
+/** Which simulation objects exist. A phase is null if it has none, and the other version is then not called in that phase. */
 export interface Simulated {
   before: unknown
   after: unknown
@@ -60,7 +62,10 @@ const BOTH: Simulated = { before: true, after: true }
 const isServed = (sight: Simulated, phase: Phase, side: Side): boolean =>
   side === (phase === 'before' ? 'old' : 'new') || sight[phase] !== null
 
-/** Every pair that small calls lead to, in either phase, by the fewest calls. `whole`: no limit was reached. */
+/**
+ * Finds the state pairs that small calls can reach in either phase, each with the shortest sequence of calls. `whole` is true
+ * if the search was complete.
+ */
 export function reach(
   spec: Specification,
   work = new Work(),
@@ -96,11 +101,11 @@ export function reach(
 
 export interface Examined {
   breaches: Breach[]
-  /** What could not be decided. */
+  /** Descriptions of what could not be decided. */
   notes: string[]
 }
 
-/** The first breach of each law by each method, without breaches that follow from one. */
+/** Returns the first breach of each law by each method. Breaches that merely follow from a broken invariant are omitted. */
 export const findBreaches = (spec: Specification): Breach[] => examine(spec).breaches
 
 export function examine(spec: Specification, work = new Work(), sight: Simulated = BOTH): Examined {
@@ -129,7 +134,7 @@ export function examine(spec: Specification, work = new Work(), sight: Simulated
         examiner.note({ law: 'invariant', text: `I does not hold: ${said(place.pair)}; ${invariantFix(spec)}`, calls })
         continue
       }
-      // Future SOs start before the node upgrades, so that MF need not map later states.
+      // Future simulation objects start before the node upgrades, so the mapping does not have to cover later states.
       if (phase === 'before')
         for (const text of mappingFaults(examiner, place)) examiner.note({ law: 'mapping', text, calls })
       checkCalls(examiner, one)
@@ -145,11 +150,11 @@ interface Examiner {
   work: Work
   sight: Simulated
   note(breach: Breach): void
-  /** Method → what could not be decided of its shadow; null: the search for it took too long. */
+  /** The methods whose shadow could not be verified, each with a note. The note is null if the search ran out of budget. */
   open: Map<string, string | null>
 }
 
-/** Caches faults that do not depend on refusals, by pair and by call. */
+/** Memoizes a function by its second argument, a pair or an edge of the graph. Use it only for results that do not depend on refusals. */
 function once<Of, Key extends object, Found>(work: (of: Of, key: Key) => Found) {
   const known = new WeakMap<Key, { found: Found }>()
   return (of: Of, key: Key): Found => {
@@ -185,7 +190,7 @@ const mappingFaults = once(({ spec, work }: Examiner, { pair }: NumberedPair): s
     work.spend()
     const { old, next } = after(spec, { old: pair.old, next: mapped.next }, call)
     const again = mappedBy(spec, old)
-    // A state that MF does not map is reported for that state.
+    // If the mapping fails for this state, that is reported when the state itself is examined.
     if ('lacks' in again) continue
     const [one, other] = [pairs.placeOf({ old, next: again.next }), pairs.placeOf({ old, next })]
     if (one === other || !differInCalls(spec, one, other, work)) continue
@@ -223,7 +228,7 @@ function checkCalls(examiner: Examiner, { place, phase, calls }: Reached): void 
       for (const call of smallCalls(spec, side, kind)) {
         work.spend(KNOWN_STEP)
         if (isDisallowed(spec, place.pair, phase, call)) continue
-        // A call that is corrected here is looked at where it is not.
+        // For a method in `corrects`, the other version's model applies in this phase, and that model is checked separately.
         if (inForce(spec, phase, call) !== call) continue
         const move = pairsOf(spec).move(place, call, work)
         if (kind === 'mutator')
@@ -252,7 +257,7 @@ const shadowFaults = once((examiner: Examiner, { given, from, to }: Move): strin
       `the witness of ${given.method} is wrong: its calls lead from ${from[state]} to ${keyOf(named.state)}, the shadow to ${to[state]}`
     )
   if (named !== undefined) return faults
-  // One shadow that nothing explains must not take the work of all others.
+  // Use a separate budget, so that one unexplainable shadow cannot use up the budget of all the others.
   const part = work.part(SHADOW_SHARE)
   let found: Found | null = null
   const search = () => {
@@ -272,5 +277,5 @@ const shadowFaults = once((examiner: Examiner, { given, from, to }: Move): strin
   return faults
 })
 
-/** Undetermined states, which no call of their own type needs to lead to. */
+/** Whether a state has an undetermined part. Such a state does not have to be reachable by its own type's calls. */
 const isUndetermined = (key: string): boolean => key.includes(String(undetermined))

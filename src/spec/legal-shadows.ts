@@ -1,20 +1,23 @@
-/** Whether a shadow is an effect that mutators of its own type can have (SPEC Q3). */
+/** Checks that a shadow's effect on a state could also be produced by the mutators of that state's own type (SPEC Q3). */
 import { differInType } from './equivalence.ts'
 import { type Call, effectOf, MAX_COMBINATIONS, methodOf, modelled, type Side, smallCalls, stateKey } from './model.ts'
 import { type Domain, mutatorsOf, type Specification, type TypeModel } from './specification.ts'
 import type { Work } from './work.ts'
 
-/** States that mutators of the same type lead to from one state, explored step by step, as far as needed. */
+/** A breadth-first search over the states that a type's mutators can reach from one state. It is extended only as far as needed. */
 interface Surroundings {
   readonly seen: Map<string, unknown>
   edge: unknown[]
 }
-/** By type, so that variants of a specification share it. */
+/** The cached searches, keyed by type so that variants of a specification share them. */
 const within = new WeakMap<TypeModel<any>, Map<string, Surroundings>>()
-/** Of a type with more states it is not known whether some calls lead from one to another. */
+/** The maximum number of states to explore. Beyond it, the result is `unknown`. */
 const MAX_STATES = 400
 
-/** `none`: all states were visited, and no call leads there. `unknown`: there are too many. */
+/**
+ * Whether some calls lead from one state to another. `none` means that an exhaustive search found no such calls. `unknown`
+ * means that the search was incomplete.
+ */
 export type Found = 'some' | 'none' | 'unknown'
 
 export function callsBetween(spec: Specification, side: Side, from: unknown, to: unknown, work: Work): Found {
@@ -27,15 +30,15 @@ export function callsBetween(spec: Specification, side: Side, from: unknown, to:
   while (!around.seen.has(wanted) && around.seen.size < MAX_STATES && around.edge.length > 0)
     widen(spec, side, around, work)
   if (around.seen.has(wanted)) return 'some'
-  // One that callers cannot tell from it is as good.
+  // A state that callers cannot distinguish from the target is just as good.
   for (const state of around.seen.values()) if (!differInType(spec, side, state, to, work)) return 'some'
   return around.edge.length > 0 || hasOtherCalls(spec, side) ? 'unknown' : 'none'
 }
 
-/** There are always more lists and objects than a domain names. */
+/** Whether a value is a list or an object. A domain can never enumerate all such values. */
 const isCompound = (value: unknown): boolean => typeof value === 'object' && value !== null && !(value instanceof Date)
 
-/** Whether mutators may be called with more than their small arguments, which may lead anywhere. */
+/** Whether any mutator accepts arguments beyond those that the search tries, in which case other states may be reachable. */
 const hasOtherCalls = (spec: Specification, side: Side): boolean =>
   mutatorsOf(spec[side]).some((method) => {
     const domains = spec[side].methods[method]!.args as readonly Domain<unknown>[]
@@ -60,16 +63,16 @@ function widen(spec: Specification, side: Side, around: Surroundings, work: Work
   around.edge = next
 }
 
-/** Whether callers have to expect an effect that none of their own calls have. */
+/** Whether the specification allows this shadow to have an effect that the affected type's own calls cannot produce. */
 export function isForeign(spec: Specification, side: Side, { method }: Call): boolean {
   const shadow = spec.shadows[side][method]!
   return spec.corrects?.includes(method) === true || (typeof shadow !== 'function' && shadow.witness === 'none')
 }
 
 /**
- * The state that the calls lead to which the author names as a witness of a shadow; undefined without one.
- *
- * @param call of the other type, with its arguments resolved
+ * Runs the witness calls that the author gave for a shadow, and returns the resulting state. Returns undefined if there is no
+ * witness.
+ * @param call the other type's call, with its arguments resolved
  */
 export function witnessed(spec: Specification, side: Side, call: Call, pair: { old: unknown; next: unknown }) {
   const shadow = spec.shadows[side][call.method]!

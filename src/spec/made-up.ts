@@ -1,9 +1,9 @@
-/** What a specification says of the values that the code makes up (SPEC Q24). */
+/** Reads a specification's descriptions of the values that the code generates, such as ids and timestamps (SPEC Q24). */
 import { modelled } from './model.ts'
 import { type Forms, patternForm, sameForms } from './opaque.ts'
 import type { MadeUp, MadeUpForm, Specification } from './specification.ts'
 
-/** None if the code makes up nothing that answers show. */
+/** Returns the formats of the generated values. The list is empty if the specification declares none. */
 export const formsOf = ({ opaque, madeUp = [] }: Specification): Forms[] => [
   ...madeUp.map(formsFrom),
   ...(opaque === undefined ? [] : [sameForms(opaque)])

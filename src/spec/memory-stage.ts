@@ -1,6 +1,7 @@
 /**
- * Nodes in memory (SPEC Q5): the production chain over a store that loses uncommitted writes in a crash. Fast enough to try every
- * history, but only for code that keeps its state in the host's store.
+ * In-memory nodes for the check (SPEC Q5). They run the production `Chain` on a store that loses uncommitted writes in a crash.
+ * They are fast enough for exhaustive testing. Unless directories are provided, they support only code that keeps its state in
+ * the host's store.
  */
 
 import type { MethodDeclaration } from '../upgrade/manifest.ts'
@@ -18,46 +19,46 @@ import type { OtherClasses } from './specification.ts'
 import { type CheckedCode, type Hooks, NeedsDirectory, RerunDiffers, type Stage, type Subject } from './stage.ts'
 import { traced } from './trace.ts'
 
-/** Directories for code that keeps files. Each upgrade has its own, by the number of upgrades before it. */
+/** Provides directories for code that keeps files. Each upgrade gets new directories, identified by the number of upgrades so far. */
 export interface NodeFiles {
   directory(upgrades: number, space: string): string
-  /** Copies what an earlier upgrade has in a space. @param from @default the upgrade before */
+  /** Copies a space's files from an earlier upgrade. @param from the upgrade to copy from @default the previous upgrade */
   carry(upgrades: number, space: string, from?: number): void
-  /** Whether a space has files. @default it has none */
+  /** Whether a space contains any files. @default it contains none */
   has?(upgrades: number, space: string): boolean
 }
 
 export interface MemorySurroundings {
-  /** Runs the callback in a later turn, after what is ready to run now. */
+  /** Runs the callback later, after all work that is ready now. */
   defer(callback: () => void): void
-  /** What the node knows of others. @default it is alone */
+  /** The node's identity and its connections to other nodes. @default the node is alone */
   outside?: Partial<Pick<ChainComponents, 'peer' | 'group' | 'outward' | 'members' | 'log' | 'checkAnswer'>>
-  /** @default code that uses its directory ends with NeedsDirectory */
+  /** The directories for the code. @default code that accesses its directory fails with NeedsDirectory */
   files?: NodeFiles
-  /** Entries with which the first object begins. @default none */
+  /** The initial entries of the first object. @default none */
   state?: Readonly<Record<string, Value>>
-  /** How a TF is run again to compare what it makes. @default as it is */
+  /** Controls how a transform function is rerun to check that it is deterministic. @default it is simply run again */
   rerun?: RerunConditions
-  /** What other classes answer. @default the code calls none */
+  /** Stubs for the other classes that the code calls. @default the code calls no other classes */
   others?: OtherClasses | undefined
-  /** @default the code has the time of the machine */
+  /** A simulated clock. @default the code sees the real clock */
   clock?: CodeClock
-  /** Time goes on a little from call to call, so that what the code makes up from it can be told apart. */
+  /** Whether the clock advances slightly between calls, so that values derived from the time are distinct. */
   isTicking?: boolean
-  /** Told what links do, for a trace of one history. */
+  /** Receives a description of everything that the links do, for tracing a history. */
   trace?: (text: string) => void
 }
 
-/** Time for the code under check. It stands still during a call. */
+/** A simulated clock for the code under test. It stands still during a call. */
 export interface CodeClock {
-  /** A process of the code begins: timers of the one before are forgotten. */
+  /** Called when a new process starts. It discards the timers of the previous process. */
   begin(): void
   tick(): void
-  /** So much time passes, and timers that are due run. */
+  /** Advances the clock and runs the timers that become due. */
   elapse(ms: number): Promise<void>
-  /** Back to the time of the machine. */
+  /** Switches back to the real clock. */
   release(): void
-  /** Whether code has looked at it. */
+  /** Whether any code has read the clock. */
   isRead: boolean
 }
 
@@ -66,7 +67,7 @@ export class MemoryStage implements Stage {
   readonly #codes: readonly CheckedCode[]
   readonly #around: MemorySurroundings
 
-  /** @param codes one class upgrade, or several in a row, whose SOs stack */
+  /** @param codes one class upgrade, or several consecutive upgrades whose simulation objects are stacked */
   constructor(codes: CheckedCode | readonly CheckedCode[], around: MemorySurroundings) {
     this.#codes = 'from' in codes ? [codes] : codes
     this.#around = around
@@ -83,20 +84,23 @@ export class MemoryStage implements Stage {
   }
 }
 
-/** One node: an object with its simulation objects, through its upgrades. */
+/**
+ * One in-memory node, which runs an object and its simulation objects through a series of upgrades. Every restart or upgrade
+ * builds a new chain, so only committed state survives it.
+ */
 export class MemoryNode implements Subject {
   readonly #codes: readonly CheckedCode[]
   readonly #around: MemorySurroundings
   readonly #hooks: Hooks
   #store = new MemoryStore()
   #chain!: Chain
-  /** Upgrades done, and future SOs started above the current object. */
+  /** The number of completed upgrades, and the number of future simulation objects that are running. */
   #upgrades = 0
   #futures = 0
   #calls = 0
-  /** Code has asked for its directory. It may have caught what it got for that. */
+  /** Whether the code has accessed its directory. This is recorded because the code may have caught the resulting error. */
   #asksForFiles = false
-  /** None: the code has the time of the machine. */
+  /** The simulated clock, or undefined if the code sees the real clock. */
   readonly #clock: CodeClock | undefined
   readonly #needsFiles = (): never => {
     this.#asksForFiles = true
@@ -122,27 +126,27 @@ export class MemoryNode implements Subject {
     return this.#chain.call(call)
   }
 
-  /** Version of the object. */
+  /** The version of the current object. */
   get current(): number {
     return this.#codes[this.#upgrades]?.from ?? this.#codes.at(-1)!.to
   }
 
-  /** The highest version that it serves. */
+  /** The highest version that the node serves. */
   get highest(): number {
     return this.#futures === 0 ? this.current : this.#codes[this.#upgrades + this.#futures - 1]!.to
   }
 
-  /** The kind of a method at a version that it serves. */
+  /** Returns the kind of a method in a version that the node serves. */
   kindOf(version: number, method: string): MethodDeclaration['kind'] | undefined {
     return this.#links().findLast((link) => link.version <= version)?.interface.methods[method]?.kind
   }
 
-  /** Committed entries of the object, or of an SO. */
+  /** Returns the stored entries of the object or of a simulation object. */
   stored(space: string): Record<string, Value> {
     return Object.fromEntries(this.#store.space(space).entries())
   }
 
-  /** Arguments and answer are copied, as on the way between two nodes. */
+  /** Calls a method. The arguments and the result are copied, as they would be between two nodes. */
   async call(version: number, method: string, args: readonly Value[]): Promise<Value> {
     this.#tick()
     const call = { version, method, args: passed(args) as Value[], callId: this.#callId(), held: false }
@@ -153,7 +157,7 @@ export class MemoryNode implements Subject {
     }
   }
 
-  /** @throws NeedsDirectory if code asks for its directory, whatever it makes of what it gets for that */
+  /** Runs a function. @throws NeedsDirectory if the code accessed its directory, even if it caught the error */
   async #inMemory<Result>(run: () => Promise<Result>): Promise<Result> {
     try {
       return await run()
@@ -166,7 +170,7 @@ export class MemoryNode implements Subject {
     if (this.#asksForFiles) throw needsDirectory()
   }
 
-  /** Members of a group recognise a repetition by its id, so that no two of them may use the same one. */
+  /** Returns a call id that is unique across the group, because members deduplicate calls by id. */
   #callId(): string {
     this.#calls += 1
     return `${this.#around.outside?.peer ?? 'call'}-${this.#calls}`
@@ -179,7 +183,10 @@ export class MemoryNode implements Subject {
     this.#futures += 1
   }
 
-  /** Stops the object in good order, and starts it again after this many upgrades. All but the last of them are skipped (SPEC R5). */
+  /**
+   * Stops the object gracefully, applies this many upgrades, and starts it again. All but the last of those versions are
+   * skipped (SPEC R5).
+   */
   async advance(upgrades: number): Promise<void> {
     await this.#chain.drain()
     await this.#chain.stop()
@@ -206,7 +213,7 @@ export class MemoryNode implements Subject {
     return this.#around.rerun?.repeatably?.(run) ?? run()
   }
 
-  /** After a crash a TF runs again from the same input, and must make the same state. */
+  /** Interrupts the transform function and runs it again, as happens after a crash. It must produce the same state from the same input. */
   async #rerun(made: MemoryStore, writes: number): Promise<void> {
     let left = writes
     const interrupt = () => {
@@ -241,7 +248,7 @@ export class MemoryNode implements Subject {
     await this.#chain.stop()
   }
 
-  /** Runs the TF on a copy of the state, so that it can run again. */
+  /** Runs the transform function on a copy of the state, so that it can be run again, and returns the new store. */
   async #transformed(wrote?: () => void, upgrades = 1): Promise<MemoryStore> {
     const [before, after, from] = [this.#upgrades, this.#upgrades + upgrades, this.current]
     const { to, ways, transform: direct } = this.#codes[after - 1]!
@@ -253,7 +260,7 @@ export class MemoryNode implements Subject {
       files === undefined
         ? withoutDirectory(state, this.#needsFiles)
         : { state, directory: files.directory(upgrades, space) }
-    // The TF may write to the copy, too.
+    // Open a transaction, because the transform function may write to its copy of the old state.
     old.begin()
     const fresh = new MemoryStore()
     fresh.begin()
@@ -312,7 +319,7 @@ export class MemoryNode implements Subject {
         },
         defer,
         after: () => () => undefined,
-        // An answer that cannot be sent must fail the mutator before its commit.
+        // A result that cannot be sent must make the mutator fail before it is committed.
         checkAnswer: (answer) => void passed(answer),
         newCallId: () => this.#callId(),
         ...outside
@@ -323,7 +330,10 @@ export class MemoryNode implements Subject {
     this.#chain.serve()
   }
 
-  /** The current object, the past SOs down to the first version without one, and the future SOs that were started. */
+  /**
+   * Returns the links: the current object, the past simulation objects back to the first version that has none, and the future
+   * simulation objects that have been started.
+   */
   #links(): LinkInit[] {
     const [first, last] = [this.#codes[0]!, this.#codes[this.#upgrades - 1]]
     const { className, ...current } = last === undefined ? first.old : last.new
@@ -372,7 +382,7 @@ export class MemoryNode implements Subject {
 
 class Interruption extends Error {}
 
-/** Made once, since its stack takes longer than a restart. */
+/** This error is created once, because capturing a stack trace takes longer than a restart. */
 const KILLED = new Error('the check killed it')
 
 const PEER = 'the-node-under-check'

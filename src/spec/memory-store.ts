@@ -1,4 +1,4 @@
-/** A store for chains in memory. Like the real one it has nested savepoints, and a crash loses what was not committed. */
+/** An in-memory store for chains. Like the real store, it supports nested savepoints, and a crash discards uncommitted writes. */
 
 import type { KeyValueStore, Value } from '../versions/author-api.ts'
 import { compareKeys, startOfListing } from '../versions/key-order.ts'
@@ -12,7 +12,7 @@ interface Change {
   value: Value
 }
 
-/** Entries with their keys in order, which are sorted when somebody asks for them. */
+/** The entries of one link. The keys are sorted lazily, and the order is cached until a key is added or removed. */
 class Space {
   readonly values: Map<string, Value>
   #sorted: readonly string[] | undefined
@@ -34,15 +34,19 @@ class Space {
   }
 }
 
+/**
+ * Writes are applied in place and recorded in an undo log, which is used to roll back savepoints and to simulate a crash. Every
+ * write must happen inside a transaction.
+ */
 export class MemoryStore implements ChainStore {
   readonly #spaces = new Map<string, Space>()
-  /** Undo log of the open transaction. */
+  /** The undo log of the open transaction. */
   #changes: Change[] = []
-  /** Lengths of `changes` at which savepoints were opened. */
+  /** The length of the undo log at each open savepoint. */
   #savepoints: number[] = []
   #isOpen = false
 
-  /** Values are copied, so that readers and writers never share an object. */
+  /** Returns one part of the store. Values are copied on every read and write, so readers and writers never share an object. */
   space(name: string): KeyValueStore {
     const space = this.#space(name)
     return {
@@ -90,7 +94,7 @@ export class MemoryStore implements ChainStore {
     this.#changes = []
   }
 
-  /** The store after a crash of this one, which must not be used any more. */
+  /** Returns a new store with only the committed data, as after a crash. This store must not be used afterwards. */
   crash(): MemoryStore {
     const survived = this.copy()
     for (const { space, key, had, value } of this.#changes.toReversed()) {
@@ -107,13 +111,13 @@ export class MemoryStore implements ChainStore {
     return copy
   }
 
-  /** Copies a part of another store. */
+  /** Copies one part of another store into this store. */
   adopt(from: MemoryStore, name: string): void {
     const space = this.space(name)
     for (const [key, value] of from.space(name).entries()) space.put(key, value)
   }
 
-  /** All contents, for comparisons: part → key → value. */
+  /** Returns the entries of all non-empty parts, keyed by the part's name, for comparing stores. */
   contents(): Map<string, ReadonlyMap<string, Value>> {
     return new Map([...this.#spaces].flatMap(([name, { values }]) => (values.size > 0 ? [[name, values]] : [])))
   }

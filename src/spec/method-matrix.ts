@@ -1,6 +1,6 @@
 /**
- * The matrix of methods and phases (SPEC Q10): what serves each method of each version before and after the upgrade. It follows
- * from the interfaces; a specification adds the refusals.
+ * Builds the table that shows how each method of each version is served before and after the upgrade (SPEC Q10). It is computed
+ * from the interfaces. A specification, if there is one, adds the refusals.
  */
 import type { Interface } from '../upgrade/manifest.ts'
 import { reach } from './laws.ts'
@@ -10,18 +10,18 @@ import type { CheckedCode, CheckedSimulation } from './stage.ts'
 import { Work } from './work.ts'
 
 export type Cell =
-  /** The current object serves it. */
+  /** The current object serves the method. */
   | 'direct'
-  /** The current object serves it, and an SO intercepts it. */
+  /** The current object serves the method, and a simulation object intercepts it. */
   | 'intercepted'
-  /** An SO serves it. */
+  /** A simulation object serves the method. */
   | 'delegated'
-  /** An SO refuses it, always or in some states. */
+  /** A simulation object refuses the method, either always or in some states. */
   | 'disallowed'
   | 'partly disallowed'
-  /** There is no SO of that version: Unavailable before the upgrade, Retired after it. */
+  /** The version has no simulation object, so calls fail with Unavailable before the upgrade, or with Retired after it. */
   | 'not served'
-  /** There is an SO, and it lacks the method: an error. */
+  /** The simulation object exists but lacks the method, which is an error. */
   | 'missing'
 
 export interface MatrixRow {
@@ -81,10 +81,10 @@ export function matrixOf(code: Served, spec: Specification | null): MatrixRow[] 
 const cellOf = (served: Interface | null, method: string): Cell =>
   served === null ? 'not served' : Object.hasOwn(served.methods, method) ? 'delegated' : 'missing'
 
-/** Evaluations of a model for one method. */
+/** The budget for one method, in model evaluations. */
 const MATRIX_WORK = 20_000
 
-/** Whether the SO refuses the method in some reachable state, or in all. */
+/** Refines a cell according to whether the simulation object refuses the method in all reachable states, in some, or in none. */
 function refusals(spec: Specification | null, phase: Phase, method: string, cell: Cell): Cell {
   if (spec === null || cell !== 'delegated' || spec.disallows[phase][method] === undefined) return cell
   const side: Side = phase === 'before' ? 'new' : 'old'
@@ -97,7 +97,7 @@ function refusals(spec: Specification | null, phase: Phase, method: string, cell
   return refused.some(Boolean) ? 'partly disallowed' : cell
 }
 
-/** Differences between the methods of two types. `arities`: numbers of parameters, as far as they are known. */
+/** Lists the differences between the methods of two types. @param arities the number of parameters of each method, where it is known */
 export function differences(
   old: Interface,
   next: Interface,

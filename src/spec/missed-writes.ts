@@ -1,7 +1,10 @@
 /**
- * Finds data that the new version stores and old callers' writes lack (SPEC Q41): a changed entry without a form, or a new index.
- * Such a fault is the same wherever the peer upgrades, so no paired history shows it. It shows when the same calls are made once at
- * the old version and once at the new one. Units may differ between the versions, so only shapes are compared, never values.
+ * Finds data that the new version stores but that is missing after writes by old callers (SPEC Q41). Typical causes are a new
+ * index, or a changed entry without a form.
+ *
+ * Such a fault does not depend on when the peer upgrades, so comparing two peers cannot reveal it. Instead, the same calls are
+ * made once through the old version and once through the new version. Only the shapes of the results are compared, because
+ * units may differ between the versions.
  */
 import type { Generator } from '../prng.ts'
 import type { Value } from '../versions/author-api.ts'
@@ -21,7 +24,7 @@ import { isRecord } from './value-types.ts'
 
 const MAX_WRITES = 3
 
-/** Whether a call of the old method is also a call of the new one. */
+/** Whether every valid call of the old method is also a valid call of the new method. */
 const isAlike = (old: ChainMethod, next: ChainMethod): boolean =>
   old.name === next.name &&
   old.kind === next.kind &&
@@ -41,7 +44,7 @@ function shapeOf(value: unknown): string {
 
 const prefixOf = (key: string): string => /^[^/:]*[/:]?/.exec(key)![0]
 
-/** @returns what the second state has and the first one lacks */
+/** Describes an entry or field that `next` has and `old` lacks, or returns undefined if there is none. */
 function lackOf(old: Readonly<Record<string, Value>>, next: Readonly<Record<string, Value>>): string | undefined {
   const prefixes = new Set(Object.keys(old).map(prefixOf))
   for (const [key, value] of Object.entries(next)) {
@@ -83,7 +86,7 @@ async function findingOf(
   const [oldShapes, newShapes] = [one, other].map(({ responses }) =>
     responses.map((got) => (got.kind === 'value' ? shapeOf(got.value) : got.kind))
   ) as [string[], string[]]
-  // A write that one version accepts and the other one rejects has a new meaning.
+  // If the versions respond differently to a write, the method's meaning has changed and the states cannot be compared.
   if (writes.some((_, at) => oldShapes[at] !== newShapes[at])) return undefined
   const lack = lackOf(one.entries, other.entries)
   const read = reads.find((_, at) => oldShapes[writes.length + 1 + at] !== newShapes[writes.length + 1 + at])
@@ -105,7 +108,11 @@ async function findingOf(
   }
 }
 
-/** @param isCallable whether a method is used @returns the finding with the fewest writes among some short histories */
+/**
+ * Searches short histories for a missed write.
+ * @param isCallable whether a method may be called
+ * @returns the first finding, shrunk to as few writes as possible
+ */
 export async function findMissedWrites(
   setup: ChainSetup,
   draws: Generator,

@@ -1,6 +1,6 @@
 /**
- * The model of a node (SPEC Q2): a pair of states, of the old and of the new type. Each call changes both; its answer, and whether
- * it is refused, follow from the pair.
+ * Evaluates the specification's model of a node (SPEC Q2). The model is a pair of states, one of the old type and one of the
+ * new type. Each mutator changes both states. The pair determines a call's result and whether the call is refused.
  */
 import { Refusal } from '../errors.ts'
 import type { Value } from '../versions/author-api.ts'
@@ -18,7 +18,7 @@ import {
 } from './specification.ts'
 
 export type Side = 'old' | 'new'
-/** Before or after the node upgrades. */
+/** Whether the node has upgraded yet. */
 export type Phase = 'before' | 'after'
 
 export interface Pair {
@@ -30,16 +30,16 @@ export interface Call {
   readonly side: Side
   readonly method: string
   readonly args: readonly Value[]
-  /** Its arguments are resolved. */
+  /** Set if the state-dependent arguments have already been resolved. */
   readonly isGiven?: true
-  /** In a group: the member that is called, from 0. */
+  /** For a group, the zero-based index of the member that is called. */
   readonly member?: number
 }
 
-/** `throws`: what the exception says, for reports. */
+/** The outcome of a call according to the model. `throws` holds the error message, for reports. */
 export type Outcome = { readonly value: Result } | { readonly refused: true } | { readonly throws: string }
 
-/** The outcome that a call must have, and the pair after it. A call that is refused or throws changes neither state. */
+/** The outcome that a call must have, and the states after it. A call that is refused or throws changes neither state. */
 export interface Expected {
   readonly outcome: Outcome
   readonly pair: Pair
@@ -58,8 +58,8 @@ export function initialPair(spec: Specification): Pair {
 }
 
 /**
- * Runs a function of the author that must not throw.
- * @throws Refusal Malformed, which names the function and its arguments
+ * Runs a function from the specification that must not throw.
+ * @throws Refusal Malformed, with the function's name and arguments, if it does throw
  */
 export function modelled<Answer>(
   what: string,
@@ -77,7 +77,10 @@ export function modelled<Answer>(
 const faultOf = (what: string, does: string, given: readonly unknown[], fix?: string): Refusal =>
   new Refusal('Malformed', `spec: ${what} ${does}; it was given ${given.map(argumentText).join(', ')}`, { fix })
 
-/** The fault, if a function threw because it tried to change what it was given. */
+/**
+ * Returns an error if a function threw because it tried to modify its frozen arguments. It finds out by running the function
+ * again on mutable copies.
+ */
 function inPlace(
   what: string,
   error: unknown,
@@ -90,22 +93,22 @@ function inPlace(
   try {
     again(...copies)
   } catch (other) {
-    // After its change it may throw for another reason.
+    // After modifying the copies, the function may still throw for an unrelated reason.
     if (other instanceof Refusal) return other
   }
   if (copies.every((copy, at) => keyOf(copy) === keyOf(given[at]))) return undefined
   return faultOf(what, 'changes in place what it is given; let it return a new value', given)
 }
 
-/** A state that a function of the author returned. */
+/** Validates and freezes a state returned by a function from the specification. */
 function checkedState(what: string, state: unknown, before: unknown, args: readonly unknown[]): unknown {
-  // A model whose states may be undefined has one before, or is given one.
+  // Undefined is accepted as a state only if the previous state or an argument was undefined too.
   if (state === undefined && before !== undefined && !args.includes(undefined))
     throw faultOf(what, 'returns nothing; let it return the next state', [before, ...args])
   return frozen(state, before)
 }
 
-/** The call with arguments that depend on the state resolved in this pair. */
+/** Resolves the call's state-dependent arguments against this pair of states. */
 export function resolveArgs(spec: Specification, pair: Pair, call: Call): Call {
   const model = methodOf(spec, call)
   if (call.isGiven === true || model.given === undefined) return call
@@ -121,7 +124,10 @@ function givenArgs(method: string, model: MethodModel<any>, state: unknown, args
 export const methodOf = (spec: Specification, { side, method }: Pick<Call, 'side' | 'method'>): MethodModel<any> =>
   spec[side].methods[method]!
 
-/** Only an SO may refuse a call, by the predicate of its phase, and never the current object. */
+/**
+ * Whether the specification refuses a call in this phase. Only calls to a simulation object can be refused, never calls to the
+ * current object.
+ */
 export function isDisallowed(spec: Specification, pair: Pair, phase: Phase, call: Call): boolean {
   const refusing: Side = phase === 'before' ? 'new' : 'old'
   if (call.side !== refusing) return false
@@ -131,10 +137,10 @@ export function isDisallowed(spec: Specification, pair: Pair, phase: Phase, call
   return modelled(`disallows.${phase}.${call.method}`, predicate, all)
 }
 
-/** What a call answers, and its own state after it. */
+/** A call's result and the next state of its own type, or the error that it throws. */
 type Performed = { readonly value: Result; readonly state: unknown } | { readonly throws: string }
 
-/** Runs the model of a method on a state of its type. @param args resolved */
+/** Runs a method's model on a state of its own type. @param args the arguments, already resolved */
 export function perform(method: string, model: MethodModel<any>, state: unknown, args: readonly Value[]): Performed {
   try {
     const value = resultOf(model, state, args)
@@ -151,7 +157,11 @@ export function perform(method: string, model: MethodModel<any>, state: unknown,
   }
 }
 
-/** @param made the name for opaque texts that the call makes. @default one that does not occur in the pair */
+/**
+ * Returns the expected outcome of a call and the states after it.
+ * @param made the placeholder name for values that the call generates
+ * @default a name that does not occur in the pair
+ */
 export function expect(spec: Specification, pair: Pair, phase: Phase, call: Call, made?: string): Expected {
   const given = resolveArgs(spec, pair, call)
   if (isDisallowed(spec, pair, phase, given)) return { outcome: { refused: true }, pair }
@@ -166,8 +176,8 @@ export function expect(spec: Specification, pair: Pair, phase: Phase, call: Call
 }
 
 /**
- * What a call may answer and do. Of a method that the upgrade corrects the object in force decides what a mutator does; an observer may
- * answer either way.
+ * Returns all acceptable outcomes of a call. For a method in `corrects`, a mutator behaves like the current object's version,
+ * and an observer may behave like either version.
  */
 export function expectations(spec: Specification, pair: Pair, phase: Phase, call: Call, made?: string): Expected[] {
   const decided = inForce(spec, phase, call)
@@ -177,7 +187,10 @@ export function expectations(spec: Specification, pair: Pair, phase: Phase, call
   return methodOf(spec, call).kind === 'mutator' ? [other] : [expect(spec, pair, phase, call, made), other]
 }
 
-/** The call as the object of this phase takes it: of a corrected method it has one way only. */
+/**
+ * Returns the call as the current object executes it. For a method in `corrects`, that means using the current object's
+ * version, whichever version was called.
+ */
 export function inForce(spec: Specification, phase: Phase, call: Call): Call {
   const side: Side = phase === 'before' ? 'old' : 'new'
   if (call.side === side || spec.corrects?.includes(call.method) !== true) return call
@@ -188,7 +201,7 @@ export function inForce(spec: Specification, phase: Phase, call: Call): Call {
 
 const counterparts = new WeakMap<Call, Call>()
 
-/** The pair when a peer begins to serve the new version. */
+/** Returns the states at the moment when a peer starts serving the new version. */
 export function begun(spec: Specification, { old, next }: Pair): Pair {
   return { old, next: spec.fromNowOn === true ? mapped(spec, old) : next }
 }
@@ -196,7 +209,7 @@ export function begun(spec: Specification, { old, next }: Pair): Pair {
 const mapped = (spec: Specification, old: unknown): unknown =>
   frozen(modelled('mapping', (state) => spec.mapping(state), [old]))
 
-/** The pair after a call that is not refused: its effect on its own state, its shadow on the other. */
+/** Returns the states after a call that is not refused, applying its effect to its own state and its shadow to the other state. */
 export function after(spec: Specification, pair: Pair, call: Call, made?: string): Pair {
   const { side, method, args } = resolveArgs(spec, pair, call)
   const model = spec[side].methods[method]!
@@ -207,7 +220,7 @@ export function after(spec: Specification, pair: Pair, call: Call, made?: string
   return !makesUp(spec) ? next : namedPair(next, made ?? unusedIn(pair.old, pair.next), pair)
 }
 
-/** The pair after a time without calls. */
+/** Returns the states after `ms` milliseconds without calls. */
 export function elapsed(spec: Specification, pair: Pair, ms: number): Pair {
   const after = (side: Side, state: unknown) => stateAfter(spec[side], side, state, ms)
   return { old: after('old', pair.old), next: after('new', pair.next) }
@@ -236,7 +249,7 @@ function pairAfter(spec: Specification, pair: Pair, { side, method, args }: Call
     : { old: shadowed(spec, 'old', method, pair, args), next: own }
 }
 
-/** The state of one side after a mutator of the other one. @param args resolved */
+/** Returns one side's state after a mutator of the other side. @param args the arguments, already resolved */
 export function shadowed(
   spec: Specification,
   side: Side,
@@ -254,7 +267,7 @@ export function shadowed(
   return checkedState(what, next, state, args)
 }
 
-/** Also for the shadow that the author left out, which is the effect of the other type's own method. */
+/** The advice for a shadow that throws. It also covers default shadows, which use the effect of the other type's own method. */
 const SHADOW_THROWS =
   "the call succeeds at its own version, so write a shadow that does not throw (with witness: 'none' if only old data may break a new rule), or refuse the call (disallows)"
 
@@ -262,7 +275,7 @@ export function resultOf(model: MethodModel<any>, state: unknown, args: readonly
   return model.kind === 'observer' ? model.result(state, ...args) : (model.result?.(state, ...args) ?? null)
 }
 
-/** The state of a call's own type after it. */
+/** Returns the state of a call's own type after the call. */
 export function effectOf(model: MethodModel<any>, state: unknown, args: readonly Value[], method = 'a mutator'): any {
   if (model.kind === 'observer') return state
   const done = perform(method, model, state, givenArgs(method, model, state, args))
@@ -271,7 +284,10 @@ export function effectOf(model: MethodModel<any>, state: unknown, args: readonly
   return nameFresh(next, '') === next ? next : frozen(nameFresh(next, unusedIn(state)))
 }
 
-/** Every call of a side and kind with small arguments, cached. Of interchangeable values only the first `alike` are used. */
+/**
+ * Returns every call of one side and kind with small arguments. The result is cached. Only the first `alike` values of each
+ * interchangeable domain are used.
+ */
 export function smallCalls(
   spec: Specification,
   side: Side,
@@ -298,9 +314,9 @@ const smallCallsOf = (type: TypeModel<any>, side: Side, kind: 'observer' | 'muta
       ).map((args) => ({ side, method, args: frozen(args) }))
     )
 
-/** Of methods with more combinations of small arguments a part is tried. Random histories have others. */
+/** The maximum number of argument combinations per method. Beyond it only a sample is tried, and random histories cover others. */
 export const MAX_COMBINATIONS = 64
-/** Coprime to the number of combinations, since a domain has at most eight values. */
+/** The step for sampling combinations. It is prime, so it is coprime to their number, because a domain has at most eight values. */
 const STRIDE = 10_007
 
 export function combinations(lists: readonly (readonly Value[])[]): Value[][] {
@@ -308,7 +324,7 @@ export function combinations(lists: readonly (readonly Value[])[]): Value[][] {
   const found: Value[][] = []
   for (let at = 0; at < Math.min(all, MAX_COMBINATIONS); at++) {
     let left = all > MAX_COMBINATIONS ? (at * STRIDE) % all : at
-    // The last argument changes first. A caller that gives -0 has sent 0.
+    // The last argument varies fastest. -0 is normalized to 0.
     const args = lists.toReversed().map((list) => {
       const value = list[left % list.length]
       left = Math.floor(left / list.length)
@@ -321,7 +337,7 @@ export function combinations(lists: readonly (readonly Value[])[]): Value[][] {
 
 export const stateKey = (state: unknown): string => canonical(keyOf(state))
 
-/** The name of an error that the code's own exceptions have for callers. */
+/** The error name that callers see when the code itself throws. */
 export const THROWN = 'ApplicationError'
 
 export function outcomeKey(outcome: Outcome): string {

@@ -1,7 +1,9 @@
 /**
- * What an SO can know, whatever its code (SPEC Q4): its own calls, the calls that it intercepts, and the state of its delegate
- * whenever it runs. A refusal is needed if without it an answer, or the state that the TF has to make, would not follow from
- * that. Other refusals can be dropped.
+ * Works out which refusals a design really needs (SPEC Q4).
+ *
+ * Regardless of its code, a simulation object can know only its own calls, the calls that it intercepts, and its delegate's
+ * state whenever it runs. A refusal is needed if, without it, that knowledge would not determine some result or the state that
+ * the transform function must produce. All other refusals can be dropped.
  */
 
 import { isAlike } from './accepted-answers.ts'
@@ -23,7 +25,7 @@ import type { Specification } from './specification.ts'
 import { KNOWN_STEP, type NumberedPair, type Pairs, pairsOf } from './state-graph.ts'
 import { Work } from './work.ts'
 
-/** The mutators that each SO intercepts; null: there is no such SO. */
+/** The mutators that each phase's simulation object intercepts, or null if the phase has no simulation object. */
 export interface Interceptions {
   before: readonly string[] | null
   after: readonly string[] | null
@@ -31,7 +33,7 @@ export interface Interceptions {
 
 export interface Undecided {
   phase: Phase
-  /** A method of the SO, or `transform`. */
+  /** A method of the simulation object, or `transform`. */
   method: string
   text: string
 }
@@ -39,17 +41,20 @@ export interface Undecided {
 export interface Droppable {
   phase: Phase
   method: string
-  /** The arguments for which the refusal can be dropped; null: all. */
+  /** The arguments for which the refusal can be dropped, or null if it can be dropped for all arguments. */
   args: readonly unknown[] | null
 }
 
-/** Limit of nodes that are explored. */
+/** The maximum number of search nodes to explore. */
 const MAX_NODES = 3_000
 const NOTHING: ReadonlySet<number> = new Set()
-/** Work for one member of a set, in evaluations of a model. */
+/** The cost of processing one member of a set, in model evaluations. */
 const SET_STEP = 0.005
 
-/** A pair, and the pairs that are possible as far as the SO knows, by number. */
+/**
+ * A search node. It holds the actual pair of states, and all pairs that the simulation object considers possible. Pairs are
+ * given by their numbers.
+ */
 interface Node {
   pair: number
   possible: ReadonlySet<number>
@@ -58,6 +63,10 @@ interface Node {
 const sideOf = (phase: Phase): Side => (phase === 'before' ? 'new' : 'old')
 const delegateOf = (phase: Phase): Side => (phase === 'before' ? 'old' : 'new')
 
+/**
+ * Explores what one phase's simulation object can know. For each reachable pair of states, it tracks the set of pairs that the
+ * simulation object cannot tell apart. If those pairs require different results, it records that in `undecided`.
+ */
 class Explorer {
   readonly undecided = new Map<string, Undecided>()
   readonly #spec: Specification
@@ -66,13 +75,13 @@ class Explorer {
   readonly #seen: Call[]
   readonly #unseen: Call[]
   readonly #pairs: Pairs
-  /** Cached, since many sets have the same pairs. */
+  /** The cached outcome of each call in each pair. Many sets contain the same pairs. */
   readonly #steps = new Map<Call, { outcome: string; next: number }[]>()
   readonly #around = new Map<number, ReadonlySet<number>>()
   readonly #texts = new WeakMap<ReadonlySet<number>, string>()
   readonly #work: Work
 
-  /** @param intercepts null: there is no such SO, so that its version is not called */
+  /** @param intercepts the intercepted mutators, or null if there is no simulation object, in which case its version is not called */
   constructor(spec: Specification, phase: Phase, intercepts: readonly string[] | null, work: Work) {
     this.#work = work
     this.#spec = spec
@@ -85,7 +94,7 @@ class Explorer {
     this.#unseen = others.filter((call) => intercepts?.includes(call.method) !== true)
   }
 
-  /** Explores from pairs that the SO knows exactly. @returns the pairs in which the node can upgrade */
+  /** Explores from initial pairs that the simulation object knows exactly. @returns the pairs in which the node can upgrade */
   explore(from: Iterable<number>): ReadonlySet<number> {
     const seen = new Set<string>()
     const pairs = new Set<number>()
@@ -99,7 +108,7 @@ class Explorer {
       open.push(node)
     }
     for (const pair of from) add(pair, [pair])
-    // Breadth first, so that messages have the shortest example.
+    // Search breadth first, so that messages show the shortest example.
     for (const node of open) {
       const { pair } = node
       pairs.add(pair)
@@ -122,13 +131,13 @@ class Explorer {
     return pairs
   }
 
-  /** The state of the delegate, which the SO sees. */
+  /** Returns the delegate's state, which the simulation object can read. */
   #seenState(pair: number): string {
     const { old, next } = this.#pairs.at(pair)
     return this.#phase === 'before' ? old : next
   }
 
-  /** Every SO sees the time. */
+  /** Returns the pair after `ms` milliseconds. Every simulation object can observe the passage of time. */
   #later(pair: number, ms: number): number {
     return this.#pairs.elapsed(this.#pairs.at(pair), ms).number
   }
@@ -162,9 +171,9 @@ class Explorer {
     return text
   }
 
-  /** These pairs, and all that calls which the SO does not see can lead to. */
+  /** Returns the given pairs, plus all pairs that are reachable from them through calls that the simulation object does not see. */
   #closed(from: Iterable<number>): ReadonlySet<number> {
-    // Usually those of one pair include all others, and the set is shared.
+    // Usually the set reachable from one pair already contains the others, so it can be shared instead of copied.
     let shared: ReadonlySet<number> = NOTHING
     let own: Set<number> | undefined
     for (const pair of from) {
@@ -193,7 +202,7 @@ class Explorer {
   }
 
   #checkOwn(call: Call, known: readonly number[]): void {
-    // It may answer as its delegate does.
+    // For a method in `corrects`, the simulation object may simply respond as its delegate does.
     if (inForce(this.#spec, this.#phase, call) !== call) return
     const outcomes = new Set(known.map((pair) => this.#step(pair, call).outcome))
     if (outcomes.size < 2 || this.#haveOneAnswer(call, known)) return
@@ -204,7 +213,7 @@ class Explorer {
     )
   }
 
-  /** Whether one answer is right in all these pairs, though their models answer differently. */
+  /** Whether a single result is acceptable in all of these pairs, even though the model's results differ. */
   #haveOneAnswer(call: Call, known: readonly number[]): boolean {
     const model = methodOf(this.#spec, call)
     if (model.accepts === undefined) return false
@@ -221,7 +230,7 @@ class Explorer {
     if (this.undecided.has(`${this.#phase} transform`)) return
     const places = new Map(known.map((pair) => [this.#pairs.at(pair).next, this.#pairs.at(pair)]))
     const [one, ...others] = places.values()
-    // States that callers cannot tell apart are one to a TF as well.
+    // The transform function does not need to distinguish states that callers cannot distinguish.
     const other = others.find((place) => differInType(this.#spec, 'new', one!.pair.next, place.pair.next, this.#work))
     if (other === undefined) return
     this.#note('transform', `the TF cannot know the new state: ${one!.next} or ${other.next}`)
@@ -233,7 +242,7 @@ class Explorer {
   }
 }
 
-/** The pairs in which a future SO can start, and of which it knows all. */
+/** Returns the pairs in which a future simulation object can start with full knowledge of both states. */
 function startsOf(spec: Specification, work: Work): number[] {
   const pairs = pairsOf(spec)
   const first = pairs.placeOf(initialPair(spec)).number
@@ -243,9 +252,8 @@ function startsOf(spec: Specification, work: Work): number[] {
 }
 
 /**
- * Answers and states that do not follow from what these SOs can know.
- *
- * @throws OutOfWork beyond a bound on the work
+ * Finds the results and states that cannot be determined from what the simulation objects can know.
+ * @throws OutOfWork if the budget runs out
  */
 export function findUndecided(spec: Specification, sight: Interceptions, work = new Work()): Undecided[] {
   const before = new Explorer(spec, 'before', sight.before, work)
@@ -259,9 +267,8 @@ export function findUndecided(spec: Specification, sight: Interceptions, work = 
 }
 
 /**
- * Refusals that these SOs do not need: of whole methods, else for single arguments.
- *
- * @param work after which no more are looked for
+ * Finds refusals that the simulation objects do not need, either for a whole method or for specific arguments.
+ * @param work the budget, after which the search returns what it has found so far
  */
 export function findDroppable(spec: Specification, sight: Interceptions, work = new Work()): Droppable[] {
   const found: Droppable[] = []
@@ -298,7 +305,7 @@ function* droppableOf(spec: Specification, sight: Interceptions, work: Work): Ge
   }
 }
 
-/** Names of all faults of a specification with these SOs. Lazy, since callers often need only the first. */
+/** Yields an identifier for each fault of a specification. It is lazy because callers often need only the first. */
 function* faultsOf(spec: Specification, sight: Interceptions, work: Work): Generator<string> {
   for (const one of examine(spec, work, sight).breaches) yield `${one.law} ${one.text.split(':')[0]}`
   for (const one of findUndecided(spec, sight, work)) yield `${one.phase} ${one.method}`

@@ -1,20 +1,24 @@
 /**
- * Values that can only be compared, such as ids and timestamps (SPEC Q24). The code makes them from random numbers or the time. A
- * model has names for them, and the check matches names and texts one to one.
+ * Handles generated values that can only be compared for equality, such as ids and timestamps (SPEC Q24). The code derives them
+ * from random numbers or the clock, so a model cannot predict them. The model uses placeholder names instead, and the check
+ * matches those names one to one with the values that the code returns.
  */
 import { keyOf } from './deep-equality.ts'
 import type { MadeUpForm } from './specification.ts'
 
 const MARK = '◇'
 const FRESH = `${MARK}?`
-/** Names in what `keyOf` writes. */
+/** Matches the placeholder names in the output of `keyOf`. */
 const NAMES = new RegExp(`"${MARK}[^"]*"`, 'g')
 const NUMBERED = new RegExp(`"${MARK}(\\d+)`, 'g')
 
-/** The value that a call makes up, for the effect or the result of its model. If a call makes several, name them. */
+/**
+ * A placeholder for a value that a call generates, for use in a model's effect or result. If one call generates several values,
+ * give each a different name.
+ */
 export const fresh = (name = ''): string => FRESH + name
 
-/** A copy of a plain value with other names; the value itself if none changes. */
+/** Returns a copy of a value with its placeholders renamed, or the value itself if no name changes. */
 export function rename<Value>(value: Value, by: (name: string) => string): Value
 export function rename(value: unknown, by: (name: string) => string): unknown {
   if (typeof value === 'string') return value.startsWith(MARK) ? by(value) : value
@@ -30,9 +34,9 @@ export function rename(value: unknown, by: (name: string) => string): unknown {
 }
 
 /**
- * Gives a name to what a call made.
- *
- * @param before the state before the call, whose parts have names already. Most of a large state is still in the same place there.
+ * Replaces each `fresh()` placeholder with a permanent name.
+ * @param before the state before the call. Parts that it shares with `value` are already named and are skipped, which covers
+ * most of a large state.
  */
 export function nameFresh<Value>(value: Value, name: string, before?: unknown): Value
 export function nameFresh(value: any, name: string, before?: any): unknown {
@@ -52,7 +56,7 @@ export function nameFresh(value: any, name: string, before?: any): unknown {
   return copy ?? value
 }
 
-/** A name that does not occur in these states. */
+/** Returns a placeholder name that does not occur in these states. */
 export function unusedIn(...states: readonly unknown[]): string {
   let highest = 0
   for (const state of states)
@@ -60,7 +64,7 @@ export function unusedIn(...states: readonly unknown[]): string {
   return String(highest + 1)
 }
 
-/** The same key for states that differ only in their names. */
+/** Renumbers the placeholders in a key, so that states that differ only in their placeholder names get the same key. */
 export function canonical(key: string): string {
   if (!key.includes(MARK)) return key
   const names = new Map<string, string>()
@@ -71,23 +75,24 @@ export function canonical(key: string): string {
   })
 }
 
-/** The different names in a value, as `keyOf` writes them. */
+/** Returns the distinct placeholder names in a value, in the format of `keyOf`. */
 export const namesIn = (value: unknown): string[] => [...new Set(keyOf(value).match(NAMES))]
 
-/** A key without the names. */
+/** Replaces all placeholder names in a key with the same anonymous placeholder. */
 export const eraseNames = (key: string): string => (key.includes(MARK) ? key.replace(NAMES, `"${MARK}"`) : key)
 
-/** A value without the names. */
+/** Replaces all placeholder names in a value with the same anonymous placeholder. */
 export const withoutNames = <Value>(value: Value): Value => rename(value, () => MARK)
 
-/** The model's names → those of the texts that the code answered, one to one. */
+/** Maps the model's placeholder names to the names of the values that the code returned. */
 export type Names = ReadonlyMap<string, string>
 
 const NOTHING: ReadonlySet<string> = new Set()
 
 /**
- * @param repeating names of the code that may stand for several of the model
- * @returns the names, with those that follow if the two answers are equal; null if they cannot be
+ * Matches the placeholders in an expected result with those in an actual result.
+ * @param repeating the code's names that may match several of the model's names
+ * @returns the mapping, extended by any new matches, or null if the results cannot be equal
  */
 export function matchNames(
   wanted: string,
@@ -98,7 +103,7 @@ export function matchNames(
   if (wanted === got && !wanted.includes(MARK)) return names
   if (eraseNames(wanted) !== eraseNames(got)) return null
   let known = names
-  // Most answers have no new name, and need no copy.
+  // Copy the map lazily, since most results contain no new name.
   let more: Map<string, string> | undefined
   const others = got.match(NAMES) ?? []
   for (const [at, name] of (wanted.match(NAMES) ?? []).entries()) {
@@ -112,7 +117,7 @@ export function matchNames(
   return known
 }
 
-/** Arguments of a model in the names of another one: each stands for the same text. */
+/** Translates arguments from one mapping to another, so that each placeholder still refers to the same generated value. */
 export function renamed<Value>(args: Value, from: Names, to: Names): Value {
   return rename(args, (name) => {
     const key = JSON.stringify(name)
@@ -122,18 +127,21 @@ export function renamed<Value>(args: Value, from: Names, to: Names): Value {
   })
 }
 
-/** An expected answer, with the names of the texts that the code answered. */
+/** Rewrites an expected result to use the names of the values that the code returned. */
 export const translate = (wanted: string, names: Names): string =>
   wanted.replace(NAMES, (name) => names.get(name) ?? `"${MARK}new"`)
 
-/** Values of one kind that the code makes up, as it writes them at each version. */
+/** The format of one kind of generated value in each version. */
 export interface Forms extends Readonly<Record<'old' | 'new', MadeUpForm>> {
   readonly mayRepeat: boolean
 }
 
-/** What the code made up in one history, in the order of the answers. */
+/**
+ * Assigns a placeholder name to each value that the code generates in one history, in order of appearance, and translates in
+ * both directions.
+ */
 export class OpaqueTexts {
-  /** Names of values that another call may make up as well, as `keyOf` writes them. */
+  /** The names of values that more than one call may generate, in the format of `keyOf`. */
   readonly repeating = new Set<string>()
   readonly #forms: readonly Forms[]
   readonly #names = new Map<string, string>()
@@ -143,7 +151,7 @@ export class OpaqueTexts {
     this.#forms = forms instanceof RegExp ? [sameForms(forms)] : forms
   }
 
-  /** An answer of the code, with names in place of what it made up. */
+  /** Replaces the generated values in a result with their placeholder names. */
   named<Value>(answer: Value, side: 'old' | 'new' = 'old'): Value {
     return mapped(answer, (value) => this.#nameOf(value, side)) as Value
   }
@@ -164,7 +172,7 @@ export class OpaqueTexts {
     return undefined
   }
 
-  /** Arguments with values in place of names; null if the code has not answered one of them yet. */
+  /** Replaces the placeholders in arguments with the real values. Returns null if the code has not returned one of those values yet. */
   real(args: readonly unknown[], names: Names, side: 'old' | 'new' = 'old'): readonly unknown[] | null {
     let isKnown = true
     const real = args.map((arg) =>
@@ -178,7 +186,7 @@ export class OpaqueTexts {
   }
 }
 
-/** Texts that a pattern matches stand for themselves. */
+/** Creates a format for strings that match a pattern and need no translation. */
 export const patternForm = (pattern: RegExp): MadeUpForm => ({
   read: (value) => (typeof value === 'string' && pattern.test(value) ? value : undefined),
   write: (text) => text
@@ -189,9 +197,12 @@ export function sameForms(pattern: RegExp): Forms {
   return { old: form, new: form, mayRepeat: false }
 }
 
-/** Answers are plain values. @param by gives the name of a value that was made up */
+/**
+ * Recursively replaces the generated values in a plain value.
+ * @param by returns the name of a generated value, or undefined for any other value
+ */
 function mapped(value: unknown, by: (value: unknown) => string | undefined): unknown {
-  // A pattern would take a list of one id for the id.
+  // Do not pass arrays to `by`, because a pattern could mistake an array that holds one id for the id itself.
   if (Array.isArray(value)) return value.map((one) => mapped(one, by))
   const name = by(value)
   if (name !== undefined) return name

@@ -1,4 +1,7 @@
-/** Calls of the code under check to other classes (SPEC Q36). The specification answers them, and one at a time is lost. */
+/**
+ * Handles calls from the code under test to other classes (SPEC Q36). The specification provides stubs for them, and the check
+ * makes them fail one at a time.
+ */
 import { CallError } from '../errors.ts'
 import type { Value } from '../versions/author-api.ts'
 import type { OutwardCall } from '../versions/chain-interface.ts'
@@ -7,7 +10,7 @@ import type { Hooks } from './stage.ts'
 
 type Asked = Pick<OutwardCall, 'class' | 'version' | 'method'> & { args: readonly Value[] }
 
-/** @throws CallError Unavailable if the check loses this call */
+/** Calls the stub for another class's method. @throws CallError Unavailable if the check has chosen this call to fail */
 export function answerOfOther(others: OtherClasses = {}, asked: Asked, { isAnswered }: Hooks = {}): Value {
   const { class: name, version, method, args } = asked
   const answer = others[name]?.[version]?.[method]
@@ -17,9 +20,9 @@ export function answerOfOther(others: OtherClasses = {}, asked: Asked, { isAnswe
   return answer(...args) ?? null
 }
 
-/** Loses one call to another class, by its number within a call of the code. */
+/** Makes one nested call to another class fail. The nested call is chosen by its index within the outer call. */
 export class LostCall {
-  /** Whether there was such a call. */
+  /** Whether the chosen nested call actually occurred. */
   isLost = false
   #left = Number.POSITIVE_INFINITY
 
@@ -35,7 +38,7 @@ export class LostCall {
     return false
   }
 
-  /** From now on all are answered. */
+  /** Lets all further nested calls succeed. */
   end(): void {
     this.#left = Number.POSITIVE_INFINITY
   }

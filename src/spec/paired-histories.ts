@@ -1,6 +1,7 @@
 /**
- * A paired history is one list of calls for two peers that upgrade at different moments (SPEC Q39). Wherever one peer changes its
- * version, the other peer restarts, so both lose what any restart loses. This file plays such histories and compares the responses.
+ * Runs paired histories and compares their responses (SPEC Q39). A paired history is one list of calls for two peers that
+ * upgrade at different moments. Whenever one peer changes its version, the other peer restarts, so that both lose their
+ * in-memory state at the same points.
  */
 import type { Value } from '../versions/author-api.ts'
 import { answerKeyOf } from './deep-equality.ts'
@@ -16,10 +17,10 @@ export interface ChainMethod extends Signature {
 export interface ChainVersion {
   readonly version: number
   readonly methods: readonly ChainMethod[]
-  /** The levels from which a peer upgrades to this version: the level before, and those of its `ways`. */
+  /** The levels from which a peer can upgrade to this version. These are the previous level and the levels listed in its `ways`. */
   readonly reachedFrom: readonly number[]
   readonly hasFuture: boolean
-  /** Whether it serves callers of the version before. */
+  /** Whether this version serves callers of the previous version. */
   readonly hasPast: boolean
 }
 
@@ -28,13 +29,13 @@ export interface ChainCall {
   readonly level: number
   readonly method: ChainMethod
   readonly args: readonly Value[]
-  /** Seeds the random numbers of the call. It is part of the call, so that generated ids stay the same when a history is shortened. */
+  /** The seed for random numbers during the call. Each call has its own, so that generated ids stay the same when a history is shrunk. */
   readonly seed: number
-  /** It has an argument such as an empty string or Infinity. */
+  /** Whether the call has an unusual argument, such as an empty string or Infinity. */
   readonly isUnusual?: boolean
 }
 
-/** Each peer stops, and starts again at its level. A peer that is at that level already only restarts. */
+/** A step in which both peers stop and then start at their given levels. A peer that is already at its level just restarts. */
 export interface Move {
   readonly do: 'move'
   readonly levels: readonly [number, number]
@@ -43,7 +44,7 @@ export interface Move {
 
 export type PairedStep = ChainCall | Move | { readonly do: 'elapse'; readonly ms: number }
 
-/** Why a step has no response that can be compared. */
+/** The reason why a step has no response that can be compared. */
 export type Obstacle =
   | 'refused'
   | 'unserved'
@@ -55,34 +56,34 @@ export type Obstacle =
   | 'start'
 
 export type Response =
-  /** `route` names the code that ran. */
+  /** `route` identifies the code that handled the call. */
   | { readonly kind: 'value'; readonly value: Value; readonly route: string }
-  /** `label` is what callers tell errors apart by: the name of the error, and a name at the start of its message. */
+  /** `label` is what callers use to distinguish errors. It consists of the error's name and any name at the start of its message. */
   | { readonly kind: 'error'; readonly label: string; readonly text: string; readonly route: string }
   | { readonly kind: 'none'; readonly obstacle: Obstacle; readonly text: string; readonly mayHaveEffect?: boolean }
 
-/** A peer that runs the packed code. Its methods report failures of that code as responses. */
+/** A peer that runs the packed code. Its methods return failures of that code as responses instead of throwing. */
 export interface ChainPeer {
-  /** Installs the object of this level on an empty state, or stops the object and goes to this level. */
+  /** On the first call, installs this level on an empty state. On later calls, stops the object and moves to this level. */
   move(level: number, seed: number): Promise<Response>
   call(call: ChainCall): Promise<Response>
-  /** Starts the future SOs up to this level. */
+  /** Starts the future simulation objects up to this level. */
   simulate(level: number): Promise<Response>
   elapse(ms: number): Promise<void>
-  /** The entries that the class has stored. */
+  /** Returns the entries that the class has stored. */
   entries(): Readonly<Record<string, Value>>
   close(): Promise<void>
 }
 
 export interface PeerOptions {
-  /** Modules are loaded again at each start, so that their variables are lost as in a new process. This is slow. */
+  /** Whether to reload the modules at each start, so that module-level variables are reset as in a new process. This is slow. */
   readonly isFresh?: boolean
-  /** Is added to the number that the code finds in `context.version`. */
+  /** An offset that is added to `context.version`. */
   readonly renumbered?: number
 }
 
 export interface ChainSetup {
-  /** From the oldest version that may be served to the new version and its rollback. */
+  /** The versions, from the oldest that may be served up to the new version and its rollback. */
   readonly versions: readonly ChainVersion[]
   /** The level of the new version. */
   readonly target: number
@@ -99,7 +100,7 @@ export interface PairedHistory {
 export const NOTHING: Response = { kind: 'value', value: null, route: '' }
 export const INSTALLATION_SEED = 0
 
-/** Whether a peer can take no further step after this response. */
+/** Whether a peer cannot continue with the history after this response. */
 export const isFinal = (step: PairedStep, response: Response): boolean =>
   response.kind === 'none' &&
   (step.do !== 'call' || response.obstacle === 'waits' || (response.mayHaveEffect === true && isMutator(step)))
@@ -111,7 +112,7 @@ export async function perform(peer: ChainPeer, step: PairedStep, side: 0 | 1): P
   return NOTHING
 }
 
-/** @returns the response to each step, as far as the peer came */
+/** Runs a history on one of the two peers, and returns the response to each step up to the point where the peer had to stop. */
 export async function play(
   setup: ChainSetup,
   { first, steps }: PairedHistory,
@@ -132,7 +133,7 @@ export async function play(
   }
 }
 
-/** Whether the upgrades have a way for every move of both peers. */
+/** Whether every move of both peers follows an existing upgrade path. */
 export function isPlayable({ versions }: ChainSetup, { first, steps }: PairedHistory): boolean {
   let at: Move['levels'] = [first, first]
   for (const step of steps) {
@@ -144,22 +145,22 @@ export function isPlayable({ versions }: ChainSetup, { first, steps }: PairedHis
 }
 
 export interface Comparison {
-  /** The calls whose responses were compared after the peers had gone different ways. */
+  /** The indexes of the calls whose responses were compared after the two peers had diverged. */
   compared: number[]
-  /** The first call with different responses that no declared change explains. */
+  /** The index of the first call whose responses differ for a reason that no declared change explains. */
   differsAt?: number
-  /** A method that changes on purpose, and explains different responses. */
+  /** An intentionally changed method that explains a difference in the responses. */
   intended?: string
 }
 
 export interface Exemptions {
-  /** Methods that change on purpose. */
+  /** The methods whose behaviour changes on purpose. */
   readonly changes: ReadonlySet<string>
-  /** Whether a difference of this call is known already. @param isSameCode whether the same code has run on both peers so far */
+  /** Whether a difference in this call is already known. @param isSameCode whether both peers have run the same code so far */
   isKnown(call: ChainCall, isSameCode: boolean): boolean
 }
 
-/** Compares the responses of both peers, up to the first mutator after which their states may differ for a legitimate reason. */
+/** Compares the responses of the two peers. It stops at the first mutator after which their states may legitimately differ. */
 export function compare(
   { first, steps }: PairedHistory,
   [one, other]: readonly [readonly Response[], readonly Response[]],
@@ -202,7 +203,7 @@ export function isSameResponse(a: Response | undefined, b: Response | undefined)
   return a?.kind === 'none' && b?.kind === 'none' && a.obstacle === b.obstacle
 }
 
-/** A sum in euros and the same sum in cents differ in their last binary digits. */
+/** The relative tolerance for floating-point numbers. For example, a sum computed in euros and in cents can differ in its last bits. */
 const ROUNDING = 1e-12
 
 function isClose(a: unknown, b: unknown): boolean {
@@ -210,17 +211,16 @@ function isClose(a: unknown, b: unknown): boolean {
     return Object.is(a, b) || Math.abs(a - b) <= ROUNDING * Math.max(1, Math.min(Math.abs(a), Math.abs(b)))
   if (Array.isArray(a) && Array.isArray(b)) return a.length === b.length && a.every((one, at) => isClose(one, b[at]))
   if (!isRecord(a) || !isRecord(b)) return answerKeyOf([a]) === answerKeyOf([b])
-  // A field that is undefined is as good as a missing one for a caller.
+  // To a caller, an undefined field is the same as a missing field.
   return [...new Set([...Object.keys(a), ...Object.keys(b)])].every((name) => isClose(a[name], b[name]))
 }
 
-/** Limits the histories that are played to shorten one. */
+/** The maximum number of candidate histories that are run while shrinking one history. */
 const MAX_ATTEMPTS = 400
 
 /**
- * Removes steps for as long as the fault still shows, first in large parts and then one at a time.
- *
- * @param showsAt plays a history, and returns the index of the step at which the fault shows
+ * Shrinks a history by removing steps as long as the fault still occurs, first in large chunks and then one at a time.
+ * @param showsAt runs a history, and returns the index of the step at which the fault occurs
  */
 export async function shortest(
   setup: ChainSetup,

@@ -1,6 +1,7 @@
 /**
- * Copies values exactly as the codec of the peer would encode and decode them (SPEC N3, Q28). A check copies every argument and response,
- * and this is much faster than the codec. Values that only code of earlier releases may pass are changed as the codec changes them.
+ * Copies values with exactly the same result as encoding and decoding them with the peer's codec (SPEC N3, Q28). The check
+ * copies every argument and response, and this is much faster than the real codec. Lossy values, which only code packed by
+ * earlier releases can pass, are altered just as the codec alters them.
  */
 import { CallError, Refusal } from '../errors.ts'
 import type { Value } from '../versions/author-api.ts'
@@ -9,15 +10,15 @@ import { checkedKey, MAX_OBJECTS, MAX_VALUE_BYTES } from '../versions/state-stor
 
 const MAX_BIGINT_BITS = 8192n
 const TWO_TO_64 = 1n << 64n
-/** The codec encodes shorter strings itself, and writes three invalid bytes for half of a surrogate pair. */
+/** The codec uses its own UTF-8 encoder for strings below this length, which writes three invalid bytes for a lone surrogate. */
 const SHORT_STRING = 64
 
-/** The arrays, objects, dates and long bigints of the value that is being copied. */
+/** The number of arrays, objects, dates and long bigints found so far in the value that is being copied. */
 let objects = 0
-/** Whether the value has been through the encoding already. A date that the encoding changes would otherwise change again. */
+/** Whether the value has already been encoded once. Without this flag, a date that encoding rounds would be rounded again. */
 let isEncoded = false
 
-/** @throws Refusal Malformed if it is no plain value */
+/** Copies a value as if it were sent in a call. @throws Refusal Malformed if it is not a plain value */
 export function passed<Kind>(value: Kind): Kind {
   objects = 0
   isEncoded = false
@@ -69,7 +70,7 @@ function objectOf(value: object, depth: number): unknown {
   if (value instanceof Date) return new Date(isEncoded ? value.getTime() : Math.round((value.getTime() / 1000) * 1000))
   if (depth === MAX_DEPTH) refuse(`nested deeper than ${MAX_DEPTH}`)
   if (Array.isArray(value) && value.constructor.name === 'Array') {
-    // Not by `map`, which leaves holes.
+    // Do not use `map`, which would preserve holes.
     const list: unknown[] = []
     for (const one of value) list.push(copyOf(one, depth + 1))
     return list
@@ -83,7 +84,7 @@ function objectOf(value: object, depth: number): unknown {
   return copy
 }
 
-/** Objects that hold more than their fields. */
+/** Whether an object holds data that is not in its enumerable fields. */
 const isOfClass = (value: object): boolean =>
   value instanceof Error || value instanceof RegExp || Symbol.iterator in value || Symbol.asyncIterator in value
 
@@ -91,7 +92,7 @@ function refuse(what: string): never {
   throw new Refusal('Malformed', `not a plain value: ${what}`)
 }
 
-/** The same value for a store, which refuses what is too long for it. */
+/** Copies a value as if it were written to the store, which also rejects values that are too large. */
 export function storable(key: string, value: Value): Value {
   checkedKey(key)
   const copy = passed(value)
@@ -103,12 +104,12 @@ export function storable(key: string, value: Value): Value {
   )
 }
 
-/** The size of a CBOR head with this length or integer. */
+/** Returns the size of the CBOR header for a length or an integer. */
 const headBytes = (count: number): number => (count < 24 ? 1 : count < 0x100 ? 2 : count < 0x10000 ? 3 : 5)
 const withHead = (length: number): number => headBytes(length) + length
 const DOUBLE_BYTES = 9
 
-/** The size of a value in the store. */
+/** Returns the encoded size of a value in the store. */
 export function encodedBytes(value: Value): number {
   if (typeof value === 'string') return withHead(Buffer.byteLength(value))
   if (typeof value === 'number') {

@@ -1,6 +1,7 @@
 /**
- * Random histories that can happen (SPEC Q7): each call is served where it stands. Every history prefers other methods, before the
- * upgrade and after it, so that states grow, and are used up, as they never do where all methods are as frequent.
+ * Generates random histories in which every call is for a version that is served at that point (SPEC Q7). Each history favours
+ * different methods before and after the upgrade. That makes states grow large and drain again, which rarely happens if all
+ * methods are equally likely.
  */
 import fc from 'fast-check'
 import { Generator as Draws } from '../prng.ts'
@@ -16,51 +17,57 @@ import { type CheckSetup, callStep, type Step, type Violation } from './steps.ts
 export interface RandomOptions {
   seed: number
   histories: number
-  /** Steps of most histories, at most. */
+  /** The maximum number of steps in an ordinary history. */
   calls: number
-  /** Steps of one history in forty, whose states grow as far as that. @default as many as of the others */
+  /** The number of steps in a long history. One history in forty is long, so that its state grows large. @default the same as `calls` */
   longest?: number
-  /** Crashes for every 30 calls. */
+  /** The average number of crashes per 30 steps. */
   restarts: number
-  /** Observers follow every step, so that the history itself has only mutators. */
+  /** Whether the observers are called after every step. The history itself then contains no observer calls. */
   observe?: boolean
-  /** Times that may pass, ms. @default none */
+  /** The amounts of time that may pass between calls, in milliseconds. @default time does not pass */
   durationsMs?: readonly number[] | undefined
-  /** Share of calls beside which another one runs, or in whose middle the process is killed. @default 0 */
+  /** The fraction of calls that are paused, either to run another call concurrently or to kill the process. @default 0 */
   held?: number
 }
 
-/** The values that histories draw from, by domain. */
+/** The pool of argument values for each domain, shared by all histories. */
 export type Pools = Map<Domain<any>, readonly Value[]>
 
 const LONG_EVERY = 40
-/** Values that are drawn of each domain. */
+/** The number of random values to generate for each domain. */
 const POOL = 48
-/** Most points of a call at which it is held. */
+/** A call is paused at one of its first `MAX_POINTS` interruption points. */
 const MAX_POINTS = 6
 const SHARE_OF_UPGRADES = 0.85
-/** Of upgrades: those whose TF is interrupted and run again. */
+/** The fraction of upgrades whose transform function is interrupted and run again. */
 const SHARE_OF_RERUNS = 0.15
-/** Of calls that are held: those whose process is killed, and those beside which the same call runs. */
+/**
+ * The fraction of paused calls whose process is killed. For the rest, `SHARE_OF_TWINS` is the fraction that race against an
+ * identical call.
+ */
 const SHARE_OF_KILLS = 0.25
 const SHARE_OF_TWINS = 0.4
-/** Share of histories in which the future SO starts before all calls. */
+/** The fraction of histories in which the future simulation object starts before any call. */
 const SHARE_OF_EARLY_STARTS = 0.8
-/** Share of the parts of long histories that repeat one mutator. */
+/** The fraction of the parts of long histories that repeat a single mutator. */
 const SHARE_OF_REPEATS = 0.7
 const SIMULATE: Step = { do: 'simulate' }
-/** Share of steps in which time passes. */
+/** The fraction of steps in which time passes. */
 const ELAPSES = 0.1
-/** Times at which all observers are called, in each part of a history. */
+/** The average number of times that all observers are called in each part of a history. */
 const LOOKS = 1.5
-/** Shorter parts have fewer. */
+/** Parts that are shorter than this get proportionally fewer rounds of observer calls. */
 const MIN_LENGTH = 10
-/** Share of steps after which other methods are frequent. */
+/** The probability, per step, that the weights of the methods are chosen anew. */
 const CHANGES = 0.05
-/** Frequencies of mutators, one list for each part of a history: all alike, or some left out and others much more frequent. */
+/**
+ * The sets from which mutator weights are drawn. The weights are either all equal, or they make some mutators much more
+ * frequent and may exclude others.
+ */
 const WEIGHTS: readonly (readonly number[])[] = [[1], [0, 1, 8], [1, 8]]
 
-/** Tries random histories of calls with any arguments. @returns the first violation, shortened */
+/** Runs random histories with arbitrary arguments. @returns the first violation, after shrinking it */
 export async function tryRandom(
   setup: CheckSetup,
   options: RandomOptions,
@@ -78,12 +85,12 @@ export async function tryRandom(
   return undefined
 }
 
-/** Small values, and others that the domain's generator makes. */
+/** Returns a domain's small values, followed by values from its generator. */
 function poolOf(domain: Domain<any>, seed: number, known: Pools): readonly Value[] {
   let pool = known.get(domain)
   if (pool === undefined) {
     const drawn = fc.sample(domain.any as fc.Arbitrary<Value>, { seed, numRuns: POOL })
-    // A caller that gives -0 has sent 0.
+    // Normalize -0 to 0.
     pool = [...domain.small, ...drawn].map((value) => (value === 0 ? 0 : frozen(value)))
     known.set(domain, pool)
   }
@@ -96,15 +103,16 @@ interface Weighted {
   weight: number
 }
 
+/** Generates one history. The seed and the history's number determine it completely. */
 export class RandomHistory {
   readonly #setup: CheckSetup
   readonly #options: RandomOptions
   readonly #draws: Draws
   readonly #isLong: boolean
   readonly #pools: Pools
-  /** Those that this history asks. */
+  /** The observer calls that this history uses. */
   readonly observers: Observers
-  /** Few values make calls meet each other. */
+  /** The values that this history uses from each domain. Using only a few makes calls hit the same data. */
   readonly #chosen = new Map<Domain<any>, readonly Value[]>()
 
   constructor(setup: CheckSetup, options: RandomOptions, number: number, pools: Pools) {
@@ -121,7 +129,7 @@ export class RandomHistory {
     const draws = this.#draws
     const length = this.#isLong ? longest : draws.between(observe ? Math.ceil(calls / 2) : 1, calls)
     if (!this.#isLong && !draws.chance(SHARE_OF_UPGRADES)) return this.#before(length)
-    // What a long history has gathered until the upgrade, it can use up after it.
+    // Put the upgrade in the middle third of a long history, so that state can build up before it and drain after it.
     const third = this.#isLong ? Math.floor(length / 3) : 0
     const at = draws.between(third, length - third)
     const isRerun = draws.chance(SHARE_OF_RERUNS)
@@ -129,13 +137,13 @@ export class RandomHistory {
     return [...this.#before(at), upgrade, ...this.#part(this.#setup.past ? ['old', 'new'] : ['new'], length - at)]
   }
 
-  /** One call for a history that is put together elsewhere; undefined if these sides have no mutators. */
+  /** Generates one mutator call for a history that is assembled elsewhere. Returns undefined if the served versions have no mutators. */
   mutator(served: readonly Side[]): Call | undefined {
     const methods = this.#weighted(served)
     return methods.length === 0 ? undefined : this.#call(methods)
   }
 
-  /** Until the upgrade. The future SO starts at once, later, or never. */
+  /** Generates the steps before the upgrade. The future simulation object starts at the beginning, later, or never. */
   #before(length: number): Step[] {
     if (!this.#setup.future) return this.#part(['old'], length)
     const draws = this.#draws
@@ -144,7 +152,7 @@ export class RandomHistory {
     return at > 0 && at === length ? without : [...without, SIMULATE, ...this.#part(['old', 'new'], length - at)]
   }
 
-  /** Calls of the sides that are served. */
+  /** Generates `length` steps whose calls use only the served versions. */
   #part(served: readonly Side[], length: number): Step[] {
     let methods = this.#weighted(served)
     if (methods.length === 0) return []
@@ -155,7 +163,7 @@ export class RandomHistory {
     for (let left = length; left > 0; left--) {
       if (this.#draws.chance(changes)) methods = this.#weighted(served)
       steps.push(this.#step(methods))
-      // What is wrong for a moment only is seen if somebody looks then.
+      // Call the observers now and then, to catch states that are only temporarily wrong.
       if (this.#draws.chance(looks)) steps.push(...observers)
     }
     return steps
@@ -170,18 +178,18 @@ export class RandomHistory {
     if (!draws.chance(held)) return callStep(first)
     const heldAt = draws.below(MAX_POINTS)
     if (draws.chance(SHARE_OF_KILLS)) return { do: 'cut', first, heldAt }
-    // Often the same call twice: two who want the same thing.
+    // Often use the same call twice, to model two clients that compete for the same thing.
     return { do: 'together', first, second: draws.chance(SHARE_OF_TWINS) ? first : this.#call(methods), heldAt }
   }
 
-  /** The mutators of these sides. Some are left out, and some are much more frequent than others. */
+  /** Assigns a random weight to each mutator of the served versions. */
   #weighted(served: readonly Side[]): Weighted[] {
     const draws = this.#draws
     const weights = draws.pick(WEIGHTS)
     const all = served.flatMap((side) =>
       mutatorsOf(this.#setup.spec[side]).map((method): Weighted => ({ side, method, weight: draws.pick(weights) }))
     )
-    // Most long histories repeat one mutator until the upgrade, and one after it.
+    // Most long histories repeat one mutator before the upgrade and one after it.
     if (this.#isLong && all.length > 0 && draws.chance(SHARE_OF_REPEATS)) return [{ ...draws.pick(all), weight: 1 }]
     return all.some(({ weight }) => weight > 0) ? all : all.map((one) => ({ ...one, weight: 1 }))
   }

@@ -1,6 +1,7 @@
 /**
- * What to write if the code is meant as it is (SPEC Q6). A violation may be a fault of the code or of its specification, and only
- * the author knows which. So each remedy names its condition.
+ * Suggests how to change the specification if the code's behaviour is intended (SPEC Q6). A violation can be a bug in either
+ * the code or the specification, and only the author knows which. Each suggestion therefore states the condition under which it
+ * applies.
  */
 import { anyOrder, near } from './accepted-answers.ts'
 import { keyOf, same } from './deep-equality.ts'
@@ -18,15 +19,15 @@ import {
   versionOf
 } from './steps.ts'
 
-/** Differences of numbers that come from rounding in binary. */
+/** The largest difference between numbers that is attributed to floating-point rounding. */
 const ROUNDING = 1e-6
-/** UUIDs, times as text, and times in milliseconds since 2001. */
+/** Matches UUIDs, ISO timestamps, and Unix times in milliseconds from 2001 onwards. */
 const MADE_UP = /[0-9a-f]{8}-[0-9a-f]{4}-|\d{4}-\d\d-\d\dT\d\d:|\b[1-9]\d{12}\b/
 
 export const IN_GROUP =
   'one peer alone answers rightly. Members share only what "change" stores, convert it by "static form" and not by a transform, and vote at the version in "calls", which each must serve; if callers know that members answer differently, write inGroup: false'
 
-/** @param steps the history, which ends with this call */
+/** Returns a suggestion for a violation, if there is one. @param steps the history, which ends with `call` */
 export function remedyOf(
   setup: CheckSetup,
   steps: readonly Step[],
@@ -43,7 +44,7 @@ export function remedyOf(
   const ofAnswer =
     'value' in wanted && 'value' in got ? remedyOfAnswer(setup, call, wanted.value, got.value) : undefined
   if (ofAnswer !== undefined || 'refused' in wanted || 'refused' in got) return ofAnswer
-  // The message says what "others" lacks.
+  // The error message already says which stub is missing from "others".
   if ('failed' in got && got.text.includes('"others"')) return undefined
   const isOld = (step: Step) =>
     step.do !== 'upgrade' && step.do !== 'simulate' && callsOf(step).every(({ side }) => side === 'old')
@@ -54,7 +55,7 @@ export function remedyOf(
 
 function remedyOfAnswer(setup: CheckSetup, call: CallStep, wanted: unknown, got: unknown): string | undefined {
   const { spec } = setup
-  // The code and the model number their made-up values differently.
+  // Ignore placeholder names, because the code and the model number their generated values differently.
   const [answer, expected] = [withoutNames(got), withoutNames(wanted)]
   if (methodOf(spec, call).accepts === undefined && !same(answer, expected)) {
     if (anyOrder(answer, expected)) return `if ${call.method} promises no order, let its model accept anyOrder`

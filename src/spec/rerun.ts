@@ -1,11 +1,11 @@
-/** Whether a TF that is run again after a crash makes the same state (SPEC Q6, Q30). */
+/** Checks whether a transform function produces the same state when it is run again after a crash (SPEC Q6, Q30). */
 import { keyOf, same } from './deep-equality.ts'
 import { eraseNames, OpaqueTexts } from './opaque.ts'
 
 export interface RerunConditions {
-  /** Runs a TF with the random numbers and the time that another run had, so that ids and dates are the same. */
+  /** Runs a transform function with the same random numbers and clock on every run, so that generated ids and dates match. */
   repeatably?<Result>(run: () => Promise<Result>): Promise<Result>
-  /** Texts that may differ: those that mean nothing beside being equal. */
+  /** Matches strings, such as generated ids, that are allowed to differ between the runs. */
   opaque?: RegExp | undefined
 }
 

@@ -1,17 +1,18 @@
-/** Makes the history of a violation as short as it gets, and its arguments as simple (SPEC Q7). */
+/** Shrinks a failing history to as few steps, and as simple arguments, as possible (SPEC Q7). */
 import type { Value } from '../versions/author-api.ts'
 import { judge } from './judge.ts'
 import { type Call, methodOf } from './model.ts'
 import type { Domain } from './specification.ts'
 import { type CallStep, type CheckSetup, callStep, isPossible, placesOf, type Step, type Violation } from './steps.ts'
 
-/** Histories up to this length are shortened one step after the other, longer ones first by larger parts. */
+/** Histories up to this length are shrunk one step at a time. Longer histories first have whole chunks removed. */
 const MAX_SINGLY = 16
-/** Limit of histories that are played for it. */
+/** The maximum number of candidate histories that are run while shrinking one violation. */
 const MAX_ATTEMPTS = 2_000
 
 export const stepsOf = (violation: Violation): Step[] => violation.lines.map((line) => line.step)
 
+/** Shrinks one violation greedily. `best` is always a history that has been seen to fail. */
 class Shortener {
   best: Violation
   readonly #setup: CheckSetup
@@ -31,11 +32,11 @@ class Shortener {
     await this.#dropPairs()
     await this.#dropStarts()
     await this.#simplify()
-    // Attempts do not say which rule is violated.
+    // The attempts skip classifying the violation, so run the final history once more in full.
     return this.best === found ? found : ((await judge(this.#setup, stepsOf(this.best))) ?? this.best)
   }
 
-  /** Plays a history; it becomes the best one if it still violates something and is shorter. */
+  /** Runs a candidate history, and keeps it as the new best if it still fails within `atMost` steps. */
   async #attempt(steps: readonly Step[], atMost = this.best.lines.length - 1): Promise<boolean> {
     if (!isPossible(this.#setup, steps) || --this.#left < 0) return false
     const found = await judge(this.#setup, steps, { draft: true })
@@ -51,10 +52,10 @@ class Shortener {
     }
   }
 
-  /** Puts plain steps in the place of two calls at once, of killed calls, and of a TF that is run again. */
+  /** Tries to replace concurrent calls, killed calls and interrupted transform functions with ordinary steps. */
   async #separate(): Promise<void> {
     for (let at = this.best.lines.length - 1; at >= 0; at--) {
-      // A plain step may have failed before the end of the history.
+      // An earlier replacement may have made the history fail sooner, so this index may no longer exist.
       const step = this.best.lines[at]?.step
       for (const plain of step === undefined ? [] : plainSteps(step))
         if (
@@ -64,7 +65,7 @@ class Shortener {
     }
   }
 
-  /** A future SO starts by itself before its first call. An earlier start stays only if the violation needs it. */
+  /** Tries to remove explicit `simulate` steps, since a future simulation object starts automatically before its first call. */
   async #dropStarts(): Promise<void> {
     const steps = stepsOf(this.best)
     const others = steps.filter((step) => step.do !== 'simulate')
@@ -79,7 +80,7 @@ class Shortener {
     }
   }
 
-  /** Some steps go only together: what one adds, the other takes away. */
+  /** Tries to remove two steps at once, for cases where one step undoes the other. */
   async #dropPairs(): Promise<void> {
     for (let dropped = true; dropped && this.best.lines.length <= MAX_SINGLY; ) {
       dropped = false
@@ -89,7 +90,7 @@ class Shortener {
     }
   }
 
-  /** Puts the first small value in the place of any other one, where that still shows the violation. */
+  /** Tries to replace each randomly generated argument with one of its domain's small values. */
   async #simplify(): Promise<void> {
     for (let at = 0; at < this.best.lines.length; at++) {
       const { step } = this.best.lines[at]!
@@ -109,7 +110,7 @@ class Shortener {
   }
 }
 
-/** What may stand for a step, the simplest first. Nothing for steps that are plain. */
+/** Returns the simpler replacements for a step, simplest first. The list is empty for an ordinary step. */
 function plainSteps(step: Step): Step[][] {
   if (step.do === 'together') {
     const calls = [callStep(step.first), callStep(step.second)]
@@ -124,8 +125,8 @@ export const shortened = (setup: CheckSetup, violation: Violation): Promise<Viol
   new Shortener(setup, violation).run()
 
 /**
- * The same violation as exhaustive histories have it, so that reports show it once: with interchangeable values in order, and the
- * upgrade as early as it can be.
+ * Normalizes a violation to the form in which the exhaustive search would find it, so that reports do not show it twice.
+ * Interchangeable values are renamed in order of appearance, and the upgrade is moved as early as possible.
  */
 export async function inOrder(setup: CheckSetup, violation: Violation): Promise<Violation> {
   const renamed = new Map<Domain<any>, Map<unknown, unknown>>()

@@ -1,7 +1,7 @@
 /**
- * The specification of a class upgrade (SPEC Q1): a node is one logical object with two types, the old one and the new one.
- * Authors give models of both, an invariant between their states, and the effect of each mutator of one type on the state of
- * the other. `upstart check` compares the real code with it.
+ * The API for writing the specification of a class upgrade (SPEC Q1). It treats a node as one logical object with two types,
+ * the old and the new. The author provides a model of each type, an invariant between their states, and the *shadow* of each
+ * mutator, which is its effect on the other type's state. `upstart check` tests the real code against this specification.
  */
 import fc from 'fast-check'
 import { Refusal } from '../errors.ts'
@@ -10,17 +10,20 @@ import { DURATION_FORM, parseDuration } from '../schedule/duration.ts'
 import type { Value } from '../versions/author-api.ts'
 import { defaultShadows, hasSameArguments, isSameState } from './default-shadows.ts'
 
-/** Values of one argument: a few that are tried in every combination, and a generator for random histories. */
+/**
+ * The possible values of one argument. The `small` values are tried in every combination, and the generator `any` is used for
+ * random histories.
+ */
 export interface Domain<T> {
   readonly small: readonly T[]
   readonly any: fc.Arbitrary<T>
-  /** The small values are interchangeable: of histories that differ only by exchanging them, one is tried. */
+  /** Whether the small values are interchangeable. Histories that differ only by swapping such values are tried only once. */
   readonly alike: boolean
-  /** There are other values than the small ones. */
+  /** Set if the domain has other values in addition to the small values. */
   readonly isOpen?: true
 }
 
-/** With more small values there would be too many histories to try all. */
+/** The maximum number of small values. With more, there would be too many histories to try exhaustively. */
 const MAX_SMALL = 8
 
 function domainOf<T>(small: readonly T[], any: fc.Arbitrary<T>, alike: boolean): Domain<T> {
@@ -29,105 +32,115 @@ function domainOf<T>(small: readonly T[], any: fc.Arbitrary<T>, alike: boolean):
   return { small, any, alike }
 }
 
-/** Only these values, each with a meaning of its own. */
+/** Creates a domain of exactly these values, each of which may behave differently. */
 export function oneOf<T>(...small: readonly T[]): Domain<T> {
   return domainOf(small, fc.constantFrom(...small), false)
 }
 
-/** Interchangeable values, such as names. */
+/** Creates a domain of interchangeable values, such as names. */
 export function alike<T>(...small: readonly T[]): Domain<T> {
   return domainOf(small, fc.constantFrom(...small), true)
 }
 
-/** A few values to try in every combination, and a generator for random ones. */
+/** Creates a domain from a few values to try in every combination, and a generator for random values. */
 export function domain<T>(small: readonly T[], any: fc.Arbitrary<T>): Domain<T> {
   return { ...domainOf(small, fc.oneof(fc.constantFrom(...small), any), false), isOpen: true }
 }
 
 type Domains = readonly Domain<any>[]
-/** The arguments that domains stand for. */
+/** The argument types that correspond to a list of domains. */
 export type Values<D extends Domains> = { -readonly [I in keyof D]: D[I] extends Domain<infer T> ? T : never }
 
-/** The part of a state from which no call can be answered: calls that need it must be disallowed. */
+/** A placeholder for a part of a state that cannot be known. Calls whose result depends on it must be disallowed. */
 export const undetermined: unique symbol = Symbol.for('upstart-peer:undetermined')
 export type Result = Value | typeof undetermined
 
-/** Whether an answer of the code is as good as the expected one, which is that of the model. */
+/** Decides whether the code's result is acceptable, given the result that the model expects. */
 export type Accepts = (answer: any, expected: any) => boolean
 
-/** How the code writes a value that it makes up, such as an id or a time, at one version. */
+/** Describes how one version formats a value that the code generates, such as an id or a timestamp. */
 export interface MadeUpForm {
   /**
-   * The text that stands for the value, the same one at both versions; undefined if the value is none of this form. It is given each
-   * value in an answer that is no list.
+   * Returns a string that identifies the value and is the same in both versions, or undefined if the value does not have this
+   * format. It is called for every value in a result, except for arrays.
    */
   read(value: any): string | undefined
-  /** The value that a text stands for. */
+  /** Converts an identifying string back to a value in this format. */
   write(text: string): Value
 }
 
-/** Values that the code makes up. A pattern stands for texts that are the same at both versions. */
+/** A kind of value that the code generates. A regular expression matches strings that have the same format in both versions. */
 export interface MadeUp {
   readonly old: RegExp | MadeUpForm
   readonly new: RegExp | MadeUpForm
-  /** Two calls may make up the same value, such as a time. @default false */
+  /** Whether two calls may generate the same value, as can happen with timestamps. @default false */
   readonly mayRepeat?: boolean
 }
 
-/** What other classes answer to the code: by class, version and method. Equal arguments have equal answers. */
+/**
+ * Stubs for the other classes that the code calls, keyed by class, version and method. A stub must always return the same
+ * result for the same arguments.
+ */
 export type OtherClasses = Readonly<
   Record<string, Readonly<Record<number, Readonly<Record<string, (...args: any[]) => Value>>>>>
 >
 
-/** A method that changes nothing. Where its contract is to throw, `result` throws. */
+/** The model of a read-only method. If the method is supposed to throw, `result` should throw. */
 export interface ObserverModel<State, D extends Domains = Domains> {
   readonly kind: 'observer'
   readonly args: D
   result(state: State, ...args: Values<D>): Result
-  /** For contracts with more than one right answer, such as `anyOrder`. @default the answers are equal */
+  /** A custom comparison for methods that have more than one correct result, such as `anyOrder`. @default the results must be equal */
   readonly accepts?: Accepts
-  /** Resolves arguments that depend on the state, such as "the first id". @default the arguments themselves */
+  /** Resolves arguments that depend on the state, such as "the first id". @default the arguments are used as they are */
   given?(state: State, ...args: Values<D>): Values<D>
 }
 /**
- * A method that changes the state. `effect` returns the next state, and does not modify the given one. Where the contract is that
- * the call throws, `effect` or `result` throws; such a call changes nothing.
+ * The model of a method that changes the state. `effect` returns the next state and must not modify the state that it is given.
+ * If the method is supposed to throw, `effect` or `result` should throw, and the state then stays unchanged.
  */
 export interface MutatorModel<State, D extends Domains = Domains> {
   readonly kind: 'mutator'
   readonly args: D
   effect(state: State, ...args: Values<D>): State
-  /** Its answer, from the state before. @default nothing */
+  /** Computes the return value from the state before the call. @default the method returns nothing */
   result?(state: State, ...args: Values<D>): Result
-  /** Resolves arguments that depend on the state, such as "the current version". @default the arguments themselves */
+  /** Resolves arguments that depend on the state, such as "the current version". @default the arguments are used as they are */
   given?(state: State, ...args: Values<D>): Values<D>
-  /** For contracts with more than one right answer, such as `anyOrder`. @default the answers are equal */
+  /** A custom comparison for methods that have more than one correct result, such as `anyOrder`. @default the results must be equal */
   readonly accepts?: Accepts
 }
 export type MethodModel<State> = ObserverModel<State, any> | MutatorModel<State, any>
 export type Methods<State> = Record<string, MethodModel<State>>
 
-/** A type: its initial state, which is a plain value, and its methods. */
+/** The model of a type, which consists of its initial state (a plain value) and its methods. */
 export interface TypeModel<State, M extends Methods<State> = Methods<State>> {
   readonly initial: State
   readonly methods: M
-  /** The state after so many milliseconds without calls: what has expired, is due, or has less time left. @default the same */
+  /**
+   * Returns the state after `ms` milliseconds without calls, for example with expired entries removed.
+   * @default time does not change the state
+   */
   elapse?(state: State, ms: number): State
 }
 
 type MutatorsOf<M> = { [K in keyof M]: M[K] extends { kind: 'mutator' } ? K : never }[keyof M]
 type ArgsOf<One> = One extends { args: infer D extends Domains } ? Values<D> : never
 
-/** A call of a mutator by its name: `['remove', 'ann']`. */
+/** A mutator call, written as the method's name followed by its arguments, such as `['remove', 'ann']`. */
 export type Words = readonly [method: string, ...args: unknown[]]
 
-/** The effect of a mutator on the other state, where that depends on both states, or calls that have it are hard to find. */
+/**
+ * The long form of a shadow (a mutator's effect on the other type's state). Use it if the effect depends on both states, or if
+ * the check cannot find equivalent calls by itself.
+ */
 export interface PairShadow<State, O, N, Args extends readonly unknown[]> {
-  /** The next state, from both states before the call. */
+  /** Computes the next state from both states before the call. */
   effect(old: O, next: N, ...args: Args): State
   /**
-   * Mutators of the state's own type that have the same effect. `'none'`: there are none, and callers of this type have to expect what
-   * none of their own calls could do, such as old data that breaks a new rule. @default the check looks for some
+   * Returns calls of the affected type's own mutators that have the same effect. Use `'none'` if no such calls exist. Callers
+   * of that type must then expect states that their own calls could not produce, such as old data that breaks a new rule.
+   * @default the check searches for such calls
    */
   readonly witness?: 'none' | ((old: O, next: N, ...args: Args) => readonly Words[])
 }
@@ -135,28 +148,28 @@ type ShadowOf<State, O, N, Args extends readonly unknown[]> =
   | ((state: State, ...args: Args) => State)
   | PairShadow<State, O, N, Args>
 
-/** Mutators of another type that have the name and the arguments of an own one. */
+/** The mutators of `Other` that have the same name and arguments as a mutator of `Own`. */
 type Alike<Own, Other> = {
   [K in MutatorsOf<Own> & MutatorsOf<Other> & string]: ArgsOf<Other[K]> extends ArgsOf<Own[K]> ? K : never
 }[MutatorsOf<Own> & MutatorsOf<Other> & string]
 
-/** The effects of another type's mutators on a state. */
+/** The shadows for one state, which are the effects that the other type's mutators have on it. */
 type Shadows<State, O, N, Own, Other> = {
   readonly [K in Exclude<MutatorsOf<Other>, Alike<Own, Other>>]: ShadowOf<State, O, N, ArgsOf<Other[K]>>
 } & { readonly [K in Alike<Own, Other>]?: ShadowOf<State, O, N, ArgsOf<Other[K]>> }
 
-/** A member that may be left out if nothing in it is needed. */
+/** A property that is optional if all of its own properties are optional. */
 type Member<Name extends string, Content> =
   Record<never, never> extends Content ? { readonly [K in Name]?: Content } : { readonly [K in Name]: Content }
 
 type SidesOf<O, N, OM, NM> = Member<'old', Shadows<O, O, N, OM, NM>> & Member<'new', Shadows<N, O, N, NM, OM>>
 
-/** What says how the two types hang together. */
+/** The part of a specification that relates the two types to each other. */
 export type RelationInit<O, N, OM, NM> =
   | StatedRelation<O, N, OM, NM>
   | ([O, N] extends [N, O] ? EqualStates<O, N, OM, NM> : never)
 
-/** Without a mapping and an invariant both states are equal, so that every shadow follows from the models. */
+/** Without a mapping and an invariant, the two states are always equal, so all shadows can be derived from the models. */
 interface EqualStates<O, N, OM, NM> {
   readonly mapping?: undefined
   readonly invariant?: undefined
@@ -168,65 +181,82 @@ interface EqualStates<O, N, OM, NM> {
 
 type StatedRelation<O, N, OM, NM> = (O extends N
   ? {
-      /** MF: the new state when the future SO starts, for every old state. @default the same state */
+      /**
+       * The mapping function. For any old state, it returns the new state at the moment when the future adapter starts.
+       * @default the identity
+       */
       mapping?(old: O): N
     }
   : {
-      /** MF: the new state when the future SO starts, for every old state. */
+      /** The mapping function. For any old state, it returns the new state at the moment when the future adapter starts. */
       mapping(old: O): N
     }) &
   /**
-   * For each mutator of one type, its effect on the state of the other. @default that of the other type's own mutator, if that has the same
-   * name and the same arguments
+   * The effect that each mutator of one type has on the other type's state.
+   * @default the effect of the other type's mutator with the same name and arguments, if there is one
    */
   Member<'shadows', SidesOf<O, N, OM, NM>>
 
 export interface SpecificationInit<O, N, OM extends Methods<O>, NM extends Methods<N>> {
   readonly old: TypeModel<O, OM>
   readonly new: TypeModel<N, NM>
-  /** I: holds between the two states at every moment. @default without a mapping they are equal, else anything holds */
+  /**
+   * A condition that must always hold between the two states.
+   * @default the states must be equal, unless there is a mapping, in which case there is no condition
+   */
   invariant?(old: NoInfer<O>, next: NoInfer<N>): boolean
-  /** Calls that SOs refuse: of the new type before the node upgrades, of the old type afterwards. @default none */
+  /**
+   * The calls that adapters reject. `before` covers calls of the new type before the node upgrades, and `after` covers calls of
+   * the old type afterwards.
+   * @default none
+   */
   readonly disallows?: {
     readonly before?: { [K in keyof NM]?: (old: NoInfer<O>, next: NoInfer<N>, ...args: ArgsOf<NM[K]>) => boolean }
     readonly after?: { [K in keyof OM]?: (old: NoInfer<O>, next: NoInfer<N>, ...args: ArgsOf<OM[K]>) => boolean }
   }
   /**
-   * Matches texts that can only be compared, such as ids. In answers, models write `fresh()` for them; in what a TF writes, another
-   * run may write others. @default none
+   * Matches generated strings that can only be compared for equality, such as ids. Models use `fresh()` in their place. Two
+   * runs of a migration are allowed to differ in such strings.
+   * @default none
    */
   readonly opaque?: RegExp
   /**
-   * Answers of other classes that the code of either version calls: `{ Prices: { 1: { price: () => 100 } } }`. The check also loses
-   * one of these calls: then the code throws and changes nothing, or does what its model says. @default it calls none
+   * Stubs for the other classes that either version calls, such as `{ Prices: { 1: { price: () => 100 } } }`. The check also
+   * makes these calls fail, one at a time. The code must then either throw without changing anything, or behave as its model
+   * says.
+   * @default the code calls no other classes
    */
   readonly others?: OtherClasses
   /**
-   * Values that the code makes up, of any form: models write `fresh()` for them. Where a form differs between the versions, `read`
-   * and `write` translate it. @default none
+   * Generated values in any format. Models use `fresh()` in their place. If the format differs between the versions, `read` and
+   * `write` translate it.
+   * @default none
    */
   readonly madeUp?: readonly MadeUp[]
   /**
-   * What must be equal where a model throws: only the word before the first colon, which is the class of the error or begins its
-   * message, or all of it. With `'any'` every exception is right. @default that word, where the model has one and the object of the
-   * caller's version throws it
+   * How the code's errors are compared with the model's. `'name'` compares only the word before the first colon, which is the
+   * error's class or the start of its message. `'message'` compares the whole message. `'any'` accepts every error.
+   * @default the names are compared if the model's error has one and the class of the caller's version throws that name
    */
   readonly errors?: 'name' | 'message' | 'any'
-  /** Whether a replicated class is also checked in a group, whose members must all answer as the model does. @default true */
+  /** Whether a replicated class is also checked as a group, in which every member must behave like the model. @default true */
   readonly inGroup?: boolean
   /**
-   * Methods of both types that version 2 corrects: the old model has the error of version 1. Before the node upgrades callers of both
-   * versions may see the error, afterwards neither needs to. @default none
+   * The methods in which the new version fixes a bug. The old model should reproduce the bug. Callers of either version may see
+   * the bug before the node upgrades, and may see the fixed behaviour afterwards.
+   * @default none
    */
   readonly corrects?: readonly (keyof OM & keyof NM & string)[]
   /**
-   * Callers of version 2 may see when a peer began to serve them: what happened before counts as `mapping` says, and not as the shadows
-   * do. @default false
+   * Allows callers of the new version to notice when a peer started serving them. Calls made before that moment are then
+   * reflected according to `mapping` instead of the shadows.
+   * @default false
    */
   readonly fromNowOn?: boolean
   /**
-   * Times that pass between calls: for what is kept for ten minutes `['9m', '11m']`. The types say what that changes (`elapse`).
-   * @default only what one version would lose too early is looked for
+   * The amounts of time that may pass between calls, for example `['9m', '11m']` for data that expires after ten minutes. Each
+   * type's `elapse` describes the effect.
+   * @default the check only looks for data that expires too early in one version
    */
   readonly durations?: readonly Duration[]
 }
@@ -234,7 +264,7 @@ export interface SpecificationInit<O, N, OM extends Methods<O>, NM extends Metho
 export type Shadow = ((state: any, ...args: any[]) => any) | PairShadow<any, any, any, any[]>
 type Predicate = (old: any, next: any, ...args: any[]) => boolean
 
-/** The result of `defineSpec`: checked, with defaults filled in, without type parameters. */
+/** The result of `defineSpec`. It has been validated, its defaults are filled in, and it has no type parameters. */
 export interface Specification {
   readonly old: TypeModel<any>
   readonly new: TypeModel<any>
@@ -255,7 +285,7 @@ export interface Specification {
   readonly fromNowOn?: boolean
 }
 
-/** Makes the methods of a type. It knows the type of the state, so that authors need not repeat it. */
+/** Factories for the method models of a type. They are typed with the state, so that authors do not have to repeat its type. */
 export interface Kinds<State> {
   observer<const D extends Domains>(
     args: D,
@@ -290,7 +320,7 @@ const kinds: Kinds<any> = {
   })
 }
 
-/** The model of a type. The type of its state is that of `initial`. */
+/** Defines the model of a type. The type of its state is inferred from `initial`. */
 export function defineType<State, M extends Methods<State>>(type: {
   initial: State
   methods: (kinds: Kinds<State>) => M
@@ -300,7 +330,7 @@ export function defineType<State, M extends Methods<State>>(type: {
   return { initial, methods: methods(kinds), ...(elapse === undefined ? {} : { elapse }) }
 }
 
-/** @throws Refusal Malformed if a shadow is missing, or a name does not exist */
+/** Defines the specification of an upgrade. @throws Refusal Malformed if a shadow is missing or a method name does not exist */
 export function defineSpec<O, N, OM extends Methods<O>, NM extends Methods<N>>(
   spec: SpecificationInit<O, N, OM, NM> & RelationInit<NoInfer<O>, NoInfer<N>, NoInfer<OM>, NoInfer<NM>>
 ): Specification {
@@ -308,7 +338,7 @@ export function defineSpec<O, N, OM extends Methods<O>, NM extends Methods<N>>(
     mapping?: unknown
     shadows?: Partial<Specification['shadows']>
   }
-  // With a mapping the states have two forms, and no effect suits both.
+  // With a mapping, the two states have different formats, so one effect cannot be applied to both.
   const corrected = mapping === undefined ? (spec.corrects ?? []) : []
   const known = { corrected, isEqual: mapping === undefined && spec.invariant === undefined }
   const shadows = {
@@ -350,7 +380,7 @@ function checkCorrected({ old, new: next, corrects = [] }: SpecificationInit<any
   }
 }
 
-/** More would make too many histories. */
+/** The maximum number of durations. With more, there would be too many histories. */
 const MAX_DURATIONS = 8
 
 function durationsOf(
@@ -373,7 +403,7 @@ function durationsOf(
   })
 }
 
-/** Whether models write `fresh()`. */
+/** Whether the specification describes generated values, for which its models use `fresh()`. */
 export const makesUp = ({ opaque, madeUp }: Pick<Specification, 'opaque' | 'madeUp'>): boolean =>
   opaque !== undefined || madeUp !== undefined
 

@@ -1,6 +1,6 @@
 /**
- * The node under test (SPEC Q5): it has the code of two versions. A *stage* makes such nodes: in memory (`memory-stage.ts`), on a disk
- * or in processes (`node/authoring/check/`).
+ * The interfaces for the node under test, which has the code of two versions (SPEC Q5). A *stage* is a factory for such nodes.
+ * They can run in memory (`memory-stage.ts`), on disk or in separate processes (`node/authoring/check/`).
  */
 import type { Interface, Simulation } from '../upgrade/manifest.ts'
 import type { HostedObject, TransformFunction, Value } from '../versions/author-api.ts'
@@ -9,13 +9,13 @@ type Construct = (context: any) => HostedObject
 
 interface LinkCode {
   construct: Construct
-  /** Earlier versions that are the same release. @default none */
+  /** The earlier versions that have the same code. @default none */
   sameAs?: readonly number[]
 }
 
 export type CheckedSimulation = Pick<Simulation, 'interface' | 'intercepts' | 'effects'> & LinkCode
 
-/** The code of one class upgrade, as in the bundle. */
+/** The code of one class upgrade, as it appears in the bundle. */
 export interface CheckedCode {
   from: number
   to: number
@@ -24,16 +24,16 @@ export interface CheckedCode {
   future: CheckedSimulation | null
   past: CheckedSimulation | 'subtype' | null
   transform: TransformFunction | null
-  /** Version → the TF of a peer that runs it and skips the replaced versions after it. @default none */
+  /** The transform functions for peers that skip replaced versions, keyed by the version that the peer runs. @default none */
   ways?: ReadonlyMap<number, TransformFunction | null>
 }
 
-/** The code uses files, so that it needs a stage with a disk. */
+/** Thrown when the code uses files, which means that it must be checked on a stage with a disk. */
 export class NeedsDirectory extends Error {
   override name = 'NeedsDirectory'
 }
 
-/** The TF does not give the same result when it is run again. */
+/** Thrown when the transform function produces a different state on a second run. */
 export class RerunDiffers extends Error {
   override name = 'RerunDiffers'
 }
@@ -41,47 +41,48 @@ export class RerunDiffers extends Error {
 export interface Subject {
   /** @throws CallError */
   call(version: number, method: string, args: readonly Value[]): Promise<Value>
-  /** Starts the future SO. */
+  /** Starts the future simulation object. */
   simulate(): Promise<void>
   /**
-   * Stops the old object, runs the TF, and starts the new object with its past SO. With a number, the TF is also interrupted
-   * after that many writes, and run again. @throws RerunDiffers if that makes another state
+   * Stops the old object, runs the transform function, and starts the new object with its past simulation object. If
+   * `interruptedAfter` is given, the transform function is also interrupted after that many writes and then run again.
+   * @throws RerunDiffers if the second run produces a different state
    */
   upgrade(interruptedAfter?: number): Promise<void>
-  /** The object's process is killed and started again. */
+  /** Kills and restarts the object's process. */
   restart(): Promise<void>
-  /** The code finds that so much time has passed, and its timers that are due run. Only if `isTimed` was asked for. */
+  /** Advances the code's clock and runs the timers that become due. It requires `isTimed`. */
   elapse(ms: number): Promise<void>
   close(): Promise<void>
-  /** Of a group. The subject itself is then its first member. */
+  /** The members, if the subject is a group. The subject's own methods then act on the first member. */
   readonly members?: readonly Member[]
 }
 
 /** One node of a group. */
 export interface Member extends Pick<Subject, 'call' | 'simulate' | 'upgrade' | 'restart'> {
-  /** A member that is away runs on, and neither reaches the others nor is reached. */
+  /** Disconnects or reconnects the member. A disconnected member keeps running, but cannot communicate with the others. */
   setAway(isAway: boolean): Promise<void>
 }
 
-/** Makes a fresh node at the old version. */
+/** Creates fresh nodes that run the old version. */
 export interface Stage {
-  /** For reports: 'in memory', 'on a disk', 'in processes'. */
+  /** The name for reports, such as 'in memory', 'on a disk' or 'in processes'. */
   readonly name: string
   open(hooks?: Hooks): Promise<Subject>
-  /** Resolves when a call that has not ended must be waiting for another one. @default after 100 turns of the event loop */
+  /** Resolves once an unfinished call can be assumed to be blocked by another call. @default after 100 microtasks */
   patience?(): Promise<void>
-  /** Whether code of its nodes has looked at the time. */
+  /** Whether code on any of its nodes has read the clock. */
   hasAskedForTime?(): boolean
 }
 
-/** What the check does at the points of running calls. */
+/** Callbacks through which the check interferes with running calls. */
 export interface Hooks {
-  /** Awaited at each point of a call: interleavings and crashes happen here. */
+  /** Awaited at each interruption point of a call. The check uses it to interleave calls and to inject crashes. */
   point?(): Promise<void> | void
-  /** Whether synchronous code is killed at this point. */
+  /** Whether synchronous code should be killed at this point. */
   isKilled?(): boolean
-  /** Whether a call of the code to another class is answered. @default all are */
+  /** Whether the code's next call to another class gets a response. @default all calls do */
   isAnswered?(): boolean
-  /** For the code, time stands still until `elapse`. @default it is that of the machine */
+  /** If true, the code's clock advances only through `elapse`. @default the code sees the real clock */
   isTimed?: boolean
 }

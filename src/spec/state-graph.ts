@@ -1,6 +1,7 @@
 /**
- * The graph of pairs of states that small calls lead to (SPEC Q3, Q4). It is cached without refusals, since the search for needless
- * refusals explores many variants of a specification that differ only in these.
+ * The graph of model states, in which each node is a pair of old and new states and each edge is a call with small arguments
+ * (SPEC Q3, Q4). The graph ignores refusals, so that the search for unnecessary refusals can reuse it for many variants of one
+ * specification.
  */
 
 import { keyOf } from './deep-equality.ts'
@@ -9,23 +10,23 @@ import { canonical } from './opaque.ts'
 import type { Specification } from './specification.ts'
 import type { Work } from './work.ts'
 
-/** A pair with its number: one object for each pair, however it was reached. */
+/** A pair of states with its index in the graph. There is exactly one such object per pair, however the pair was reached. */
 export interface NumberedPair {
   readonly number: number
   readonly pair: Pair
-  /** Keys of its two states. */
+  /** The canonical strings of the two states. */
   readonly old: string
   readonly next: string
 }
 
-/** Evaluations of a model on small states that one on this pair costs. */
+/** The cost of evaluating a model on this pair, where an evaluation on small states costs 1. */
 export const weightOf = ({ old, next }: NumberedPair): number => 1 + (old.length + next.length) / LARGE
-/** Characters of the states that take as long as all else of an evaluation. */
+/** The state size, in characters, that doubles the cost of an evaluation. */
 const LARGE = 200
-/** Work for a step whose models were asked before. */
+/** The cost of a step whose result is already cached. */
 export const KNOWN_STEP = 0.05
 
-/** One call from one pair. */
+/** An edge of the graph, which is one call made in one pair of states. */
 export interface Move {
   /** The call with its arguments resolved. */
   readonly given: Call
@@ -35,6 +36,7 @@ export interface Move {
   readonly to: NumberedPair
 }
 
+/** The graph for one specification. It is built lazily, and evaluates each call at most once per pair. */
 export class Pairs {
   readonly #spec: Specification
   readonly #places: NumberedPair[] = []
@@ -45,7 +47,7 @@ export class Pairs {
     this.#spec = { ...spec, disallows: { before: {}, after: {} } }
   }
 
-  /** Whether another specification differs only in its refusals. */
+  /** Whether this graph also applies to another specification, because that differs only in its refusals. */
   isOf({ old, new: next, invariant, mapping, shadows, opaque, madeUp }: Specification): boolean {
     const own = this.#spec
     const isSameType = own.old === old && own.new === next && own.opaque === opaque && own.madeUp === madeUp
@@ -68,8 +70,9 @@ export class Pairs {
   }
 
   /**
-   * @param call one of `smallCalls`, which is not refused in this pair
-   * @param work spent if the models have not been asked yet
+   * Returns the edge for a call.
+   * @param call a call from `smallCalls` that is not refused in this pair
+   * @param work the budget to charge if the result is not cached yet
    */
   move(from: NumberedPair, call: Call, work?: Work): Move {
     let moves = this.#moves.get(call)
@@ -86,7 +89,7 @@ export class Pairs {
     return move
   }
 
-  /** The pair after a time without calls. */
+  /** Returns the pair after `ms` milliseconds without calls. */
   elapsed(from: NumberedPair, ms: number): NumberedPair {
     return this.placeOf(elapsed(this.#spec, from.pair, ms))
   }

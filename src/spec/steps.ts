@@ -1,4 +1,7 @@
-/** The steps of a history, their answers, and what a violation is (SPEC Q6). */
+/**
+ * The basic types of the check (SPEC Q6). A *history* is a test case that consists of a sequence of steps, such as calls,
+ * upgrades and crashes. A *violation* is a history in which the code deviates from its specification.
+ */
 import { argumentText } from './deep-equality.ts'
 import { type Call, methodOf, type Outcome, outcomeKey, type Side } from './model.ts'
 import type { Domain, Specification } from './specification.ts'
@@ -6,35 +9,38 @@ import type { Stage, Subject } from './stage.ts'
 
 export type Step =
   | ({ readonly do: 'call' } & Call)
-  /** The future SO starts. */
+  /** The future simulation object starts. */
   | { readonly do: 'simulate'; readonly member?: number }
-  /** With a number the TF is also interrupted after that many writes, and run again. */
+  /**
+   * The node upgrades. If `interruptedAfter` is set, the transform function is also interrupted after that many writes and then
+   * run again.
+   */
   | { readonly do: 'upgrade'; readonly interruptedAfter?: number; readonly member?: number }
-  /** The object's process is killed and started again. */
+  /** The object's process is killed and restarted. */
   | { readonly do: 'restart'; readonly member?: number }
-  /** A member of a group is cut off from the others, or reaches them again. */
+  /** A member of a group is disconnected from the others, or reconnected. */
   | { readonly do: 'away' | 'back'; readonly member: number }
-  /** Two concurrent calls: `first` is held at its point number `heldAt` until `second` has ended or waits for it. */
+  /** Two concurrent calls. `first` is paused at interruption point `heldAt` until `second` has finished or is blocked. */
   | { readonly do: 'together'; readonly first: Call; readonly second: Call; readonly heldAt: number }
-  /** The object's process is killed at point number `heldAt` of a call, and started again. */
+  /** The object's process is killed at interruption point `heldAt` of a call, and then restarted. */
   | { readonly do: 'cut'; readonly first: Call; readonly heldAt: number }
-  /** Of the call's own calls to other classes the one with this number, from 0, is lost. */
+  /** A call during which one nested call to another class fails. `lostAt` is the zero-based index of that nested call. */
   | { readonly do: 'unanswered'; readonly first: Call; readonly lostAt: number }
-  /** Time without calls. */
+  /** Time passes without any calls. */
   | { readonly do: 'elapse'; readonly ms: number }
 export type CallStep = Extract<Step, { do: 'call' }>
 export type ElapseStep = Extract<Step, { do: 'elapse' }>
 
 export const isElapse = (step: Step): boolean => step.do === 'elapse'
 
-/** Of a group under check. One of them may be away. */
+/** The number of members in a group under test. At most one of them is disconnected at a time. */
 export const MEMBERS = 3
 
-/** Undefined in a history of one node, and for time, which all members share. */
+/** Returns the member that a step applies to. It is undefined in single-node histories, and for `elapse`, which applies to all members. */
 export const memberOf = (step: Step): number | undefined => ('member' in step ? step.member : undefined)
 export const isOfGroup = (steps: readonly Step[]): boolean => steps.some((step) => memberOf(step) !== undefined)
 
-/** Name of the pass over histories that an earlier check has kept. */
+/** The name of the pass that replays the failing histories saved by an earlier check. */
 export const FAILED_BEFORE = 'histories that failed before'
 
 export type Rule = 'type' | 'sequence' | 'disallow' | 'rerun' | 'effects'
@@ -42,33 +48,33 @@ export type Rule = 'type' | 'sequence' | 'disallow' | 'rerun' | 'effects'
 /** One line of a history in a report. */
 export interface Line {
   step: Step
-  /** The answer of a call; empty for other steps. */
+  /** The result of a call, or an empty string for other steps. */
   got: string
 }
 
 export interface Violation {
   rule: Rule
   lines: Line[]
-  /** The answer that the last call should have had. */
+  /** The result that the last call should have had. */
   expected: string
   text: string
-  /** What to write if the code is meant as it is. */
+  /** Advice on how to change the specification if the code's behaviour is intended. */
   remedy?: string
 }
 
-/** What a history runs on. */
+/** The specification and the environment with which a history is run. */
 export interface CheckSetup {
   spec: Specification
-  /** Versions of the two types. */
+  /** The version numbers of the old and the new type. */
   from: number
   to: number
-  /** Whether there are such SOs. Without one, histories have no calls of its version in its phase. */
+  /** Whether the future and the past simulation object exist. If one is missing, histories make no calls that would need it. */
   future: boolean
   past: boolean
   stage: Stage
 }
 
-/** An answer of the real code: a value, a refusal, or the name of another error. */
+/** The outcome of a call to the real code: a value, a refusal, or some other error. */
 export type Answer = Exclude<Outcome, { throws: string }> | { readonly failed: string; readonly text: string }
 
 export const callStep = (call: Call): CallStep => ({ do: 'call', ...call })
@@ -82,7 +88,8 @@ export async function answerOf(subject: Pick<Subject, 'call'>, setup: CheckSetup
     const { name, message, cause } = error as Error
     if (name === 'NeedsDirectory') throw error
     if (name === 'Disallowed') return { refused: true }
-    // A link that passes a call on to a type without that method does not serve it; nor does a current object that refuses.
+    // Report the underlying error if a link forwarded the call to a type without that method, or if the current object refused
+    // it. In both cases the call is not served.
     const hidden = (cause as Error | undefined)?.name ?? ''
     return { failed: HIDDEN.has(hidden) ? hidden : name, text: message }
   }
@@ -92,13 +99,16 @@ const HIDDEN: ReadonlySet<string> = new Set(['NoSuchMethod', 'Disallowed'])
 
 export const answerKey = (got: Answer): string => ('failed' in got ? got.failed : outcomeKey(got))
 
-/** A call as reports write it: getColor(1)@2. */
+/** Formats a call for reports, for example getColor(1)@2. */
 export function formatCall(setup: Pick<CheckSetup, 'from' | 'to'>, call: Call): string {
   const member = call.member === undefined ? '' : ` at member ${call.member + 1}`
   return `${call.method}(${call.args.map(argumentText).join(', ')})@${versionOf(setup, call.side)}${member}`
 }
 
-/** Whether a history has only calls that some SO or object serves, and at most one member is away, which nobody calls. */
+/**
+ * Whether a history can happen. Every call must be for a version that is served at that point, at most one member may be
+ * disconnected at a time, and a disconnected member must not be called.
+ */
 export function isPossible({ future, past }: CheckSetup, steps: readonly Step[]): boolean {
   const upgraded = new Set<number | undefined>()
   let away: number | undefined
@@ -121,7 +131,7 @@ export function callsOf(step: Step): Call[] {
   return step.do === 'cut' || step.do === 'unanswered' ? [step.first] : []
 }
 
-/** The domain of each argument, and the index of its value among the small ones. */
+/** Returns each argument's domain, and the argument's index among that domain's small values, or -1 if it is not one of them. */
 export function placesOf(spec: Specification, call: Call): [Domain<any>, number][] {
   const domains = methodOf(spec, call).args as Domain<any>[]
   return domains.map((domain, at) => [domain, domain.small.indexOf(call.args[at])])

@@ -1,7 +1,9 @@
 /**
- * Checks a *tower*: several upgrades of one class at once, after each was checked by itself (SPEC Q13). A node has one state for
- * each version. A shadow gives the effect of a call on the next version; mutators of that version with the same effect give the
- * one on the version after it.
+ * Checks several consecutive upgrades of one class together, after each has been checked on its own (SPEC Q13). Such a stack of
+ * upgrades is called a *tower*.
+ *
+ * The model has one state per version. A shadow gives a call's effect on the adjacent version. To carry that effect one version
+ * further, the check finds mutators of the adjacent version that have the same effect, and applies their shadows.
  */
 import fc from 'fast-check'
 import type { Value } from '../versions/author-api.ts'
@@ -11,7 +13,7 @@ import { type Call, effectOf, type Outcome, outcomeKey, type Pair, perform, shad
 import type { Domain, MethodModel, Specification, TypeModel } from './specification.ts'
 import type { CheckedCode, Stage, Subject } from './stage.ts'
 
-/** A call. `level` is the index of its version; the oldest is 0. */
+/** A call. `level` is the index of its version, starting at 0 for the oldest. */
 export type TowerCall = Omit<Call, 'side'> & { readonly level: number }
 export type TowerStep = ({ readonly do: 'call' } & TowerCall) | { readonly do: 'upgrade' } | { readonly do: 'restart' }
 
@@ -21,13 +23,13 @@ export interface TowerViolation {
 }
 
 export interface Tower {
-  /** One for each upgrade, from the oldest. */
+  /** One specification per upgrade, oldest first. */
   specs: readonly Specification[]
   codes: readonly CheckedCode[]
   stage: Stage
 }
 
-/** Most mutators that stand for one change of a version in between. */
+/** The maximum number of mutator calls that may be needed to reproduce one change in an intermediate version. */
 const MAX_WORDS = 3
 
 const typesOf = ({ specs }: Tower): TypeModel<any>[] => [specs[0]!.old, ...specs.map((spec) => spec.new)]
@@ -35,7 +37,7 @@ const versionsOf = ({ codes }: Tower): number[] => [codes[0]!.from, ...codes.map
 const modelOf = (types: readonly TypeModel<any>[], { level, method }: TowerCall): MethodModel<any> =>
   types[level]!.methods[method]!
 
-/** Interceptors that would miss calls, because the SO below them has no `effects`. */
+/** Describes the interceptors that would miss calls because the simulation object below them has no `effects` method. */
 export function findUnreachable({ codes }: Pick<Tower, 'codes'>): string[] {
   const found: string[] = []
   for (const [at, code] of codes.entries()) {
@@ -58,6 +60,7 @@ export function findUnreachable({ codes }: Pick<Tower, 'codes'>): string[] {
   return found
 }
 
+/** Runs the steps of one history on a node, keeps the model state of every version up to date, and compares each result with the model. */
 class TowerRun {
   readonly steps: string[] = []
   readonly #tower: Tower
@@ -127,7 +130,7 @@ class TowerRun {
     return predicate?.(this.#states[below], this.#states[below + 1], ...args) ?? false
   }
 
-  /** Changes the state of the call's own version, then those of each version above and below. */
+  /** Applies a mutator to the state of its own version, and then propagates the change to each newer and each older version. */
   #change(call: TowerCall): void {
     const before = this.#states
     this.#states = [...before]
@@ -158,7 +161,10 @@ const nameOf = (error: unknown): string => {
   return name === 'Disallowed' ? 'refused' : `${name}: ${message}`
 }
 
-/** The fewest mutators of a type that lead from one of its states to another. @throws Error if more than `MAX_WORDS` are needed */
+/**
+ * Finds the shortest sequence of mutator calls that leads from one state of a type to another.
+ * @throws Error if more than `MAX_WORDS` calls are needed
+ */
 function wordsFor(type: TypeModel<any>, level: number, from: unknown, to: unknown): TowerCall[] {
   const wanted = keyOf(to)
   let edge: { state: unknown; words: TowerCall[] }[] = [{ state: from, words: [] }]
@@ -193,7 +199,10 @@ function smallCallsOf(type: TypeModel<any>, level: number, kind: 'observer' | 'm
     )
 }
 
-/** Runs one history. All observers of all versions are called after every step, after the last one, or never. */
+/**
+ * Runs one history. `observe` says whether the observers of all versions are called after every step, only after the last step,
+ * or never.
+ */
 export async function runTower(
   tower: Tower,
   steps: readonly TowerStep[],
@@ -220,7 +229,10 @@ export async function runTower(
 
 const UPGRADE: TowerStep = { do: 'upgrade' }
 
-/** All short sequences of mutators, with the first of interchangeable values, on nodes of each version. */
+/**
+ * Generates every sequence of `length` mutator calls, once for each version that the node can run. Only the first of any
+ * interchangeable values is used.
+ */
 function* shortHistories(tower: Tower, length: number): Generator<TowerStep[]> {
   const types = typesOf(tower)
   const calls = types.flatMap((type, level) =>
@@ -241,7 +253,7 @@ export interface WholeReport {
   violation: TowerViolation | undefined
 }
 
-/** Tries short histories, the shortest first, then random ones with upgrades and crashes, which are shrunk. */
+/** Tries all short histories, shortest first, and then random histories with upgrades and crashes. A failing random history is shrunk. */
 export async function checkWhole(
   tower: Tower,
   options: { mutators: number; seed: number; histories: number; calls: number }
@@ -276,7 +288,7 @@ function stepOf(tower: Tower): fc.Arbitrary<TowerStep> {
   )
 }
 
-/** The violation with the one observer that shows it, in place of all. */
+/** Reruns a failing history with only the one observer call that reveals the violation. */
 async function shortened(tower: Tower, steps: readonly TowerStep[]): Promise<TowerViolation | undefined> {
   for (const [level, type] of typesOf(tower).entries()) {
     for (const call of smallCallsOf(type, level, 'observer')) {

@@ -1,6 +1,6 @@
 /**
- * Suggests how to avoid a violation (SPEC Q15): what SOs could refuse, the weakest first, or which calls they would have to intercept
- * to refuse nothing.
+ * Suggests ways to fix a violation (SPEC Q15). It finds either the smallest set of calls that the simulation objects could
+ * refuse, or the calls that they would have to intercept in order to refuse nothing.
  */
 import { CallError } from '../errors.ts'
 import type { Value } from '../versions/author-api.ts'
@@ -19,19 +19,19 @@ import { OutOfWork, Work } from './work.ts'
 export interface Refusal {
   phase: Phase
   method: string
-  /** A value for each argument, or null for any. */
+  /** The value to match for each argument, where null matches any value. */
   args: readonly (Value | null)[]
 }
 
 export interface SuggestBounds {
-  /** Most mutators of the histories that each candidate must stand. */
+  /** The maximum number of mutators in the histories that each candidate must pass. */
   mutators: number
   alike?: number
-  /** Approximate number of calls for one candidate. @default 20,000 */
+  /** The approximate number of calls to spend on one candidate. @default 20,000 */
   calls?: number
-  /** Candidates that are tried. Most fail at once, by a history that another one has failed by. @default 1,000 */
+  /** The maximum number of candidates to try. Most fail immediately, on a history that an earlier candidate failed. @default 1,000 */
   tries?: number
-  /** Called if it ends before all candidates were tried. */
+  /** Called if the search stops before it has tried all candidates. */
   gaveUp?: () => void
 }
 
@@ -40,7 +40,7 @@ const sideOf = (phase: Phase): Side => (phase === 'before' ? 'new' : 'old')
 const matches = (refusal: Refusal, method: string, args: readonly unknown[]): boolean =>
   refusal.method === method && refusal.args.every((one, at) => one === null || keyOf(one) === keyOf(args[at]))
 
-/** @returns the weakest refusals with which no short history has a violation; undefined if no candidate avoids it */
+/** Returns the weakest set of refusals under which no short history fails, or undefined if no candidate works. */
 export async function suggest(
   spec: Specification,
   code: CheckedCode,
@@ -52,7 +52,7 @@ export async function suggest(
     ...(future === null ? [] : ['before' as const]),
     ...(past === null ? [] : ['after' as const])
   ]
-  /** Histories by which candidates have failed, the last one first. */
+  /** The histories on which earlier candidates failed, most recent first. */
   const failed: (readonly Step[])[] = []
   const candidates = lattice(spec, phases)
   for (const refusals of candidates.slice(0, tries)) {
@@ -78,10 +78,13 @@ async function failsAgain(setup: CheckSetup, failed: (readonly Step[])[]): Promi
   return false
 }
 
-/** Most refusals together. */
+/** The maximum number of single refusals that are combined into pairs. */
 const MAX_SINGLE = 200
 
-/** All candidates: single refusals, values of one argument together, then pairs; each in the order of the calls that they refuse. */
+/**
+ * Returns all candidates: single refusals, sets of values for one argument, and pairs of refusals. Candidates that affect fewer
+ * methods and refuse fewer calls come first.
+ */
 function lattice(spec: Specification, phases: readonly Phase[]): Refusal[][] {
   const methods = phases.flatMap((phase) =>
     Object.entries(spec[sideOf(phase)].methods).map(([method, model]) => ({
@@ -126,11 +129,11 @@ function lattice(spec: Specification, phases: readonly Phase[]): Refusal[][] {
     .map(({ refusals }) => refusals)
 }
 
-/** Values that can be refused by themselves. Null stands for any value. */
+/** Returns the values that can be refused individually. Null is excluded because it is the wildcard. */
 const valuesOf = (domain: Domain<Value>): readonly Value[] =>
   domain.alike ? [] : domain.small.filter((value) => value !== null)
 
-/** Two of these values or more, but not all. */
+/** Returns the proper subsets that have at least two values. */
 function subsets(values: readonly Value[]): Value[][] {
   const found: Value[][] = []
   for (let bits = 1; bits < 2 ** values.length - 1; bits++) {
@@ -142,14 +145,17 @@ function subsets(values: readonly Value[]): Value[][] {
 
 export interface Interceptors {
   phase: Phase
-  /** Mutators of its delegate that the SO of this phase would have to intercept, too. */
+  /** The additional mutators of its delegate that this phase's simulation object would have to intercept. */
   methods: readonly string[]
 }
 
-/** Evaluations of a model, for all candidates together. */
+/** The budget for all candidates together, in model evaluations. */
 const INTERCEPTOR_WORK = 400_000
 
-/** The fewest interceptions with which the SOs could know all that they cannot know now. None if nothing is lacking. */
+/**
+ * Returns the fewest additional interceptions that would give the simulation objects all the information that they lack. The
+ * list is empty if they lack nothing.
+ */
 export function suggestInterceptors(spec: Specification, sight: Interceptions): Interceptors[] {
   const found: Interceptors[] = []
   for (const phase of ['before', 'after'] as const) {

@@ -1,6 +1,6 @@
 /**
- * Turns what a long random history has shown into a finding (SPEC Q41). Each function shortens the history, rules out the causes
- * for which the upgrade is not to blame, and decides how certain the fault is.
+ * Turns a failure in a long random history into a finding (SPEC Q41). Each `judge…` function shrinks the history, rules out
+ * causes that are unrelated to the upgrade, and decides how certain the fault is.
  */
 import { callText, clipped, type Finding, historyRows, responseText } from './findings.ts'
 import {
@@ -26,7 +26,7 @@ export type Verdict = { call: ChainCall } & ({ finding: Finding } | { gap: strin
 export interface Suspicion {
   setup: ChainSetup
   changes: ReadonlySet<string>
-  /** Whether the new class has a `start` method of its own, which is code that only an upgraded peer has run. */
+  /** Whether the new class has its own `start` method, which only an upgraded peer has run. */
   hasNewStart: boolean
 }
 
@@ -41,7 +41,7 @@ async function playBoth(setup: ChainSetup, history: PairedHistory, options?: Pee
   return [await play(setup, history, 0, options), await play(setup, history, 1, options)] as const
 }
 
-/** @param history its last call has different responses */
+/** Diagnoses a difference between the two peers. @param history a history whose last call gets different responses on the two peers */
 export async function judgeDifference(
   { setup, changes, hasNewStart }: Suspicion,
   history: PairedHistory
@@ -64,14 +64,14 @@ export async function judgeDifference(
   if ((isSameCode || call.level < setup.target) && (await dependsOnRestart(setup, short)))
     return { call, gap: 'a restart of the old version changes its responses too' }
   const isUnusual = callsIn(short).some((one) => one.isUnusual === true)
-  // JSON cannot express Infinity, so few callers send it.
+  // JSON cannot represent Infinity, so few callers send it.
   const isFarFetched = isUnusual && (a?.kind !== b?.kind || callsIn(short).some(({ args }) => hasInfinity(args)))
   const isCertain =
     isSameCode &&
     !isUnusual &&
     !hasNewStart &&
     runs.flat().every((one) => one.kind !== 'none') &&
-    // A migration may drop what has expired.
+    // A migration may legitimately drop expired data.
     steps.every((step) => step.do !== 'elapse') &&
     !(await dependsOnVersionNumber(setup, short))
   const rollsBack = steps.some((step) => step.do === 'move' && Math.max(...step.levels) > setup.target)
@@ -89,14 +89,14 @@ export async function judgeDifference(
   return { call, finding }
 }
 
-/** Whether the last response changes with the random numbers that starts and migrations draw, or without any cause. */
+/** Whether the last response changes when starts and migrations get different random numbers, or is otherwise nondeterministic. */
 async function dependsOnChance(setup: ChainSetup, { first, steps }: PairedHistory, runs: readonly Response[][]) {
   const reseeded = steps.map((step) => (step.do === 'move' ? { ...step, seed: step.seed + 1 } : step))
   const again = await playBoth(setup, { first, steps: reseeded }, FRESH)
   return again.some((run, side) => !isSameResponse(run.at(-1), runs[side]!.at(-1)))
 }
 
-/** Whether the last response changes if a peer that never takes the new version restarts at the same moments. */
+/** Whether restarts alone change the last response, on a peer that never upgrades to the new version. */
 async function dependsOnRestart(setup: ChainSetup, { first, steps }: PairedHistory): Promise<boolean> {
   let level = first
   const restarts = new Set<PairedStep>()
@@ -114,13 +114,16 @@ async function dependsOnRestart(setup: ChainSetup, { first, steps }: PairedHisto
   return !isSameResponse(one.at(-1), other.at(-1))
 }
 
-/** The calls at the version of the last call, on a peer that runs only that version. */
+/** Reduces a history to the calls that use the last call's version, on a peer that runs only that version. */
 function alone(history: PairedHistory): PairedHistory {
   const { level } = history.steps.at(-1) as ChainCall
   return { first: level, steps: callsIn(history).filter((call) => call.level === level) }
 }
 
-/** A rollback runs the old class under a new version number, which the class may return. */
+/**
+ * Whether the last response depends on `context.version`. A rollback runs the old class under a new version number, which the
+ * class may return.
+ */
 async function dependsOnVersionNumber(setup: ChainSetup, history: PairedHistory): Promise<boolean> {
   const one = await play(setup, alone(history), 0)
   const other = await play(setup, alone(history), 0, { renumbered: 1 })
@@ -131,7 +134,7 @@ export function misfitAt(step: PairedStep, response: Response | undefined): Misf
   return step.do === 'call' && response?.kind === 'value' ? misfitOf(response.value, step.method.result) : undefined
 }
 
-/** The history of one of the two peers. */
+/** Extracts the history of one of the two peers, up to and including step `last`. */
 export const ofOnePeer = ({ first, steps }: PairedHistory, side: 0 | 1, last: number): PairedHistory => ({
   first,
   steps: withLevels(steps.slice(0, last + 1), (levels) => [levels[side], levels[side]])
@@ -139,7 +142,11 @@ export const ofOnePeer = ({ first, steps }: PairedHistory, side: 0 | 1, last: nu
 
 const indexOrNone = (at: number): number | undefined => (at < 0 ? undefined : at)
 
-/** @param history of one peer, whose last response does not fit its type @returns undefined if the upgrade is not the cause */
+/**
+ * Diagnoses a response that does not match its declared type.
+ * @param history a single peer's history that ends with that response
+ * @returns undefined if the upgrade is not the cause
+ */
 export async function judgeMisfit(
   { setup, hasNewStart }: Suspicion,
   history: PairedHistory,
@@ -170,10 +177,10 @@ export async function judgeMisfit(
   }
 }
 
-/** Marks the code of a hand-written SO in a route. */
+/** The marker for a hand-written simulation object in a response's `route`. */
 export const WRITTEN_ADAPTER = 'adapter:'
 
-/** @param history of one peer, in whose last step a conversion threw or an object did not start */
+/** Diagnoses a failure. @param history a single peer's history, in whose last step a conversion threw or an object failed to start */
 export async function judgeFailure(
   { setup }: Suspicion,
   history: PairedHistory,

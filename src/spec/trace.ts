@@ -1,4 +1,4 @@
-/** What the code of a link does while one history is played: its delegate calls, its writes, and what it logs. */
+/** Traces what a link's code does during one history: its delegate calls, its writes and its log messages. */
 import type { Interface } from '../upgrade/manifest.ts'
 import type { KeyValueStore, SimulationContext, Value } from '../versions/author-api.ts'
 import { argumentText } from './deep-equality.ts'
@@ -7,7 +7,7 @@ type Say = (text: string) => void
 
 const callText = (method: string, args: readonly unknown[]): string => `${method}(${args.map(argumentText).join(', ')})`
 
-/** The context of a link that tells what its code does. */
+/** Wraps a link's context so that the code's actions are reported to `say`. */
 export function traced(title: string, context: SimulationContext, { methods }: Interface, say: Say): SimulationContext {
   const { delegate } = context
   const around: PropertyDescriptorMap = {

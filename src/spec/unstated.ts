@@ -1,6 +1,7 @@
 /**
- * What a specification does not state, and callers rely on all the same (SPEC Q6, Q37): how long something stays, and the names of
- * exceptions. The measure is a node that has only the caller's version: a difference from the model counts if that node has none.
+ * Checks two things that callers rely on even if the specification does not mention them: how long data is kept, and the names
+ * of errors (SPEC Q6, Q37). The reference is a node that runs only the caller's version. A deviation from the model counts as a
+ * violation only if that node does not deviate too.
  */
 import { errorName, isExpectedError } from './accepted-answers.ts'
 import { type Call, methodOf, type Outcome, type Pair, THROWN } from './model.ts'
@@ -17,30 +18,33 @@ import {
   type Violation
 } from './steps.ts'
 
-/** What is used here of the options of the judge. The others are passed on. */
+/** The options of `judge` that this file uses. Any others are passed through. */
 interface PlayOptions {
   draft?: boolean
   trace?: (line: Line, must: string, pair: Pair) => void
 }
 
-/** Runs a history. @returns the first difference from the model */
+/** Runs a history and returns its first deviation from the model. */
 type Play = (setup: CheckSetup, steps: readonly Step[], options: PlayOptions) => Promise<Violation | undefined>
 
-/** Begins `expected` of a violation where the model throws. */
+/** The prefix of a violation's `expected` when the model throws. */
 export const AN_EXCEPTION = 'an exception: '
 
-/** Methods whose own object does not throw the names that their model has: these were not meant to be compared. */
+/**
+ * The methods for which even the class of their own version throws a different error name from the model. The author evidently
+ * did not intend these names to be compared.
+ */
 const unnamed = new WeakMap<Specification, Set<string>>()
 const titleOf = ({ side, method }: Call): string => `${side} ${method}`
 
-/** Whether the code throws another name than the model, in a specification that does not say whether that matters. */
+/** Whether the code throws an error with a different name from the model's, in a specification that does not set `errors`. */
 export function hasOtherName(spec: Specification, call: Call, wanted: Outcome, got: Answer): boolean {
   if (spec.errors !== undefined || !('throws' in wanted) || !('failed' in got)) return false
   if (errorName(wanted.throws) === undefined || isExpectedError('name', got.text, wanted.throws)) return false
   return spec.corrects?.includes(call.method) !== true && unnamed.get(spec)?.has(titleOf(call)) !== true
 }
 
-/** @returns the first difference that counts */
+/** Runs a history and returns the first deviation that counts as a violation. */
 export async function judgeUnstated(
   setup: CheckSetup,
   steps: readonly Step[],
@@ -67,7 +71,10 @@ export async function judgeUnstated(
 const isOtherException = ({ lines, expected }: Violation): boolean =>
   lines.at(-1)!.got === THROWN && expected.startsWith(AN_EXCEPTION)
 
-/** Whether the object of the caller's version throws the name that the model has; undefined if this history cannot tell. */
+/**
+ * Whether the class of the caller's version throws the error name that the model expects. Returns undefined if this history
+ * cannot tell.
+ */
 async function keepsName(setup: CheckSetup, found: Violation, play: Play): Promise<boolean | undefined> {
   const alone = aloneIn(setup.spec, found)
   if (alone === undefined) return undefined
@@ -80,7 +87,10 @@ async function keepsName(setup: CheckSetup, found: Violation, play: Play): Promi
   return own.lines.length === alone.length && isOtherException(own) ? false : undefined
 }
 
-/** The history on a node that has only the version of the last call; undefined if anything else has changed the state. */
+/**
+ * Rewrites a history for a node that runs only the last call's version. Returns undefined if calls of the other version have
+ * changed the state.
+ */
 function aloneIn(spec: Specification, { lines }: Violation): Step[] | undefined {
   const all = lines.map((line) => line.step)
   const last = all.at(-1)!

@@ -1,12 +1,15 @@
-/** The declared types of methods as plain data (SPEC Q40). The check generates arguments from them, and compares responses with them. */
+/**
+ * Represents the declared types of methods as plain data (SPEC Q40). The check uses them to generate arguments and to validate
+ * responses.
+ */
 
 export type ValueType =
-  /** `unknown` also stands for a type that is not declared, or that this model cannot express. */
+  /** `unknown` is also used for a type that is not declared or that this representation cannot express. */
   | { readonly kind: 'unknown' | 'void' | 'string' | 'number' | 'bigint' | 'boolean' | 'date' | 'bytes' }
   | { readonly kind: 'literal'; readonly value: string | number | boolean | null | undefined }
   | { readonly kind: 'list'; readonly of: ValueType }
   | { readonly kind: 'tuple'; readonly items: readonly Field[] }
-  /** `others` is the type of the fields that are not named, as in a `Record`. */
+  /** `others` is the type of any additional fields, as in a `Record`. */
   | { readonly kind: 'object'; readonly fields: readonly Field[]; readonly others?: ValueType }
   | { readonly kind: 'union'; readonly of: readonly ValueType[] }
 
@@ -25,9 +28,9 @@ export interface Signature {
 export const UNKNOWN: ValueType = { kind: 'unknown' }
 
 export interface Misfit {
-  /** Names the place and the problem but no value, so that it is the same for all responses with this fault. */
+  /** Describes the location and the problem without the value, so that all responses with the same fault have the same description. */
   readonly text: string
-  /** A required field is missing. Other misfits can result from generated arguments that real callers never send. */
+  /** Whether a required field is missing. Other mismatches may be caused by generated arguments that real callers never send. */
   readonly isMissingField: boolean
 }
 
@@ -50,14 +53,14 @@ const IS_OF_KIND: Readonly<Record<string, (value: unknown) => boolean>> = {
   object: isRecord
 }
 
-/** @returns how a value differs from its type, or undefined if it fits. Fields that the type does not name are allowed. */
+/** Describes how a value fails to match a type, or returns undefined if it matches. Extra fields are allowed. */
 export function misfitOf(value: unknown, type: ValueType, path = 'the response'): Misfit | undefined {
   const wrong = (problem: string): Misfit => ({ text: `${path} ${problem}`, isMissingField: false })
   if (IS_OF_KIND[type.kind]?.(value) === false) return wrong(`is not of the type ${type.kind}`)
   const inside = (name: string): string => (path === 'the response' ? `the field ${name}` : `${path}.${name}`)
   switch (type.kind) {
     case 'literal':
-      // Callers receive null where a method returns undefined.
+      // Callers receive null when a method returns undefined.
       return (value ?? null) === (type.value ?? null) ? undefined : wrong(`is not ${JSON.stringify(type.value)}`)
     case 'list':
       return firstOf(value as unknown[], (item) =>

@@ -1,4 +1,7 @@
-/** Tells violations of *sequence* from those of *type*: whether one version's own answers can be explained at all (SPEC Q6). */
+/**
+ * Classifies a violation (SPEC Q6). It is a *type* violation if the results that one version's callers got are impossible for
+ * that type, whatever other callers did in between. Otherwise it is a *sequence* violation.
+ */
 
 import { isAccepted } from './accepted-answers.ts'
 import {
@@ -18,10 +21,13 @@ import { eraseNames, withoutNames } from './opaque.ts'
 import type { Specification } from './specification.ts'
 import type { Answer, Line } from './steps.ts'
 
-/** Limit of states that are followed. Beyond it an answer counts as explained. */
+/** The maximum number of states to track. Beyond this limit, the results are assumed to be explainable. */
 const MAX_STATES = 2_000
 
-/** The states of one type by their keys, and those that one mutator leads to. Cached, since histories repeat them. */
+/**
+ * A cache of one type's states by key, and of the states that are one mutator call away from each. Many histories visit the
+ * same states.
+ */
 class States {
   readonly #spec: Specification
   readonly #side: Side
@@ -42,7 +48,7 @@ class States {
     return this.#states.get(key)!.state
   }
 
-  /** These states, and all that calls by others can lead to. */
+  /** Returns the given states and every state that other callers could reach from them. */
   closed(keys: Iterable<string>): Set<string> {
     const all = new Set(keys)
     for (const key of all) {
@@ -72,8 +78,8 @@ function statesOf(spec: Specification, side: Side): States {
 }
 
 /**
- * Whether calls by others, at any points, can explain the answers of one side's own calls. If so, the violation is of
- * *sequence*; else the link does not behave as its own type.
+ * Whether the results of one version's calls could be explained by other callers making calls in between. If so, the violation
+ * is a *sequence* violation. Otherwise the link does not implement its own type.
  */
 export function isExplained(
   spec: Specification,
@@ -98,7 +104,7 @@ export function isExplained(
       const state = states.at(key)
       const { args } = resolveArgs(spec, { old: state, next: state } as Pair, step)
       const done = perform(step.method, model, state, args)
-      // Opaque texts are not compared here: which one was answered says nothing about the type.
+      // Generated values are ignored here, because which of them was returned says nothing about the type.
       const isRight =
         eraseNames(outcomeKey(done)) === eraseNames(got) ||
         (answer !== undefined &&

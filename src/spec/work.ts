@@ -1,15 +1,16 @@
-/**
- * A bound on the work of a search, counted in its steps and not by a clock, so that the same input always has the same result
- * (SPEC Q32).
- */
+/** A work budget for searches (SPEC Q32). It counts steps rather than time, so that the same input always gives the same result. */
 export class OutOfWork extends Error {
   override name = 'OutOfWork'
 }
 
+/**
+ * The remaining budget of one search. `spend` aborts the search with an exception when the budget runs out, and `within`
+ * catches that exception.
+ */
 export class Work {
   #left: number
 
-  /** @param most about as many evaluations of a model */
+  /** @param most the budget, roughly in model evaluations */
   constructor(most = Number.POSITIVE_INFINITY) {
     this.#left = most
   }
@@ -18,25 +19,25 @@ export class Work {
     return this.#left < 0
   }
 
-  /** A bound of its own, with a share of what is left. */
+  /** Splits off a fraction of the remaining budget as a separate budget. */
   part(share: number): Work {
     const steps = this.#left * share
     if (Number.isFinite(steps)) this.#left -= steps
     return new Work(steps)
   }
 
-  /** Takes back what a part has not used. */
+  /** Takes back the unused remainder of a budget created by `part`. */
   join(part: Work): void {
     if (Number.isFinite(this.#left)) this.#left += Math.max(0, part.#left)
   }
 
-  /** @throws OutOfWork beyond the bound */
+  /** @throws OutOfWork if the budget is exhausted */
   spend(steps = 1): void {
     this.#left -= steps
     if (this.#left < 0) throw new OutOfWork()
   }
 
-  /** Runs a search. @returns whether it came to its end */
+  /** Runs a search, and returns whether it finished within the budget. */
   within(search: () => void): boolean {
     if (this.isDone) return false
     try {
