@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { existsSync, globSync, readFileSync } from 'node:fs'
 import { dirname, join, normalize } from 'node:path'
+import { buildSync } from 'esbuild'
 
 const ROOT = join(import.meta.dirname, '..')
 
@@ -133,6 +134,21 @@ describe('layers', () => {
     assert.ok(loaded.includes('src/overlay/peer.ts'))
     assert.deepEqual(
       loaded.filter((file) => /^(test\/)?sim\//.test(file)),
+      []
+    )
+  })
+
+  it('the dashboard does not bundle the schema library', () => {
+    const { metafile } = buildSync({
+      entryPoints: [join(ROOT, 'node/http/page/page.tsx')],
+      bundle: true,
+      write: false,
+      metafile: true
+    })
+    const inputs = Object.keys(metafile.inputs)
+    assert.ok(inputs.some((path) => path.includes('/preact/')))
+    assert.deepEqual(
+      inputs.filter((path) => path.includes('/zod/')),
       []
     )
   })

@@ -4,9 +4,9 @@
  */
 import { formatDuration } from '../../src/schedule/duration.ts'
 import { findDecisions } from './decision-concerns.ts'
-import { caseOf } from './fleet-health.ts'
+import { caseOf, explains } from './fleet-health.ts'
 import type { Found, Known } from './found-concern.ts'
-import { explains, type HostProblem, hostProblemsOf } from './host-problems.ts'
+import { type HostProblem, hostProblemsOf } from './host-problems.ts'
 import { exclusionOf, isGone, namesIn } from './peer-status.ts'
 import type { Concern, ConcernKind, Grade, PeerStatus } from './status.ts'
 import { findExpiringTickets } from './ticket-concerns.ts'

@@ -9,7 +9,7 @@ import {
   isConclusive,
   isMuchSlower
 } from '../../src/schedule/traffic-comparison.ts'
-import { explains, type HostProblem } from './host-problems.ts'
+import type { HostProblem } from './host-problems.ts'
 import { isDown, isGone } from './peer-status.ts'
 import type { ObjectTally } from './rollout-timeline.ts'
 import type { Case, LineageHealth, Origin, PeerStatus, Symptom, VersionHealth } from './status.ts'
@@ -195,3 +195,7 @@ function totalOf(counts: readonly { calls: number; failed: number }[]): VersionH
   const sum = (what: 'calls' | 'failed'): number => counts.reduce((all, one) => all + one[what], 0)
   return { calls: sum('calls'), failed: sum('failed') }
 }
+
+/** Whether a problem is a likely cause when this object fails on this peer. */
+export const explains = (problem: HostProblem, peer: string, object: string): boolean =>
+  problem.explainsFailures && problem.peer === peer && (problem.object ?? object) === object

@@ -69,7 +69,3 @@ function ownAlarms({ alarms, at, peer }: Known): HostProblem[] {
     return { ...advice, peer, grade: 'poor', text: `alarm ${name}`, cause, fix, isLocal: true }
   })
 }
-
-/** Whether a problem is a likely cause when this object fails on this peer. */
-export const explains = (problem: HostProblem, peer: string, object: string): boolean =>
-  problem.explainsFailures && problem.peer === peer && (problem.object ?? object) === object

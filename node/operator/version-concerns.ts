@@ -3,8 +3,9 @@
  * of the whole fleet does not repair one host, and it puts all other hosts through another upgrade.
  */
 import { formatCount } from '../../src/format.ts'
+import { explains } from './fleet-health.ts'
 import type { Found, Known } from './found-concern.ts'
-import { explains, type HostProblem } from './host-problems.ts'
+import type { HostProblem } from './host-problems.ts'
 import { isAboutCalls, isGone, namesIn } from './peer-status.ts'
 import { fixForHost, REPLACE_IT } from './remedies.ts'
 import type { Case, LineageHealth, Origin, Symptom, VersionHealth } from './status.ts'

@@ -2,7 +2,7 @@
  * Compares the calls of one period with those of another (SPEC S23, S51). Guards, the status and a peer's own history all use these tests,
  * so they agree on what "worse" means.
  */
-import { MILLION, type Slower, type Worse } from './schedule.ts'
+import type { Slower, Worse } from './schedule.ts'
 
 export interface CallCounts {
   readonly calls: number
@@ -48,7 +48,7 @@ export function deviation(a: CallCounts, b: CallCounts): number {
 export function exceedsLimits(now: CallCounts, before: CallCounts, limits = DEFAULT_WORSE): boolean {
   const [rate, baseline, factor] = [failureRate(now), failureRate(before), limits.factorPercent / 100]
   const isMultiple = rate > baseline * factor || (1 - rate) * factor < 1 - baseline
-  return isMultiple && (rate - baseline) * MILLION > limits.differencePerMillion
+  return isMultiple && (rate - baseline) * 1e6 > limits.differencePerMillion
 }
 
 /** Whether more calls fail than before, by both limits and by more than chance. */
