@@ -6,7 +6,7 @@ import { lstatSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal } from '../../src/errors.ts'
-import { tryLock } from '../sqlite/sqlite.ts'
+import { tryLock } from '../store/data-directory.ts'
 
 /** Longer than any pause. */
 const TURN_TIMEOUT_MS = 60_000

@@ -3,11 +3,9 @@
  * for a used-up quota, and for a disk without room for one more file, it reports an I/O error.
  */
 import { randomFillSync } from 'node:crypto'
-import { existsSync, lchownSync, writeFileSync } from 'node:fs'
+import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
-import { refuseLink } from '../files/directories.ts'
-import { canReach, type Owner, withRightsOf } from '../files/owner-rights.ts'
 import { removeFile } from '../files/removed-trees.ts'
 import { lacksSpace } from '../os/system-errors.ts'
 
@@ -56,33 +54,4 @@ function isOutOfRoom(directory: string): boolean {
   } finally {
     removeFile(file)
   }
-}
-
-/**
- * Locks a file against other processes, by an empty database. The system releases the lock when its process exits.
- *
- * Root creates the file with the permissions of the peer's user, who needs the lock next and could redirect root with a symlink. That is
- * impossible if the user cannot reach the directory, because SQLite opens a file by its absolute path. Root then gives the file away.
- *
- * @param owner the peer's user
- * @param directory a directory of that user, in or below which the file lies
- * @returns a database whose `close` releases the lock, or undefined if another process holds the lock
- */
-export function tryLock(file: string, owner: Owner, directory: string, timeoutMs = 0): DatabaseSync | undefined {
-  const take = (): DatabaseSync | undefined => {
-    refuseLink(file)
-    const lock = openDatabase(file, { timeout: timeoutMs })
-    try {
-      lock.exec('BEGIN EXCLUSIVE')
-      return lock
-    } catch (error) {
-      lock.close()
-      if (sqliteCodeOf(error) === SQLITE_BUSY) return undefined
-      throw error
-    }
-  }
-  if (canReach(owner, directory)) return withRightsOf(owner, take)
-  const lock = take()
-  for (const path of [file, `${file}-journal`]) if (existsSync(path)) lchownSync(path, owner.uid, owner.gid)
-  return lock
 }

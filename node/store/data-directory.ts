@@ -3,15 +3,17 @@
  * and replaced as a whole by a backup (D35).
  */
 
-import { existsSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
+import { existsSync, lchownSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
+import type { DatabaseSync } from 'node:sqlite'
 import { Refusal } from '../../src/errors.ts'
-import { move, moveDurably } from '../files/directories.ts'
+import { move, moveDurably, refuseLink } from '../files/directories.ts'
 import { syncNow } from '../files/file-sync.ts'
+import { canReach, type Owner, withRightsOf } from '../files/owner-rights.ts'
 import { removeFile, removeTreeSync } from '../files/removed-trees.ts'
 import { Draft } from '../files/whole-file.ts'
 import { obstacle } from '../os/system-errors.ts'
-import { openDatabase, tryLock } from '../sqlite/sqlite.ts'
+import { openDatabase, SQLITE_BUSY, sqliteCodeOf } from '../sqlite/sqlite.ts'
 
 /** Format of the tables and values. Each change raises it, and earlier formats stay readable. */
 export const FORMAT = 1
@@ -117,6 +119,35 @@ const DONE = 'restored.done'
 const RESTORING = 'restoring'
 
 export const restoreDraft = (directory: string): string => join(directory, DRAFT)
+
+/**
+ * Locks a file against other processes, by an empty database. The system releases the lock when its process exits.
+ *
+ * Root creates the file with the permissions of the peer's user, who needs the lock next and could redirect root with a symlink. That is
+ * impossible if the user cannot reach the directory, because SQLite opens a file by its absolute path. Root then gives the file away.
+ *
+ * @param owner the peer's user
+ * @param directory a directory of that user, in or below which the file lies
+ * @returns a database whose `close` releases the lock, or undefined if another process holds the lock
+ */
+export function tryLock(file: string, owner: Owner, directory: string, timeoutMs = 0): DatabaseSync | undefined {
+  const take = (): DatabaseSync | undefined => {
+    refuseLink(file)
+    const lock = openDatabase(file, { timeout: timeoutMs })
+    try {
+      lock.exec('BEGIN EXCLUSIVE')
+      return lock
+    } catch (error) {
+      lock.close()
+      if (sqliteCodeOf(error) === SQLITE_BUSY) return undefined
+      throw error
+    }
+  }
+  if (canReach(owner, directory)) return withRightsOf(owner, take)
+  const lock = take()
+  for (const path of [file, `${file}-journal`]) if (existsSync(path)) lchownSync(path, owner.uid, owner.gid)
+  return lock
+}
 
 /** Only one process at a time restores a directory. @returns how to end that @throws Refusal Locked */
 export function lockRestore(directory: string): () => void {

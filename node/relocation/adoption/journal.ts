@@ -17,7 +17,7 @@ import type { Source } from '../../files/mirror.ts'
 import { belongsToRoot, type Owner } from '../../files/owner-rights.ts'
 import type { ListeningAddress } from '../../os/listening-ports.ts'
 import { obstacle } from '../../os/system-errors.ts'
-import { tryLock } from '../../sqlite/sqlite.ts'
+import { tryLock } from '../../store/data-directory.ts'
 import { asPeer, directoryOf, readJson, writeJson } from './adoption-directory.ts'
 import type { Commands } from './old-service.ts'
 

@@ -2,13 +2,13 @@
  * What is special about the adoption of a server (SPEC X15). The server is never started on trial, and after its commit it cannot fail back.
  * So everything that can be learned from the old service's processes and sockets is checked before that service stops.
  */
-import { lstatSync, readFileSync, readlinkSync, type Stats } from 'node:fs'
+import { lstatSync, type Stats } from 'node:fs'
 import { Refusal } from '../../../src/errors.ts'
 import { isWithin, shownPath } from '../../files/byte-paths.ts'
 import { walk } from '../../files/held-directory.ts'
 import { addressesOf, holdersOf, type ListeningAddress } from '../../os/listening-ports.ts'
 import { openFilesBelow } from '../../os/open-files.ts'
-import { processIds, unlessUnreadable } from '../../os/processes.ts'
+import { processIds, readProcessLink, residentOf } from '../../os/processes.ts'
 import { processesOfUnit } from './old-service.ts'
 import type { ServerView } from './peer-requests.ts'
 
@@ -52,7 +52,7 @@ export class OldServer {
         fix: 'free that port, or change "ports" in the recipe'
       })
     }
-    const usedMib = Math.max(0, ...this.#pids.map(residentMib))
+    const usedMib = Math.floor(Math.max(0, ...this.#pids.map(residentOf)) / 2 ** 20)
     if (server.memoryLimitMib === null || usedMib <= server.memoryLimitMib) return
     const problem = `the service uses ${usedMib} MiB of memory, and the peer kills a server at ${server.memoryLimitMib} MiB`
     throw new Refusal('Usage', problem, { fix: 'restart the peer with a higher --server-memory-limit' })
@@ -85,15 +85,10 @@ function isKept(address: string, { addresses }: ServerView): boolean {
 export function usersOf(paths: readonly string[]): number[] {
   if (process.platform !== 'linux') return []
   const runsThere = (pid: number): boolean => {
-    const directory = unlessUnreadable(() => readlinkSync(`/proc/${pid}/cwd`)) ?? ''
+    const directory = readProcessLink(pid, 'cwd')
     return paths.some((path) => isWithin(directory, path)) && addressesOf([pid]).length > 0
   }
   return [...openFilesBelow(paths, true).map(({ pid }) => pid), ...processIds().filter(runsThere)]
-}
-
-function residentMib(pid: number): number {
-  const status = unlessUnreadable(() => readFileSync(`/proc/${pid}/status`, 'latin1')) ?? ''
-  return Math.floor(Number(/^VmRSS:\s+(\d+)/m.exec(status)?.[1] ?? 0) / 1024)
 }
 
 /**

@@ -257,8 +257,7 @@ async function prepareObjects(
     const groups: string[] = []
     prepared.push({ object, version, groups })
     if (!(await asOwner(() => existsSync(join(directory, STATE_FILE))))) continue
-    if (members.length === 0)
-      await asOwner(() => withState(directory, async (own) => void groups.push(...distrustCopy(own))))
+    if (members.length === 0) groups.push(...(await asOwner(() => withState(directory, distrustCopy))))
     const scratch = join(draft, 'merging')
     for (const member of members) {
       const pairs = stateOf(member, object, scratch)
@@ -280,26 +279,14 @@ function stateOf(member: string, object: string, scratch: string): Pair[] {
 }
 
 async function mergeMember(directory: string, scratch: string): Promise<number> {
-  let merged = 0
-  await withState(directory, (own) =>
-    withState(scratch, async (other) => {
-      merged = mergeCopies(own, other)
-    })
-  )
+  const merged = withState(directory, (own) => withState(scratch, (other) => mergeCopies(own, other)))
   await removeTree(scratch)
   return merged
 }
 
-async function withState(
-  directory: string,
-  use: (state: ReturnType<ObjectState['space']>) => Promise<void>
-): Promise<void> {
-  const state = new ObjectState(directory, { bulk: true })
-  try {
-    await use(state.space(spaceOf('current', 0)))
-  } catch (error) {
-    state.drop()
-    throw error
-  }
+function withState<Result>(directory: string, use: (state: ReturnType<ObjectState['space']>) => Result): Result {
+  using state = new ObjectState(directory, { bulk: true })
+  const result = use(state.space(spaceOf('current', 0)))
   state.close()
+  return result
 }

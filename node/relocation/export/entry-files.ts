@@ -51,20 +51,16 @@ export function writeEntries(
   { version, code }: { version: number; code: ClassCode },
   to: { entries: string | undefined; others: string }
 ): WrittenEntries {
-  const state = new ObjectState(attempt, { bulk: true })
-  try {
-    const own = state.space(spaceOf('current', 0))
-    const groups = groupsOf(own)
-    const unreadable: Line[] = []
-    const entries = to.entries === undefined ? 0 : writeLines(to.entries, entriesOf(own, groups, code, unreadable))
-    return {
-      entries,
-      others: writeLines(to.others, othersOf(state, own, version, unreadable), false),
-      unreadable: unreadable.length,
-      groups: groups.filter((one) => one !== null)
-    }
-  } finally {
-    state.drop()
+  using state = new ObjectState(attempt, { bulk: true })
+  const own = state.space(spaceOf('current', 0))
+  const groups = groupsOf(own)
+  const unreadable: Line[] = []
+  const entries = to.entries === undefined ? 0 : writeLines(to.entries, entriesOf(own, groups, code, unreadable))
+  return {
+    entries,
+    others: writeLines(to.others, othersOf(state, own, version, unreadable), false),
+    unreadable: unreadable.length,
+    groups: groups.filter((one) => one !== null)
   }
 }
 

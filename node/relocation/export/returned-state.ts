@@ -3,16 +3,17 @@
  * another fleet: its classes begin with the state of the old ones. The export stays as it is, so that an interrupted copy is repeated.
  */
 
-import { existsSync, mkdirSync, readdirSync, readlinkSync, realpathSync } from 'node:fs'
+import { existsSync, mkdirSync, readdirSync, realpathSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { spaceOf } from '../../../src/versions/state-store.ts'
+import { isWithin } from '../../files/byte-paths.ts'
 import { checkSources, copyInto, mirror, type Pair } from '../../files/mirror.ts'
 import { withTemporaryDirectory } from '../../files/temporary-directories.ts'
 import { ownEntries } from '../../library/forms/side-rows.ts'
 import { openFilesBelow } from '../../os/open-files.ts'
-import { processIds, unlessUnreadable } from '../../os/processes.ts'
+import { processIds, readProcessLink } from '../../os/processes.ts'
 import { filesOf, ObjectState, STATE_FILE } from '../../sqlite/object-state.ts'
 import { checkPeerExists } from '../../store/data-directory.ts'
 import { checkSpace } from '../adoption/preconditions.ts'
@@ -210,12 +211,8 @@ function openCopy(directory: string, scratch: string): ObjectState {
 }
 
 function countEntries(attempt: string, scratch: string): number {
-  const state = openCopy(attempt, scratch)
-  try {
-    return [...ownEntries(state.space(OWN))].length
-  } finally {
-    state.drop()
-  }
+  using state = openCopy(attempt, scratch)
+  return [...ownEntries(state.space(OWN))].length
 }
 
 /**
@@ -223,16 +220,11 @@ function countEntries(attempt: string, scratch: string): number {
  * @returns path of a store without it; undefined for a replicated class
  */
 function stateOf(exported: string, scratch: string): string | undefined {
-  const old = openCopy(exported, `${scratch}-old`)
-  const state = new ObjectState(scratch, { bulk: true })
-  try {
-    if (groupsOf(old.space(OWN)).length > 0) return undefined
-    for (const [key, value] of ownEntries(old.space(OWN))) state.space(OWN).put(key, value)
-    state.close()
-  } finally {
-    state.drop()
-    old.drop()
-  }
+  using old = openCopy(exported, `${scratch}-old`)
+  using state = new ObjectState(scratch, { bulk: true })
+  if (groupsOf(old.space(OWN)).length > 0) return undefined
+  for (const [key, value] of ownEntries(old.space(OWN))) state.space(OWN).put(key, value)
+  state.close()
   return join(scratch, STATE_FILE)
 }
 
@@ -240,9 +232,6 @@ function stateOf(exported: string, scratch: string): string | undefined {
 function userOf(directory: string): string | undefined {
   const [opened] = openFilesBelow([directory])
   if (opened !== undefined) return `process ${opened.pid} (${opened.name}) has ${opened.file} open`
-  const pid = processIds().find((one) => {
-    const place = unlessUnreadable(() => readlinkSync(`/proc/${one}/cwd`)) ?? ''
-    return one !== process.pid && `${place}/`.startsWith(`${directory}/`)
-  })
+  const pid = processIds().find((one) => one !== process.pid && isWithin(readProcessLink(one, 'cwd'), directory))
   return pid === undefined ? undefined : `process ${pid} runs`
 }

@@ -8,6 +8,7 @@ import type { ObjectProgram } from '../../../src/upgrade/program.ts'
 import type { ServerProgram } from '../../../src/upgrade/server-recipe.ts'
 import { formatVariables, hostVariables, parseVariables } from '../../library/program/host-variables.ts'
 import { PATH } from '../../library/program/process.ts'
+import { findProgram } from '../../os/processes.ts'
 import { commandWords } from '../../runtime/server/hook.ts'
 import { conditionOf } from './blocked-units.ts'
 
@@ -202,12 +203,7 @@ function notesOn(name: string, program: ObjectProgram, known: number | undefined
 
 /** systemd wants the whole path of a program, and looks in other places than peers. */
 function programAt(name: string, directory: string): string {
-  if (name.includes('/')) return resolve(directory, name)
-  return (
-    PATH.split(':')
-      .map((one) => join(one, name))
-      .find(isExecutable) ?? name
-  )
+  return name.includes('/') ? resolve(directory, name) : (findProgram(name, PATH) ?? name)
 }
 
 /** A word as systemd reads it. In commands it replaces variables, too, which are for the program itself. */
