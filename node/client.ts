@@ -123,7 +123,8 @@ export async function createClient(init: ClientInit): Promise<Client> {
     const peer = peerOfAddress(address)
     seeds.set(peer, [...(seeds.get(peer) ?? []), address])
   }
-  if (seeds.size === 0) throw new Refusal('Usage', 'no peer to connect to: give the address of at least one')
+  if (seeds.size === 0)
+    throw new Refusal('Usage', 'there is no peer to connect to; pass the address of at least one peer')
   const credentials = await readCredentials(init.credentials)
   const { wires, close } = await openWires(fleet, credentials?.seed)
   const ticket = () => credentials?.ticket
@@ -143,7 +144,7 @@ async function readCredentials(
   const { ticket } = credentials
   const bytes =
     typeof ticket === 'string'
-      ? await readFile(ticket).catch(unreadable(ticket, 'give the file that "upstart admit --operator" wrote'))
+      ? await readFile(ticket).catch(unreadable(ticket, 'pass the file that "upstart admit --operator" wrote'))
       : ticket
   return { ticket: new TextDecoder().decode(bytes), seed: await readSeed(credentials.key) }
 }
@@ -161,7 +162,7 @@ function wiresOf(fleet: string, transport: Libp2pTransport): Wires {
       const wire = await transport.open(peer, protocolOf(fleet, name), signal)
       if (wire !== undefined) return wire
       throw new Refusal('WrongFleet', `peer ${peer} does not belong to fleet ${fleet.slice(0, 16)}`, {
-        fix: 'use its root.json'
+        fix: "use the root.json of that peer's fleet"
       })
     }
   }
@@ -242,8 +243,8 @@ class LightClient implements Client {
   async history(): Promise<History> {
     const history = historySchema.safeParse(await this.#ask((control) => control.history()))
     if (!history.success)
-      throw new Refusal('Malformed', 'the history of the peer cannot be read', {
-        fix: 'use the release of upstart that the peer runs'
+      throw new Refusal('Malformed', "cannot parse the peer's history", {
+        fix: 'use the same release of upstart as the peer'
       })
     return history.data as unknown as History
   }
@@ -283,7 +284,7 @@ class LightClient implements Client {
     const last = await control.injectEntry(bytes)
     if ('accepted' in last) return last.accepted
     throw new Refusal('WrongBundle', `the peer still lacks ${last.need.length} pieces of the bundle`, {
-      fix: 'inject it again'
+      fix: 'inject the upgrade again'
     })
   }
 
@@ -299,7 +300,7 @@ class LightClient implements Client {
       piece: async (index) => {
         const bytes = await this.#ask((control) => control.piece(sha256, index))
         if (createHash('sha256').update(bytes).digest('hex') === pieces[index]) return bytes
-        throw new Refusal('WrongBundle', `piece ${index} of the bundle is damaged at the peer`, {
+        throw new Refusal('WrongBundle', `the peer sent a damaged copy of piece ${index} of the bundle`, {
           fix: 'ask another peer'
         })
       }
@@ -389,10 +390,7 @@ class LightClient implements Client {
     const status = statusSchema.safeParse(await this.#ask((control) => control.status()))
     if (!status.success) {
       const issue = status.error.issues[0]
-      throw new Refusal(
-        'Malformed',
-        `the status of the peer cannot be read: ${issue?.path.join('.')}: ${issue?.message}`
-      )
+      throw new Refusal('Malformed', `cannot parse the peer's status: ${issue?.path.join('.')}: ${issue?.message}`)
     }
     this.#status = status.data as unknown as Status
     this.#statusAt = performance.now()

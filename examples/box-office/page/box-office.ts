@@ -1,7 +1,7 @@
 /**
- * Calls BoxOffice as callers of version 3 do, whatever the fleet runs. Written by "upstart init --client".
+ * Calls BoxOffice through the interface of version 3, whichever version the fleet runs. Written by "upstart init --client".
  *
- * A peer serves it by HTTP: upstart-peer --gateway BoxOffice@3=127.0.0.1:7001
+ * To serve it over HTTP, start a peer with: upstart-peer --gateway BoxOffice@3=127.0.0.1:7001
  *
  *     const client = connectBoxOffice('http://127.0.0.1:7001')
  */
@@ -16,7 +16,7 @@ export interface BoxOffice {
 
 export type Order = { price: number; zone: string }
 
-/** @param url of the gateway */
+/** @param url the URL of a peer's gateway */
 export function connectBoxOffice(url: string, options: ClientOptions = {}): BoxOffice {
   const call = callerOf(url, 'BoxOffice', options)
   return {
@@ -49,7 +49,7 @@ export interface ClientOptions {
   timeoutMs?: number
   /** The peer that responds, as in context.object. A function chooses it for each call. @default a peer that hosts the class */
   to?: CallTarget | ((method: string, args: readonly unknown[]) => CallTarget | undefined)
-  /** Further headers for each request. */
+  /** Additional headers for each request. */
   headers?: Readonly<Record<string, string>>
 }
 
@@ -147,7 +147,7 @@ async function attempt(address: string, call: PreparedCall, traits: MethodTraits
   }
 }
 
-/** Nothing listens there, so nothing was sent. */
+/** If the connection was refused, the call was certainly not sent. */
 const wasRefused = (error: unknown): boolean =>
   error instanceof Error && (error as { cause?: { code?: unknown } }).cause?.code === 'ECONNREFUSED'
 

@@ -70,7 +70,7 @@ async function checkChain(
     if (name === undefined || attempt === MAX_EXCLUDED)
       return { gaps: [`all methods, because ${stuck ?? outcome.failed}`] }
     for (const [one, version] of methods)
-      if (one === name) excluded.set(`${one}@${version}`, 'a generated call did not end')
+      if (one === name) excluded.set(`${one}@${version}`, 'a generated call did not return')
   }
 }
 
@@ -91,10 +91,7 @@ async function runChild(work: ChainWork, progress: (share: number) => void) {
   const kill = () => child.kill('SIGKILL')
   const { promise, resolve, reject } = Promise.withResolvers<Exclude<ChainMessage, { share: number }>>()
   child.on('message', (message: ChainMessage) => ('share' in message ? progress(message.share) : resolve(message)))
-  const end = ended(child).then(
-    (how) => resolve({ failed: `the code ended the process of the check (${how})` }),
-    reject
-  )
+  const end = ended(child).then((how) => resolve({ failed: `the code made the check's process exit (${how})` }), reject)
   // Sending fails only if the process has exited, which is reported above.
   child.send(work, () => undefined)
   return await withProcesses(kill, async () => {

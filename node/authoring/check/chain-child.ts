@@ -68,7 +68,7 @@ async function run(work: ChainWork, send: (message: ChainMessage) => void): Prom
   interceptChance()
   detachTimers()
   const code = new ChainCode(plan)
-  await watchdog.watch('the import of the modules', () => code.load())
+  await watchdog.watch('importing the modules', () => code.load())
   const { codes, versions, known, through, hasNewStart } = code
   const { needs = {} } = plan.versions[plan.target]!.upgrade
   const isOutOfTime = (): boolean => {
@@ -115,7 +115,8 @@ process.once('message', async (work: ChainWork) => {
   try {
     const report = await run(work, send)
     const [stray] = strays
-    if (stray !== undefined) report.gaps.push(`what follows an error outside of any call, which was ignored: ${stray}`)
+    if (stray !== undefined)
+      report.gaps.push(`the effects of an uncaught error outside any call, which the check ignored: ${stray}`)
     send({ report })
   } catch (error) {
     send({ failed: textOf(error) })

@@ -130,7 +130,7 @@ function lineageOf(newest: Link, parents: readonly Source[], retired: number): {
     const { parent, version }: Manifest = source.content
     source = parents.find(({ hash }) => hash === parent)
     if (source === undefined) {
-      const gap = `versions up to ${version - 1}, because their upgrade files are not given as --parent`
+      const gap = `versions up to ${version - 1}, because their upgrade files were not given as --parent`
       return { links, gaps: version - 1 > retired ? [gap] : [] }
     }
     const upgrade = source.content.classes.find(({ to }) => to === from)
@@ -145,14 +145,14 @@ function lineageOf(newest: Link, parents: readonly Source[], retired: number): {
 
 function obstacleOf(links: readonly Link[]): string | undefined {
   const upgrades = links.slice(-2).map(({ upgrade }) => upgrade)
-  if (upgrades.length < 2) return 'the upgrade file of the version before is not given as --parent'
+  if (upgrades.length < 2) return "the previous version's upgrade file was not given as --parent"
   if (upgrades.some((one) => findServer(one) !== undefined))
     return 'it is a server, whose requests the peer does not see ("upstart rehearse" tries its migration and its check hook)'
   if (upgrades.some(isProgram)) return 'the check does not run programs ("upstart rehearse" runs them on real data)'
   if (upgrades.every((one) => methodsForClients(one.interface, undefined).length === 0))
     return 'the check does not generate HTTP requests ("upstart rehearse --requests" replays recorded ones)'
   if (!CAN_DENY_NETWORK && upgrades.some(({ needs }) => Boolean(needs?.network)))
-    return 'the class uses the network, which this release of node cannot deny to generated calls'
+    return 'the class uses the network, and this release of Node cannot block network access for generated calls'
   return undefined
 }
 

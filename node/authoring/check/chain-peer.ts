@@ -77,7 +77,7 @@ export class MemoryPeer implements ChainPeer {
       // An object may finish starting in the background.
       await codeClock.hurry(HURRIED_MS)
     }
-    const response = await this.#step(`the start of version ${this.#versions[level]}`, seed, start, 'start')
+    const response = await this.#step(`starting version ${this.#versions[level]}`, seed, start, 'start')
     this.#isIdle = response.kind !== 'none'
     return response
   }
@@ -103,7 +103,7 @@ export class MemoryPeer implements ChainPeer {
     const start = async () => {
       for (let at = this.#versions.indexOf(this.#node!.highest); at < level; at++) await this.#node!.simulate()
     }
-    return await this.#step(`the start of the adapter for version ${version}`, 0, start, 'start')
+    return await this.#step(`starting the adapter for version ${version}`, 0, start, 'start')
   }
 
   async call({ level, method, args, seed }: ChainCall): Promise<Response> {
@@ -125,7 +125,7 @@ export class MemoryPeer implements ChainPeer {
 
   async close(): Promise<void> {
     const { watchdog, directory } = this.#around
-    if (this.#isIdle) await this.#step('the stop of the object', 0, () => this.#node!.close())
+    if (this.#isIdle) await this.#step('stopping the object', 0, () => this.#node!.close())
     codeClock.release()
     watchdog.forget()
     if (directory !== undefined) removeTreeSync(directory)
@@ -178,7 +178,7 @@ function responseTo(error: unknown, route: string, failure: Obstacle | undefined
   const causes = causesOf(error)
   const none = (obstacle: Obstacle, text = textOf(error)): Response => ({ kind: 'none', obstacle, text })
   const denied = causes.find((one) => hasCode(one, 'ERR_ACCESS_DENIED'))
-  if (denied !== undefined) return none('outside', 'it uses the network, other programs or files of the host')
+  if (denied !== undefined) return none('outside', 'it uses the network, other programs or files on the host')
   if (error instanceof Waits) return none('waits')
   if (error instanceof MigrationFailed) return conversionFailure(error.cause)
   if (failure !== undefined) return none(failure)

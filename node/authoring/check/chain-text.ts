@@ -39,7 +39,7 @@ function declarationText({ className, changes }: ChainReport, { declare }: Findi
     `changes: [${[...changes, ...names].map((one) => `'${one}'`).join(', ')}]`
   const others = declare.slice(0, -1)
   const alternative =
-    others.length === 0 ? '' : ` If it is ${others.join(' or ')} that changes, list that method instead.`
+    others.length === 0 ? '' : ` If the intended change is in ${others.join(' or ')}, list that method instead.`
   return `If this is intended, declare it for ${className} in upgrade.ts: ${listed(declare.slice(-1))}.${alternative}`
 }
 
@@ -101,7 +101,7 @@ export function verdictText(
   const open = [
     ...(count('different') === 0
       ? []
-      : [`${counted(count('different'), 'difference')} that callers can notice, for which --strict fails`]),
+      : [`${counted(count('different'), 'difference')} that callers can notice (--strict treats this as a failure)`]),
     ...(count('warning') === 0 ? [] : [counted(count('warning'), 'warning')]),
     ...(unchecked.length === 0
       ? []
@@ -113,5 +113,5 @@ export function verdictText(
   const methods = reports.flatMap((one) => one.methods)
   const exercised = methods.filter(({ gap }) => gap === null).length
   const compared = reports.reduce((sum, one) => sum + one.compared, 0)
-  return `no undeclared difference was found in ${counted(compared, 'response')} of ${exercised} of ${counted(methods.length, 'method')}, counted for each version`
+  return `no undeclared difference was found in ${counted(compared, 'response')}, covering ${exercised} of ${counted(methods.length, 'method')} (counted once per version)`
 }

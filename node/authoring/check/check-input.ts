@@ -124,9 +124,9 @@ async function oldObject(
     } else await file.close()
   }
   if (newest === undefined) {
-    const given = parents.map((path) => basename(path)).join(', ') || 'none is given'
-    throw new Refusal('UnknownClass', `class ${name} is in none of the earlier upgrade files (${given})`, {
-      fix: 'give the one that has it as --parent'
+    const given = parents.map((path) => basename(path)).join(', ') || 'none were given'
+    throw new Refusal('UnknownClass', `class ${name} is not in any of the earlier upgrade files (${given})`, {
+      fix: 'pass the upgrade file that contains it as --parent'
     })
   }
   try {
@@ -151,8 +151,9 @@ function classPlan(
 ): ClassPlan {
   const built = (module: string): string => join(next, bundledPath(module))
   const { future, past } = upgrade
-  if (future !== null) checkInterception(`${definition.future}, the future SO`, future, old.interface)
-  if (past !== null && past !== 'subtype') checkInterception(`${definition.past}, the past SO`, past, upgrade.interface)
+  if (future !== null) checkInterception(`${definition.future} (the future adapter)`, future, old.interface)
+  if (past !== null && past !== 'subtype')
+    checkInterception(`${definition.past} (the past adapter)`, past, upgrade.interface)
   return {
     from: old.version,
     to: version,

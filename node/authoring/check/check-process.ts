@@ -121,8 +121,10 @@ async function runChild(work: Work, progress: (text: string, share: number) => v
   ended(child)
     .then((how) => {
       const stuck = stuckIn(work.directory)
-      if (stuck !== null) throw new Refusal('Malformed', `the code under check: ${stuck}`)
-      throw new Refusal('Malformed', `the code under check ended its process (${how})`, { fix: 'remove what exits' })
+      if (stuck !== null) throw new Refusal('Malformed', `the code under check hangs: ${stuck}`)
+      throw new Refusal('Malformed', `the code under check made its process exit (${how})`, {
+        fix: 'remove the code that exits the process'
+      })
     })
     .catch(checked.reject)
   child.send(work)
@@ -151,7 +153,7 @@ function notModelled({ from, to, old, new: next, internal }: ClassPlan, spec: Sp
       .filter((method) => !(method in model.methods) && !internal.includes(method))
       .map((method) => `${method}@${version}`)
   )
-  return names.length === 0 ? [] : [`not checked, since the specification has no model of them: ${names.join(', ')}`]
+  return names.length === 0 ? [] : [`not checked, because the specification does not model them: ${names.join(', ')}`]
 }
 
 async function checkClass(
@@ -208,12 +210,12 @@ async function suggestionsFor(
  * where the trace shows only the responses.
  */
 async function play(plan: ClassPlan, work: Work, { steps }: KeptHistory, watchdog: Watchdog): Promise<Replay> {
-  if (plan.spec === null) throw new Refusal('Malformed', `class ${plan.new.className} has no specification any more`)
+  if (plan.spec === null) throw new Refusal('Malformed', `class ${plan.new.className} no longer has a specification`)
   const [spec, code] = [await specOf(plan.spec), await loadCode(plan)]
   if (!isModelled(spec, steps))
     throw new Refusal(
       'Usage',
-      'the specification no longer allows the calls of this history; the next check removes it'
+      'the specification no longer allows the calls in this history; the next check will delete the history'
     )
   const { from, to, future, past } = code
   const did: string[] = []
@@ -233,7 +235,7 @@ async function play(plan: ClassPlan, work: Work, { steps }: KeptHistory, watchdo
   if (stage === undefined)
     throw new Refusal(
       'Usage',
-      'this history is of a group, and the class is checked in none; the next check removes it'
+      'this history needs a replica group, but the class is no longer checked in one; the next check will delete the history'
     )
   try {
     const violation = await judge({ ...setup, stage }, steps, { trace })
@@ -303,7 +305,7 @@ async function checkInStage(
       isSlow: true
     }
     const report = await check(spec, code, { main: disk, processes }, less, progress)
-    if (group(code) !== undefined) report.notes.push('not checked in a group, since the class keeps files')
+    if (group(code) !== undefined) report.notes.push('not checked in a replica group, because the class uses files')
     return { stage: disk.name, report }
   }
 }
@@ -311,7 +313,7 @@ async function checkInStage(
 async function specOf(path: string): Promise<Specification> {
   const { default: spec } = (await import(path)) as { default?: Specification }
   if (typeof spec?.invariant !== 'function' || typeof spec.disallows !== 'object')
-    throw new Refusal('Malformed', 'spec: its default export must be made by defineSpec({ old, new, … })')
+    throw new Refusal('Malformed', 'spec: the default export must be the result of defineSpec({ old, new, … })')
   return spec
 }
 

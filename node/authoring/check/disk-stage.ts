@@ -139,7 +139,7 @@ class DiskSubject implements Subject {
     if (interruptedAfter !== undefined) {
       const second = await repeatably(() => this.#transform())
       if (!isSameButFor(opaque, await this.#contents(attempt), await this.#contents(second)))
-        throw new RerunDiffers('the transform function made another state when it ran a second time')
+        throw new RerunDiffers('the migration produced a different state when it ran a second time')
     }
     this.#attempt = attempt
     this.#upgraded = true
@@ -155,7 +155,7 @@ class DiskSubject implements Subject {
   }
 
   async elapse(ms: number): Promise<void> {
-    if (this.#clock === undefined) throw new Error('this node has the time of the machine')
+    if (this.#clock === undefined) throw new Error('cannot advance time, because this peer uses the real clock')
     await this.#clock.elapse(ms)
   }
 

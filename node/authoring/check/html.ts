@@ -49,7 +49,7 @@ export function reportPage(
   return `<!doctype html>
 <html lang="en"><head><meta charset="utf-8"><meta name="viewport" content="width=device-width"><title>upstart check: version ${version}</title><style>${STYLE}</style></head>
 <body><h1>Check of version ${version}</h1><p class="verdict ${ok ? 'good' : 'bad'}">${text(verdict)}</p>
-<p>To repeat it: <code>${text(replay)}</code></p>
+<p>To reproduce this check: <code>${text(replay)}</code></p>
 ${reports.map((one) => classSection(one, replay)).join('\n')}
 ${lines.length === 0 ? '' : `<h2>The packed upgrade, without a specification</h2><pre style="white-space: pre-wrap">${text(lines.join('\n'))}</pre>`}
 </body></html>

@@ -39,7 +39,7 @@ export class KeptHistories {
         const decoded = decode(Buffer.from(steps, 'base64')) as Step[]
         found.push({ id: name.slice(0, -SUFFIX.length), className, steps: decoded })
       } catch (cause) {
-        throw new Refusal('Malformed', `${path} is no history of a check`, { fix: 'remove it', cause })
+        throw new Refusal('Malformed', `${path} is not a valid history file`, { fix: 'delete the file', cause })
       }
     }
     return found
@@ -50,7 +50,10 @@ export class KeptHistories {
     const found = kept.find((one) => one.id === id)
     if (found !== undefined) return found
     const known = kept.map((one) => one.id).join(', ') || 'none'
-    throw new Refusal('Usage', `--replay ${id}: there is no such history; ${this.#directory} has ${known}`)
+    throw new Refusal(
+      'Usage',
+      `--replay ${id}: there is no such history; the histories in ${this.#directory} are: ${known}`
+    )
   }
 
   /**

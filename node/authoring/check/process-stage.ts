@@ -121,7 +121,7 @@ class ProcessSubject implements Subject {
   }
 
   elapse(): Promise<void> {
-    throw new Error('a process of its own has the time of the machine')
+    throw new Error('cannot advance time, because a separate process uses the real clock')
   }
 
   async close(): Promise<void> {

@@ -70,22 +70,22 @@ export function stepText({ step }: Pick<Line, 'step'>, versions: Versions): stri
     case 'call':
       return formatCall(versions, step)
     case 'together':
-      return `${formatCall(versions, step.first)}, held at its point ${step.heldAt + 1} while ${formatCall(versions, step.second)}`
+      return `${formatCall(versions, step.first)}, paused at point ${step.heldAt + 1} while ${formatCall(versions, step.second)} runs`
     case 'cut':
-      return `${formatCall(versions, step.first)}, killed at its point ${step.heldAt + 1}`
+      return `${formatCall(versions, step.first)}, killed at point ${step.heldAt + 1}`
     case 'unanswered':
       return `${formatCall(versions, step.first)}, whose call ${step.lostAt + 1} to another class is lost`
     case 'upgrade':
       if (step.member !== undefined) return `*member ${step.member + 1} upgrades*`
-      return step.interruptedAfter === undefined ? '*upgrade*' : '*upgrade*, the TF run twice'
+      return step.interruptedAfter === undefined ? '*upgrade*' : '*upgrade*, with the migration run twice'
     case 'simulate':
-      return `*the future SO starts${step.member === undefined ? '' : ` at member ${step.member + 1}`}*`
+      return `*the future adapter starts${step.member === undefined ? '' : ` at member ${step.member + 1}`}*`
     case 'elapse':
       return `*${durationText(step.ms)} later*`
     case 'restart':
-      return `*${step.member === undefined ? 'the process' : `member ${step.member + 1}`} is killed and started again*`
+      return `*${step.member === undefined ? 'the process' : `member ${step.member + 1}`} is killed and restarted*`
     case 'away':
     case 'back':
-      return `*member ${step.member + 1} is ${step.do}*`
+      return `*member ${step.member + 1} is ${step.do === 'away' ? 'offline' : 'back online'}*`
   }
 }

@@ -13,7 +13,7 @@ export function reportText(report: ClassReport, replay: string): string {
   const lines = [`${className}@${from} → ${becomes}@${to}`, '']
   lines.push(
     table([
-      ['METHOD', 'KIND', 'BEFORE THE NODE UPGRADES', 'AFTER'],
+      ['METHOD', 'KIND', 'BEFORE THE PEER UPGRADES', 'AFTER'],
       ...matrix.map((row) => [`${row.method}@${row.version}`, row.kind, row.before, row.after])
     ]),
     ''
@@ -21,7 +21,8 @@ export function reportText(report: ClassReport, replay: string): string {
   for (const { method, what } of differences.filter((one) => one.what !== 'added'))
     lines.push(`for callers of version ${from}: ${method} ${what}`)
   const missing = matrix.filter((row) => row.before === 'missing' || row.after === 'missing')
-  for (const row of missing) lines.push(`MISSING: ${row.method}@${row.version}: the SO of that version lacks it`)
+  for (const row of missing)
+    lines.push(`MISSING: ${row.method}@${row.version}: the adapter for that version does not implement this method`)
   if (check === null)
     lines.push('no specification ("spec: ./spec.ts"), so responses are compared only between the versions')
   else lines.push(...checkLines(check, report, stage ?? '', replay))
@@ -32,12 +33,12 @@ export function reportText(report: ClassReport, replay: string): string {
 function suggestionLines({ suggestion: refusals, suggestionGaveUp, interceptors = [] }: ClassReport): string[] {
   const intercepting = interceptors.map(({ phase, methods }) => {
     const so = phase === 'before' ? 'future' : 'past'
-    return `suggestion: let the ${so} SO intercept ${methods.join(' and ')}, too: then it knows the right answer, and need not refuse the call`
+    return `suggestion: make the ${so} adapter also intercept ${methods.join(' and ')}, so that it knows the correct result and does not have to refuse the call`
   })
   if (refusals === null || refusals === undefined) {
     const none = suggestionGaveUp
-      ? 'suggestion: no refusal was found that helps, and not all were tried'
-      : 'suggestion: no refusal helps, of one or two methods of the simulation objects'
+      ? 'suggestion: none found; the search stopped before it had tried every call that an adapter could refuse'
+      : 'suggestion: none found; refusing one or two methods in the adapters does not prevent the violation'
     return [...intercepting, none]
   }
   const named = refusals.map(({ phase, method, args }) => {
@@ -46,7 +47,7 @@ function suggestionLines({ suggestion: refusals, suggestionGaveUp, interceptors 
   })
   return [
     ...intercepting,
-    `suggestion: refuse ${named.join(', and ')}, in the SO and in the specification: then the check finds nothing wrong`
+    `suggestion: refuse ${named.join(', and ')}, both in the adapter and in the specification; the check then passes`
   ]
 }
 
@@ -61,8 +62,11 @@ const mutatorsText = (count: number): string => `up to ${count} mutator${count =
 function passLine(pass: PassReport, stage: string): string {
   const { name, mutators, share, histories, calls, longest, violation } = pass
   const whole = wholeLength(pass)
-  const length = whole === null ? `up to ${longest} steps` : whole === 0 ? 'in part' : mutatorsText(whole)
-  const more = share < 1 ? `; of those of ${mutators} ${formatPercent(share)}` : ''
+  const length = whole === null ? `up to ${longest} steps` : whole === 0 ? 'partial' : mutatorsText(whole)
+  const more =
+    share < 1
+      ? `; also ${formatPercent(share)} of the histories with ${mutators} mutator${mutators === 1 ? '' : 's'}`
+      : ''
   const verdict = violation === null ? 'ok' : `VIOLATES ${violation.rule}`
   const where = name.includes('processes') ? length : `${stage}, ${length}`
   return `${verdict}: ${name} (${where}): ${histories} histories, ${calls} calls${more}`
@@ -77,15 +81,18 @@ export function extentText(reports: readonly ClassReport[]): string | null {
   const random = passes.filter((pass) => pass.name === 'random histories').sort((a, b) => a.longest - b.longest)[0]
   if (weakest === undefined || random === undefined) return null
   const whole = wholeLength(weakest)!
-  const all = whole === 0 ? `a part of ${weakest.name}` : `all of ${mutatorsText(whole)} for "${weakest.name}"`
-  return `of short histories ${all}, of random ones ${random.histories} of up to ${random.longest} steps`
+  const all =
+    whole === 0
+      ? `some of the short histories for "${weakest.name}"`
+      : `all histories of ${mutatorsText(whole)} for "${weakest.name}"`
+  return `${all}, and ${random.histories} random histories of up to ${random.longest} steps`
 }
 
 const isViolated = ({ passes }: CheckReport): boolean => passes.some((pass) => pass.violation !== null)
 
 /** Lists the results that no simulation object could determine with the chosen interceptions. */
 function causeLines(check: CheckReport): string[] {
-  const cause = isViolated(check) ? 'possible cause' : 'shown by no history that was tried'
+  const cause = isViolated(check) ? 'possible cause' : 'possible problem that no history triggered'
   return check.undecided.map((one) => `${cause}: ${undecidedText(one)}`)
 }
 
@@ -94,9 +101,9 @@ export const hintLines = (check: CheckReport): string[] => [...causeLines(check)
 
 function refusalLines(check: CheckReport): string[] {
   return [
-    ...check.droppable.map((one) => `can be dropped, unless it is a rule of yours: ${refusalText(one)}`),
+    ...check.droppable.map((one) => `unnecessary, unless it is a business rule: ${refusalText(one)}`),
     ...check.droppableByInterception.map(
-      (one) => `could be dropped if the SO intercepted all mutators: ${refusalText(one)}`
+      (one) => `unnecessary if the adapter intercepts all mutators: ${refusalText(one)}`
     ),
     ...check.notes.map((text) => `note: ${text}`)
   ]
@@ -113,7 +120,8 @@ export const breachLines = ({ breaches }: CheckReport, versions: Versions): stri
 function checkLines(check: CheckReport, report: ClassReport, stage: string, replay: string): string[] {
   const lines = [...breachLines(check, report), ...check.passes.map((pass) => passLine(pass, stage))]
   for (const violation of distinct(check)) lines.push('', ...violationLines(violation, report))
-  if (report.failedBefore !== undefined) lines.push(`this history failed before, and is kept in ${report.failedBefore}`)
+  if (report.failedBefore !== undefined)
+    lines.push(`this history also failed in an earlier check, and is saved in ${report.failedBefore}`)
   lines.push(...causeLines(check), ...(isViolated(check) ? [`replay: ${replay}`] : []), ...refusalLines(check))
   const unseen = check.passes.length > 1 ? check.coverage.filter((row) => row.served + row.refused === 0) : []
   for (const { method, side, phase } of unseen) {
@@ -122,7 +130,7 @@ function checkLines(check: CheckReport, report: ClassReport, stage: string, repl
     if (row?.[phase] !== 'not served') lines.push(`not exercised: ${method}@${version} ${phase} the upgrade`)
   }
   const { seen, all } = check.interleavings
-  lines.push(`${seen} of ${all} ordered pairs of mutators came one after the other; seed ${check.seed}`)
+  lines.push(`${seen} of ${all} ordered pairs of mutators were called in sequence; seed ${check.seed}`)
   return lines
 }
 
@@ -190,12 +198,15 @@ export function historyText(report: ClassReport): string {
   const violation = report.check?.passes.find((pass) => pass.violation !== null)?.violation
   if (violation !== undefined && violation !== null) {
     const steps = shownLines(violation.lines).map((line) => stepText(line, report))
-    const kept = report.failedBefore === undefined ? '' : ` (it failed before, and is kept in ${report.failedBefore})`
+    const kept =
+      report.failedBefore === undefined
+        ? ''
+        : ` (it also failed in an earlier check, and is saved in ${report.failedBefore})`
     const remedy = violation.remedy === undefined ? '' : ` (${violation.remedy})`
     return `${steps.join('; ')}: ${violation.text}${remedy}${kept}`
   }
   const { method, version } = report.matrix.find((row) => row.before === 'missing' || row.after === 'missing')!
-  return `the simulation object of version ${version} lacks ${method}`
+  return `the adapter for version ${version} does not implement ${method}`
 }
 
 /** Formats a replayed history. Each step shows the call, what the code did for it, and the resulting states of the model. */

@@ -65,7 +65,7 @@ export class Watchdog {
 
   #wrapSubject(subject: Subject): Subject {
     const members = subject.members?.map((one): Member => {
-      const setAway = (isAway: boolean) => this.watch('a member that is back', () => one.setAway(isAway))
+      const setAway = (isAway: boolean) => this.watch('bringing a member back online', () => one.setAway(isAway))
       return { ...this.#wrapNode(one), setAway }
     })
     return {
@@ -82,11 +82,11 @@ export class Watchdog {
   #wrapNode(node: Subject | Member): Omit<Member, 'setAway'> {
     return {
       call: (version, method, args) => this.watch(`${method}@${version}`, () => node.call(version, method, args)),
-      simulate: () => this.watch('the start of the future SO', () => node.simulate()),
-      upgrade: (after) => this.watch('the TF, or the start of the new object,', () => node.upgrade(after)),
+      simulate: () => this.watch('starting the future adapter', () => node.simulate()),
+      upgrade: (after) => this.watch('the migration, or starting the new object,', () => node.upgrade(after)),
       restart: () => {
         this.forget()
-        return this.watch('the start of an object', () => node.restart())
+        return this.watch('restarting the object', () => node.restart())
       }
     }
   }
@@ -144,9 +144,9 @@ if (!isMainThread && workerData?.shared !== undefined) {
     const { user, system } = process.cpuUsage(began)
     const how =
       (user + system) / 1000 >= stuckMs
-        ? `does not end within ${stuckMs / 1000} s of processor time`
+        ? `did not finish within ${stuckMs / 1000} s of CPU time`
         : polls >= POLLS * WAITING
-          ? `has not answered for ${(stuckMs * WAITING) / 1000} s`
+          ? `did not finish within ${(stuckMs * WAITING) / 1000} s`
           : undefined
     if (how !== undefined && report(watched, how)) process.kill(process.pid, 'SIGKILL')
   }, stuckMs / POLLS)

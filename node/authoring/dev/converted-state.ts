@@ -31,8 +31,8 @@ export async function convertState(
   const earlier = (await readParents(parents)).map(({ envelope }) => envelope)
   const fleet = earlier[0]?.content.fleet
   if (fleet === undefined)
-    throw new Refusal('Usage', '--state needs the code of the versions before', {
-      fix: 'give their upgrade files as --parent'
+    throw new Refusal('Usage', '--state needs the code of the earlier versions', {
+      fix: 'pass their upgrade files as --parent'
     })
   say(`upgrading a copy of ${state} first`)
   const upgrade = join(work, 'this.upgrade')

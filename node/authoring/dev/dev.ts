@@ -73,7 +73,7 @@ async function portFor(given: number | undefined, preferred: number): Promise<nu
     const found = await probePort(port, LOOPBACK)
     if (typeof found === 'number') return found
   }
-  throw new Refusal('AddressInUse', `no port is free on ${LOOPBACK}`, { fix: 'end another program' })
+  throw new Refusal('AddressInUse', `no port is free on ${LOOPBACK}`, { fix: 'stop another program to free a port' })
 }
 
 /** Runs until the user interrupts it. */
@@ -127,8 +127,8 @@ class Session {
     const { source, state, data } = this.#init
     if (state !== undefined) {
       if (data !== undefined && existsSync(data))
-        throw new Refusal('Usage', `--data ${data} exists, and --state would replace what is there`, {
-          fix: 'leave out one of them'
+        throw new Refusal('Usage', `--data ${data} already exists, and --state would overwrite its contents`, {
+          fix: 'omit one of the two options'
         })
       const { convertState } = await import('./converted-state.ts')
       mkdirSync(this.#data, { recursive: true, mode: 0o700 })
@@ -174,9 +174,13 @@ class Session {
       if (running === undefined) await this.#add(built)
       else if (running.version === built.version) await running.reload(built)
       else
-        throw new Refusal('Usage', `${built.name} was started as version ${running.version}`, {
-          fix: 'start "upstart dev" again'
-        })
+        throw new Refusal(
+          'Usage',
+          `the version of ${built.name} has changed since it was started as version ${running.version}`,
+          {
+            fix: 'restart "upstart dev"'
+          }
+        )
     }
     // These ports come last, so that the ports of the classes do not depend on how many older versions there are.
     for (const running of this.#running.values()) await this.#open(running, running.versions)
@@ -267,7 +271,7 @@ class Session {
     if (running !== undefined) return running
     throw new CallError(
       'Unavailable',
-      `${className} does not run here; this upgrade has ${[...this.#running.keys()].join(', ')}`
+      `${className} is not running here; this upgrade contains ${[...this.#running.keys()].join(', ')}`
     )
   }
 

@@ -80,7 +80,7 @@ export class RunningClass {
   /** Calls the object. During a reload, the call waits for the new process. */
   async call(call: HostCall): Promise<Encoded> {
     const process = await this.#process.catch((error: Error) => {
-      throw new CallError('Unavailable', `${this.name} does not run: ${error.message}`)
+      throw new CallError('Unavailable', `${this.name} is not running: ${error.message}`)
     })
     return await process.call(call)
   }
@@ -167,7 +167,7 @@ export class RunningClass {
   async #onEnd(process: ObjectProcess, reason: string): Promise<void> {
     const [current] = await Promise.allSettled([this.#process])
     if (this.#isClosed || current.status === 'rejected' || current.value !== process) return
-    this.#init.outward.log(`${this.name} has ended: ${reason}; it starts again`, {})
+    this.#init.outward.log(`${this.name} exited: ${reason}; restarting it`, {})
     const again = delay(RESTART_MS).then(() => this.#start(this.#built))
     this.#process = again
     const [outcome] = await Promise.allSettled([again])

@@ -19,7 +19,10 @@ export async function openServicePort({ running, version, place }: ServicePort):
   const route = (): Route => ({ by: 'connection', service: serviceOf(running, version) })
   const peer = {
     id: PEER,
-    call: () => Promise.reject(new CallError('Unavailable', 'a service under development answers on connections only')),
+    call: () =>
+      Promise.reject(
+        new CallError('Unavailable', 'under "upstart dev", a service accepts only HTTP requests, not method calls')
+      ),
     interfaceOf: () => running.interfaceOf(version),
     route,
     countRefusal: () => undefined,

@@ -13,7 +13,7 @@ import { isPublished, secretIn } from './secrets.ts'
 
 /** The advice for code that needs its own files or a native addon. */
 export const AS_PROGRAM =
-  "run the class as a program, which brings its packages as files: object: { command: ['node', './server.ts'], files: ['./node_modules'], … } (docs/programs.md)"
+  "run the class as a program, which ships its packages as files: object: { command: ['node', './server.ts'], files: ['./node_modules'], … } (docs/programs.md)"
 /** Packages whose only purpose is to load native addons. */
 const ADDON_LOADERS: ReadonlySet<string | undefined> = new Set(['bindings', 'node-gyp-build', '@mapbox/node-pre-gyp'])
 
@@ -139,12 +139,12 @@ function whatStays(left: ReadonlyMap<string, string>, shared: ReadonlySet<string
     const [first] = left.keys()
     const named = [...left].map(([path, reason]) => `${path} (${reason})`)
     warnings.push(
-      `not taken along, since every peer would get it: ${named.join(', ')}; what all peers need is named in the files of a program: object: { command: ['node', './server.ts'], files: ['./${first}'], … } (docs/programs.md)`
+      `left out of the bundle, which every peer receives: ${named.join(', ')}; to include such a file, run the class as a program and list the file: object: { command: ['node', './server.ts'], files: ['./${first}'], … } (docs/programs.md)`
     )
   }
   if (shared.size > 0)
     warnings.push(
-      `${[...shared].join(', ')}, a directory of code, which is not taken along; put the files that this code reads into a directory of their own, and name that`
+      `${[...shared].join(', ')}, which is a source directory and is not included in the bundle; move the files that the code reads into a separate directory, and refer to that directory`
     )
   return warnings
 }
@@ -201,14 +201,17 @@ export async function filesBeside(
     }
   const [loader] = loaders
   const warnings = [...found].map(
-    ([reader, paths]) => `${reader} reads files beside itself, which every peer gets: ${[...paths].sort().join(', ')}`
+    ([reader, paths]) =>
+      `${reader} reads these files relative to its own location, so they are included in the bundle: ${[...paths].sort().join(', ')}`
   )
   warnings.push(...whatStays(left, shared))
   if (loader !== undefined)
-    warnings.push(`a package loads a native addon with ${loader}, and modules cannot include it; ${AS_PROGRAM}`)
+    warnings.push(
+      `a package loads a native addon with ${loader}, and native addons cannot be bundled into a module; ${AS_PROGRAM}`
+    )
   else if (lacking.size > 0)
     warnings.push(
-      `${[...lacking].sort().join(', ')}: this code reads files beside itself, which modules do not have; if it needs them, ${AS_PROGRAM}`
+      `${[...lacking].sort().join(', ')}: this code reads files relative to its own location, but they are not in the bundle; if it needs them, ${AS_PROGRAM}`
     )
   return { assets, warnings }
 }

@@ -20,7 +20,7 @@ export async function findUpgrade(source: string): Promise<string> {
     if (found?.isFile()) return resolve(path)
   }
   throw new Refusal('Usage', `${source}: there is no upgrade.ts`, {
-    fix: 'give the directory that holds it, or the file'
+    fix: 'pass the path of upgrade.ts, or of the directory that contains it'
   })
 }
 

@@ -105,7 +105,7 @@ export function bundledPath(module: string): string {
   if (!pathSchema.safeParse(path).success || !path.endsWith('.js')) {
     throw new Refusal(
       'UnsafePath',
-      `module ${module}: name a .ts or .js file in the directory of upgrade.ts, with plain letters in its path`
+      `module ${module}: the path must name a .ts or .js file inside the directory of upgrade.ts, without special characters`
     )
   }
   return path
@@ -274,7 +274,7 @@ function firstError(cause: unknown): string {
     (cause as { errors?: { text: string; location: { file: string; line: number } | null }[] }).errors ?? []
   if (first === undefined) return (cause as Error).message
   const [, addon] = /^No loader is configured for "\.node" files: (.+)$/.exec(first.text) ?? []
-  if (addon !== undefined) return `${addon} is a native addon, which modules cannot include; ${AS_PROGRAM}`
+  if (addon !== undefined) return `${addon} is a native addon, which cannot be bundled into a module; ${AS_PROGRAM}`
   const [, missing] = /^Could not resolve "(.+)"$/.exec(first.text) ?? []
   const fix = missing === undefined ? '' : `; ${fixOf(missing)}`
   return first.location === null || first.location.file.startsWith('generated:')

@@ -61,25 +61,25 @@ export function derive(succession: Succession): Derived {
   const own = classText(object, again)
   if (succession.future?.writesState === true && transform === null)
     notes.push(
-      `${to}: ${future} seems to store something, which the migration derived from the form does not read, so the upgrade stops on peers where it has; write "transform" by hand, too (it can begin with transformOf(${to}))`
+      `${to}: ${future} seems to store data that the migration derived from the form does not read, so the upgrade will stop on peers that have such data; write "transform" by hand too (it can start with transformOf(${to}))`
     )
   if (past === null || past === 'form') {
     if (lacking.past === undefined) {
       next.past = `./${to}.past.js`
       if (usesFiles(ownText(codeOf(before, former.files))))
         notes.push(
-          `${to}: the class of version ${before.entry.content.version} seems to use context.directory, which it does not have when it serves its callers after the upgrade: their calls of such methods fail; write "past" by hand, with a class that extends pastOf(${to})`
+          `${to}: the class of version ${before.entry.content.version} seems to use context.directory, which is not available when that class serves old callers after the upgrade, so those calls will fail; write "past" by hand, with a class that extends pastOf(${to})`
         )
       const code = copyModule(`${to}.former`, before.upgrade.object, former.files, files)
       texts[next.past] =
         `${own}import Former from '${code}'\nimport { pastOf } from 'upstart-peer/forms'\nexport default pastOf(Class, Former)\n`
     } else {
       next.past = null
-      notes.push(`${to}: no past simulation object follows from the form: ${lacking.past}`)
+      notes.push(`${to}: cannot derive a past adapter from the form: ${lacking.past}`)
     }
   }
   if (future === null && lacking.future !== undefined)
-    notes.push(`${to}: no future simulation object follows from the form: ${lacking.future}`)
+    notes.push(`${to}: cannot derive a future adapter from the form: ${lacking.future}`)
   else if (
     future === null ||
     (isDerived(succession.future) && (again.length > 0 || !hasFormMethods(before.upgrade.interface.methods)))
@@ -135,7 +135,7 @@ function whyNot({ definition, object, before, former }: Succession): { past?: st
   checkThrough(definition, object, upgrade.interface)
   const intercepting = upgrade.past !== null && upgrade.past !== 'subtype' ? upgrade.past.intercepts : []
   if (intercepting.length > 0) {
-    const why = `that of the version before ${version} intercepts ${intercepting.join(', ')}, and would miss calls; write it by hand, with a method "effects"`
+    const why = `the past adapter that version ${version} introduced intercepts ${intercepting.join(', ')}, and would miss calls; write the new adapter by hand, with a method "effects"`
     return { past: why, future: why }
   }
   const why: { past?: string; future?: string } = {}
@@ -144,13 +144,13 @@ function whyNot({ definition, object, before, former }: Succession): { past?: st
     missingPermissions(needs ?? {}, listNeeds(upgrade.needs))
   ]
   if (more.length > 0 && past !== 'form')
-    why.past = `the class of version ${version} needs ${more.join(', ')}, which this version does not; add it to "needs", or write past: 'form' if its methods work without`
+    why.past = `the class of version ${version} needs ${more.join(', ')}, but this version does not; add it to "needs", or write past: 'form' if its methods work without it`
   if (!acceptsRequests(upgrade.interface.methods, codeOf(before, former.files)))
-    why.future = `version ${version} was packed by an earlier release, so callers of the new version wait until a peer has upgraded; to serve them before, first release a version that only packs the class again ("upstart init --repack")`
+    why.future = `version ${version} was packed by an earlier release, so callers of the new version wait until a peer has upgraded; to serve them sooner, first ship a version that only repacks the class ("upstart init --repack")`
   else if (less.length > 0)
-    why.future = `this version needs ${less.join(', ')}, which peers at version ${version} do not give it; callers of the new version wait until a peer has upgraded`
+    why.future = `this version needs ${less.join(', ')}, which peers at version ${version} do not grant; callers of the new version wait until a peer has upgraded`
   else if (transform !== null)
-    why.future = `${transform} is written by hand, and does not see what it would store; write "future" by hand, too, or leave out "transform"`
+    why.future = `the hand-written migration ${transform} would not see the data that a derived adapter stores; write "future" by hand too, or omit "transform"`
   return why
 }
 
@@ -168,12 +168,12 @@ function checkThrough(
     if (from === undefined || through === undefined)
       throw new Refusal(
         'Malformed',
-        `${to}: "through" names ${from === undefined ? `${method}, which the version before does not have` : `${other}, which the class does not have`}`,
+        `${to}: "through" names ${from === undefined ? `${method}, which the previous version does not have` : `${other}, which the class does not have`}`,
         { fix: 'correct the name' }
       )
     if (from.kind !== through.kind)
-      throw new Refusal('Malformed', `${to}: "through" sends ${method} to ${other}, which is no ${from.kind}`, {
-        fix: 'name one'
+      throw new Refusal('Malformed', `${to}: "through" maps ${method} to ${other}, but only one of them is a mutator`, {
+        fix: `map it to another ${from.kind}`
       })
   }
 }
@@ -185,10 +185,11 @@ function checkThrough(
 function lawNotes({ definition: { to }, object, before }: Succession): string[] {
   const { broken, changed } = object.statics.form!.laws
   if (broken.length > 0)
-    throw new Refusal('CheckFailed', `${to}: its form is wrong: ${broken.join('; ')} (docs/classes.md, "Forms")`)
+    throw new Refusal('CheckFailed', `${to}: its form is invalid: ${broken.join('; ')} (docs/classes.md, "Forms")`)
   const { version } = before.entry.content
   return changed.map(
-    (text) => `${to}: a value comes back changed, ${text}; callers of version ${version} still get what they wrote`
+    (text) =>
+      `${to}: a value changes when it is converted and converted back, ${text}; callers of version ${version} still get what they wrote`
   )
 }
 
@@ -197,7 +198,9 @@ function untriedNotes({ definition: { to }, object }: Succession): string[] {
   const names = untried.map((name) => `'${name}'`).join(', ')
   return untried.length === 0
     ? []
-    : [`${to}: not checked, since no values are known: the form of ${names}; add "examples" to it, or a specification`]
+    : [
+        `${to}: not checked, because there are no example values: the form of ${names}; add "examples" to the form, or add a specification`
+      ]
 }
 
 // The wrappers below use `import *`, so that a missing default export is reported in the usual way and not as a build error.

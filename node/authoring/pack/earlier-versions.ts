@@ -134,16 +134,16 @@ function subtypeNotes(
   { definition: { to, transform }, object: { form }, hasNewForm }: OlderVersionsInit,
   derived: readonly DerivedVersion[]
 ): string[] {
-  const problem = `${to}: the adapters of ${listed(derived)} run their own classes on the stored entries, and with past: 'subtype' these would be the entries that`
+  const problem = `${to}: the adapters of ${listed(derived)} run their original classes on the stored entries, and with past: 'subtype' they would read the entries that`
   if (hasNewForm && form!.prefixes.length > 0)
     throw new Refusal('Malformed', `${problem} the new form has changed`, {
-      fix: 'remove "past", so that it is derived from the form'
+      fix: 'remove "past", so that the past adapter is derived from the form'
     })
   if (transform === null) return []
-  const fix = `write a past adapter by hand, with one for each older version, and export ${adaptersText(derived)} (docs/classes.md)`
+  const fix = `write the past adapter by hand, plus an adapter for each older version, and export ${adaptersText(derived)} (docs/classes.md)`
   if (hasNewForm) return [`${problem} ${transform} writes; if it changes their keys or their format, ${fix}`]
   throw new Refusal('Malformed', `${problem} ${transform} has changed`, {
-    fix: `${fix}; if these versions are retired, give --retired ${derived[0]!.version}; if keys and format stay the same and there is no new index, remove "past" and give the class "static form = nextForm(Former)"`
+    fix: `${fix}; if these versions are retired, pass --retired ${derived[0]!.version}; if the keys and the format stay the same and there is no new index, remove "past" and give the class "static form = nextForm(Former)"`
   })
 }
 
@@ -156,7 +156,7 @@ async function checkAdapter(
   const missing = Object.keys(methods).filter((name) => !implemented.includes(name))
   if (missing.length > 0)
     throw new Refusal('Malformed', `${past}: the adapter of version ${version} lacks ${missing.join(', ')}`, {
-      fix: 'an adapter needs every method of its version; one that it cannot serve throws Disallowed'
+      fix: 'an adapter must implement every method of its version; throw Disallowed from a method that it cannot serve'
     })
   if ((await packedStatics(module, next, paths)).takesAdapter === true) return
   throw new Refusal(

@@ -56,8 +56,8 @@ export async function findFiles(directory: string, root: string, exclude: readon
     if (!status.isDirectory()) return []
     const identity = `${status.dev}/${status.ino}`
     if (within.includes(identity))
-      throw new Refusal('UnsafePath', `${path} is a link to a directory above it`, {
-        fix: 'remove it, or name it in "exclude"'
+      throw new Refusal('UnsafePath', `${path} is a symlink to one of its own parent directories`, {
+        fix: 'remove it, or add it to "exclude"'
       })
     const names = (await readdir(full)).sort()
     const isTree = basename(path) === 'node_modules' || names.includes(PYTHON_ENVIRONMENT)
@@ -89,8 +89,10 @@ export function outwardLinks(files: readonly FoundFile[]): string[] {
   const packed = files.flatMap(({ path, outside }) => (outside === undefined ? [] : [[path, outside] as const]))
   const kept = files.flatMap(({ path, target = '' }) => (SYSTEM.test(target) ? [[path, target] as const] : []))
   return [
-    ...(packed.length === 0 ? [] : [`links that lead out of the bundle; what they lead to is packed: ${say(packed)}`]),
-    ...(kept.length === 0 ? [] : [`links to programs that each host must have: ${say(kept)}`])
+    ...(packed.length === 0
+      ? []
+      : [`these symlinks point outside the bundle, so their targets are packed instead: ${say(packed)}`]),
+    ...(kept.length === 0 ? [] : [`these symlinks point to programs that must be installed on each host: ${say(kept)}`])
   ]
 }
 
@@ -98,10 +100,10 @@ export function outwardLinks(files: readonly FoundFile[]): string[] {
 const UNKNOWN = '\ufffd'
 
 const unreadable = (path: string) => (cause: NodeJS.ErrnoException) => {
-  const missing = path.includes(UNKNOWN) ? 'its name is not UTF-8' : 'it does not exist, or is a link to nothing'
+  const missing = path.includes(UNKNOWN) ? 'its name is not UTF-8' : 'it does not exist, or is a dangling symlink'
   const why = cause.code === 'ENOENT' ? missing : cause.message
   throw new Refusal('Usage', `${path} cannot be packed: ${why}`, {
-    fix: 'correct that, or name it in "exclude" of upgrade.ts',
+    fix: 'fix the file, or add it to "exclude" in upgrade.ts',
     cause
   })
 }
@@ -172,8 +174,10 @@ export function checkSizes(files: readonly FoundFile[]): void {
   const named = largest.map(([path, bytes]) => `${path} (${sayBytes(bytes)})`).join(', ')
   throw new Refusal(
     'Oversize',
-    `the files of this upgrade have ${sayBytes(total)}, and a bundle at most ${sayBytes(MAX_BUNDLE_BYTES)}; the largest are ${named}`,
-    { fix: `leave out what the program does not need: exclude: ['${largest[0]![0]}'] beside "command" in upgrade.ts` }
+    `the files of this upgrade total ${sayBytes(total)}, but the limit for a bundle is ${sayBytes(MAX_BUNDLE_BYTES)}; the largest are ${named}`,
+    {
+      fix: `omit files that the program does not need, for example with exclude: ['${largest[0]![0]}'] next to "command" in upgrade.ts`
+    }
   )
 }
 

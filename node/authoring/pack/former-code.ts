@@ -45,8 +45,8 @@ export async function formerCode({ upgrade, entry }: ClassInForce, paths: readon
   }
   throw new Refusal(
     'UnknownClass',
-    `this upgrade needs the code of ${upgrade.to} of version ${entry.content.version}`,
-    { fix: 'give that upgrade file as --parent' }
+    `this upgrade needs the code of ${upgrade.to} from version ${entry.content.version}`,
+    { fix: "pass that version's upgrade file as --parent" }
   )
 }
 

@@ -17,7 +17,7 @@ import {
 import { hasFormMethods, withoutFormMethods } from '../../../src/versions/form-methods.ts'
 import type { Statics } from './module-exports.ts'
 
-const DECLARATION = "a method is 'observer' or 'mutator', or { kind: 'observer', concurrent: true, … }"
+const DECLARATION = "a method must be 'observer' or 'mutator', or { kind: 'observer', concurrent: true, … }"
 
 const staticsSchema = z.object({
   methods: z.record(z.string(), z.union([z.enum(['observer', 'mutator']), methodSchema], DECLARATION)),
@@ -49,7 +49,7 @@ export function readStatics(module: string, statics: Statics): DeclaredClass {
   const missing = Object.keys(found.data.methods).find((name) => !implemented.has(name))
   if (missing !== undefined)
     throw new Refusal('Malformed', `${module}: "static methods" names ${missing}, which the class does not have`, {
-      fix: 'write the method; an adapter can also list it in "forwards" of adapterOf'
+      fix: 'implement the method, or, in an adapter, list it in "forwards" of adapterOf'
     })
   const effects = implemented.has('effects') ? { effects: true } : {}
   return { interface: found.data, intercepts: parsed.data.intercepts ?? [], ...effects }
@@ -59,7 +59,7 @@ export function readStatics(module: string, statics: Statics): DeclaredClass {
 export function broken(old: Interface, next: Interface): string[] {
   return Object.entries(withoutFormMethods(old.methods)).flatMap(([name, { kind }]) => {
     const found = next.methods[name]
-    if (found === undefined) return [`${name} is gone`]
+    if (found === undefined) return [`${name} is missing`]
     return found.kind === kind ? [] : [`${name} became ${found.kind === 'mutator' ? 'a mutator' : 'an observer'}`]
   })
 }
@@ -76,7 +76,7 @@ function checkSimulation(which: string, simulation: Simulation, simulated: Inter
   const missing = broken(simulated, simulation.interface)
   if (missing.length > 0) {
     throw new Refusal('Malformed', `${which}: ${missing.join(', ')}`, {
-      fix: 'a simulation object needs every method of its version; one that it cannot serve throws Disallowed'
+      fix: 'an adapter must implement every method of its version; throw Disallowed from a method that it cannot serve'
     })
   }
   // A simulation object does not intercept its own calls to its delegate, so its mutators must update its state themselves
@@ -87,7 +87,7 @@ function checkSimulation(which: string, simulation: Simulation, simulated: Inter
   if (simulation.intercepts.length > 0 && stateless !== undefined) {
     throw new Refusal(
       'Malformed',
-      `${which}: mutator ${stateless} cannot be stateless, since the simulation object intercepts ${simulation.intercepts.join(', ')} and so keeps state`,
+      `${which}: mutator ${stateless} cannot be stateless, because the adapter intercepts ${simulation.intercepts.join(', ')} and therefore keeps state`,
       { fix: 'remove "stateless" or the interception' }
     )
   }
@@ -103,7 +103,7 @@ export function checkInterception(which: string, { intercepts }: Pick<Simulation
   )
   throw new Refusal(
     'Malformed',
-    `${which}: it intercepts ${wrong}, which is no mutator of its delegate (these are ${mutators.join(', ') || 'none'})`,
+    `${which}: it intercepts ${wrong}, which is not a mutator of its delegate (the mutators are: ${mutators.join(', ') || 'none'})`,
     { fix: 'correct "static intercepts"' }
   )
 }
@@ -143,7 +143,7 @@ export function interceptionWarnings(
   )
   if (named.length > 0 || writesState !== true || mutators.length === 0) return []
   return [
-    `${which}: it keeps its own state, and does not see calls of ${mutators.join(', ')} that bypass it; if they change its answers, name them in "static intercepts" and add a method "intercept" (docs/tutorial.md)`
+    `${which}: it keeps its own state, and does not see calls to ${mutators.join(', ')} that bypass it; if they affect its results, list them in "static intercepts" and add a method "intercept" (docs/tutorial.md)`
   ]
 }
 
@@ -160,15 +160,15 @@ function checkStack(
   if (older !== null && older.intercepts.length > 0 && past !== null && past !== 'subtype' && past.effects !== true) {
     throw new Refusal(
       'Malformed',
-      `${module}, the past SO: the past SO of the version before stacks on it and intercepts ${older.intercepts.join(', ')}`,
-      { fix: 'add a method "effects" that reports calls at later versions' }
+      `${module} (the past adapter): the previous version's past adapter runs on top of it and intercepts ${older.intercepts.join(', ')}`,
+      { fix: 'add a method "effects" that reports the effects of calls at later versions' }
     )
   }
   if (future !== null && future.intercepts.length > 0 && isDerived(before.past))
     throw new Refusal(
       'Malformed',
-      `${next}, the future SO: it intercepts ${future.intercepts.join(', ')}, and would miss what callers of older versions change, whose simulation objects are derived from forms`,
-      { fix: 'derive this one from a form, too, or write it without interceptions' }
+      `${next} (the future adapter): it intercepts ${future.intercepts.join(', ')}, but would miss changes by callers of older versions, whose adapters are derived from forms`,
+      { fix: 'derive this adapter from a form too, or write it without interceptions' }
     )
   const notes: string[] = []
   const step = from === to ? to : `${from} → ${to}`
@@ -176,9 +176,13 @@ function checkStack(
   const isSilent = future.intercepts.length > 0 && before.future.effects !== true
   const behind = 'so peers that are two versions behind cannot serve this version'
   if (isSilent)
-    notes.push(`${step}: the future SO intercepts calls, but that of ${from} has no method "effects", ${behind}`)
+    notes.push(
+      `${step}: the future adapter intercepts calls, but the previous future adapter of ${from} has no method "effects", ${behind}`
+    )
   else if (isDerived(future) && !isDerived(before.future))
-    notes.push(`${step}: the future SO is derived from a form, but that of ${from} is written by hand, ${behind}`)
+    notes.push(
+      `${step}: the future adapter is derived from a form, but the previous future adapter of ${from} is hand-written, ${behind}`
+    )
   return notes
 }
 
@@ -217,7 +221,7 @@ export function checkClass(
   if (own !== undefined) {
     throw new Refusal(
       'Malformed',
-      `class ${to}: ${own} is declared stateless, but only methods of simulation objects can be stateless`,
+      `class ${to}: ${own} is declared stateless, but only methods of adapters can be stateless`,
       { fix: 'remove "stateless"' }
     )
   }
@@ -226,26 +230,32 @@ export function checkClass(
   if (past === null && changes.length > 0) {
     throw new Refusal(
       'Malformed',
-      `class ${from} → ${to}: ${changes.join(', ')}, so callers at version ${version - 1} would fail${callers.length === 0 ? '' : ` (among them ${callers.join(', ')}, which this upgrade does not name)`}`,
-      { fix: `give a past SO ("past: './past.ts'") that serves them` }
+      `class ${from} → ${to}: ${changes.join(', ')}, so callers at version ${version - 1} would fail${callers.length === 0 ? '' : ` (including ${callers.join(', ')}, which this upgrade does not change)`}`,
+      { fix: `add a past adapter ("past: './past.ts'") that serves them` }
     )
   }
   if (past === 'subtype' && changes.length > 0) {
-    throw new Refusal('Malformed', `class ${from} → ${to}: ${changes.join(', ')}, so it is no subtype`, {
-      fix: `give a past SO instead of "past: 'subtype'"`
-    })
+    throw new Refusal(
+      'Malformed',
+      `class ${from} → ${to}: ${changes.join(', ')}, so the new class is not a subtype of the old class`,
+      {
+        fix: `write a past adapter instead of "past: 'subtype'"`
+      }
+    )
   }
-  if (future !== null) checkSimulation(`${definition.future}, the future SO`, future, object, old)
-  if (past !== null && past !== 'subtype') checkSimulation(`${definition.past}, the past SO`, past, old, object)
+  if (future !== null) checkSimulation(`${definition.future} (the future adapter)`, future, object, old)
+  if (past !== null && past !== 'subtype') checkSimulation(`${definition.past} (the past adapter)`, past, old, object)
   const step = from === to ? to : `${from} → ${to}`
   const warnings = checkStack(definition, before, { future, past })
   if (past === null)
-    warnings.push(`${step}: no past SO; calls at version ${version - 1} fail as Retired on peers that have upgraded`)
+    warnings.push(
+      `${step}: no past adapter; calls at version ${version - 1} will fail with Retired on peers that have upgraded`
+    )
   if (future === null)
     warnings.push(
-      `${step}: no future SO; calls at version ${version} fail as Unavailable on peers that have not upgraded`
+      `${step}: no future adapter; calls at version ${version} will fail with Unavailable on peers that have not upgraded`
     )
   if (definition.transform === null)
-    warnings.push(`${step}: no transform; the new object opens the state of the old one unchanged`)
+    warnings.push(`${step}: no migration ("transform"); the new version opens the existing state unchanged`)
   return warnings
 }

@@ -123,16 +123,22 @@ async function answerOf({ child, ended }: Reader, questions: readonly Question[]
     reject(new Refusal('Malformed', `importing ${questions.map((one) => one.name).join(', ')} ${what}`, { fix }))
   const timer = setInterval(() => {
     if (processorMsOf(child) - usedMs > LOOPING_MS)
-      refuse(`took more than ${LOOPING_MS / 1000} s of processor time`, 'remove loops at their top level')
+      refuse(
+        `took more than ${LOOPING_MS / 1000} s of CPU time`,
+        'remove long-running loops from the top level of the module'
+      )
     else if (performance.now() - beganMs > WAITING_MS)
-      refuse(`has not ended after ${WAITING_MS / 1000} s`, 'remove what waits at their top level, or free the machine')
+      refuse(
+        `did not finish within ${WAITING_MS / 1000} s`,
+        'remove top-level code that waits, or reduce the load on this machine'
+      )
   }, POLL_MS)
   child.once('message', resolve)
   ended.then(
     (how) =>
       reject(
-        new Refusal('Malformed', `a module ended its process (${how}) while it was imported`, {
-          fix: 'remove what exits'
+        new Refusal('Malformed', `a module exited the process (${how}) while it was being imported`, {
+          fix: 'remove the code that exits the process'
         })
       ),
     reject
@@ -172,7 +178,7 @@ async function answerTo({ role, path, name }: Question): Promise<unknown> {
     if (!Array.isArray(exported?.classes)) {
       throw new Refusal(
         'Malformed',
-        `${name}: its default export must be made by defineUpgrade({ version, description, classes })`
+        `${name}: its default export must be the result of defineUpgrade({ version, description, classes })`
       )
     }
     return exported
@@ -183,7 +189,7 @@ async function answerTo({ role, path, name }: Question): Promise<unknown> {
     return serialize(observersOf(exported)).toString('base64')
   }
   if (typeof exported !== 'function') {
-    const what = { class: 'the class', transform: 'the transform function', schedule: 'the schedule function' }[role]
+    const what = { class: 'the class', transform: 'the migration function', schedule: 'the schedule function' }[role]
     throw new Refusal(
       'Malformed',
       `${name}: its default export must be ${what}; it is ${exported === undefined ? 'missing' : typeof exported}`

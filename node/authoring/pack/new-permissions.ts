@@ -30,11 +30,12 @@ export function newPermissions(before: Permitted, after: Permitted): string[] {
     if (was === undefined) {
       // A new unrestricted method is only worth reporting if the class restricts other methods.
       const isSurprise = isNew && is === undefined && Object.keys(old).length > 0
-      return isSurprise ? [`every caller may call ${method}, which is new`] : []
+      return isSurprise ? [`any caller may call the new method ${method}`] : []
     }
-    if (is === undefined) return [`every caller may call ${method}; before, only ${describeCallers(old, method)}`]
+    if (is === undefined)
+      return [`any caller may call ${method}, which was restricted to ${describeCallers(old, method)}`]
     const further = describeCallers({ [method]: furtherCallers(was, is) }, method)
-    return further === '' ? [] : [`${further} may call ${method}, too`]
+    return further === '' ? [] : [`${further} may now also call ${method}`]
   })
   const known = new Set(listNeeds(before.needs))
   const needed = listNeeds(after.needs).filter((one) => !known.has(one))

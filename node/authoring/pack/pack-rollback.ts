@@ -44,7 +44,7 @@ async function findWrittenRollback(source: string): Promise<WrittenRollback | un
       from !== null && transform !== null && back.classes.find((one) => one.from === to)?.transform === null
   )
   if (converted === undefined) return { source: directory, lack: undefined }
-  const lack = `version ${there.version} converts the state of ${converted.to}, and ${directory} does not convert it back, so "upstart undo" will be refused; name a "transform" there`
+  const lack = `version ${there.version} converts the state of ${converted.to}, but ${directory} does not convert it back, so "upstart undo" will be refused; add a "transform" to the rollback`
   return { source: directory, lack }
 }
 
@@ -125,7 +125,9 @@ async function packWithDerived(options: PackOptions): Promise<Packed> {
       const found = lacks.length > 0 ? lacks.join('; ') : await derivedFiles(plan, upgrade, built, options)
       if (typeof found !== 'string') return found
       lack = found
-      notes.push(`"upstart undo" will be refused for version ${version}, since no rollback follows from it: ${found}`)
+      notes.push(
+        `"upstart undo" will be refused for version ${version}, because its rollback cannot be derived: ${found}`
+      )
       return new Map()
     }
   })
@@ -147,7 +149,7 @@ async function derivedFiles(
     const packIt = (init: PackOptions) => packBuilt({ ...init, isDerived: true }, definition, build)
     const files = await packRollback(packIt, upgrade, built, options, 'the derived rollback')
     const bytes = [...built.modules.values(), ...files.values()].reduce((sum, { length }) => sum + length, 0)
-    return bytes < MOST_BYTES ? files : `with the code of the version before, the bundle would be too large`
+    return bytes < MOST_BYTES ? files : "the bundle would be too large with the previous version's code"
   } catch (error) {
     if (!(error instanceof Refusal)) throw error
     if (built.undo.size === 0) return error.message
@@ -182,6 +184,6 @@ async function packRollback(
 /** Extends an error to say that it concerns the rollback, and how to pack the upgrade without one. */
 function ofRollback(source: string, error: unknown): unknown {
   if (!(error instanceof Refusal)) return error
-  const fix = `this is the rollback, for "upstart undo"; to pack the upgrade without one, remove ${source}`
+  const fix = `this error is in the rollback that "upstart undo" uses; to pack the upgrade without a rollback, remove ${source}`
   return new Refusal(error.code, `${source}: ${error.message} (${fix})`, { cause: error })
 }

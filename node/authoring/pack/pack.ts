@@ -103,27 +103,31 @@ function classBefore(name: string, classes: Map<string, ClassInForce>): ClassInF
   const found = classes.get(name)
   if (found !== undefined) return found
   const known = [...classes.keys()].join(', ') || 'none'
-  throw new Refusal('UnknownClass', `class ${name} is not in the earlier upgrades given (they have ${known})`, {
-    fix: 'correct the name, give the upgrade file that has it as --parent, or write "new: true" for a new class'
-  })
+  throw new Refusal(
+    'UnknownClass',
+    `class ${name} is not in the given earlier upgrades (their classes are: ${known})`,
+    {
+      fix: 'correct the name, pass the upgrade file that contains the class as --parent, or write "new: true" for a new class'
+    }
+  )
 }
 
 function checkParents(version: number, fleet: string, parents: readonly Envelope<Manifest>[]): string {
   const parent = parents.at(-1)
   const wanted = version - 1
   if (wanted === 0 && parent === undefined) return fleet
-  const found = parent === undefined ? 'none is given' : `version ${parent.content.version} is given`
+  const found = parent === undefined ? 'no parent was given' : `the given parent is version ${parent.content.version}`
   if (parent?.content.version !== wanted) {
-    throw new Refusal('StaleParent', `version ${version} follows version ${wanted}, but ${found}`, {
-      fix: `${wanted === 0 ? 'leave --parent out' : `give the upgrade file of version ${wanted} as --parent`}`
+    throw new Refusal('StaleParent', `version ${version} must follow version ${wanted}, but ${found}`, {
+      fix: `${wanted === 0 ? 'omit --parent' : `pass the upgrade file of version ${wanted} as --parent`}`
     })
   }
   const foreign = parents.find((one) => one.content.fleet !== fleet)
   if (foreign !== undefined) {
     throw new Refusal(
       'WrongFleet',
-      `the parent of version ${foreign.content.version} is of fleet ${foreign.content.fleet.slice(0, 16)}…, not of ${fleet.slice(0, 16)}…`,
-      { fix: 'give the one packed for this root.json' }
+      `the upgrade file of version ${foreign.content.version} belongs to fleet ${foreign.content.fleet.slice(0, 16)}…, not to ${fleet.slice(0, 16)}…`,
+      { fix: 'pass the upgrade file that was packed for this root.json' }
     )
   }
   for (const [at, one] of parents.entries()) {
@@ -131,8 +135,8 @@ function checkParents(version: number, fleet: string, parents: readonly Envelope
     if (before !== undefined && one.content.parent !== before.hash) {
       throw new Refusal(
         'StaleParent',
-        `the parents do not follow each other: version ${one.content.version} was packed on another version ${before.content.version}`,
-        { fix: 'give the upgrade files of one chain' }
+        `the parents do not form a chain: version ${one.content.version} was not packed on top of the given version ${before.content.version}`,
+        { fix: 'pass upgrade files that were packed on top of each other' }
       )
     }
   }
@@ -145,13 +149,13 @@ function entryNamed(name: string, earlier: readonly Envelope<Manifest>[]): Envel
   const found = earlier.filter((one) => (isVersion ? String(one.content.version) === name : one.hash.startsWith(name)))
   if (found.length === 1) return found[0]!
   const given = earlier.map((one) => `${one.content.version} (${one.hash.slice(0, 12)})`).join(', ') || 'none'
-  const text = `upgrade.ts names the earlier upgrade ${name}`
+  const text = `upgrade.ts refers to the earlier upgrade ${name}`
   if (found.length > 0)
-    throw new Refusal('UnknownClass', `${text}, which two branches of a fork have (${given})`, {
-      fix: 'name it by its hash'
+    throw new Refusal('UnknownClass', `${text}, which exists on two branches of a fork (${given})`, {
+      fix: 'refer to it by its hash'
     })
   throw new Refusal('UnknownClass', text, {
-    fix: `those given are ${given}: give its file as --parent, or as --rival if it is on another branch of a fork`
+    fix: `it is not among the given upgrades (${given}): pass its file as --parent, or as --rival if it is on another branch of a fork`
   })
 }
 
@@ -163,7 +167,7 @@ function checkAgain(again: number, earlier: readonly Envelope<Manifest>[]): void
   const { hash } = entryNamed(String(again), earlier)
   if (earlier.some(({ content }) => content.replaces?.includes(hash) === true)) return
   throw new Refusal('Malformed', `"again: ${again}" in upgrade.ts: version ${again} was not rolled back`, {
-    fix: 'remove "again", or give the upgrade file of the rollback as --parent'
+    fix: 'remove "again", or pass the upgrade file of the rollback as --parent'
   })
 }
 
@@ -187,8 +191,8 @@ function checkReplaced(
   const { version, parent } = content
   if (content.replaces !== undefined && options.parents[0]?.content.version !== 1) {
     if (options.isDerived === true) return
-    throw new Refusal('StaleParent', `version ${version} replaces others, so all earlier versions are needed`, {
-      fix: 'give their upgrade files as --parent, from version 1'
+    throw new Refusal('StaleParent', `version ${version} replaces other versions, so all earlier versions are needed`, {
+      fix: 'pass their upgrade files as --parent, starting with version 1'
     })
   }
   if (content.replaces === undefined && content.classes.every((one) => one.ways === undefined)) return
@@ -267,14 +271,15 @@ function warningsOf(
   faults.push(...adviseServer(upgrade))
   // This is only a warning, because classes written for earlier releases may use `static metrics` for their own purposes.
   const { metricsFault } = declared.get(one.object)!.statics
-  if (metricsFault !== undefined) faults.push(`${one.object}: "context.metrics" counts nothing: ${metricsFault}`)
+  if (metricsFault !== undefined)
+    faults.push(`${one.object}: "context.metrics" will not count anything: ${metricsFault}`)
   if (former === null) return faults
   const untold = (which: string, module: string | null, delegate: Interface) =>
     module === null || module === 'subtype' || hasFormMethods(declared.get(module)!.interface.methods)
       ? []
       : [
-          ...interceptionWarnings(`${module}, the ${which} SO`, declared.get(module)!.statics, delegate),
-          ...forwardingWarnings(`${module}, the ${which} SO`, declared.get(module)!, delegate)
+          ...interceptionWarnings(`${module} (the ${which} adapter)`, declared.get(module)!.statics, delegate),
+          ...forwardingWarnings(`${module} (the ${which} adapter)`, declared.get(module)!, delegate)
         ]
   return [
     ...faults,

@@ -126,7 +126,7 @@ function secretNotes(left: ReadonlyMap<string, string>): string[] {
   if (first === undefined) return []
   const named = [...left].map(([path, what]) => `${path} (${what})`).join(', ')
   return [
-    `left out, since every peer would get it: ${named}; keep secrets in a file on each host ("environment" in docs/programs.md), or name what all peers are to have: files: ['./${first}']`
+    `left out of the bundle, which every peer receives: ${named}; keep secrets in a file on each host ("environment" in docs/programs.md), or include a file explicitly with files: ['./${first}']`
   ]
 }
 
@@ -157,8 +157,8 @@ async function filesFor(directory: string, program: Program): Promise<FoundFile[
       })
     await stat(join(directory, path)).catch((error: NodeJS.ErrnoException) => {
       if (error.code !== 'ENOENT') throw error
-      throw new Refusal('Usage', `program: there is no ${file} beside upgrade.ts`, {
-        fix: 'correct the path (words that begin with "./" name files)'
+      throw new Refusal('Usage', `program: there is no ${file} next to upgrade.ts`, {
+        fix: 'correct the path (arguments that start with "./" are treated as files)'
       })
     })
     for (const one of await findFiles(directory, path, program.exclude ?? [])) found.set(one.path, one)

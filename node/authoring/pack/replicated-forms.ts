@@ -45,7 +45,7 @@ export async function addFormKeys(
     const known = await formsOf(former, paths)
     if (!own.usesKeys && own.forms.length > known.length)
       notes.push(
-        `${definition.to}: it extends code that an earlier release packed, which cannot tell its new form from a form that was rolled back; import the sources of the version before instead`
+        `${definition.to}: it extends code that an earlier release packed, which cannot tell its new form from a form that was rolled back; import the sources of the previous version instead`
       )
     const formsAt = (version: number) => packedForms(version, definition, paths)
     const step = { name: definition.to, upgrade, former: former.entry.content, formsAt, notes }
@@ -104,7 +104,7 @@ export async function formKeysOf(
     // Comparing the source of the conversions misses edits to helper functions and constants, so remind the author.
     else if (isInherited && step.upgrade.replaces.length > 0 && at === inForce.length - 1)
       step.notes.push(
-        `${step.name}: its form ${at + 1} is taken to be that of the version that it replaces; if it stores its values differently, write "since: ${version}" next to "from"`
+        `${step.name}: its form ${at + 1} is assumed to be the same as in the version that it replaces; if it stores its values differently, write "since: ${version}" next to "from"`
       )
     keys.push(same?.key ?? newFormKey(version, at + 1))
   }
@@ -117,7 +117,7 @@ async function declaredForms(since: number, at: number, step: FormStep): Promise
   throw new Refusal(
     'Malformed',
     `${step.name}: its form ${at + 1} has "since: ${since}", but no given upgrade file of version ${since} has such a form`,
-    { fix: 'correct the number, or give that upgrade file as --parent' }
+    { fix: 'correct the number, or pass that upgrade file as --parent' }
   )
 }
 
@@ -140,7 +140,7 @@ function noteEdit({ since }: FormFacts, at: number, { name, upgrade, former, not
     throw new Refusal('Malformed', `${problem}, so it may not be able to read the values of that version`, {
       fix: `${different}; if they are only corrected, write "since: ${version}"`
     })
-  notes.push(`${problem}, and are taken for a correction of the same form; ${different}`)
+  notes.push(`${problem}, and are treated as a correction of the same form; ${different}`)
 }
 
 function noteRollback({ name, upgrade, former, notes }: FormStep): void {

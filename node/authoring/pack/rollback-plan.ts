@@ -58,13 +58,13 @@ export function findLack({ upgrade, isServer }: ClassRollback, built: BuiltUpgra
   if (isServer) {
     if (!lacksMigration) return undefined
     const never = findServer(upgrade) === undefined ? '' : `, or write undo: 'never'`
-    return `this version migrates the data of ${to}; name the migration back, as in undo: { command: ['./migrate-back.sh'] }${never}`
+    return `this version migrates the data of ${to}; add the reverse migration, such as undo: { command: ['./migrate-back.sh'] }${never}`
   }
   if (built.former.has(from!)) return undefined
   if (lacksMigration)
-    return `this version converts the state of ${to}; write ./undo/transform.ts, which converts it back, or name a program that does: undo: { command: ['python3', './undo/transform.py'] }`
+    return `this version converts the state of ${to}; write the reverse migration in ./undo/transform.ts, or name a program for it, such as undo: { command: ['python3', './undo/transform.py'] }`
   if (future === null && past !== 'subtype' && !isPlainService(upgrade.interface))
-    return `${to} has no future simulation object, which would serve callers of this version after the rollback; write "future"`
+    return `${to} has no future adapter, which is needed to serve callers of this version after a rollback; add "future"`
   return undefined
 }
 
@@ -81,7 +81,7 @@ export function finishRollback(
   name: string
 ): Manifest {
   if (rollback.replaces?.includes(hash) !== true)
-    throw new Refusal('Malformed', `${name}: the rollback of version ${content.version} has to replace it`, {
+    throw new Refusal('Malformed', `${name}: the rollback of version ${content.version} must replace that version`, {
       fix: `write "replaces: [${content.version}]"`
     })
   const classes = rollback.classes.map((one) => {

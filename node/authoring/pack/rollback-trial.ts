@@ -47,7 +47,7 @@ export async function tryRollback({ path, manifest, before, files }: TrialInit):
     if (missing.length > 0)
       throw cannotStart(
         upgrade.to,
-        `version ${former.entry.content.version} needs ${missing.join(', ')}, and it does not`
+        `version ${former.entry.content.version} needs ${missing.join(', ')}, but the rollback does not declare that in "needs"`
       )
   }
   await withTemporaryDirectory(join(tmpdir(), 'upstart-undo-'), async (work) => {
@@ -72,7 +72,7 @@ export async function tryRollback({ path, manifest, before, files }: TrialInit):
 
 const cannotStart = (name: string, why: string): Refusal =>
   new Refusal('CheckFailed', `${name} cannot start: ${why}`, {
-    fix: 'remove upgrade.ts and copies of old code there, and keep only what converts the state back: the rest follows from the upgrade'
+    fix: "remove upgrade.ts and the copies of old code from the rollback's directory, and keep only the reverse migration: pack derives the rest"
   })
 
 async function write(files: BundledFiles, directory: string): Promise<void> {

@@ -43,9 +43,9 @@ const MARKERS: readonly [text: string, key: RegExp, what: string][] = [
     'a private key'
   ],
   ['LS0tLS1CRUdJTi', new RegExp(`^(?:${ENCODED.join('|')})[A-Za-z0-9+/]{40}`), 'a private key (Base64)'],
-  ['---- BEGIN SSH2 ', /^---- BEGIN SSH2 ENCRYPTED PRIVATE KEY ----/, 'a private key of SSH'],
-  ['AGE-SECRET-KEY-', /^AGE-SECRET-KEY-(?:PQ-)?1[0-9A-Z]{50}/, 'a private key of age'],
-  ['"upstart-key-1"', /^"upstart-key-1"/, 'a private key of upstart']
+  ['---- BEGIN SSH2 ', /^---- BEGIN SSH2 ENCRYPTED PRIVATE KEY ----/, 'an SSH private key'],
+  ['AGE-SECRET-KEY-', /^AGE-SECRET-KEY-(?:PQ-)?1[0-9A-Z]{50}/, 'an age private key'],
+  ['"upstart-key-1"', /^"upstart-key-1"/, 'an upstart private key']
 ]
 const LONGEST_BEGINNING = 1000
 
@@ -73,8 +73,8 @@ function hasJwk(contents: Buffer): boolean {
 
 /** Keys that make up a whole file, or that are a setting in a small file. */
 const SMALL: readonly [key: RegExp, what: string][] = [
-  [/^PuTTY-User-Key-File-\d+: /, 'a private key of PuTTY'],
-  [/^\s*PrivateKey\s*=\s*[A-Za-z0-9+/]{43}=\s*$/m, 'a private key of WireGuard']
+  [/^PuTTY-User-Key-File-\d+: /, 'a PuTTY private key'],
+  [/^\s*PrivateKey\s*=\s*[A-Za-z0-9+/]{43}=\s*$/m, 'a WireGuard private key']
 ]
 /** The magic number of a Java key store. It is followed by the version, the number of entries, and the type of the first entry. */
 const JAVA_STORE = 0xfeedfeed
@@ -93,7 +93,7 @@ function privateKeyIn(path: string, contents: Buffer): string | undefined {
   if (hasJwk(contents)) return 'a private key (JWK)'
   if (contents.length > MAX_KEY_BYTES) return undefined
   const text = contents.toString('latin1')
-  if (basename(path) === 'peer.key' && PEER_KEY.test(text)) return 'the key of a peer'
+  if (basename(path) === 'peer.key' && PEER_KEY.test(text)) return "a peer's private key"
   if (contents.length >= JAVA_KIND_AT + 4 && contents.readUInt32BE(0) === JAVA_STORE)
     return contents.readUInt32BE(JAVA_KIND_AT) === JAVA_KEY ? 'a private key (Java key store)' : undefined
   if (contents[0] !== DER_SEQUENCE) return SMALL.find(([key]) => key.test(text))?.[1]
@@ -116,13 +116,10 @@ const isDerKey = (key: Buffer): boolean =>
 const TEMPLATE = /[._-](example|sample|template|dist|defaults?)$/i
 const BY_NAME: readonly [name: RegExp, what: string][] = [
   [/^\.env(rc|\..+)?$|.\.env$/i, 'an environment file'],
-  [
-    /^[._]netrc$|^\.(pgpass|my\.cnf|pypirc|git-credentials|htpasswd|vault-token|dockercfg|s3cfg)$/,
-    'a file of passwords'
-  ],
-  [/^(secrets?|credentials)(\.(json|ya?ml|toml|ini|properties|txt))?$|^client_secret.*\.json$/i, 'a file of secrets'],
-  [/^\..+_history$/, 'a history of commands'],
-  [/\.(p12|pfx|jks|keystore|kdbx|key)$/i, 'a file of keys']
+  [/^[._]netrc$|^\.(pgpass|my\.cnf|pypirc|git-credentials|htpasswd|vault-token|dockercfg|s3cfg)$/, 'a password file'],
+  [/^(secrets?|credentials)(\.(json|ya?ml|toml|ini|properties|txt))?$|^client_secret.*\.json$/i, 'a secrets file'],
+  [/^\..+_history$/, 'a command history'],
+  [/\.(p12|pfx|jks|keystore|kdbx|key)$/i, 'a key file']
 ]
 /** Per-user configuration directories that contain passwords, tokens or keys. */
 const DIRECTORIES = /(^|\/)\.(ssh|gnupg|aws|azure|kube|docker|password-store)\//
@@ -138,9 +135,10 @@ const RECORD = /^\{"id":"[0-9a-f]+-\d+","class":"/
 
 function secretByName(path: string, contents: Buffer): string | undefined {
   const name = basename(path)
-  if (RECORD.test(contents.toString('latin1', 0, 100))) return 'recorded requests of clients'
-  if (DIRECTORIES.test(path)) return 'a file of private settings'
-  if (REGISTRIES.test(name) && TOKEN.test(contents.toString('latin1', 0, MAX_KEY_BYTES))) return 'settings with a token'
+  if (RECORD.test(contents.toString('latin1', 0, 100))) return 'recorded client requests'
+  if (DIRECTORIES.test(path)) return 'a private configuration file'
+  if (REGISTRIES.test(name) && TOKEN.test(contents.toString('latin1', 0, MAX_KEY_BYTES)))
+    return 'a configuration file with a token'
   if (TEMPLATE.test(name) || PUBLIC.test(contents.toString('latin1', 0, 100))) return undefined
   return BY_NAME.find(([pattern]) => pattern.test(name))?.[1]
 }
@@ -205,7 +203,7 @@ export async function withoutSecrets(
   if (keys.size === 0) return kept
   const paths = [...keys.keys()]
   throw new Refusal('Usage', `every peer of the fleet would get ${described(keys)}`, {
-    fix: `delete it, or leave it out with exclude: ${listOf(paths)} beside "command" in upgrade.ts; if all peers are to have it, ${EXAMPLE}, name it there: files: ${listOf(paths.map(asWritten))}`
+    fix: `delete it, or omit it with exclude: ${listOf(paths)} next to "command" in upgrade.ts; if all peers should have it, ${EXAMPLE}, include it explicitly with files: ${listOf(paths.map(asWritten))}`
   })
 }
 
@@ -265,9 +263,12 @@ export function checkKeys(
   if (refused.length === 0)
     return shared
       .filter((path) => !keys.has(normalize(path)))
-      .map((path) => `"sharedKeys" names ${path}, and no private key of it would travel; remove it there`)
+      .map(
+        (path) =>
+          `"sharedKeys" lists ${path}, but the bundle contains no private key from that file; remove it from "sharedKeys"`
+      )
   const wanted = listOf([...shared, ...refused.map(([path]) => asWritten(path))])
   throw new Refusal('Usage', `every peer of the fleet would get ${described(refused)} with the code that imports it`, {
-    fix: `keep it in a file on each host: needs: { files: ['/etc/…'] }; if all peers are to have it, ${EXAMPLE}, name it beside "classes" in upgrade.ts: sharedKeys: ${wanted}`
+    fix: `keep it in a file on each host: needs: { files: ['/etc/…'] }; if all peers should have it, ${EXAMPLE}, add this next to "classes" in upgrade.ts: sharedKeys: ${wanted}`
   })
 }

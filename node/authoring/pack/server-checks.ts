@@ -10,7 +10,7 @@ import type { FoundFile } from './file-trees.ts'
 import { newPermissions } from './new-permissions.ts'
 
 export const DIRECT_CLIENTS =
-  'if clients or other nodes connect to it directly, make it a server (docs/clusters.md); otherwise an upgrade that fails is rolled back without the writes that they made meanwhile'
+  'if clients or other nodes connect to it directly, make it a server (docs/clusters.md); otherwise their writes during a failed upgrade are lost when it is rolled back'
 
 export const LOCALHOST_WARNING =
   'the server then sees every client as 127.0.0.1, which defeats rules that trust localhost (such as "trust" in pg_hba.conf, or the protected mode of Redis); peers listen on loopback only, unless their operator names another address'
@@ -47,7 +47,9 @@ export function checkServerUpgrade(
     )
   const closed = (before?.ports ?? []).filter(([port]) => !server?.ports?.some(([outer]) => outer === port))
   if (closed.length > 0)
-    notes.push(`${to}: peers stop forwarding port ${closed.map(([port]) => port).join(', ')}, which this version lacks`)
+    notes.push(
+      `${to}: peers stop forwarding port ${closed.map(([port]) => port).join(', ')}, which this version no longer lists in "ports"`
+    )
   if (server !== undefined && transform === null && server.undo === undefined && definition.undo === undefined)
     notes.push(
       `${to} has no "undo", so "upstart undo" starts the previous version on the data that this version has written; if the vendor does not support that, write undo: 'never' or undo: 'while-mixed'`
@@ -82,7 +84,7 @@ export function checkCommands(directory: string, recipe: ServerProgram, packed: 
     if (link === undefined && !packed.some((one) => one.path === path))
       refuse(
         `${path} is not packed`,
-        `keep it in "directory" and out of "exclude"; if it holds a key, name it in "files"`
+        `move it into "directory" and make sure that "exclude" does not match it; if it holds a key, list it in "files"`
       )
     if ((status!.mode & 0o100) === 0) refuse(`${path} is not executable`, `run: chmod +x ${path}`)
   }
@@ -99,7 +101,7 @@ export function refuseServersInDev(classes: readonly ClassDefinition[]): void {
     'Usage',
     `${server.to} is a server, and "upstart dev" runs only classes that are called through a peer`,
     {
-      fix: 'run its command by hand in a copy of its directory, and try its migration and its check with "upstart rehearse"'
+      fix: 'run its command by hand in a copy of its directory, and test its migration and its check hook with "upstart rehearse"'
     }
   )
 }

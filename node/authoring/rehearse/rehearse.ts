@@ -166,11 +166,11 @@ function checkRequests(
   const recorded = [...new Set(sent.map((one) => `${one.class} ${one.version}`))]
   if (recorded.some((one) => served.includes(one))) return
   if (served.length === 0)
-    throw new Refusal('Usage', `version ${version} has only new classes, which have no clients; leave out --requests`)
-  const found = recorded.length === 0 ? 'there is no request in the file' : `they are for ${recorded.join(', ')}`
+    throw new Refusal('Usage', `version ${version} has only new classes, which have no clients; omit --requests`)
+  const found = recorded.length === 0 ? 'the file contains no requests' : `they are for ${recorded.join(', ')}`
   throw new Refusal(
     'Usage',
-    `none of the recorded requests would be sent: ${found}, and this upgrade serves ${served.join(', ')}; record those of its clients: upstart-peer --proxy … --record-requests FILE`
+    `none of the recorded requests would be sent: ${found}, but this upgrade serves ${served.join(', ')}; record requests from its clients with: upstart-peer --proxy … --record-requests FILE`
   )
 }
 
@@ -183,11 +183,17 @@ async function rehearseBack(
   const out = join(work, 'undo.upgrade')
   const init = { upgrade: envelope, bundle: files[0]!.bundle(), out, expiresMs: 0, signers: async () => [] }
   if ((await writeRollback(init)) === undefined)
-    return { rollback: null, noRollback: 'it was packed without one, so "upstart undo" will be refused' }
+    return {
+      rollback: null,
+      noRollback: 'the upgrade was packed without a rollback, so "upstart undo" will be refused'
+    }
   await using file = await openUpgradeFile(out)
   const log = logWith(found.log, file.envelope)
   if (log === undefined)
-    return { rollback: null, noRollback: 'give the upgrade files of all versions as --parent to rehearse it, too' }
+    return {
+      rollback: null,
+      noRollback: 'to rehearse the rollback too, pass the upgrade files of all earlier versions as --parent'
+    }
   const left = { directory: state, object: held.object, version: envelope.content.version, futures: [] }
   const back = { ...plan, work: join(work, 'back'), files: [file, ...files], found: { ...found, log }, held: left }
   return { rollback: await new ObjectRehearsal(back, before).run(file.envelope), noRollback: null }
@@ -249,7 +255,9 @@ class ObjectRehearsal {
   readonly #said: string[] = []
   readonly #outward: Outward = {
     call: ({ class: name, method }) =>
-      Promise.reject(new CallError('Unavailable', `a rehearsal has no other peer; the code called ${name}.${method}`)),
+      Promise.reject(
+        new CallError('Unavailable', `the code called ${name}.${method}, but no other peer runs during a rehearsal`)
+      ),
     members: () => [],
     log: (message, fields) => this.#say(message, fields)
   }
@@ -274,7 +282,7 @@ class ObjectRehearsal {
     await checkSpace(directory, directories, HOST_DEFAULTS.reserveBytes + stateBytes)
     const copy = join(directories, 'old')
     for (const path of await copyTree(directory, copy))
-      this.#said.push(`${path} is not copied, since it is no regular file`)
+      this.#said.push(`${path} was not copied, because it is not a regular file`)
     const code = await freshDirectory(this.#work, 'code')
     const { sandbox, allowed } = this.#init
     const host = new ProcessHost({ directory: join(directories, 'host'), sandbox, allowed, codeDirectories: [code] })
@@ -432,10 +440,12 @@ class ObjectRehearsal {
     const lacking = [...player.lacking]
     result.requests = { ...played, lacking }
     if (played.played === 0 && lacking.length > 0)
-      throw new Error(`none of the recorded requests was sent, since they need ${lacking.join(', ')}`)
+      throw new Error(
+        `none of the recorded requests was sent, because they need the missing credentials ${lacking.join(', ')}`
+      )
     if (played.refused > 0)
       throw new Error(
-        `${played.refused} of ${played.played} requests are refused that were answered before, such as ${played.example}`
+        `${played.refused} of ${played.played} requests succeeded before and fail now, such as ${played.example}`
       )
   }
 
@@ -480,11 +490,11 @@ class ObjectRehearsal {
     return [
       ...(refused.length === 0
         ? []
-        : [`the upgrade needs ${refused.join(', ')}, which it did not get here: add ${flags}`]),
+        : [`the upgrade needs ${refused.join(', ')}, which this rehearsal did not grant; add ${flags}`]),
       ...(undeclared.length === 0
         ? []
         : [
-            `confined code does not see ${undeclared.join(', ')}; if it needs that, write needs: ${needsText(undeclared, needs)} into upgrade.ts, and add ${flags}`
+            `sandboxed code cannot access ${undeclared.join(', ')}; if it has to, put needs: ${needsText(undeclared, needs)} in upgrade.ts, and add ${flags}`
           ])
     ]
   }
@@ -504,7 +514,7 @@ class ObjectRehearsal {
       const isThere = known !== null && existsSync(known)
       if (!isThere)
         throw new Error(
-          `the code of an earlier version is missing (bundle ${sha256.slice(0, 16)}); give its upgrade file as --parent`
+          `the code of an earlier version is missing (bundle ${sha256.slice(0, 16)}); pass its upgrade file as --parent`
         )
       await copyTree(known, directory)
     }
@@ -543,7 +553,7 @@ async function compareAnswers(
       const before = answers.get(call)
       if (answer === null) continue
       if (before !== undefined && before !== answer)
-        throw new Error(`${call} answers ${answer}, and answered ${before} before the upgrade`)
+        throw new Error(`${call} returns ${answer}, but returned ${before} before the upgrade`)
       answers.set(call, answer)
     }
   }

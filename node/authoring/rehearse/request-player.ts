@@ -131,8 +131,8 @@ export function compareStatuses(before: Statuses, after: Statuses): PlayedReques
   for (const [one, status] of after) {
     const was = before.get(one) ?? one.status
     if (!isRefused(status) || isRefused(was)) continue
-    const how = status === NO_ANSWER ? 'no answer' : status
-    wrong.push(`${one.method} ${one.target} at version ${one.version}: ${how} in place of ${was}`)
+    const how = status === NO_ANSWER ? 'no response' : status
+    wrong.push(`${one.method} ${one.target} at version ${one.version}: ${how} instead of ${was}`)
   }
   return { played: after.size, refused: wrong.length, example: wrong[0] ?? null }
 }

@@ -15,7 +15,7 @@ import { SQLITE_BUSY, sqliteCodeOf } from '../../sqlite/sqlite.ts'
 import { storeFile } from '../../store/data-directory.ts'
 import { readStoredPeer } from '../../store/stored-peer.ts'
 
-const COPY = 'a copy of its data directory: upstart backup DIR --data DATA'
+const COPY = 'a copy of its data directory, made with: upstart backup DIR --data DATA'
 
 export interface HeldState {
   /** The original attempt directory. */
@@ -56,8 +56,8 @@ export async function findState(
 ): Promise<FoundState> {
   const directory = resolve(given)
   if (upgrade.content.classes.every((one) => one.from === null))
-    throw new Refusal('Usage', `version ${upgrade.content.version} has only new classes, which begin without state`, {
-      fix: 'leave out --state'
+    throw new Refusal('Usage', `version ${upgrade.content.version} has only new classes, which start without state`, {
+      fix: 'omit --state'
     })
   if (existsSync(storeFile(directory))) return await ofPeer(directory, upgrade, parents)
   if (existsSync(join(directory, STATE_FILE)) || existsSync(join(directory, 'files')))
@@ -65,7 +65,7 @@ export async function findState(
   throw new Refusal(
     'Usage',
     `${directory} holds neither a peer's data (peer.sqlite) nor one object's state (${STATE_FILE})`,
-    { fix: 'name the --data directory of a stopped peer, or DATA/objects/OBJECT/ATTEMPT of a copy' }
+    { fix: 'pass the --data directory of a stopped peer, or the directory DATA/objects/OBJECT/ATTEMPT from a copy' }
   )
 }
 
@@ -79,7 +79,7 @@ export async function withoutState(
   const changed = classes.find(({ from }) => from !== null)?.from
   if (changed != null)
     throw new Refusal('Usage', `version ${version} changes the state of ${changed}`, {
-      fix: `name the --data directory of a stopped peer with --state, or ${COPY}`
+      fix: `use --state to pass the --data directory of a stopped peer, or ${COPY}`
     })
   const log = logOf(upgrade.content.fleet, parents, upgrade)
   const directory = await mkdtemp(join(workDirectory, 'nothing-'))
@@ -115,8 +115,8 @@ async function ofPeer(
         : []
     )
     if (held.length === 0)
-      throw new Refusal('Usage', `${data} has no state of ${wanted.join(', ')}, which the upgrade changes`, {
-        fix: 'name the data directory of a peer that has it'
+      throw new Refusal('Usage', `${data} has no state for ${wanted.join(', ')}, which the upgrade changes`, {
+        fix: 'pass the data directory of a peer that hosts it'
       })
     for (const one of held) checkVersion(log, one, upgrade)
     return { log, held, retired, bundles: join(data, 'bundles'), release }
@@ -132,8 +132,8 @@ function ofAttempt(directory: string, upgrade: Envelope<Manifest>, parents: read
   if (object === undefined || others.length > 0)
     throw new Refusal(
       'Usage',
-      'the upgrade changes several classes, and the directory does not show whose state it has',
-      { fix: 'name the data directory of a stopped peer' }
+      'the upgrade changes several classes, and the directory does not say which of them its state belongs to',
+      { fix: 'pass the data directory of a stopped peer' }
     )
   // An attempt directory does not record its version, so assume the last version before the upgrade.
   const { version } = log.schema.versions(object).findLast((one) => one.version < upgrade.content.version)!
@@ -150,7 +150,7 @@ function logOf(fleet: string, entries: readonly Envelope<Manifest>[], upgrade: E
   if (upgrade.content.fleet !== fleet)
     throw new Refusal(
       'WrongFleet',
-      `the upgrade is for fleet ${upgrade.content.fleet.slice(0, 16)}, the state of ${fleet.slice(0, 16)}`,
+      `the upgrade is for fleet ${upgrade.content.fleet.slice(0, 16)}, but the state is from fleet ${fleet.slice(0, 16)}`,
       { fix: "pack it with that fleet's root.json" }
     )
   const log = new UpgradeLog(fleet)
@@ -159,8 +159,11 @@ function logOf(fleet: string, entries: readonly Envelope<Manifest>[], upgrade: E
   try {
     log.check(whole(upgrade))
   } catch (cause) {
-    const text = `version ${upgrade.content.version} does not follow the known version ${log.head.version}`
-    throw new Refusal('StaleParent', text, { fix: 'give the upgrade files in between as --parent', cause })
+    const text = `version ${upgrade.content.version} does not follow version ${log.head.version}, the newest known version`
+    throw new Refusal('StaleParent', text, {
+      fix: 'pass the upgrade files of the versions in between as --parent',
+      cause
+    })
   }
   log.add(whole(upgrade))
   return log
@@ -197,8 +200,8 @@ function checkVersion(
   const before = schema.versions(object).findLast((one) => one.version < content.version)?.version
   throw new Refusal(
     'StaleParent',
-    `${object} is at version ${version} there, but the upgrade needs version ${before}`,
-    { fix: 'name a state of that version' }
+    `the given state of ${object} is at version ${version}, but the upgrade needs version ${before}`,
+    { fix: 'pass state from that version' }
   )
 }
 
@@ -215,7 +218,7 @@ function keepStopped(data: string): () => void {
     database.close()
     if (sqliteCodeOf(cause) === SQLITE_BUSY)
       throw new Refusal('Locked', `${data}: the peer is running`, {
-        fix: `stop it, or give ${COPY}`,
+        fix: `stop it, or pass ${COPY}`,
         cause
       })
     // A killed peer has left a journal that a read-only connection cannot roll back. SQLite rolls it back in the copy when the

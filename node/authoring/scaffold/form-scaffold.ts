@@ -50,7 +50,7 @@ export function formedVersion(version: number, running: readonly Formed[], repla
   const modelled = running.filter(({ models }) => models !== null)
   if (modelled.length > 0)
     sources['models.ts'] =
-      `/** Models of the classes. If a class changes its meaning, or what it stores, write its new model here. */\n${modelsFile(modelled)}`
+      `/** The models of the classes. If you change how a class behaves or what it stores, write its new model here. */\n${modelsFile(modelled)}`
   return sources
 }
 
@@ -69,11 +69,11 @@ const classWithForm = ({
 }: Formed): string => `import { nextForm } from 'upstart-peer/forms'
 import Former from '${code}'
 
-/** Has every method of the version before. Override those that change, and add new ones to \`static methods\`. */
+/** Inherits every method of the previous version. Override the methods that change, and add new methods to \`static methods\`. */
 export default class ${name} extends Former {
   /**
-   * How the entries of \`context.state\` differ from those of the version before: see docs/classes.md. What serves callers of the other
-   * version, the upgrade and the rollback follow from it.
+   * Describes how the entries of \`context.state\` differ from the previous version's. The adapters, the migration and the rollback
+   * are derived from it. See docs/classes.md.
    */
   static ${hasForm ? 'override ' : ''}form = nextForm(Former, {})
   static override methods = { ...Former.methods } as const

@@ -43,10 +43,10 @@ export async function interpreterNote(
   const name = INTERPRETER.test(basename(word)) ? basename(word) : kind
   const own = isNode ? process.execPath : PLACES.map((place) => join(place, name)).find((one) => existsSync(one))
   if (own === undefined)
-    return `the service runs on ${path}, and peers look for ${name} in ${PLACES.join(', ')} only; install it there on each host`
+    return `the service runs on ${path}, but peers look for ${name} only in ${PLACES.join(', ')}; install it there on each host`
   if (realpathSync(own) === path) return undefined
   const [running, ofPeer] = await Promise.all([versionOf(`/proc/${pid}/exe`, statSync(`/proc/${pid}`)), versionOf(own)])
   if (running === ofPeer) return undefined
-  const addons = isNode ? '; install packages with native addons for that release' : ''
-  return `the service runs on ${kind} ${running ?? '(unknown release)'} (${path}), and a peer starts it on ${isNode ? 'its own ' : ''}${name} ${ofPeer ?? '(unknown release)'} (${own}): try it there${addons}`
+  const addons = isNode ? '; also install packages with native addons for that version' : ''
+  return `the service runs on ${kind} ${running ?? '(unknown version)'} (${path}), but a peer starts it with ${isNode ? 'its own ' : ''}${name} ${ofPeer ?? '(unknown version)'} (${own}); test the service with that interpreter${addons}`
 }

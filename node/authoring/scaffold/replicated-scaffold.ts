@@ -32,7 +32,7 @@ export function firstReplicated(classes: readonly string[]): Sources {
   const sources: Sources = { 'upgrade.ts': importing(upgradeFile(1, 'the first version', named)) }
   for (const name of classes) sources[`${fileNameOf(name)}.ts`] = firstClass(name)
   sources['models.ts'] =
-    `/** Models of the classes, as plain values: "upstart check" tests the code of the next version against them. */
+    `/** The models of the classes, as plain values. "upstart check" tests the code of the next version against them. */
 import { alike, defineType, oneOf } from 'upstart-peer/spec'
 
 type Texts = Readonly<Record<string, string>>
@@ -45,10 +45,10 @@ ${classes.map(modelOf).join('')}`
 
 const firstClass = (name: string): string => `import { mutator, observer, Replicated } from 'upstart-peer/replicated'
 
-/** What it stores survives the loss of any member of its group: see docs/group-state.md. */
+/** The stored values survive the loss of any one member of the replica group. See docs/group-state.md. */
 export default class ${name} extends Replicated<string> {
   static override methods = { ...Replicated.methods, put: mutator, remove: mutator, get: observer }
-  /** The members call each other at this version, the oldest that one of them may run. */
+  /** The version at which the members call each other. It must be the oldest version that any member may run. */
   static override calls = { ${name}: 1 }
 
   async put(name: string, text: string): Promise<void> {
@@ -103,7 +103,7 @@ export function nextReplicated(
   const modelled = running.filter(({ models }) => models !== null)
   if (modelled.length > 0)
     sources['models.ts'] =
-      `/** Models of the classes. If a class changes its meaning, write its new model here. */\n${modelsFile(modelled)}`
+      `/** The models of the classes. If you change how a class behaves, write its new model here. */\n${modelsFile(modelled)}`
   return sources
 }
 
@@ -121,12 +121,12 @@ const nextClass = (
 ): string => `import Former from '${code}'
 
 /**
- * Has every method of the version before. Override those that change, and add new ones to \`static methods\`. Members of both versions
- * read and change the same values: if this one writes them differently, it needs a \`static form\` (docs/group-state.md).
+ * Inherits every method of the previous version. Override the methods that change, and add new methods to \`static methods\`.
+ * Members of both versions share the same values. If this version stores them in a different format, it needs a \`static form\` (docs/group-state.md).
  */
 export default class ${name} extends Former {
   static override methods = { ...Former.methods }
-  /** First the oldest version that a member may run. A later version may raise it, when all members run version ${version}. */
+  /** Keep this at the oldest version that any member may run. A later version can raise it once all members run version ${version}. */
   static override calls = ${literal(calls)}
 }
 `

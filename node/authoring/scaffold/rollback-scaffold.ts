@@ -22,7 +22,7 @@ import {
 /** Without this migration, callers of the undone version would lose what they wrote on peers that never ran it. */
 const handOver = (version: number): string => `import { handOver } from 'upstart-peer/forms'
 
-/** Peers that never ran version ${version} keep their state, and what its adapter has stored for callers. */
+/** Peers that never ran version ${version} keep their state, including the data that this version's adapter stored for its callers. */
 export default handOver()
 `
 
@@ -65,7 +65,7 @@ export function formerSources(
 export { default } from '${simulations.future}'
 `
     sources[`future-${file}.ts`] =
-      `/** Serves the code before version ${version} on peers that still run version ${version}. */
+      `/** Serves callers of the restored code on peers that still run version ${version}. */
 export { default } from '${simulations.past}'
 `
   }
@@ -81,8 +81,8 @@ export { default } from '${simulations.past}'
 
 const unwritten = (version: number): string => `import type { TransformContext } from 'upstart-peer'
 
-/** Converts the state of version ${version} back to that of the version before. Until it is written, no peer goes back. */
+/** Converts the state of version ${version} back to the previous version's format. No peer can roll back until you implement this. */
 export default function transform(_context: TransformContext): void {
-  throw new Error('the transform back from version ${version} is not written yet')
+  throw new Error('the reverse migration from version ${version} is not implemented yet')
 }
 `

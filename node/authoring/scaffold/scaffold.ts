@@ -53,10 +53,10 @@ export function firstVersion(classes: readonly string[]): Sources {
   const sources: Sources = { 'upgrade.ts': upgradeFile(1, 'the first version', named) }
   for (const name of classes) sources[`${fileNameOf(name)}.ts`] = firstClass(name)
   sources['models.ts'] =
-    `/** Models of the classes, as plain values: "upstart check" tests the code of the next version against them. */
+    `/** The models of the classes, as plain values. "upstart check" tests the code of the next version against them. */
 import { alike, defineType, oneOf } from 'upstart-peer/spec'
 
-/** The states of a model are what the class stores: the entries of \`context.state\`. */
+/** A model's state mirrors what the class stores, which is the entries of \`context.state\`. */
 type Entries = Readonly<Record<string, string>>
 
 const name = alike('a', 'b')
@@ -75,7 +75,7 @@ export default class ${name} {
     this.context = context
   }
 
-  /** Changes of \`context.state\` are on the disk before the caller gets the answer. */
+  /** Changes to \`context.state\` are written to disk before the caller gets the response. */
   put(name: string, text: string): void {
     this.context.state.put(\`text/\${name}\`, text)
   }
@@ -160,7 +160,7 @@ export function nextVersion(
   }
   if (modelled.length > 0)
     sources['models.ts'] =
-      `/** Models of the classes. If a class changes its meaning, write its new model here. */\n${modelsFile(modelled)}`
+      `/** The models of the classes. If you change how a class behaves, write its new model here. */\n${modelsFile(modelled)}`
   return sources
 }
 
@@ -168,7 +168,7 @@ export const modelsFile = (classes: readonly Pick<Running, 'name' | 'models'>[])
   classes.map(({ name, models }) => `export { ${name} } from '${models}'\n`).join('')
 
 const DEFAULT_SCHEDULE =
-  '      // Without a schedule a few peers go first, and one member of a group at a time: see docs/schedules.md.'
+  '      // By default, a few canary peers upgrade first, and the members of a group upgrade one at a time. See docs/schedules.md.'
 
 export function scheduleField({ hosts }: Permissions): string {
   if (hosts === undefined) return DEFAULT_SCHEDULE
@@ -189,12 +189,12 @@ export function upgradeOf({ name, models, ways, ...permissions }: Running): stri
   const file = fileNameOf(name)
   const spec =
     models === null
-      ? `      // Specification for "upstart check": see docs/tutorial.md.
+      ? `      // The specification for "upstart check". See docs/tutorial.md.
       // spec: './${file}-spec.ts',`
       : `      spec: './${file}-spec.ts',`
   return `    ${name}: {
       object: './${file}.ts',
-      // The new object opens the state of the old one. If the format of the state changes, convert it, and back for "upstart undo":
+      // The new version opens the existing state. If the format changes, add a migration, and a reverse migration for "upstart undo":
       // transform: './transform.ts',
       // undo: './undo/transform.ts',${waysField(file, ways)}
       future: './future-${file}.ts',
@@ -227,7 +227,8 @@ export function programUpgradeOf({ name, program, ways, ...permissions }: Runnin
       object: {
 ${fields.join(',\n')}
       },
-      // The new program opens the state of the old one. If the format changes, convert it, and back for "upstart undo"; programs can, too:
+      // The new program opens the existing state. If the format changes, add a migration, and a reverse migration for "upstart undo".
+      // Each can be a module, as below, or a command.
       // transform: './transform.ts',
       // undo: './undo/transform.ts',${waysField(fileNameOf(name), ways)}
       future: './future-${fileNameOf(name)}.ts',
@@ -238,7 +239,7 @@ ${permissionFields(permissions)}${scheduleField(permissions)}
 
 const nextClass = ({ name, code }: Running): string => `import Former from '${code}'
 
-/** Has every method of the version before. Override those that change, and add new ones to \`static methods\`. */
+/** Inherits every method of the previous version. Override the methods that change, and add new methods to \`static methods\`. */
 export default class ${name} extends Former {
   static override methods = { ...Former.methods } as const
 }
@@ -249,8 +250,8 @@ const declarationOf = ({ kind, concurrent, idempotent }: MethodDeclaration): str
 
 const roleText = (when: 'Future' | 'Past', delegate: number): string =>
   when === 'Future'
-    ? `Serves version ${delegate + 1} on peers that still run version ${delegate}.`
-    : `Serves version ${delegate - 1} on peers that run version ${delegate}.`
+    ? `Serves callers of version ${delegate + 1} on peers that still run version ${delegate}.`
+    : `Serves callers of version ${delegate - 1} on peers that run version ${delegate}.`
 
 /** Returns the source of a simulation object that forwards HTTP requests and method calls to a program. */
 function programSimulation(
@@ -302,7 +303,7 @@ ${adapterText(`${when}${name}`, Object.entries(methods), `${roleText(when, deleg
 
 /** Returns the source of an adapter that forwards every method. The caller appends the class body. */
 const adapterText = (name: string, methods: readonly [string, MethodDeclaration][], comment: string): string =>
-  `/** \`stateless\`: the method stores nothing and calls its delegate at most once. Remove it where that no longer holds. */
+  `/** \`stateless\` means that the method stores nothing and calls its delegate at most once. Remove it if that is no longer true. */
 const methods = {
 ${methods.map(([method, one]) => `  ${method}: ${declarationOf(one)}`).join(',\n')}
 } as const
@@ -316,7 +317,7 @@ export default class ${name} extends adapterOf({ methods }, { forwards: ${litera
 export const TRANSFORM = `import type { TransformContext } from 'upstart-peer'
 import { copyFiles } from 'upstart-peer/files'
 
-/** Converts the old state to the new one. It may be killed and run again from the start. If it throws, the peer keeps the old version. */
+/** The migration, which converts the old state to the new format. It may be killed and rerun from the start. If it throws, the peer keeps the old version. */
 export default function transform({ old, new: next }: TransformContext): void {
   for (const [key, value] of old.state.entries()) next.state.put(key, value)
   // This is needed only for objects that store files.
@@ -331,14 +332,14 @@ export const specification = (name: string, models: string): string => `import {
 import { ${name} as Old } from '${models}'
 import { ${name} as New } from './models.ts'
 
-/** What callers of both versions see is the same. Where you change a model, say here how the other version sees it: docs/check.md. */
+/** Callers of both versions see the same state. If you change a model, describe here how the two versions relate. See docs/check.md. */
 export default defineSpec({ old: Old, new: New })
 `
 
 /** The type declarations for a transform function whose sources are not available. */
 export const TRANSFORM_DECLARATION = `import type { TransformFunction } from 'upstart-peer'
 
-/** The running code, from its upgrade file. */
+/** Types for the running code, which was extracted from its upgrade file. */
 declare const transform: TransformFunction
 export default transform
 `
@@ -359,7 +360,7 @@ export function declarationFile(name: string, { methods }: Interface, types = ''
   // TypeScript merges an interface and a class of the same name. Below, `unknown` becomes `any`, so that missing types do not
   // break subclasses.
   const known = types.replace(/^\/\/.*\n/, '').replace(`export interface ${name} {`, `interface ${name} {`)
-  return `${isReplicated ? "import { Replicated } from 'upstart-peer/replicated'\n\n" : ''}/** The running code, from its upgrade file. */
+  return `${isReplicated ? "import { Replicated } from 'upstart-peer/replicated'\n\n" : ''}/** Types for the running code, which was extracted from its upgrade file. */
 declare class ${name}${isReplicated ? ' extends Replicated' : ''} {
 ${own.join('\n')}
 }
@@ -439,10 +440,10 @@ export function waysField(file: string, ways: readonly Way[]): string {
   const { to } = ways[0]!
   const hint = ways.some(({ transform }) => transform !== null && isProgram(transform))
     ? `
-      // (Writes of callers at version ${to} are in UPSTART_FUTURE_STATE_${to}, but the program reads UPSTART_FUTURE_STATE.)`
+      // (Writes by callers at version ${to} are in UPSTART_FUTURE_STATE_${to}, but the program reads UPSTART_FUTURE_STATE.)`
     : ''
   return `
-      // Peers that never ran version ${to} skip it. These functions convert their state; null leaves it unchanged.${hint}
+      // Peers that never ran version ${to} skip it. These migrations convert their state, and null leaves it unchanged.${hint}
       ways: { ${named.join(', ')} },`
 }
 
@@ -459,17 +460,17 @@ const wayModule = ({ from, to }: Way, transform: string | undefined): string =>
   transform === undefined
     ? `import type { TransformContext } from 'upstart-peer'
 
-/** Converts the state of version ${from} to that of the new version. Until it is written, peers at version ${from} do not upgrade. */
+/** Converts the state of version ${from} to the new format. Peers at version ${from} cannot upgrade until you implement this. */
 export default function transform(_context: TransformContext): void {
-  throw new Error('the transform from version ${from} is not written yet')
+  throw new Error('the migration from version ${from} is not implemented yet')
 }
 `
     : `import type { TransformContext } from 'upstart-peer'
 import transform from '${transform}'
 
 /**
- * For peers at version ${from}: applies the transform function of version ${to} to their state and to the writes of callers at
- * version ${to}. If version ${to} was aborted because of that function, replace it here.
+ * Migrates peers at version ${from}. It applies the migration of version ${to} to their state and to the writes by callers at
+ * version ${to}. If version ${to} was aborted because of that migration, replace it here.
  */
 export default async function fromVersion${from}(context: TransformContext): Promise<void> {
   const future = context.skipped.find(({ version }) => version === ${to})?.future ?? null

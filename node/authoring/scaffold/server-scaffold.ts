@@ -124,7 +124,7 @@ function writeNextServer({ upgrade, recipe, hosts, steps }: NextServer): string 
   return `    ${upgrade.to}: {
       server: {
 ${writeFields({ ...fields, ports: forwarded }, OF_RECIPE)}${unfinished}      },
-${writeNeeds(upgrade.needs?.files?.filter((file) => file !== environment?.file))}${writeFields({ ways: unlessEmpty(ways) && Object.fromEntries(ways) }, OF_CLASS)}      // The data stays in place. If its format changes, name the migration and the migration back:
+${writeNeeds(upgrade.needs?.files?.filter((file) => file !== environment?.file))}${writeFields({ ways: unlessEmpty(ways) && Object.fromEntries(ways) }, OF_CLASS)}      // The data stays in place. If its format changes, add a migration and a reverse migration:
       // transform: { command: ['./migrate.sh'] },
       // undo: { command: ['./migrate-back.sh'] },
       // Without "undo", a rollback starts the previous version on this version's data. If the vendor forbids that, write:

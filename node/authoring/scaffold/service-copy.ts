@@ -42,7 +42,7 @@ export async function copyService(service: RunningService, to: string, upgrades:
     if (dirname(path) === resolve(upgrades) && UPGRADE.test(entry.name)) return true
     const name = relative(directory, path)
     if (entry.name.includes(UNKNOWN)) {
-      left.push(`${name} (its name is not UTF-8, which bundles cannot have)`)
+      left.push(`${name} (bundles only support UTF-8 file names)`)
       return true
     }
     // Test the relative path, because the service itself may be installed inside a `node_modules` directory.
@@ -81,11 +81,11 @@ export async function copyService(service: RunningService, to: string, upgrades:
     if ((await stat(path)).isDirectory()) await mkdir(join(to, FILES, name), { recursive: true })
   if (left.length > 0)
     notes.push(
-      `left out, since every peer of the fleet would get it: ${left.join(', ')}; repeat the command with --include FILE for what all are to have`
+      `left out of the bundle, which every peer receives: ${left.join(', ')}; to include a file anyway, run the command again with --include FILE`
     )
   if (inPackages.length > 0)
     notes.push(
-      `${inPackages.join(', ')}: a private key, which every peer of the fleet would get, so "upstart pack" refuses it; repeat the command with --include FILE if it is no secret, like the test key of a published package`
+      `${inPackages.join(', ')}: contains a private key that every peer would receive, so "upstart pack" will refuse it; if the key is not secret, like the test key of a published package, run the command again with --include FILE`
     )
   return notes
 }
@@ -94,7 +94,9 @@ export async function copyService(service: RunningService, to: string, upgrades:
 async function environmentNotes(settings: string): Promise<string[]> {
   const home = /^home *= *(.+)$/m.exec(await readFile(settings, 'utf8'))?.[1] ?? ''
   if (/^\/(usr\/)?bin$/.test(home)) return []
-  return [`the Python environment ${dirname(settings)} needs ${home}, which hosts lack; make it with /usr/bin/python3`]
+  return [
+    `the Python environment ${dirname(settings)} needs ${home}, which sandboxed programs cannot access; recreate it with /usr/bin/python3`
+  ]
 }
 
 /** Returns the data paths outside the service's directory that the service reaches through symlinks in that directory. */

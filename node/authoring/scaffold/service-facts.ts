@@ -71,12 +71,16 @@ export async function factsOfProcess(pid: number, code?: string): Promise<Servic
   const place = await readlink(join(of, 'cwd')).catch(unlessHidden(null))
   if (line === null || place === null)
     throw new Refusal('Usage', `--pid ${pid}: ${PROC} does not show this process`, {
-      fix: 'run the command as its user, on its host'
+      fix: "run the command on the service's host, as the service's user"
     })
   if (line === '')
-    throw new Refusal('Usage', `--pid ${pid}: it has no command line: it is starting, or belongs to the kernel`, {
-      fix: 'name the process of the service when that runs'
-    })
+    throw new Refusal(
+      'Usage',
+      `--pid ${pid}: the process has no command line, so it is still starting or is a kernel thread`,
+      {
+        fix: "pass the id of the service's process once it is running"
+      }
+    )
   const directory = code ?? (place === '/' ? undefined : place)
   const ports = await listPorts(of)
   const [port] = ports
@@ -243,7 +247,10 @@ async function manifestOf(directory: string): Promise<{ main?: string; scripts?:
   try {
     return JSON.parse((await textOf(path)) ?? '{}')
   } catch (cause) {
-    throw new Refusal('Malformed', `${path} is no JSON (${(cause as Error).message})`, { fix: 'correct it', cause })
+    throw new Refusal('Malformed', `${path} is not valid JSON (${(cause as Error).message})`, {
+      fix: 'correct the file',
+      cause
+    })
   }
 }
 

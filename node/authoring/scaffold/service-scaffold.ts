@@ -28,15 +28,15 @@ export async function serviceSources(service: RunningService, version: number): 
     host === null
       ? ''
       : `
-        // Every peer gets the bundle, so the values of these are in a file on each host.
+        // Every peer gets the bundle, so the values of these variables are kept in a file on each host.
         environment: ${literal({ file: host.file, names: host.names })},`
   const secrets = [...included].map((path) => `./${FILES}/${path}`)
   const named = secrets.length === 0 ? '' : `\n        files: ${literal(secrets)},`
   const object = `object: {
         command: ${literal(command)},${variables}${named}
-        // Its files are installed in the state directory, and it runs there, so that all that it writes is state.
+        // These files are installed in the state directory. The service runs there, so everything that it writes is part of its state.
         directory: './${FILES}',
-        // If it saves by a timer, and not at SIGTERM, give it the time; otherwise each upgrade loses its last writes:
+        // If the service saves on a timer and not on SIGTERM, set the interval here. Otherwise each upgrade loses its last writes.
         // writesWithin: '2s',
         listen: ${port},
         http: true
@@ -45,7 +45,7 @@ export async function serviceSources(service: RunningService, version: number): 
   const needed = { ...(needsNetwork ? { network: true } : {}), ...(files.length === 0 ? {} : { files }) }
   const needs = Object.keys(needed).length === 0 ? [] : [`needs: ${literal(needed)}`]
   const label = labelOf(name)
-  const schedule = `// There is one of it: only peers that were started with --label ${label}=here host it.
+  const schedule = `// This service runs on a single host. Only a peer that was started with --label ${label}=here runs it.
       schedule: { when: where(${literal({ [label]: 'here' })}), constraints: [] }`
   const upgrade = `import { defineUpgrade${isOne ? ', where' : ''} } from 'upstart-peer'
 
@@ -107,8 +107,8 @@ async function commandOf(service: RunningService): Promise<string[]> {
   if (missing !== undefined)
     throw new Refusal(
       'Usage',
-      `--writes ${missing.path}: this lies outside of ${directory}, and the command does not name it, so the service could not be given another place`,
-      { fix: 'name it in --command, by an argument or a variable' }
+      `--writes ${missing.path}: this path is outside ${directory} and the command does not mention it, so the service cannot be pointed to a new location`,
+      { fix: 'pass the path to the service in --command, as an argument or an environment variable' }
     )
   // Drop the interpreter's directory. Peers look interpreters up by name, and use their own node.
   const named = placed(service, given).replace(/^\/\S+/, (word) => (isInterpreter(word) ? basename(word) : word))

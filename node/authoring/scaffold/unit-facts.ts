@@ -33,13 +33,13 @@ export async function factsOfUnit(given: string): Promise<ServiceFacts> {
   if (!given.includes('/') && !existsSync(given)) return await factsInForce(await showUnit(given, PROPERTIES))
   const text = await readFile(given, 'utf8').catch((cause: Error) => {
     throw new Refusal('Usage', `--unit ${given}: ${obstacle(cause)}`, {
-      fix: 'write the name of the unit, or the path of its file'
+      fix: 'pass the name of the unit, or the path of its file'
     })
   })
   const name = basename(given)
   if (name.includes('@.'))
     throw new Refusal('Usage', `--unit ${given} is a template`, {
-      fix: `write the name of one unit, like ${name.replace('@.', '@main.')}`
+      fix: `pass the name of an instance, such as ${name.replace('@.', '@main.')}`
     })
   const shown = await showUnit(name, PROPERTIES).catch((error: Error) => {
     // There is no systemd here, or it does not know the unit.
@@ -68,10 +68,10 @@ async function factsInForce(shown: Shown): Promise<ServiceFacts> {
   })
   const notes = [
     ...facts.notes,
-    ...(ExecStart.includes('\n') ? ['the unit has several ExecStart= lines, and only the first one is taken'] : []),
+    ...(ExecStart.includes('\n') ? ['the unit has several ExecStart= lines, and only the first one is used'] : []),
     ...(['ExecStartPre', 'RootDirectory', 'RootImage'] as const)
       .filter((name) => shown[name])
-      .map((name) => `the unit has ${name}=, which a peer does not follow: do in the command what it does`)
+      .map((name) => `the unit has ${name}=, which a peer ignores; make the command do the equivalent`)
   ]
   // The running process reveals the service's ports and the files that it writes.
   const running = Number(MainPID) > 0 ? await factsOfProcess(Number(MainPID), facts.directory) : NO_FACTS
@@ -126,7 +126,7 @@ async function factsOfFile(unit: string, text: string): Promise<ServiceFacts> {
       type: all('Type').at(-1),
       hasCommand: all('ExecStop').length > 0
     },
-    notes: [...facts.notes, 'systemd does not run this unit here, so its file is taken as it is written']
+    notes: [...facts.notes, 'systemd has not loaded this unit here, so only the settings in its file are used']
   }
 }
 
@@ -173,7 +173,7 @@ async function readVariables({ environment, files: patterns, unset }: UnitSettin
     const text = await readFile(path, 'utf8').catch((cause: unknown) => {
       // A missing file is not reported, because a leading "-" in the unit makes it optional.
       if (!hasCode(cause, 'ENOENT'))
-        notes.push(`the variables in ${path} are not known: ${obstacle(cause)}; run the command as root`)
+        notes.push(`cannot read the variables in ${path}: ${obstacle(cause)}; run the command as root`)
       return undefined
     })
     if (text === undefined) continue

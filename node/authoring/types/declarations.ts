@@ -63,7 +63,7 @@ class Writer {
     this.#method = method
     const signature = findMethod(found, method)
     if (signature === undefined) {
-      this.#lacks('it is inherited from a package, or made while the program runs')
+      this.#lacks('it is inherited from a package, or created at run time')
       return `${method}(...args: unknown[]): unknown`
     }
     const { module, node } = signature
@@ -154,7 +154,7 @@ class Writer {
     if (node.type === 'TSAnyKeyword') return void replace(node, 'unknown')
     if (node.type === 'TSTypeQuery') return void replace(node, this.#constant(module, node.exprName))
     if (node.type === 'TSImportType') {
-      this.#lacks('it names an imported type in its place')
+      this.#lacks('it uses an inline import() type')
       return void replace(node, 'unknown')
     }
     const base =

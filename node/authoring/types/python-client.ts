@@ -82,12 +82,12 @@ export function pythonClient(plan: ClientPlan): GeneratedClient {
     inClass: (hint) => (isHidden ? hint.replaceAll(/'(?:\\.|[^'\\])*'|\w+/g, qualified) : hint)
   }
   const texts = methods.map((one) => methodText(named.get(one.name)!, one, writers))
-  const text = `"""Calls ${className} as callers of version ${version} do, whatever the fleet runs. ${WRITTEN_BY}
+  const text = `"""Calls ${className} through the interface of version ${version}, whichever version the fleet runs. ${WRITTEN_BY}
 
-A peer serves it by HTTP: ${gatewayCommand(plan)}
+To serve it over HTTP, start a peer with: ${gatewayCommand(plan)}
 
     client = ${own}('http://127.0.0.1:7001')
-${plan.types === undefined ? '\nIts types are not known: an earlier release has packed it.\n' : ''}
+${plan.types === undefined ? '\nThe types are unknown, because an earlier release packed this class.\n' : ''}
 The class and its types are at the end of this file.
 """
 from __future__ import annotations

@@ -291,7 +291,7 @@ class _Client:
     ) -> None:
         """
         timeout: the seconds that each call may take, including its retries.
-        headers: further headers for each request.
+        headers: additional headers for each request.
         to: the peer that responds, as in context.object: {'peer': ...} or {'group': ..., 'key': ..., 'roster': ...}.
             With a roster, only the member that owns the key responds. Without a roster, the key is only a preference.
             A function gets the name and the arguments of each call, and returns such a dict.
@@ -300,7 +300,7 @@ class _Client:
         self._timeout = timeout
         self._headers = {name.lower(): value for name, value in (headers or {}).items()}
         self._to = to
-        # A proxy that the environment names would connect to its own loopback.
+        # Ignore proxy variables for local addresses, because a proxy would connect to its own loopback.
         self._opener = urllib.request.build_opener(urllib.request.ProxyHandler({} if _is_local(url) else None), _NoRedirects)
 
     def _call(self, method: str, args: list[Any], repeatable: bool = False, cbor: bool = False) -> Any:

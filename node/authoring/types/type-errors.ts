@@ -89,7 +89,10 @@ export async function typeErrors(directory: string, modules: readonly string[]):
   if (typed.length === 0) return { errors: [], unchecked: undefined }
   const compiler = compilerOf(directory)
   if (compiler === undefined)
-    return { errors: [], unchecked: 'the project has no typescript; add it with "npm install --save-dev typescript"' }
+    return {
+      errors: [],
+      unchecked: 'TypeScript is not installed in the project; add it with "npm install --save-dev typescript"'
+    }
   return await withTemporaryDirectory(join(tmpdir(), 'upstart-types-'), async (work) => {
     const configuration = join(work, 'tsconfig.json')
     await writeFile(configuration, JSON.stringify(configurationFor(directory, typed)))
@@ -109,6 +112,6 @@ export async function typeErrors(directory: string, modules: readonly string[]):
       return [`${relative('', resolve(directory, file))}:${at}: ${text}`]
     })
     if (lines.some((line) => ERROR.test(line)) || code === 0) return { errors, unchecked: undefined }
-    return { errors, unchecked: `typescript ended (${signal ?? code}): ${lines[0]}` }
+    return { errors, unchecked: `the TypeScript compiler exited (${signal ?? code}): ${lines[0]}` }
   })
 }

@@ -98,17 +98,17 @@ export function typescriptClient(plan: ClientPlan): GeneratedClient {
   const usesBuffer = types.module.declarations.flatMap(namesIn).some(({ name }) => name === 'Buffer')
   const bytes = usesBuffer && types.module.find('Buffer') === 'unknown' ? 'Buffer' : 'Uint8Array'
   const text = `/**
- * Calls ${className} as callers of version ${version} do, whatever the fleet runs. ${WRITTEN_BY}
+ * Calls ${className} through the interface of version ${version}, whichever version the fleet runs. ${WRITTEN_BY}
  *
- * A peer serves it by HTTP: ${gatewayCommand(plan)}
+ * To serve it over HTTP, start a peer with: ${gatewayCommand(plan)}
  *
  *     const client = connect${className}('http://127.0.0.1:7001')
  */
 
-${plan.types === undefined ? '/** Its types are not known: an earlier release has packed it. */\n' : ''}export interface ${writer.interfaceName} {
+${plan.types === undefined ? '/** The types are unknown, because an earlier release packed this class. */\n' : ''}export interface ${writer.interfaceName} {
 ${methods.map((one) => `  ${writer.signatureOf(one)}\n`).join('')}}
 ${types.declarations.map((one) => `\nexport ${writer.textOf(one)}\n`).join('')}
-/** @param url of the gateway */
+/** @param url the URL of a peer's gateway */
 export function connect${className}(url: string, options: ClientOptions = {}): ${writer.interfaceName} {
   const call = callerOf(url, '${className}', options)
   return {

@@ -21,7 +21,7 @@ export interface ClientOptions {
   timeoutMs?: number
   /** The peer that responds, as in context.object. A function chooses it for each call. @default a peer that hosts the class */
   to?: CallTarget | ((method: string, args: readonly unknown[]) => CallTarget | undefined)
-  /** Further headers for each request. */
+  /** Additional headers for each request. */
   headers?: Readonly<Record<string, string>>
 }
 
@@ -119,7 +119,7 @@ async function attempt(address: string, call: PreparedCall, traits: MethodTraits
   }
 }
 
-/** Nothing listens there, so nothing was sent. */
+/** If the connection was refused, the call was certainly not sent. */
 const wasRefused = (error: unknown): boolean =>
   error instanceof Error && (error as { cause?: { code?: unknown } }).cause?.code === 'ECONNREFUSED'
 

@@ -52,7 +52,7 @@ describe('upstart check (SPEC Q11)', function () {
     assert.match(out, /insert@1 +mutator +intercepted +delegated/)
     assert.match(out, /ok: the upgrade at every position \(in memory, up to \d mutators\): \d+ histories/)
     assert.match(out, /nothing wrong was found\n$/)
-    assert.doesNotMatch(out, /has no model/)
+    assert.doesNotMatch(out, /does not model/)
   })
 
   it('a wrong one: the shortest history as a table, the rule, how to replay it, exit code 1', async () => {
@@ -130,10 +130,7 @@ describe('upstart check (SPEC Q11)', function () {
   it('U10: refuses an interception of what is no mutator of the delegate, and a module that is not there', async () => {
     const odd = await changed('future-color-set.ts', "intercepts = ['insert', 'delete']", "intercepts = ['contains']")
     const { error } = await upstart('check', odd, '--parent', parent)
-    assert.match(
-      error,
-      /Malformed: .*intercepts contains, which is no mutator of its delegate \(these are delete, insert\)/
-    )
+    assert.match(error, /Malformed: .*intercepts contains, .* delete, insert\)/)
     const lost = await changed('upgrade.ts', './transform.ts', './transfrom.ts')
     assert.match(
       (await upstart('check', lost, '--parent', parent)).error,
@@ -153,7 +150,7 @@ describe('upstart check (SPEC Q11)', function () {
     const check = withPlan(loops, [parent], (plan) =>
       runChecks({ ...plan, effort, suggest: false, stuckMs: 2_000 }, () => undefined)
     )
-    await assert.rejects(check, { name: 'Malformed', message: /the TF, .* does not end/ })
+    await assert.rejects(check, { name: 'Malformed', message: /the migration, .* CPU time/ })
   })
 
   it('R2: of an upgrade that replaces others the step from the version before is checked @long', async () => {
@@ -167,16 +164,10 @@ describe('upstart check (SPEC Q11)', function () {
   it('says what is lacking: the old code, an effort, a seed, a specification that is none', async () => {
     const without = await upstart('check', join(SETS, 'v2'))
     assert.deepEqual([without.code, without.out], [1, ''])
-    assert.match(
-      without.error,
-      /^upstart: UnknownClass: class IntSet is in none of the earlier upgrade files.*--parent/
-    )
+    assert.match(without.error, /^upstart: UnknownClass: class IntSet .*--parent/)
     assert.equal((await upstart('check', join(SETS, 'v2'), '--parent', parent, '--effort', 'huge')).code, 2)
     assert.equal((await upstart('check', join(SETS, 'v2'), '--parent', parent, '--seed', 'x')).code, 2)
     const none = await changed('spec.ts', 'export default defineSpec(', 'export const spec = defineSpec(')
-    assert.match(
-      (await upstart('check', none, '--parent', parent)).error,
-      /Malformed: spec: its default export must be made by/
-    )
+    assert.match((await upstart('check', none, '--parent', parent)).error, /Malformed: spec: .*defineSpec/)
   })
 })

@@ -57,7 +57,7 @@ describe('init --again', function () {
 
       const source = await writeSources(join(directory, 'v4'), colors(4, 'again: 2,'))
       const [packed] = await packVersions(directory, [source], files)
-      assert.doesNotMatch(packed!.warnings.join('\n'), /are translated/)
+      assert.doesNotMatch(packed!.warnings.join('\n'), /still translated/)
       await node.learn(packed!.file)
       await node.upgrade(4)
       await node.call(2, 'color', 'a', 'green')
@@ -94,7 +94,7 @@ describe('init --again', function () {
       const files = (await packVersions(directory, sources)).map(({ file }) => file)
       files.push(await rollbackOf(files[1]!))
       const [packed] = await packVersions(directory, [await intercepting(4, 'again: 2,')], files)
-      assert.match(packed!.warnings.join('\n'), /Labels: .* calls at version 2 are translated .* name version 4/)
+      assert.match(packed!.warnings.join('\n'), /Labels: .* version 2 .* still translated .* version 4/)
     } finally {
       removeDirectory(directory)
     }

@@ -71,7 +71,7 @@ describe('upstart init of a service that runs already', function () {
     const files = await readdir(join(directory, 'up/v1/service'), { recursive: true })
     const expected = ['data', 'lib', 'lib/a b.js', 'me.pub', 'package.json', 'server.js']
     assert.deepEqual(files.sort(), expected)
-    assert.match(notes[0], /^left out, .*: \.env \(an environment file\), me \(a private key\); .*--include FILE/)
+    assert.match(notes[0], /^left out .*: \.env \(an environment file\), me \(a private key\); .*--include FILE/)
     assert.equal(await commandIn(), "['node', 'server.js']")
     assert.deepEqual(data, [{ path: join(directory, 'my-notes/data'), name: 'data' }])
     assert.match(
@@ -94,10 +94,7 @@ describe('upstart init of a service that runs already', function () {
     const options = '--service my-notes --port 8123 --writes data --each-host'.split(' ')
     const command = ['--command', 'node server.js']
     const { notes } = await init(...options, ...command)
-    assert.match(
-      notes.join('\n'),
-      /^node_modules\/ssh\/index\.js: a private key, .* "upstart pack" refuses it; .*--include/m
-    )
+    assert.match(notes.join('\n'), /^node_modules\/ssh\/index\.js: .*private key.* "upstart pack" .*--include/m)
     const pack = () => upstart('pack', 'up/v1', '--root', 'root.json', '--sign', 'me', '-o', 'v1.upgrade')
     const refused = await pack()
     assert.equal(refused.code, 2)
@@ -205,7 +202,7 @@ describe('upstart init of a service that runs already', function () {
     }
     const own = ['--service', 'my-notes', '--command', 'node server.js', '--port', '8123', '--one']
     const { error } = await upstart('init', 'up', ...own, '--writes', join(directory, 'state'))
-    assert.match(error, /Usage: --writes \S+\/state: this lies outside .* name it in --command/)
+    assert.match(error, /Usage: --writes \S+\/state: .* --command/)
   })
 
   it('C31: a unit of systemd, and a service of which there is one', async () => {
@@ -306,7 +303,7 @@ describe('upstart init of a service that runs already', function () {
       const own = ['--pid', String(service.pid), '--port', '8123', '--writes', 'data', '--each-host']
       const { notes } = await init(...own)
       assert.ok(notes[0].startsWith(`the service runs on node ${version} (`), notes.join('\n'))
-      assert.ok(notes[0].includes(`on its own node ${process.version.slice(1)} (`), notes.join('\n'))
+      assert.ok(notes[0].includes(`with its own node ${process.version.slice(1)} (`), notes.join('\n'))
     } finally {
       service.kill()
     }

@@ -129,8 +129,8 @@ describe('upstart init', function () {
         .replace('needs: {', 'needs: { network: true,')
     )
     assert.deepEqual(await allowed(), [
-      'Vault: this version allows more: class Guard may call put, too',
-      'Vault: this version allows more: every caller may call get; before, only operators',
+      'Vault: this version allows more: class Guard may now also call put',
+      'Vault: this version allows more: any caller may call get, which was restricted to operators',
       'Vault: this version allows more: its code may use network'
     ])
   })

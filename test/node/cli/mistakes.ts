@@ -191,14 +191,14 @@ export const CASES: Case[] = [
     args: packed('nopast', '--parent', 'two.upgrade'),
     name: 'Malformed',
     code: 1,
-    names: ['insert', 'class Counter', 'past SO']
+    names: ['insert', 'class Counter', 'past adapter']
   },
   {
     about: 'incompatible interface that an unnamed class still calls: no subtype',
     args: packed('subtype', '--parent', 'two.upgrade'),
     name: 'Malformed',
     code: 1,
-    names: ['insert', 'past SO']
+    names: ['insert', 'past adapter']
   },
   damaged('garbage', 'peer.sqlite', 'restore'),
   damaged('empty', 'peer.sqlite', 'restore'),

@@ -60,15 +60,12 @@ describe('a service on a copy of its data', function () {
       await writeFile(shelf.at('changed'), changed.map((line) => `${line}\n`).join(''))
       return await rehearse(' --requests changed')
     }
-    assert.match(
-      (await sent([])).text,
-      /there is no request in the file, and this upgrade serves Shelf 1, Shelf 2; record/
-    )
+    assert.match((await sent([])).text, /no requests, .* serves Shelf 1, Shelf 2; record/)
     const others = lines.slice(0, 1).map((line) => line.replace('"class":"Shelf"', '"class":"Library"'))
-    assert.match((await sent(others)).text, /would be sent: they are for Library 1, and this upgrade serves Shelf 1/)
+    assert.match((await sent(others)).text, /would be sent: .* Library 1, .* serves Shelf 1/)
     const { code, object } = await sent(lines.filter((line) => line.includes('{{')))
     assert.equal(code, 1)
-    assert.match(object.failure.reason, /^none of the recorded requests was sent, since they need authorization_/)
+    assert.match(object.failure.reason, /^none of the recorded requests was sent, .* authorization_/)
   })
 
   it('fails the rehearsal if it refuses clients of release 1', async () => {
@@ -81,7 +78,7 @@ describe('a service on a copy of its data', function () {
     await writeFile(shelf.at('up/v2/past-shelf.ts'), past)
     assert.equal(code, 1)
     assert.equal(object.failure.step, 'requests after the upgrade')
-    assert.match(object.failure.reason, /requests are refused that were answered before, such as (GET|POST) \/books at/)
+    assert.match(object.failure.reason, /fail now, such as (GET|POST) \/books at/)
   })
 
   it('is served to clients of both releases while it is written', async () => {

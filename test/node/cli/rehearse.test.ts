@@ -87,7 +87,7 @@ describe('upstart rehearse', function () {
     const packed = await fleet.packBeside(wrong, [v1.envelope])
     const found = await rehearse(packed, data, '--source', wrong, ...parent)
     assert.equal(found.code, 1)
-    assert.match(found.out, /FAILED: observers after the upgrade: getMode\("a"\)@1 answers 52, and answered 48 before/)
+    assert.match(found.out, /FAILED: observers after the upgrade: getMode\("a"\)@1 .*\b52, .* 48 before/)
   })
 
   it('Q20: what fails is named with its step: a TF that throws, an object that is not healthy @long', async () => {
@@ -146,7 +146,7 @@ describe('upstart rehearse', function () {
     const ahead = await fleet.packBeside(third, [v1.envelope, v2.envelope])
     const far = await rehearse(ahead, data, '--parent', v2.path)
     assert.equal(far.code, 1)
-    assert.match(far.error, /^upstart: StaleParent: PermFS is at version 1 there, but the upgrade needs version 2/)
+    assert.match(far.error, /^upstart: StaleParent: .*PermFS .* version 1, .* version 2/)
     assert.match((await rehearse(ahead, data)).error, /^upstart: StaleParent: version 3 does not follow/)
     assert.match((await rehearse(v1, data)).error, /^upstart: Usage: version 1 has only new classes/)
     assert.equal((await upstart('rehearse', v2.path, '--state', data, '--sandbox', 'steel')).code, 2)

@@ -82,7 +82,7 @@ export default class Hall {
 }`
         })
         const [packed] = await packVersions(directory, [source])
-        assert.match(packed!.warnings.join('\n'), /"context.metrics" counts nothing: .* needs a "help"/)
+        assert.match(packed!.warnings.join('\n'), /"context.metrics" .* needs a "help"/)
       }
     } finally {
       removeDirectory(directory)

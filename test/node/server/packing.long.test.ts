@@ -94,7 +94,7 @@ describe('what pack makes of servers (SPEC X; real peers)', function () {
     }
     const migration = "transform: { command: ['true'] }"
     await toy.pack(1)
-    assert.match((await toy.pack(2, {}, migration)).warnings.join(), /name the migration back/)
+    assert.match((await toy.pack(2, {}, migration)).warnings.join(), /undo: \{ command: /)
     assert.deepEqual((await toy.pack(2, {}, `${migration}, undo: 'never'`)).warnings, [])
     assert.equal(await rollbackIn(2), undefined)
     const written = cluster.write(3, { finish: 'true', leader: 'true' }, 'ways: { 1: null }', 'replaces: [2],')

@@ -48,20 +48,10 @@ describe('what follows from a form', () => {
   })
 
   for (const [title, change, lacks, note] of [
-    [
-      'the old class needs more',
-      { old: { needs: NETWORK } },
-      'past',
-      /needs network, .*add it to "needs", or write past/
-    ],
-    [
-      'the new class needs more',
-      { own: { needs: NETWORK } },
-      'future',
-      /needs network, which peers at version 1 do not/
-    ],
+    ['the old class needs more', { old: { needs: NETWORK } }, 'past', /needs network, .*"needs".* past: 'form'/],
+    ['the new class needs more', { own: { needs: NETWORK } }, 'future', /needs network, .* at version 1 /],
     ['an earlier release packed the old class', { old: { interface: OWN } }, 'future', /upstart init --repack/],
-    ['the transform is written by hand', { own: { transform: './t.ts' } }, 'future', /write "future" by hand, too/]
+    ['the transform is written by hand', { own: { transform: './t.ts' } }, 'future', /\.\/t\.ts .*"future"/]
   ] as const)
     it(`${title}: no ${lacks} simulation object, and the way out`, () => {
       const { definition: made, notes } = derive(succession(change))
@@ -79,15 +69,20 @@ describe('what follows from a form', () => {
     const past = { module: 'past.js', interface: OWN, intercepts: ['put'] }
     const { definition: made, notes } = derive(succession({ old: { past } }))
     assert.deepEqual([made.past, made.future], [null, null])
-    assert.match(notes[0]!, /intercepts put, .*write it by hand, with a method "effects"/)
+    assert.match(notes[0]!, /intercepts put, .*"effects"/)
   })
 
-  for (const [title, change, message] of [
-    ['a law that does not hold', { form: { laws: { ...laws, broken: ['from(to(n), n) must be n'] } } }, /must be n/],
-    ['a method that does not exist', { form: { through: { put: 'write' } } }, /write, which the class does not have/]
+  for (const [title, change, name, message] of [
+    [
+      'a law that does not hold',
+      { form: { laws: { ...laws, broken: ['from(to(n), n) must be n'] } } },
+      'CheckFailed',
+      /must be n/
+    ],
+    ['a method that does not exist', { form: { through: { put: 'write' } } }, 'Malformed', /"through" .*\bwrite\b/]
   ] as const)
     it(`${title} is refused`, () => {
-      assert.throws(() => derive(succession(change)), { message })
+      assert.throws(() => derive(succession(change)), { name, message })
     })
 
   it('a future SO that seems to store something gets a note', () => {
@@ -119,10 +114,10 @@ describe('what follows from a form', () => {
 
     it('one that intercepts is refused above a derived one', () => {
       const intercepting = { ...written, intercepts: ['put'] }
-      assert.throws(
-        () => checked({ past: derived }, { past: derived, future: intercepting }),
-        /would miss what callers/
-      )
+      assert.throws(() => checked({ past: derived }, { past: derived, future: intercepting }), {
+        name: 'Malformed',
+        message: /^\.\/future\.ts .*intercepts put/
+      })
     })
   })
 })

@@ -26,7 +26,7 @@ describe('the sources of a released version', function () {
       await writeFile(project.path('v1/store.ts'), edited)
       return await editedSources(project.path('v2'), next, project.parents)
     }
-    assert.deepEqual(await notesAfter(`// A remark.\n${code.replace('/** Changes of', '/** All changes of')}`), [])
+    assert.deepEqual(await notesAfter(`// A remark.\n${code.replace('/** Changes to', '/** All changes to')}`), [])
     assert.match((await notesAfter(code.replace('?? null', "?? ''"))).join(), /v1\/store\.ts changed after version 1/)
   })
 

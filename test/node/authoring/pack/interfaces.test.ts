@@ -67,7 +67,7 @@ describe('interfaces', () => {
   })
 
   it('U10: what callers of the old type would miss', () => {
-    assert.deepEqual(broken(OLD, NEW), ['insert is gone'])
+    assert.deepEqual(broken(OLD, NEW), ['insert is missing'])
     assert.deepEqual(broken(OLD, typeOf({ insert: 'observer', contains: 'observer' })), ['insert became an observer'])
     assert.deepEqual(broken(OLD, typeOf({ insert: 'mutator', contains: 'observer', more: 'mutator' })), [])
   })
@@ -125,12 +125,12 @@ describe('interfaces', () => {
     const older = { ...before, past: { ...so(OLD), intercepts: ['insert'] } }
     assert.throws(() => checkClass(definition, 2, { ...good, before: older }), {
       name: 'Malformed',
-      message: /intercepts insert; add a method "effects"/
+      message: /\binsert\b.*"effects"/
     })
     const telling = { ...so(OLD, ['insertColor']), effects: true }
     assert.deepEqual(checkClass(definition, 2, { ...good, before: older, past: telling }), [])
     const silent = { ...before, future: so(OLD) }
     const [warning] = checkClass(definition, 2, { ...good, before: silent })
-    assert.match(warning!, /has no method "effects", so peers that are two versions behind/)
+    assert.match(warning!, /^IntSet → ColorSet: .*"effects"/)
   })
 })

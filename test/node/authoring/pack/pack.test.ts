@@ -122,11 +122,11 @@ describe('pack', function () {
   it('U10: refuses an incompatible class without a past SO, and a claim to be a subtype that is none', async () => {
     await assert.rejects(second({ 'upgrade.ts': ["past: './past.ts',", ''] }), {
       name: 'Malformed',
-      message: /insert is gone/
+      message: /IntSet → ColorSet: insert .*past: '\.\/past\.ts'/
     })
     await assert.rejects(second({ 'upgrade.ts': ["past: './past.ts',", "past: 'subtype',"] }), {
       name: 'Malformed',
-      message: /no subtype/
+      message: /IntSet → ColorSet: insert .*past: 'subtype'/
     })
   })
 
@@ -139,10 +139,10 @@ describe('pack', function () {
     })
     assert.match(
       warnings.join(),
-      /^\.\/v1\/future\.ts, the future SO: it keeps its own state, and does not see calls of delete, insert /
+      /^\.\/v1\/future\.ts \(the future adapter\): it keeps its own state, and does not see calls to delete, insert /
     )
     const deaf = await second({ 'v1/future.ts': ['intercept () { return [] }', ''] })
-    assert.match(deaf.warnings.join(), /names delete, but the class has no method "intercept", so it will not start/)
+    assert.match(deaf.warnings.join(), /"static intercepts" .*delete.*"intercept"/)
   })
 
   it('U10: warns of what is left out', async () => {
@@ -164,7 +164,7 @@ describe('pack', function () {
       const exits = changes[module!]![1].includes('exit')
       await assert.rejects(second(changes), {
         name: 'Malformed',
-        message: exits ? /ended its process/ : new RegExp(module!.replace('.', '\\.'))
+        message: exits ? /exited the process/ : new RegExp(module!.replace('.', '\\.'))
       })
     }
     await assert.rejects(second({ 'upgrade.ts': ['export default defineUpgrade', 'export default Object'] }), {

@@ -69,8 +69,8 @@ describe('files of programs', function () {
       system: '→ /usr/bin/env'
     })
     assert.deepEqual((await packed({ directory: './shop' })).warnings, [
-      'links that lead out of the bundle; what they lead to is packed: shop/outside → ../beside',
-      'links to programs that each host must have: shop/system → /usr/bin/env'
+      'these symlinks point outside the bundle, so their targets are packed instead: shop/outside → ../beside',
+      'these symlinks point to programs that must be installed on each host: shop/system → /usr/bin/env'
     ])
   })
 
@@ -81,11 +81,11 @@ describe('files of programs', function () {
     await symlink('../nowhere', join(directory, 'shop/outside'))
     await assert.rejects(packed({ directory: './shop' }), {
       name: 'Usage',
-      message: /shop\/outside .* link to nothing/
+      message: /shop\/outside .* dangling symlink/
     })
     await rm(join(directory, 'shop/outside'))
     await writeFile(Buffer.concat([Buffer.from(join(directory, 'shop/')), Buffer.of(0xe9)]), '')
-    await assert.rejects(packed({ directory: './shop' }), { name: 'Usage', message: /its name is not UTF-8/ })
+    await assert.rejects(packed({ directory: './shop' }), { name: 'Usage', message: /shop\/.* UTF-8/ })
   })
 
   it('Y20: equal trees give equal bytes, whenever and by whomever they were made', async () => {
@@ -126,7 +126,7 @@ describe('files of programs', function () {
     await assert.rejects(packed({ directory: './shop' }), {
       name: 'Oversize',
       message:
-        /1536 MiB, and a bundle at most 1024 MiB; the largest are shop\/media\/video\/film.mp4 \(1024 MiB\), shop\/backup.sql \(512 MiB\); .*exclude: \['shop\/media\/video\/film.mp4'\]/
+        /1536 MiB, .* 1024 MiB; .* shop\/media\/video\/film.mp4 \(1024 MiB\), shop\/backup.sql \(512 MiB\); .*exclude: \['shop\/media\/video\/film.mp4'\]/
     })
     const { files } = await packed({ directory: './shop', exclude: ['*.mp4', '*.sql'] })
     assert.equal(files.size, 1)
@@ -146,11 +146,11 @@ describe('files of programs', function () {
     )
     await write('letters.ts', "import letters from 'letters'\nexport default letters")
     const { warnings } = await buildFiles(directory, ['./letters.ts'])
-    assert.match(warnings.join(), /^letters: this code reads files beside itself, .* files: \['.\/node_modules'\]/)
+    assert.match(warnings.join(), /^letters: .* files: \['.\/node_modules'\]/)
     await write('node_modules/fast/index.js', "module.exports = require('./fast.node')")
     await write('node_modules/fast/fast.node')
     await write('fast.ts', "import fast from 'fast'\nexport default fast")
-    await assert.rejects(buildFiles(directory, ['./fast.ts']), { message: /fast.node is a native addon, .*command/ })
+    await assert.rejects(buildFiles(directory, ['./fast.ts']), { name: 'Malformed', message: /fast\.node .*command/ })
   })
 
   it('U9: files that code names beside itself travel, and are found there', async () => {
@@ -175,8 +175,8 @@ export default [readFileSync(new URL('./prices.csv', import.meta.url), 'utf8'), 
     assert.deepEqual([...modules.keys()].filter((path) => !path.includes('.js')).sort(), travelling)
     assert.deepEqual(files.find(({ path }) => path === 'v1/text/a.txt')?.packages, { letters: 4 })
     assert.deepEqual(warnings.sort(), [
-      'letters reads files beside itself, which every peer gets: v1/text/a.txt',
-      'lib/prices.ts reads files beside itself, which every peer gets: v1/lists/b.txt, v1/prices.csv'
+      'letters reads these files relative to its own location, so they are included in the bundle: v1/text/a.txt',
+      'lib/prices.ts reads these files relative to its own location, so they are included in the bundle: v1/lists/b.txt, v1/prices.csv'
     ])
     for (const [path, bytes] of modules) await write(`built/${path}`, bytes)
     const { default: found } = await import(join(directory, 'built/v1/shop.js'))
@@ -186,7 +186,7 @@ export default [readFileSync(new URL('./prices.csv', import.meta.url), 'utf8'), 
     await write('v1/prices.csv', 'another one of this name')
     await write('v1/both.ts', "import '../lib/prices.ts'\nexport { default } from './prices.ts'")
     const both = await buildFiles(directory, ['./v1/both.ts'])
-    assert.match(both.warnings.join(), /this code reads files beside itself, which modules do not have/)
+    assert.match(both.warnings.join(), /prices\.ts: .* not in the bundle/)
   })
   it('U9: no secrets and no sources travel with a directory that code names', async () => {
     const key = '-----BEGIN PRIVATE KEY-----\nMC4CAQAwBQYDK2VwBCIEIA==\n-----END PRIVATE KEY-----\n'
@@ -207,11 +207,11 @@ export default [readFileSync(new URL('./prices.csv', import.meta.url), 'utf8'), 
     for (const name of ['.', './', '..']) {
       const { paths, warnings } = await built(`new URL('${name}', import.meta.url)`)
       assert.deepEqual(paths, [], name)
-      assert.match(warnings.join(), /^v1\/lib\/seats\.ts names '.*', a directory of code, .* directory of their own/)
+      assert.match(warnings.join(), /^v1\/lib\/seats\.ts names '.*', .* source directory/)
     }
     const { paths, warnings } = await built("new URL('./data/', import.meta.url)")
     assert.deepEqual(paths, ['v1/data/keys.js', 'v1/data/list.csv'])
-    assert.match(warnings[0]!, /every peer gets: v1\/data\/keys\.js, v1\/data\/list\.csv$/)
+    assert.match(warnings[0]!, /: v1\/data\/keys\.js, v1\/data\/list\.csv$/)
     for (const left of ['.env (an environment file)', 'private.pem (a private key)', 'account.json (a private key)'])
       assert.ok(warnings[1]!.includes(`v1/lib/data/${left}`), warnings.join())
     assert.match(warnings[1]!, / files: \['\.\/v1\/lib\/data\//)

@@ -170,7 +170,7 @@ export default defineUpgrade({ version: 1, description: '', classes: { Till: { o
       const imported = "import account from './account.json' with { type: 'json' }"
       await assert.rejects(packed(imported), {
         name: 'Usage',
-        message: /would get account\.json \(a private key\) .*; if all peers .* sharedKeys: \['\.\/account\.json'\]/
+        message: / account\.json \(a private key\) .* sharedKeys: \['\.\/account\.json'\]/
       })
       assert.equal(await packed(imported, "sharedKeys: ['./account.json']"), '')
 
@@ -195,20 +195,24 @@ export default defineUpgrade({ version: 1, description: '', classes: { Till: { o
       assert.equal(await packed(`/*\n${pem(ec)}*/\nconst unused = ${JSON.stringify(pem(ec))}\nconst account = 1`), '')
       assert.match(
         await packed('const account = 1', "sharedKeys: ['./account.json']"),
-        /"sharedKeys" names \.\/account\.json, and no private key/
+        /^"sharedKeys" .*\.\/account\.json/
       )
     })
 
     it('a private key in the code of a program is refused, also in its packages', async () => {
       await write('run/server.js', `const key = ${JSON.stringify(pem(ec))}`)
       const command = ['node', './run/server.js']
-      await assert.rejects(pack({ command }), { message: /run\/server\.js \(a private key\); .* files: \['\.\/run/ })
+      await assert.rejects(pack({ command }), {
+        name: 'Usage',
+        message: /run\/server\.js \(a private key\); .* files: \['\.\/run/
+      })
       assert.ok(await holds({ command, files: ['./run/server.js'] }, 'PRIVATE KEY'))
       await write('run/tls.pem', pem(ec))
       assert.ok(await holds({ command: ['serve', '--key', './run/tls.pem'] }, 'PRIVATE KEY'), 'a key that is named')
 
       await write('packed/node_modules/of-the-company/index.js', `export default ${JSON.stringify(pem(ec))}`)
       await assert.rejects(pack({ directory: './packed' }), {
+        name: 'Usage',
         message: /packed\/node_modules\/of-the-company\/index\.js/
       })
     })

@@ -83,7 +83,7 @@ describe('types for clients', function () {
     directory = await mkdtemp(join(tmpdir(), 'upstart-clients-'))
     const [first] = await packVersions(directory, [await writeSources(join(directory, 'v1'), SOURCES)])
     assert.deepEqual(first!.warnings, [
-      'Hall: clients get "unknown" where types are not written: hash (it uses the type Hash of node:crypto, which clients do not have); write them in ./hall.ts'
+      'Hall: clients get "unknown" for types that pack cannot determine: hash (it uses the type Hash of node:crypto, which clients do not have); declare them in ./hall.ts'
     ])
     const out = join(directory, 'lib')
     const { code, out: text, error } = await runUpstart(['init', '--client', out, '--parent', first!.file])

@@ -99,7 +99,7 @@ describe('recorded requests', () => {
     const whole = new RequestPlayer(requests, { [key!]: 'wrong key' })
     const refused = compareStatuses(new Map(), await whole.play(process, served, () => undefined))
     assert.deepEqual([refused.played, refused.refused], [4, 1])
-    assert.match(refused.example!, /^POST \/put at version 1: 401 in place of 200$/)
+    assert.match(refused.example!, /^POST \/put at version 1: 401 instead of 200$/)
     assert.deepEqual(second.done, Array(4).fill(second.done[0]))
     for (const { server } of services) server.close()
   })

@@ -160,7 +160,7 @@ describe('programs as objects', function () {
     }
     await assert.rejects(linkOf(place, { command: ['node', './sever.ts'], methods: METHODS }), {
       name: 'Usage',
-      message: /there is no \.\/sever\.ts beside upgrade\.ts/
+      message: /there is no \.\/sever\.ts next to upgrade\.ts/
     })
   })
 
