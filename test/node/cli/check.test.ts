@@ -68,7 +68,7 @@ describe('upstart check (SPEC Q11)', function () {
     assert.equal(replay.code, 1)
     assert.match(replay.out, /insertColor\(1, red\)@2\n.*\n +IntSet@1 puts .*\n +ColorSet@2 calls insert\(1\)/)
     assert.match(replay.out, /getColor\(1\)@2 = "red" +must be "blue"/)
-    assert.match((await upstart('check', wrong, '--parent', parent, '--replay', 'none')).error, /has \w{8}\n$/)
+    assert.match((await upstart('check', wrong, '--parent', parent, '--replay', 'none')).error, / \w{8}\n$/)
     const page = join(directory, 'report.html')
     const { classes } = JSON.parse((await upstart(...args, '--json', '--suggest', '--html', page)).out)
     assert.equal(classes[0].check.ok, false)
@@ -124,7 +124,7 @@ describe('upstart check (SPEC Q11)', function () {
     assert.equal(code, 0)
     assert.match(out, /for callers of version 1: insert gone/)
     assert.match(out, /no specification/)
-    assert.match(out, /no undeclared difference was found in \d+ responses of 7 of 7 methods/)
+    assert.match(out, /no undeclared difference was found in \d+ responses, covering 7 of 7 methods/)
   })
 
   it('U10: refuses an interception of what is no mutator of the delegate, and a module that is not there', async () => {
