@@ -66,61 +66,65 @@ const CAN_DENY_NETWORK = process.allowedNodeEnvironmentFlags.has('--allow-net')
 
 const isProgram = ({ object }: ClassUpgrade): boolean => object.endsWith('.object.js')
 
-function sourceOf(entry: Hashed, directory: string, unpack: (into: string) => Promise<unknown>): Source {
+function createSource(entry: Hashed, directory: string, unpack: (into: string) => Promise<unknown>): Source {
   const into = join(directory, entry.hash.slice(0, 16))
   let unpacking: Promise<string> | undefined
   return { hash: entry.hash, content: entry.content, unpacked: () => (unpacking ??= unpack(into).then(() => into)) }
 }
 
-async function parentOf(path: string, directory: string): Promise<Source> {
+async function openParent(path: string, directory: string): Promise<Source> {
   const opened = await openUpgradeFile(path)
   const { envelope } = opened
   await opened.close()
-  return sourceOf(envelope, directory, async (into) => {
+  return createSource(envelope, directory, async (into) => {
     const file = await openUpgradeFile(path)
     await unpackBundle(file.bundle(), into, envelope.content.bundle).finally(() => file.close())
   })
 }
 
-async function rollbackOf(own: Source, directory: string): Promise<Source | undefined> {
+async function openRollback(own: Source, directory: string): Promise<Source | undefined> {
   const unpacked = await own.unpacked()
   if (!existsSync(join(unpacked, ROLLBACK_MANIFEST))) return undefined
   const content: Manifest = completedRollback(await readFile(join(unpacked, ROLLBACK_MANIFEST), 'utf8'), own)
   const unpack = async (into: string) => await unpackBundle(await loadRollback(unpacked, content), into, content.bundle)
-  return sourceOf({ hash: 'rollback', content }, directory, unpack)
+  return createSource({ hash: 'rollback', content }, directory, unpack)
 }
 
 /** Returns a plan for each class that replaces an earlier class. @param directory the directory into which the code is unpacked */
 export async function planChains(input: ChainInput, directory: string): Promise<ChainPlan[]> {
   const { upgrade: entry, bundle, changes, retired } = input
-  const parents = await Promise.all(input.parents.map((path) => parentOf(path, directory)))
-  const own = sourceOf(entry, directory, (into) => unpackBundle(bundle, into, entry.content.bundle))
+  const parents = await Promise.all(input.parents.map((path) => openParent(path, directory)))
+  const own = createSource(entry, directory, (into) => unpackBundle(bundle, into, entry.content.bundle))
   const plans: ChainPlan[] = []
   let rollback: Promise<Source | undefined> | undefined
   for (const upgrade of entry.content.classes) {
     if (upgrade.from === null) continue
-    const { links, gaps } = lineageOf({ source: own, upgrade }, parents, retired)
+    const { links, gaps } = listServedVersions({ source: own, upgrade }, parents, retired)
     const plan = { className: upgrade.to, version: entry.content.version, changes: changes[upgrade.to] ?? [] }
-    const obstacle = obstacleOf(links)
+    const obstacle = findObstacle(links)
     if (obstacle !== undefined) {
       plans.push({ ...plan, versions: [], target: 0, gaps: [`all methods, because ${obstacle}`] })
       continue
     }
     const target = links.length - 1
-    rollback ??= rollbackOf(own, directory)
+    rollback ??= openRollback(own, directory)
     const source = await rollback
     const back = source?.content.classes.find(({ from }) => from === upgrade.to)
     if (source !== undefined && back !== undefined) links.push({ source, upgrade: back })
     else gaps.push('the rollback, because the upgrade has none')
     const versions: PlannedVersion[] = []
-    for (const link of links) versions.push(await plannedVersion(link, links))
+    for (const link of links) versions.push(await planVersion(link, links))
     plans.push({ ...plan, versions, target, gaps })
   }
   return plans
 }
 
 /** Lists the versions of a class, starting with the oldest version that a peer may still serve. */
-function lineageOf(newest: Link, parents: readonly Source[], retired: number): { links: Link[]; gaps: string[] } {
+function listServedVersions(
+  newest: Link,
+  parents: readonly Source[],
+  retired: number
+): { links: Link[]; gaps: string[] } {
   const links = [newest]
   for (let source: Source | undefined = newest.source; ; ) {
     const { from, past } = links[0]!.upgrade
@@ -143,7 +147,7 @@ function lineageOf(newest: Link, parents: readonly Source[], retired: number): {
   }
 }
 
-function obstacleOf(links: readonly Link[]): string | undefined {
+function findObstacle(links: readonly Link[]): string | undefined {
   const upgrades = links.slice(-2).map(({ upgrade }) => upgrade)
   if (upgrades.length < 2) return "the previous version's upgrade file was not given as --parent"
   if (upgrades.some((one) => findServer(one) !== undefined))
@@ -156,14 +160,14 @@ function obstacleOf(links: readonly Link[]): string | undefined {
   return undefined
 }
 
-async function plannedVersion({ source, upgrade }: Link, links: readonly Link[]): Promise<PlannedVersion> {
+async function planVersion({ source, upgrade }: Link, links: readonly Link[]): Promise<PlannedVersion> {
   const directory = await source.unpacked()
   const types = join(directory, typesFile(upgrade.to))
   let signatures = existsSync(types) ? signaturesIn(await readFile(types, 'utf8'), upgrade.to) : undefined
   // A rollback has no type declarations of its own, so it uses the declarations of the version that it restores.
   const undone = links.findIndex((one) => source.content.replaces?.includes(one.source.hash))
   if (signatures === undefined && undone > 0)
-    signatures = (await plannedVersion(links[undone - 1]!, links)).methods as Record<string, Signature>
+    signatures = (await planVersion(links[undone - 1]!, links)).methods as Record<string, Signature>
   const isInternal = (name: string): boolean => {
     const { classes, peers, operators } = upgrade.access?.[name] ?? {}
     return classes?.every((one) => one === upgrade.to) === true && peers === undefined && operators === undefined

@@ -27,7 +27,7 @@ export interface PeerSurroundings {
 /** The real `setTimeout`, saved before the check replaces the global function with a simulated one. */
 const { setTimeout: realTimeout } = globalThis
 /** A step that is still running after this long is assumed to be waiting for something that the check never provides. */
-const PATIENCE_MS = 2_000
+const STEP_TIMEOUT_MS = 2_000
 /** When a call waits for a timer of up to this length, the timer fires immediately. */
 const HURRIED_MS = 1_000
 /** After this many rounds of firing timers early, the clock starts to advance, so that a call that keeps retrying reaches its deadline. */
@@ -147,9 +147,9 @@ export class MemoryPeer implements ChainPeer {
       )
       response = { kind: 'value', value: (value ?? null) as Value, route: code.route.join() }
     } catch (error) {
-      if (causesOf(error).some((one) => one instanceof NeedsDirectory)) throw new NeedsDirectory(textOf(error))
+      if (listCauses(error).some((one) => one instanceof NeedsDirectory)) throw new NeedsDirectory(textOf(error))
       if (error instanceof Waits) this.#isIdle = false
-      response = responseTo(error, code.route.join(), failure)
+      response = classifyError(error, code.route.join(), failure)
     }
     const thrown = conversionError as { error: unknown } | undefined
     if (thrown !== undefined) return { ...conversionFailure(thrown.error), mayHaveEffect: response.kind === 'value' }
@@ -163,19 +163,19 @@ export class MemoryPeer implements ChainPeer {
   }
 }
 
-function causesOf(error: unknown): Error[] {
+function listCauses(error: unknown): Error[] {
   const causes: Error[] = []
   for (let one = error; one instanceof Error && !causes.includes(one); one = one.cause) causes.push(one)
   return causes
 }
 
 function conversionFailure(error: unknown): Extract<Response, { kind: 'none' }> {
-  const isBad = causesOf(error).some(({ name }) => name === 'BadConversion')
+  const isBad = listCauses(error).some(({ name }) => name === 'BadConversion')
   return { kind: 'none', obstacle: isBad ? 'badConversion' : 'conversion', text: textOf(error) }
 }
 
-function responseTo(error: unknown, route: string, failure: Obstacle | undefined): Response {
-  const causes = causesOf(error)
+function classifyError(error: unknown, route: string, failure: Obstacle | undefined): Response {
+  const causes = listCauses(error)
   const none = (obstacle: Obstacle, text = textOf(error)): Response => ({ kind: 'none', obstacle, text })
   const denied = causes.find((one) => hasCode(one, 'ERR_ACCESS_DENIED'))
   if (denied !== undefined) return none('outside', 'it uses the network, other programs or files on the host')
@@ -217,12 +217,12 @@ async function settled<Result>(step: Promise<Result>, hasFiles: boolean): Promis
     })
   await pause((resume) => setImmediate(resume))
   for (let waitedMs = 0, rounds = 0; !isSettled; waitedMs++) {
-    if (waitedMs >= PATIENCE_MS) throw new Waits('it does not return')
+    if (waitedMs >= STEP_TIMEOUT_MS) throw new Waits('it does not return')
     if (!usesDisk() && rounds < MAX_ROUNDS)
       await (rounds++ < HURRIED_ROUNDS ? codeClock.hurry(HURRIED_MS) : codeClock.elapse(HURRIED_MS))
     if (!isSettled) await pause((resume) => realTimeout(resume, 1))
   }
-  for (let waitedMs = 0; hasFiles && waitedMs < PATIENCE_MS && usesDisk(); waitedMs++)
+  for (let waitedMs = 0; hasFiles && waitedMs < STEP_TIMEOUT_MS && usesDisk(); waitedMs++)
     await pause((resume) => realTimeout(resume, 1))
   return await step
 }

@@ -51,11 +51,11 @@ export async function withPlan<Result>(
   retired = 0
 ): Promise<Result> {
   return await withTemporaryDirectory(join(tmpdir(), 'upstart-check-'), async (directory) =>
-    use(await planOf(source, parents, directory, retired))
+    use(await createPlan(source, parents, directory, retired))
   )
 }
 
-async function planOf(
+async function createPlan(
   source: string,
   parents: readonly string[],
   directory: string,

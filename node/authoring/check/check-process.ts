@@ -71,7 +71,7 @@ const COMPILE_CACHE = 'NODE_COMPILE_CACHE'
  * This flag tells the child that it shares the parent's compile cache. The code under check must not be cached, because its
  * paths change with every run.
  */
-const LENT = '--lent-cache'
+const SHARED_CACHE_FLAG = '--lent-cache'
 
 /**
  * Almost everything that a history allocates is garbage when the history ends. If the young generation grows quickly, few
@@ -103,7 +103,7 @@ type Ended = Extract<Message, { reports: unknown } | { replay: unknown }>
 
 async function runChild(work: Work, progress: (text: string, share: number) => void): Promise<Ended> {
   const compiled = process.env[COMPILE_CACHE] === undefined ? getCompileCacheDir() : undefined
-  const child = fork(import.meta.filename, ['--check', ...(compiled === undefined ? [] : [LENT])], {
+  const child = fork(import.meta.filename, ['--check', ...(compiled === undefined ? [] : [SHARED_CACHE_FLAG])], {
     execArgv: [...LOADING],
     // Node appends a subdirectory for its own version, so pass the parent directory.
     env: compiled === undefined ? process.env : { ...process.env, [COMPILE_CACHE]: dirname(compiled) },
@@ -166,8 +166,8 @@ async function checkClass(
   const code = await loadCode(plan)
   const [old, next] = [asCalled(plan.old.interface), asCalled(plan.new.interface)]
   const known = { old: arities(Old, Object.keys(old.methods)), new: arities(New, Object.keys(next.methods)) }
-  const spec = plan.spec === null ? null : await specOf(plan.spec)
-  const stages = stagesOf(plan, spec, { directory, stateDirectory }, watchdog)
+  const spec = plan.spec === null ? null : await loadSpec(plan.spec)
+  const stages = createStages(plan, spec, { directory, stateDirectory }, watchdog)
   const failed = kept.filter((one) => one.className === plan.new.className).map(({ steps }) => steps)
   const report = (pass: string, share: number) =>
     progress(`${plan.old.className} → ${plan.new.className}: ${pass}`, share)
@@ -211,7 +211,7 @@ async function suggestionsFor(
  */
 async function play(plan: ClassPlan, work: Work, { steps }: KeptHistory, watchdog: Watchdog): Promise<Replay> {
   if (plan.spec === null) throw new Refusal('Malformed', `class ${plan.new.className} no longer has a specification`)
-  const [spec, code] = [await specOf(plan.spec), await loadCode(plan)]
+  const [spec, code] = [await loadSpec(plan.spec), await loadCode(plan)]
   if (!isModelled(spec, steps))
     throw new Refusal(
       'Usage',
@@ -230,7 +230,7 @@ async function play(plan: ClassPlan, work: Work, { steps }: KeptHistory, watchdo
       next: keyOf(next)
     })
   const setup = { spec, from, to, future: future !== null, past: past !== null }
-  const { memory, group, disk } = stagesOf(plan, spec, work, watchdog, (text) => did.push(text))
+  const { memory, group, disk } = createStages(plan, spec, work, watchdog, (text) => did.push(text))
   const stage = isOfGroup(steps) ? group(code) : memory(code)
   if (stage === undefined)
     throw new Refusal(
@@ -257,7 +257,7 @@ interface Stages {
   processes: Stage
 }
 
-function stagesOf(
+function createStages(
   plan: ClassPlan,
   spec: Specification | null,
   { directory, stateDirectory }: Pick<Work, 'directory' | 'stateDirectory'>,
@@ -310,7 +310,7 @@ async function checkInStage(
   }
 }
 
-async function specOf(path: string): Promise<Specification> {
+async function loadSpec(path: string): Promise<Specification> {
   const { default: spec } = (await import(path)) as { default?: Specification }
   if (typeof spec?.invariant !== 'function' || typeof spec.disallows !== 'object')
     throw new Refusal('Malformed', 'spec: the default export must be the result of defineSpec({ old, new, … })')
@@ -328,7 +328,7 @@ if (process.argv[2] === '--check' && process.argv[1] === import.meta.filename &&
     try {
       const reports: ClassReport[] = []
       const watchdog = new Watchdog(work.directory, work.stuckMs ?? STUCK_MS)
-      if (process.argv.includes(LENT)) delete process.env[COMPILE_CACHE]
+      if (process.argv.includes(SHARED_CACHE_FLAG)) delete process.env[COMPILE_CACHE]
       const { replay } = work
       const played = replay && work.classes.find((plan) => plan.new.className === replay.className)
       if (replay !== undefined && played === undefined)

@@ -11,9 +11,9 @@ import { promisify } from 'node:util'
 import type { CodeProcess, GroupClock } from '../../../src/spec/group-stage.ts'
 
 /** Every history starts at this time, so that a history that depends on the hour or the day can be replayed. */
-const BEGINNING_MS = Date.parse('2026-07-01T07:00:00Z')
+const START_TIME_MS = Date.parse('2026-07-01T07:00:00Z')
 /** If one call reads the clock more often than this, the clock starts to advance, so that a busy-wait loop terminates. */
-const MAX_LOOKS = 1_000
+const MAX_READS = 1_000
 /**
  * The number of timers that fire at their exact time while the clock advances once. Without a limit, a one-second interval
  * would fire millions of times in a simulated month.
@@ -44,7 +44,7 @@ export function codeTime(): number | undefined {
   codeClock.isRead = true
   if (present === undefined) return undefined
   present.looks += 1
-  if (present.looks > MAX_LOOKS) present.nowMs += 1
+  if (present.looks > MAX_READS) present.nowMs += 1
   return present.nowMs
 }
 
@@ -57,14 +57,14 @@ async function idle(): Promise<void> {
 
 export const codeClock: GroupClock = {
   begin(): void {
-    present ??= { nowMs: BEGINNING_MS, looks: 0 }
+    present ??= { nowMs: START_TIME_MS, looks: 0 }
     cancel(() => true)
   },
   tick(): void {
-    present = { nowMs: (present?.nowMs ?? BEGINNING_MS) + 1, looks: 0 }
+    present = { nowMs: (present?.nowMs ?? START_TIME_MS) + 1, looks: 0 }
   },
   async elapse(ms: number): Promise<void> {
-    const step = { endMs: (present?.nowMs ?? BEGINNING_MS) + ms, runs: 0 }
+    const step = { endMs: (present?.nowMs ?? START_TIME_MS) + ms, runs: 0 }
     passing = step
     try {
       for (let next = firstDue(step.endMs); next !== undefined; next = firstDue(step.endMs)) {

@@ -15,7 +15,7 @@ import type { Member, Stage, Subject } from '../../../src/spec/stage.ts'
  */
 export const STUCK_MS = 30_000
 /** A call that waits without using the CPU is stopped after this multiple of the time limit. */
-const WAITING = 10
+const WAIT_FACTOR = 10
 /** The number of times that the thread polls within one time limit. */
 const POLLS = 10
 /** The shared memory holds an update counter, the length of the current call's name, and the name itself, which starts at this offset. */
@@ -145,8 +145,8 @@ if (!isMainThread && workerData?.shared !== undefined) {
     const how =
       (user + system) / 1000 >= stuckMs
         ? `did not finish within ${stuckMs / 1000} s of CPU time`
-        : polls >= POLLS * WAITING
-          ? `did not finish within ${(stuckMs * WAITING) / 1000} s`
+        : polls >= POLLS * WAIT_FACTOR
+          ? `did not finish within ${(stuckMs * WAIT_FACTOR) / 1000} s`
           : undefined
     if (how !== undefined && report(watched, how)) process.kill(process.pid, 'SIGKILL')
   }, stuckMs / POLLS)

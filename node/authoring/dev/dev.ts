@@ -62,7 +62,8 @@ const HEADERS_MS = 10_000
 /** The delay between a file change and the rebuild. Editors save a file in several steps. */
 const SETTLE_MS = 100
 /** Matches Node's own messages about the inspector. They are hidden, because `dev` prints the debugger port itself. */
-const OF_INSPECTOR = /^(Debugger (listening|attached|ending)|For help, see: |Waiting for the debugger to disconnect)/
+const INSPECTOR_MESSAGE =
+  /^(Debugger (listening|attached|ending)|For help, see: |Waiting for the debugger to disconnect)/
 
 const add = (port: number | undefined, at: number): number | undefined => (port === undefined ? undefined : port + at)
 
@@ -280,7 +281,7 @@ class Session {
       call: (call) => this.#at(call.class).call(call),
       members: () => [{ peer: PEER, self: true, reachable: true }],
       log: (message, { stream: _, link: __, stack, ...fields }) => {
-        if (OF_INSPECTOR.test(message)) return
+        if (INSPECTOR_MESSAGE.test(message)) return
         const named = Object.entries(fields).map(([field, value]) => `${field}=${String(value)}`)
         const first = [`${name}: ${message}`, ...named].join('  ')
         this.#init.say(typeof stack === 'string' ? `${first}\n  ${stack.replaceAll('\n', '\n  ')}` : first)

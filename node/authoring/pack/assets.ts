@@ -18,14 +18,14 @@ export const AS_PROGRAM =
 const ADDON_LOADERS: ReadonlySet<string | undefined> = new Set(['bindings', 'node-gyp-build', '@mapbox/node-pre-gyp'])
 
 /** Describes a source file that refers to its own location, for example with `__dirname`. */
-interface PlacedCode {
+interface RelativeReads {
   /** The files that it reads, relative to the source file. */
   names: string[]
   /** Whether it also reads files from paths that `pack` cannot work out. */
   isUnclear: boolean
 }
 
-const OWN_PLACE = /\b__dirname\b|\b__filename\b|\bimport\.meta\.(url|dirname|filename)\b/
+const OWN_LOCATION = /\b__dirname\b|\b__filename\b|\bimport\.meta\.(url|dirname|filename)\b/
 const READING = /\b(readFile|readdir|createReadStream|open)(Sync)?\b/
 const DIRECTORY = String.raw`(?:\b__dirname|\bimport\.meta\.dirname)`
 const TEXT = String.raw`(?:'[^'\\\n]*'|"[^"\\\n]*")`
@@ -43,8 +43,8 @@ const REFERENCES = [
 ]
 
 /** Finds the files that a source file reads relative to its own location. Returns undefined if there are none. */
-function placedCode(source: string): PlacedCode | undefined {
-  if (!OWN_PLACE.test(source)) return undefined
+function findRelativeReads(source: string): RelativeReads | undefined {
+  if (!OWN_LOCATION.test(source)) return undefined
   const aliases = [...source.matchAll(ALIAS)].map(([, name]) => name!)
   let text = source.replace(ALIAS, '').replace(REQUIRE, '')
   for (const name of aliases) text = text.replaceAll(new RegExp(String.raw`\b${name}\b`, 'g'), '__dirname')
@@ -55,7 +55,7 @@ function placedCode(source: string): PlacedCode | undefined {
       names.push(join('.', ...parts))
       return ''
     })
-  const isUnclear = OWN_PLACE.test(text) && READING.test(text)
+  const isUnclear = OWN_LOCATION.test(text) && READING.test(text)
   return names.length > 0 || isUnclear ? { names, isUnclear } : undefined
 }
 
@@ -65,7 +65,7 @@ const isTypeScript = (name: string): boolean => /\.[cm]?tsx?$/.test(name)
  * Returns why a file is left out of the bundle, or undefined if it is included.
  * @param below the file's path inside a directory that the code names, or an empty string if the code names the file itself
  */
-function reasonToStay(below: string): string | undefined {
+function reasonToOmit(below: string): string | undefined {
   if (/(^|\/)\./.test(below)) return 'hidden'
   return isTypeScript(below) ? 'TypeScript' : undefined
 }
@@ -100,7 +100,7 @@ async function filesNamed(
     const secret = contents === undefined ? undefined : secretIn(file.path, contents)
     // The files of a published package are public, so a suspicious name alone does not make them secret.
     const isSecret = secret?.kind === 'key' || !isPublished(file.path)
-    const reason = (isSecret ? secret?.what : undefined) ?? reasonToStay(below)
+    const reason = (isSecret ? secret?.what : undefined) ?? reasonToOmit(below)
     if (reason !== undefined) {
       found.left.set(file.path, reason)
       continue
@@ -133,7 +133,7 @@ export interface FilesBeside {
  * @param left the omitted files, with the reason for each
  * @param shared the modules that name a directory that contains source code
  */
-function whatStays(left: ReadonlyMap<string, string>, shared: ReadonlySet<string>): string[] {
+function omissionWarnings(left: ReadonlyMap<string, string>, shared: ReadonlySet<string>): string[] {
   const warnings: string[] = []
   if (left.size > 0) {
     const [first] = left.keys()
@@ -163,7 +163,7 @@ export async function filesBeside(
 ): Promise<FilesBeside> {
   const assets = new Map<string, Asset>()
   /** Caches the analysis of each source file, because the modules of an upgrade share most of their sources. */
-  const known = new Map<string, PlacedCode | undefined>()
+  const known = new Map<string, RelativeReads | undefined>()
   const [found, lacking, loaders] = [new Map<string, Set<string>>(), new Set<string>(), new Set<string>()]
   const [left, shared] = [new Map<string, string>(), new Set<string>()]
   const sources = [...outputs.values()].flatMap(({ inputs }) => Object.keys(inputs)).filter((one) => !one.includes(':'))
@@ -172,7 +172,7 @@ export async function filesBeside(
       if (bytesInOutput === 0 || input.includes(':') || programs.has(input)) continue
       const reader = packageOf(input)
       if (ADDON_LOADERS.has(reader)) loaders.add(reader!)
-      if (!known.has(input)) known.set(input, placedCode(await readFile(join(directory, input), 'utf8')))
+      if (!known.has(input)) known.set(input, findRelativeReads(await readFile(join(directory, input), 'utf8')))
       const placed = known.get(input)
       if (placed?.isUnclear === true) lacking.add(reader ?? input)
       for (const name of placed?.names ?? []) {
@@ -204,7 +204,7 @@ export async function filesBeside(
     ([reader, paths]) =>
       `${reader} reads these files relative to its own location, so they are included in the bundle: ${[...paths].sort().join(', ')}`
   )
-  warnings.push(...whatStays(left, shared))
+  warnings.push(...omissionWarnings(left, shared))
   if (loader !== undefined)
     warnings.push(
       `a package loads a native addon with ${loader}, and native addons cannot be bundled into a module; ${AS_PROGRAM}`

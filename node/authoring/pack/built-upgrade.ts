@@ -160,7 +160,7 @@ async function buildUndo(
   directory: string,
   keys: Map<string, string>
 ): Promise<BuiltUpgrade['undo']> {
-  const written = definition.classes.map((one) => ({ to: one.to, module: undoOf(one, directory) }))
+  const written = definition.classes.map((one) => ({ to: one.to, module: findUndoModule(one, directory) }))
   const undo = new Map<string, BuiltTransform>()
   for (const { to, module } of written) {
     if (module === null) continue
@@ -172,7 +172,7 @@ async function buildUndo(
 }
 
 /** Returns the module that converts the state of a class back, or null if the author has not written one. */
-function undoOf({ from, undo }: ClassDefinition, directory: string): string | null {
+function findUndoModule({ from, undo }: ClassDefinition, directory: string): string | null {
   if (undo !== undefined || from === null) return undo ?? null
   return ['./undo/transform.ts', './undo/transform.js'].find((path) => existsSync(join(directory, path))) ?? null
 }

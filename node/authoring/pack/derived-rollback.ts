@@ -61,7 +61,7 @@ export async function deriveRollback(
     const { to: from, object } = replaced.upgrade
     const formed = isServer ? undefined : built.former.get(from)
     const former = copyModule(`${from}.former`, object, formed ?? (await formerCode(replaced, paths)), parts.copied)
-    const define = isServer ? serverBack : formed === undefined ? exchangedBack : formedBack
+    const define = isServer ? rollBackServer : formed === undefined ? rollBackWithSwappedAdapters : rollBackWithForm
     classes.push(define({ upgrade, replaced, former, built, undo: built.undo.get(upgrade.to) }, parts))
   }
   const definition: UpgradeDefinition = { version, description, replaces: [undone], classes, programs: {} }
@@ -73,7 +73,7 @@ export async function deriveRollback(
 }
 
 /** Defines the rollback of a class that is a server in either version (SPEC X11). It reuses the previous version's module unchanged. */
-function serverBack({ upgrade, replaced, former, undo }: ChangedClass, parts: Parts): ClassDefinition {
+function rollBackServer({ upgrade, replaced, former, undo }: ChangedClass, parts: Parts): ClassDefinition {
   const old = replaced.upgrade
   const server = findServer(old)
   const role = server !== undefined ? 'server' : isProgram(old.object) ? 'object' : 'class'
@@ -95,7 +95,7 @@ function serverBack({ upgrade, replaced, former, undo }: ChangedClass, parts: Pa
 }
 
 /** Defines the rollback of a class whose change is described by a form. */
-function formedBack(
+function rollBackWithForm(
   { upgrade, replaced, former, built, undo }: ChangedClass,
   { texts, copied }: Parts
 ): ClassDefinition {
@@ -151,7 +151,7 @@ const commonFields = ({ from, to }: ClassUpgrade, { upgrade }: ClassInForce) => 
 })
 
 /** Defines the rollback of a class or program with hand-written simulation objects. The future and past simulation objects swap roles. */
-function exchangedBack(changed: ChangedClass, parts: Parts): ClassDefinition {
+function rollBackWithSwappedAdapters(changed: ChangedClass, parts: Parts): ClassDefinition {
   const { upgrade, replaced, former, undo } = changed
   const { from } = upgrade
   const { texts } = parts
@@ -164,8 +164,8 @@ function exchangedBack(changed: ChangedClass, parts: Parts): ClassDefinition {
     object,
     transform: undo === undefined ? null : writtenTransform(from!, isProgram(upgrade.object), undo, parts),
     ways: [{ from: replaced.entry.hash, transform: handOver(changed, parts) }],
-    future: servedBefore(changed, parts),
-    past: passingForms(servedAfter(changed, parts), changed, parts),
+    future: generateFuture(changed, parts),
+    past: passingForms(generatePast(changed, parts), changed, parts),
     // The simulation object for the undone version already ran alongside the restored code, so the old permissions are enough.
     needs: old.needs ?? null
   }
@@ -187,7 +187,7 @@ const again = (module: string): string => `export { default } from '${module}'\n
  * Generates the rollback's future simulation object, which serves the restored version on peers that have not rolled back yet.
  * The upgrade's past simulation object does the same job, so it is reused.
  */
-function servedBefore({ upgrade, replaced, built }: ChangedClass, { texts, copied }: Parts): string | null {
+function generateFuture({ upgrade, replaced, built }: ChangedClass, { texts, copied }: Parts): string | null {
   const { past, from, to } = upgrade
   if (past === null) return null
   const name = `./${from}.future.js`
@@ -203,7 +203,7 @@ function servedBefore({ upgrade, replaced, built }: ChangedClass, { texts, copie
  * Generates the rollback's past simulation object, which serves callers of the undone version on top of the restored code. It
  * reuses the upgrade's future simulation object if there is one.
  */
-function servedAfter({ upgrade, replaced, built }: ChangedClass, { texts, copied }: Parts): string {
+function generatePast({ upgrade, replaced, built }: ChangedClass, { texts, copied }: Parts): string {
   const { future, past, from, to, interface: own } = upgrade
   const name = `./${from}.past.js`
   const served = (module: string): string =>

@@ -170,7 +170,7 @@ const MOST = 0.8
 export function checkSizes(files: readonly FoundFile[]): void {
   const total = files.reduce((sum, { bytes }) => sum + bytes, 0)
   if (total <= MAX_BUNDLE_BYTES) return
-  const largest = largestOf(files).filter(([, bytes], at) => at === 0 || bytes >= LEAST * total)
+  const largest = listLargest(files).filter(([, bytes], at) => at === 0 || bytes >= LEAST * total)
   const named = largest.map(([path, bytes]) => `${path} (${sayBytes(bytes)})`).join(', ')
   throw new Refusal(
     'Oversize',
@@ -181,7 +181,7 @@ export function checkSizes(files: readonly FoundFile[]): void {
   )
 }
 
-function largestOf(files: readonly FoundFile[]): [path: string, bytes: number][] {
+function listLargest(files: readonly FoundFile[]): [path: string, bytes: number][] {
   const sizes = new Map<string, number>()
   const entries = new Map<string, Set<string>>()
   for (const { path, bytes } of files)

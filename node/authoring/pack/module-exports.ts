@@ -45,7 +45,7 @@ export interface Statics {
   form?: Pick<StateForm, 'number' | 'through'> & { prefixes: string[]; laws: FormReport }
 }
 
-interface Question {
+interface Inspection {
   role: ModuleRole
   /** The absolute path of a built module. */
   path: string
@@ -55,7 +55,7 @@ interface Question {
 
 type Outcome = { ok: true; found: unknown } | { ok: false; name: string; message: string }
 /** The child's response. `isBusy` is true if a module has left handles open, in which case the process cannot be reused. */
-type Answer = Outcome & { isBusy: boolean }
+type InspectionResult = Outcome & { isBusy: boolean }
 
 /** The CPU time after which an import is treated as an infinite loop. Elapsed time would give false alarms on a busy machine. */
 const LOOPING_MS = 30_000
@@ -65,7 +65,7 @@ const POLL_MS = 1_000
 const TICK_MS = 10
 
 /** Returns the CPU time that a child has used, in milliseconds, or 0 if the system does not report it. */
-const processorMsOf = ({ pid }: ChildProcess): number =>
+const readCpuMs = ({ pid }: ChildProcess): number =>
   process.platform === 'linux' && pid !== undefined ? (statusOf(pid)?.ticks ?? 0) * TICK_MS : 0
 
 interface Reader {
@@ -95,14 +95,14 @@ function start(): Reader {
  * Imports the given modules in the child, and returns one result for each, in order.
  * @throws Refusal that names the module and its problem
  */
-export async function inspect(questions: readonly Question[]): Promise<unknown[]> {
+export async function inspect(inspections: readonly Inspection[]): Promise<unknown[]> {
   const reader = idle ?? start()
   idle = undefined
   const { child } = reader
   child.ref()
   child.channel?.ref()
   try {
-    const answer = await answerOf(reader, questions)
+    const answer = await requestExports(reader, inspections)
     if (!answer.isBusy && idle === undefined) {
       idle = reader
       // An idle child must not keep this process alive. The child exits when this process does.
@@ -116,13 +116,13 @@ export async function inspect(questions: readonly Question[]): Promise<unknown[]
   }
 }
 
-async function answerOf({ child, ended }: Reader, questions: readonly Question[]): Promise<Answer> {
-  const { promise, resolve, reject } = Promise.withResolvers<Answer>()
-  const [beganMs, usedMs] = [performance.now(), processorMsOf(child)]
+async function requestExports({ child, ended }: Reader, inspections: readonly Inspection[]): Promise<InspectionResult> {
+  const { promise, resolve, reject } = Promise.withResolvers<InspectionResult>()
+  const [beganMs, usedMs] = [performance.now(), readCpuMs(child)]
   const refuse = (what: string, fix: string) =>
-    reject(new Refusal('Malformed', `importing ${questions.map((one) => one.name).join(', ')} ${what}`, { fix }))
+    reject(new Refusal('Malformed', `importing ${inspections.map((one) => one.name).join(', ')} ${what}`, { fix }))
   const timer = setInterval(() => {
-    if (processorMsOf(child) - usedMs > LOOPING_MS)
+    if (readCpuMs(child) - usedMs > LOOPING_MS)
       refuse(
         `took more than ${LOOPING_MS / 1000} s of CPU time`,
         'remove long-running loops from the top level of the module'
@@ -144,7 +144,7 @@ async function answerOf({ child, ended }: Reader, questions: readonly Question[]
     reject
   )
   // Sending fails only if the process has exited, which is reported above.
-  child.send(questions, () => undefined)
+  child.send(inspections, () => undefined)
   try {
     return await promise
   } finally {
@@ -172,7 +172,7 @@ function writesState(exported: unknown): boolean {
   return /\bstate\.put\(/.test(String(exported)) || writesState(Object.getPrototypeOf(exported))
 }
 
-async function answerTo({ role, path, name }: Question): Promise<unknown> {
+async function inspectModule({ role, path, name }: Inspection): Promise<unknown> {
   const { default: exported } = await import(path)
   if (role === 'upgrade') {
     if (!Array.isArray(exported?.classes)) {
@@ -236,17 +236,17 @@ function lawsOf({ prototype, methods }: any, form: StateForm): FormReport {
   return report
 }
 
-async function answerAll(questions: Question[]): Promise<Outcome> {
+async function inspectModules(inspections: Inspection[]): Promise<Outcome> {
   const found: unknown[] = []
-  for (const question of questions) {
+  for (const inspection of inspections) {
     try {
-      found.push(await answerTo(question))
+      found.push(await inspectModule(inspection))
     } catch (error) {
       const { name, message } = error as Error
       // The built upgrade has its own copy of the class Refusal, so `instanceof` does not work.
       if (typeof (error as Refusal).code === 'string' && (error as Refusal).code === name)
         return { ok: false, name, message }
-      return { ok: false, name: 'Malformed', message: `${question.name}: importing it failed: ${message}` }
+      return { ok: false, name: 'Malformed', message: `${inspection.name}: importing it failed: ${message}` }
     }
   }
   return { ok: true, found }
@@ -256,10 +256,10 @@ async function answerAll(questions: Question[]): Promise<Outcome> {
 const IDLE_RESOURCES: ReadonlySet<string> = new Set(['PipeWrap', 'TTYWrap'])
 
 if (process.argv[2] === '--inspect' && process.argv[1] === import.meta.filename && process.send !== undefined) {
-  process.on('message', async (questions: Question[]) => {
-    const outcome = await answerAll(questions)
+  process.on('message', async (inspections: Inspection[]) => {
+    const outcome = await inspectModules(inspections)
     const isBusy = process.getActiveResourcesInfo().some((one) => !IDLE_RESOURCES.has(one))
-    process.send!({ ...outcome, isBusy } satisfies Answer)
+    process.send!({ ...outcome, isBusy } satisfies InspectionResult)
   })
   process.on('disconnect', () => process.exit())
 }

@@ -66,7 +66,7 @@ export async function packWithRollback(options: PackOptions): Promise<Packed> {
       }
       return packed
     } catch (error) {
-      throw ofRollback(source, error)
+      throw asRollbackError(source, error)
     }
   }
   // The rollback is the version after the upgrade, so it may need the upgrade's code as well as the code of earlier versions.
@@ -149,7 +149,7 @@ async function derivedFiles(
     const packIt = (init: PackOptions) => packBuilt({ ...init, isDerived: true }, definition, build)
     const files = await packRollback(packIt, upgrade, built, options, 'the derived rollback')
     const bytes = [...built.modules.values(), ...files.values()].reduce((sum, { length }) => sum + length, 0)
-    return bytes < MOST_BYTES ? files : "the bundle would be too large with the previous version's code"
+    return bytes < MAX_CONTENT_BYTES ? files : "the bundle would be too large with the previous version's code"
   } catch (error) {
     if (!(error instanceof Refusal)) throw error
     if (built.undo.size === 0) return error.message
@@ -158,7 +158,7 @@ async function derivedFiles(
 }
 
 /** The limit for the total size of the files. It leaves room for the archive's headers. */
-const MOST_BYTES = 0.99 * MAX_BUNDLE_BYTES
+const MAX_CONTENT_BYTES = 0.99 * MAX_BUNDLE_BYTES
 
 /** Packs a rollback, and returns the files that store it in the upgrade's bundle. @param name what error messages call the rollback */
 async function packRollback(
@@ -182,7 +182,7 @@ async function packRollback(
 }
 
 /** Extends an error to say that it concerns the rollback, and how to pack the upgrade without one. */
-function ofRollback(source: string, error: unknown): unknown {
+function asRollbackError(source: string, error: unknown): unknown {
   if (!(error instanceof Refusal)) return error
   const fix = `this error is in the rollback that "upstart undo" uses; to pack the upgrade without a rollback, remove ${source}`
   return new Refusal(error.code, `${source}: ${error.message} (${fix})`, { cause: error })

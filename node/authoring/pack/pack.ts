@@ -172,7 +172,7 @@ function checkAgain(again: number, earlier: readonly Envelope<Manifest>[]): void
 }
 
 /** Finds the class upgrade in the rollback of version `again`. */
-function rollbackOf(
+function findRollback(
   again: number,
   { from }: ClassUpgrade,
   earlier: readonly Envelope<Manifest>[]
@@ -255,7 +255,7 @@ export function classUpgrade(
  * Checks the interfaces of one class upgrade, and returns descriptions of likely mistakes.
  * @throws Refusal if existing callers would break
  */
-function warningsOf(
+function checkInterfaces(
   one: ClassDefinition,
   upgrade: ClassUpgrade,
   version: number,
@@ -274,7 +274,7 @@ function warningsOf(
   if (metricsFault !== undefined)
     faults.push(`${one.object}: "context.metrics" will not count anything: ${metricsFault}`)
   if (former === null) return faults
-  const untold = (which: string, module: string | null, delegate: Interface) =>
+  const adapterWarnings = (which: string, module: string | null, delegate: Interface) =>
     module === null || module === 'subtype' || hasFormMethods(declared.get(module)!.interface.methods)
       ? []
       : [
@@ -283,8 +283,8 @@ function warningsOf(
         ]
   return [
     ...faults,
-    ...untold('future', one.future, former.interface),
-    ...untold('past', one.past, object),
+    ...adapterWarnings('future', one.future, former.interface),
+    ...adapterWarnings('past', one.past, object),
     ...newPermissions(former, upgrade).map((text) => `${one.to}: this version allows more: ${text}`)
   ]
 }
@@ -341,10 +341,10 @@ export async function packBuilt(
   const { modules, files: contents, classes, declared } = built
   const upgrades = classes.map((one) => classUpgrade(one, declared, before, earlier))
   const detours = upgrades.flatMap((one) => {
-    const found = again && detourOf(one, { version, again }, rollbackOf(again, one, earlier))
+    const found = again && detourOf(one, { version, again }, findRollback(again, one, earlier))
     return found ? [found] : []
   })
-  const warnings = classes.flatMap((one, at) => warningsOf(one, upgrades[at]!, version, built, inForce))
+  const warnings = classes.flatMap((one, at) => checkInterfaces(one, upgrades[at]!, version, built, inForce))
   let bundle = await createArchive(modules)
   let manifest: Manifest = {
     format: 1,

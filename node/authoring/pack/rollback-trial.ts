@@ -59,12 +59,12 @@ export async function tryRollback({ path, manifest, before, files }: TrialInit):
     for (const upgrade of manifest.classes) {
       const former = before.get(upgrade.to)
       if (former === undefined || (bwrap === null && upgrade.object.endsWith('.object.js'))) continue
-      const failure = await failureOf(upgrade, join(work, 'back'), join(work, upgrade.to))
+      const failure = await tryStart(upgrade, join(work, 'back'), join(work, upgrade.to))
       if (failure === undefined) continue
       const code = join(work, `${upgrade.to}.former`)
       await write(await formerCode(former, files), code)
       // The object may simply need data to start. In that case the original version fails too.
-      const isAlike = (await failureOf(former.upgrade, code, join(work, `${upgrade.to}.before`))) !== undefined
+      const isAlike = (await tryStart(former.upgrade, code, join(work, `${upgrade.to}.before`))) !== undefined
       if (!isAlike) throw cannotStart(upgrade.to, failure)
     }
   })
@@ -83,7 +83,7 @@ async function write(files: BundledFiles, directory: string): Promise<void> {
 }
 
 /** Starts an object on an empty state. Returns the error message, or undefined if the object started. */
-async function failureOf(
+async function tryStart(
   { to, object, interface: methods, needs }: ClassUpgrade,
   code: string,
   place: string

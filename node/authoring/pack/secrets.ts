@@ -47,7 +47,7 @@ const MARKERS: readonly [text: string, key: RegExp, what: string][] = [
   ['AGE-SECRET-KEY-', /^AGE-SECRET-KEY-(?:PQ-)?1[0-9A-Z]{50}/, 'an age private key'],
   ['"upstart-key-1"', /^"upstart-key-1"/, 'an upstart private key']
 ]
-const LONGEST_BEGINNING = 1000
+const MAX_PREFIX_BYTES = 1000
 
 /** Matches a field of a JWK in JSON, in a string that contains JSON, or in built code, where property names have no quotes. */
 const field = (name: string, value: string): RegExp =>
@@ -89,7 +89,7 @@ const PEER_KEY = /^[0-9a-f]{64}\s*$/
 function privateKeyIn(path: string, contents: Buffer): string | undefined {
   for (const [marker, key, what] of MARKERS)
     for (let at = contents.indexOf(marker); at >= 0; at = contents.indexOf(marker, at + 1))
-      if (key.test(contents.toString('latin1', at, at + LONGEST_BEGINNING))) return what
+      if (key.test(contents.toString('latin1', at, at + MAX_PREFIX_BYTES))) return what
   if (hasJwk(contents)) return 'a private key (JWK)'
   if (contents.length > MAX_KEY_BYTES) return undefined
   const text = contents.toString('latin1')
@@ -163,7 +163,7 @@ const PROGRAM = /\.([cm]?[jt]sx?|py|rb|pl|php|sh)$/
  * Checks a file for secrets. For a symlink that points outside the tree, the target's name is checked too, because it may be a
  * configuration file of this host.
  */
-async function secretOf(directory: string, { path, outside }: FoundFile): Promise<Secret | undefined> {
+async function scanFile(directory: string, { path, outside }: FoundFile): Promise<Secret | undefined> {
   const contents = await readFile(join(directory, path))
   const secret = secretIn(path, contents) ?? (outside === undefined ? undefined : secretIn(outside, contents))
   return secret?.kind === 'key' || !isPublished(path) ? secret : undefined
@@ -194,8 +194,8 @@ export async function withoutSecrets(
   for (const one of files) {
     const { path, type } = one
     const isMeant = listed.has(path) || (run.has(path) && !PROGRAM.test(path))
-    const isLooked = type === 'file' && !isMeant && (!isPublished(path) || isInstalledCode(path))
-    const secret = isLooked ? await secretOf(directory, one) : undefined
+    const isScanned = type === 'file' && !isMeant && (!isPublished(path) || isInstalledCode(path))
+    const secret = isScanned ? await scanFile(directory, one) : undefined
     if (secret?.kind === 'key') keys.set(path, secret.what)
     else if (secret !== undefined) left.set(path, secret.what)
     else kept.push(one)

@@ -129,7 +129,7 @@ async function rehearseIn(work: string, init: RehearsalInit, files: readonly Upg
       const rehearsal = new ObjectRehearsal(plan)
       const result = await rehearsal.run(upgrade!)
       if (result.ok && init.leave !== undefined) await init.leave(rehearsal.className, rehearsal.state)
-      else if (result.ok && held.version > 0) Object.assign(result, await rehearseBack(plan, rehearsal))
+      else if (result.ok && held.version > 0) Object.assign(result, await rehearseRollback(plan, rehearsal))
       // Findings are ignored if the caller only wants the upgraded state.
       const finding = result.converted && init.leave === undefined && findingIn(result.converted, init.accepted ?? [])
       if (result.ok && finding)
@@ -175,7 +175,7 @@ function checkRequests(
 }
 
 /** Rehearses the rollback on the state that the rehearsal of the upgrade produced. */
-async function rehearseBack(
+async function rehearseRollback(
   { work, files, found, held, ...plan }: RehearsalPlan,
   { before, state }: ObjectRehearsal
 ): Promise<Pick<Rehearsal, 'rollback' | 'noRollback'>> {
@@ -249,7 +249,7 @@ class ObjectRehearsal {
   readonly #found: FoundState
   readonly #held: HeldState
   readonly #observers: Map<string, Observers>
-  readonly #isBack: boolean
+  readonly #isRollback: boolean
   #step = ''
   /** What the code has printed and logged, and notes about the copy. */
   readonly #said: string[] = []
@@ -271,7 +271,7 @@ class ObjectRehearsal {
     this.#found = found
     this.#held = held
     this.before = before
-    this.#isBack = before !== undefined
+    this.#isRollback = before !== undefined
   }
 
   async run({ hash, content }: Envelope<Manifest>): Promise<Rehearsal> {
@@ -351,11 +351,11 @@ class ObjectRehearsal {
     }
     if (tf === undefined) return await this.#install(host, links, needs, fresh, result)
     const common = { object, peer: PEER, group: null, needs }
-    this.before ??= await this.#ask(host, common, copy, links.at(-1)!.className, result.to, path)
+    this.before ??= await this.#recordBaseline(host, common, copy, links.at(-1)!.className, result.to, path)
     const former = (await chainLinks(schema, () => schema, object, { past: [], current: from, future: [] }, path))[0]!
     const current = links.at(-1)!
     // Only running a class reveals whether it has a form. Programs never have one, and a rollback introduces no new form.
-    if (!this.#isBack && !current.module!.endsWith('.object.js')) {
+    if (!this.#isRollback && !current.module!.endsWith('.object.js')) {
       this.#begin(CONVERSION)
       const module = await rehearsalModule(current.module!, former.module!)
       const newDirectory = `${fresh}-converted`
@@ -373,7 +373,7 @@ class ObjectRehearsal {
     await transform.run((fraction) => this.#init.progress?.(`${object}: transform`, fraction))
     result.transformMs = Math.round(performance.now() - begun)
     result.newStateBytes = await sizeOf(fresh)
-    await this.#prove(process, links, result)
+    await this.#startAndProbe(process, links, result)
     await this.#compare(process, links, result)
     this.#begin('stop')
     await process.stop(HOST_DEFAULTS.stopGraceMs)
@@ -385,7 +385,7 @@ class ObjectRehearsal {
    * Records the responses of the old version on a separate copy of the state. Its future simulation object serves the calls at
    * the new version.
    */
-  async #ask(
+  async #recordBaseline(
     host: ProcessHost,
     common: Omit<ObjectPlan, 'attemptDirectory' | 'links'>,
     copy: string,
@@ -426,17 +426,17 @@ class ObjectRehearsal {
   /** Compares the responses with those from before the upgrade. @throws Error if callers of any version get a different response */
   async #compare(process: ObjectProcess, links: readonly LinkPlan[], result: Rehearsal): Promise<void> {
     const { observers, player, answers, statuses, ...versions } = this.before!
-    const when = this.#isBack ? 'after the rollback' : 'after the upgrade'
+    const when = this.#isRollback ? 'after the rollback' : 'after the upgrade'
     // If requests were replayed after the upgrade, they have changed the state, so observers cannot be compared after the
     // rollback.
-    if (observers !== undefined && !(this.#isBack && player !== undefined)) {
+    if (observers !== undefined && !(this.#isRollback && player !== undefined)) {
       this.#begin(`observers ${when}`)
       await compareAnswers(process, links, versions, observers, answers)
       result.observed = answers.size
     }
     if (player === undefined) return
     this.#begin(`requests ${when}`)
-    const played = compareStatuses(statuses[this.#isBack ? 1 : 0]!, await this.#play(player, process, links))
+    const played = compareStatuses(statuses[this.#isRollback ? 1 : 0]!, await this.#play(player, process, links))
     const lacking = [...player.lacking]
     result.requests = { ...played, lacking }
     if (played.played === 0 && lacking.length > 0)
@@ -460,13 +460,13 @@ class ObjectRehearsal {
     await mkdir(fresh)
     const plan = { object: result.object, peer: PEER, group: null, needs, attemptDirectory: fresh, links }
     const process = await host.warm(plan, this.#outward)
-    await this.#prove(process, links, result)
+    await this.#startAndProbe(process, links, result)
     result.newStateBytes = await sizeOf(fresh)
     this.#begin('stop')
     await process.stop(HOST_DEFAULTS.stopGraceMs)
   }
 
-  async #prove(process: ObjectProcess, links: readonly LinkPlan[], result: Rehearsal): Promise<void> {
+  async #startAndProbe(process: ObjectProcess, links: readonly LinkPlan[], result: Rehearsal): Promise<void> {
     const begun = performance.now()
     this.#begin(`start of versions ${links.map((link) => link.version).join(', ')}`)
     await process.start()

@@ -59,9 +59,9 @@ export async function findState(
     throw new Refusal('Usage', `version ${upgrade.content.version} has only new classes, which start without state`, {
       fix: 'omit --state'
     })
-  if (existsSync(storeFile(directory))) return await ofPeer(directory, upgrade, parents)
+  if (existsSync(storeFile(directory))) return await findPeerState(directory, upgrade, parents)
   if (existsSync(join(directory, STATE_FILE)) || existsSync(join(directory, 'files')))
-    return ofAttempt(directory, upgrade, parents)
+    return findAttemptState(directory, upgrade, parents)
   throw new Refusal(
     'Usage',
     `${directory} holds neither a peer's data (peer.sqlite) nor one object's state (${STATE_FILE})`,
@@ -81,7 +81,7 @@ export async function withoutState(
     throw new Refusal('Usage', `version ${version} changes the state of ${changed}`, {
       fix: `use --state to pass the --data directory of a stopped peer, or ${COPY}`
     })
-  const log = logOf(upgrade.content.fleet, parents, upgrade)
+  const log = buildLog(upgrade.content.fleet, parents, upgrade)
   const directory = await mkdtemp(join(workDirectory, 'nothing-'))
   const held = upgrade.content.classes.map(({ to }) => ({
     directory,
@@ -92,7 +92,7 @@ export async function withoutState(
   return { log, held, retired: null, bundles: null, release: () => undefined }
 }
 
-async function ofPeer(
+async function findPeerState(
   data: string,
   upgrade: Envelope<Manifest>,
   parents: readonly Envelope<Manifest>[]
@@ -107,7 +107,7 @@ async function ofPeer(
     const retired = new Set(
       stored.statements.flatMap(({ content }) => (content.what === 'retire' ? [content.target] : []))
     )
-    const log = logOf(stored.fleet || upgrade.content.fleet, [...entries.values()], upgrade)
+    const log = buildLog(stored.fleet || upgrade.content.fleet, [...entries.values()], upgrade)
     const wanted = lineagesOf(log, upgrade)
     const held = stored.installed.flatMap(({ object, current, futures }) =>
       wanted.includes(object)
@@ -126,8 +126,12 @@ async function ofPeer(
   }
 }
 
-function ofAttempt(directory: string, upgrade: Envelope<Manifest>, parents: readonly Envelope<Manifest>[]): FoundState {
-  const log = logOf(upgrade.content.fleet, parents, upgrade)
+function findAttemptState(
+  directory: string,
+  upgrade: Envelope<Manifest>,
+  parents: readonly Envelope<Manifest>[]
+): FoundState {
+  const log = buildLog(upgrade.content.fleet, parents, upgrade)
   const [object, ...others] = lineagesOf(log, upgrade)
   if (object === undefined || others.length > 0)
     throw new Refusal(
@@ -146,7 +150,7 @@ function ofAttempt(directory: string, upgrade: Envelope<Manifest>, parents: read
   }
 }
 
-function logOf(fleet: string, entries: readonly Envelope<Manifest>[], upgrade: Envelope<Manifest>): UpgradeLog {
+function buildLog(fleet: string, entries: readonly Envelope<Manifest>[], upgrade: Envelope<Manifest>): UpgradeLog {
   if (upgrade.content.fleet !== fleet)
     throw new Refusal(
       'WrongFleet',

@@ -7,14 +7,14 @@ import { isInside } from '../pack/file-trees.ts'
 /** Interpreters that print their version with `--version`. */
 const INTERPRETER = /^(node|nodejs|python|ruby|php|perl|java|deno|bun)[\d.]*$/
 /** The directories in which peers look for programs. For `node`, a peer uses its own executable. */
-const PLACES = ['/usr/local/bin', '/usr/bin', '/bin']
+const SEARCH_PATH = ['/usr/local/bin', '/usr/bin', '/bin']
 const VERSION_MS = 5000
 
 /**
  * Returns the version of an interpreter. As root, it runs the program as the service's user, because that user may be able to
  * replace the file.
  */
-function versionOf(program: string, user?: { uid: number; gid: number }): Promise<string | undefined> {
+function readVersion(program: string, user?: { uid: number; gid: number }): Promise<string | undefined> {
   const options = { timeout: VERSION_MS, env: {}, cwd: '/', ...(process.getuid?.() === 0 ? user : {}) }
   return new Promise((resolve) => {
     execFile(program, ['--version'], options, (error, out, said) =>
@@ -41,11 +41,14 @@ export async function interpreterNote(
   const isNode = kind === 'node' || kind === 'nodejs'
   // A peer looks the interpreter up by name, and ignores the directory in the command.
   const name = INTERPRETER.test(basename(word)) ? basename(word) : kind
-  const own = isNode ? process.execPath : PLACES.map((place) => join(place, name)).find((one) => existsSync(one))
+  const own = isNode ? process.execPath : SEARCH_PATH.map((place) => join(place, name)).find((one) => existsSync(one))
   if (own === undefined)
-    return `the service runs on ${path}, but peers look for ${name} only in ${PLACES.join(', ')}; install it there on each host`
+    return `the service runs on ${path}, but peers look for ${name} only in ${SEARCH_PATH.join(', ')}; install it there on each host`
   if (realpathSync(own) === path) return undefined
-  const [running, ofPeer] = await Promise.all([versionOf(`/proc/${pid}/exe`, statSync(`/proc/${pid}`)), versionOf(own)])
+  const [running, ofPeer] = await Promise.all([
+    readVersion(`/proc/${pid}/exe`, statSync(`/proc/${pid}`)),
+    readVersion(own)
+  ])
   if (running === ofPeer) return undefined
   const addons = isNode ? '; also install packages with native addons for that version' : ''
   return `the service runs on ${kind} ${running ?? '(unknown version)'} (${path}), but a peer starts it with ${isNode ? 'its own ' : ''}${name} ${ofPeer ?? '(unknown version)'} (${own}); test the service with that interpreter${addons}`

@@ -157,7 +157,7 @@ async function isNewer(path: string, timeMs: number, depth: number): Promise<boo
 }
 
 /** Matches the variables that a login session, systemd or npm sets, which are not specific to the service. */
-const OF_SESSION =
+const SESSION_VARIABLE =
   /^(PATH|HOME|USER|LOGNAME|SHELL|TERM\w*|COLORTERM|LANG|LANGUAGE|LC_\w+|PWD|OLDPWD|SHLVL|_|MAIL|HOSTNAME|EDITOR|VISUAL|PAGER|LS_COLORS|LESS\w*|DISPLAY|WAYLAND_DISPLAY|DBUS_\w+|XDG_\w+|SSH_\w+|INVOCATION_ID|JOURNAL_STREAM|NOTIFY_SOCKET|WATCHDOG_\w+|LISTEN_\w+|SYSTEMD_\w+|MEMORY_PRESSURE_\w+|MANAGERPID|\w+_DIRECTORY|npm_\w+|INIT_CWD|TMPDIR|PS1)$/
 
 /**
@@ -175,7 +175,7 @@ async function ownVariables(
     .split('\0')
     .filter((one) => one.includes('='))
     .map((one) => [one.slice(0, one.indexOf('=')), one.slice(one.indexOf('=') + 1)] as const)
-  const pairs = all.filter(([name]) => !OF_SESSION.test(name))
+  const pairs = all.filter(([name]) => !SESSION_VARIABLE.test(name))
   // systemd passes a service only the variables that its unit names, so keep them all.
   if (all.some(([name, value]) => name === 'SYSTEMD_EXEC_PID' && value === String(pid)))
     return Object.fromEntries(pairs)
@@ -231,7 +231,7 @@ const DATA = /^(data|db|database|storage|uploads|state)$|\.(db|sqlite3?)$|^db\.j
 /** Guesses the command, port and data of a service from the files in its directory. */
 export async function guessFacts(directory: string): Promise<ServiceFacts> {
   const names = await readdir(directory)
-  const command = (await scriptOf(directory)) ?? (await entryOf(directory, names))
+  const command = (await findScript(directory)) ?? (await guessEntryCommand(directory, names))
   const port = command === undefined ? undefined : await guessPort(directory, command)
   return {
     directory,
@@ -242,7 +242,7 @@ export async function guessFacts(directory: string): Promise<ServiceFacts> {
   }
 }
 
-async function manifestOf(directory: string): Promise<{ main?: string; scripts?: Record<string, string> }> {
+async function readPackageJson(directory: string): Promise<{ main?: string; scripts?: Record<string, string> }> {
   const path = join(directory, 'package.json')
   try {
     return JSON.parse((await textOf(path)) ?? '{}')
@@ -255,14 +255,14 @@ async function manifestOf(directory: string): Promise<{ main?: string; scripts?:
 }
 
 /** Returns the command of an npm script, or else the web process of a Procfile. */
-async function scriptOf(directory: string, name = 'start'): Promise<string | undefined> {
-  const script = (await manifestOf(directory)).scripts?.[name]
+async function findScript(directory: string, name = 'start'): Promise<string | undefined> {
+  const script = (await readPackageJson(directory)).scripts?.[name]
   if (script !== undefined) return script
   return /^web:\s*(.+)$/m.exec((await textOf(join(directory, 'Procfile'))) ?? '')?.[1]
 }
 
-async function entryOf(directory: string, names: readonly string[]): Promise<string | undefined> {
-  const { main } = await manifestOf(directory)
+async function guessEntryCommand(directory: string, names: readonly string[]): Promise<string | undefined> {
+  const { main } = await readPackageJson(directory)
   const entry = main ?? ENTRY_FILES.find((name) => names.includes(name))
   if (entry === undefined) return undefined
   return `${entry.endsWith('.py') ? 'python3' : 'node'} ${quoted(entry)}`
@@ -280,7 +280,7 @@ async function guessPort(directory: string, command: string): Promise<number | u
 /** Replaces an npm command with the script that it runs. Hosts may not have npm, and npm hides how its child process exited. */
 export async function withoutNpm(directory: string, command: string): Promise<string> {
   const name = /^(?:npm|yarn|pnpm)\s+(?:run\s+)?([\w:-]+)\s*$/.exec(command.trim())?.[1]
-  const script = name === undefined ? command : ((await scriptOf(directory, name)) ?? command)
+  const script = name === undefined ? command : ((await findScript(directory, name)) ?? command)
   const [first = '', ...others] = script.split(' ')
   const installed = join('node_modules/.bin', first)
   const isInstalled =

@@ -22,7 +22,7 @@ import { variablesOf } from './service-variables.ts'
 /** Generates the upgrade.ts that runs the service unchanged. */
 export async function serviceSources(service: RunningService, version: number): Promise<Sources> {
   const { name, port, isOne, needsNetwork, included } = service
-  const command = await commandOf(service)
+  const command = await rewriteCommand(service)
   const { host } = variablesOf(service)
   const variables =
     host === null
@@ -95,7 +95,7 @@ const PLAIN = /^[\w@%+=:,./-]+( [\w@%+=:,./-]+)*$/
 const ASSIGNMENT = /^[A-Za-z_]\w*=/
 
 /** Returns the service's command, rewritten to use the port and the paths that the peer provides. */
-async function commandOf(service: RunningService): Promise<string[]> {
+async function rewriteCommand(service: RunningService): Promise<string[]> {
   const { directory, port } = service
   const toldPort = (text: string): string => text.replace(new RegExp(`(?<![\\w.])${port}(?![\\w.])`, 'g'), '$PORT')
   const given = service.command

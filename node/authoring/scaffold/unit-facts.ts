@@ -58,7 +58,7 @@ async function factsInForce(shown: Shown): Promise<ServiceFacts> {
   const files = EnvironmentFiles.split('\n').flatMap(
     (line) => /^(\/.*?)(?: \(ignore_errors=\w+\))?$/.exec(line)?.[1] ?? []
   )
-  const facts = await factsOf({
+  const facts = await interpretSettings({
     words,
     directory: shown.WorkingDirectory,
     environment: wordsOf(decodeEscapes(Environment)),
@@ -110,7 +110,7 @@ async function factsOfFile(unit: string, text: string): Promise<ServiceFacts> {
   const all = (name: string): string[] => settings.get(name) ?? []
   // Prefixes such as "-" and "@" are instructions to systemd, not part of the command.
   const start = all('ExecStart')[0]?.replace(/^[-@:+!]+/, '')
-  const facts = await factsOf({
+  const facts = await interpretSettings({
     words: start === undefined ? undefined : wordsOf(start),
     directory: all('WorkingDirectory').at(-1),
     environment: all('Environment').map(decodeEscapes).flatMap(wordsOf),
@@ -207,7 +207,7 @@ function splitQuotedValues(words: readonly string[], variables: Record<string, s
   })
 }
 
-async function factsOf(settings: UnitSettings): Promise<ServiceFacts> {
+async function interpretSettings(settings: UnitSettings): Promise<ServiceFacts> {
   const { words, directory = '', states } = settings
   const { variables, files, notes } = await readVariables(settings)
   const writes = states.filter((name) => name !== '').map((name) => resolve(STATES, name.replace(/:.*/, '')))

@@ -34,7 +34,7 @@ function above(directory: string): string[] {
   return parent === directory ? [directory] : [directory, ...above(parent)]
 }
 
-function compilerOf(directory: string): string | undefined {
+function findCompiler(directory: string): string | undefined {
   try {
     const manifest = createRequire(join(directory, 'module.js')).resolve('typescript/package.json')
     const path = join(dirname(manifest), 'bin/tsc')
@@ -87,7 +87,7 @@ const ERROR = /^(.+)\((\d+),\d+\): error TS\d+: (.*)$/
 export async function typeErrors(directory: string, modules: readonly string[]): Promise<TypeReport> {
   const typed = modules.filter((one) => /\.[cm]?ts$/.test(one))
   if (typed.length === 0) return { errors: [], unchecked: undefined }
-  const compiler = compilerOf(directory)
+  const compiler = findCompiler(directory)
   if (compiler === undefined)
     return {
       errors: [],
