@@ -24,20 +24,20 @@ import { record } from './network/contract.ts'
 const { rootBytes, trust, release } = testFleet()
 const BUNDLE = 'b'.repeat(64)
 
-/** Peers as far as a client sees them: they serve calls and control, and know each other. */
+/** A fake peer that serves calls and control requests, and lists the other fake peers in its status. */
 interface Served {
   network: Network
   answered: string[]
   refuse: CallError | undefined
   pieces: Map<number, Uint8Array>
-  /** SHA-256 of the bundle whose pieces it takes. */
+  /** The SHA-256 of the bundle whose pieces the peer accepts. */
   bundle: string
 }
 
 describe('client', () => {
   let peers: Served[] = []
   let clients: Client[] = []
-  /** Statements in the history of every peer. */
+  /** The statements in the history of every peer. */
   let stated: StatementBody[] = []
 
   const status = (self: Served) => ({
@@ -114,7 +114,7 @@ describe('client', () => {
     stated = []
   })
 
-  it('N16: it learns the other peers from one, spreads calls over them, and goes elsewhere when one is Unavailable', async () => {
+  it('N16: discovers other peers, spreads calls over them, and fails over when a peer is Unavailable', async () => {
     const [a, b, c] = [await serve(), await serve(), await serve()]
     const one = await client(a)
     const call = (to: 'any' | { group: string } | { peer: string } = 'any') =>
@@ -132,7 +132,7 @@ describe('client', () => {
     assert.deepEqual(a.network.peers(), [], 'a client is no peer')
   })
 
-  it('N27: it finds the member of a key in an older roster, too, and learns of later statements', async () => {
+  it('N27: routes a key by an older roster too, and picks up later rosters', async () => {
     const [a, b, c] = [await serve(), await serve(), await serve()]
     const ids = peers.map(({ network }) => network.peer)
     const common = { format: 1, fleet: trust.fleet, sequence: 1, note: '' } as const
@@ -155,7 +155,7 @@ describe('client', () => {
     assert.equal(c.answered.length, expected[2]! + 1)
   })
 
-  it('N16: it starts at any of the peers that it is given', async () => {
+  it('N16: connects to any of the configured peers', async () => {
     const [a, b] = [await serve(), await serve()]
     const one = await client(a, b)
     await a.network.close()
@@ -163,7 +163,7 @@ describe('client', () => {
     assert.deepEqual(await one.call({ class: 'Kv', version: 2, method: 'get', args: [] }), ['Kv', 2, 'get'])
   })
 
-  it('N16: it gives an upgrade to a peer, whole, with progress, and again without harm', async () => {
+  it('N16: injects a whole upgrade with progress, and injecting it again is harmless', async () => {
     const a = await serve()
     const one = await client(a)
     await assert.rejects(one.injectUpgrade(file(0)), { name: 'UnderThreshold' })
@@ -217,7 +217,7 @@ describe('client', () => {
       kv.get()
     ]
     assert.equal(typeof unused, 'function')
-    // A replicated class spreads the methods of its members among themselves, which are no clients.
+    // A replicated class also inherits the methods that its members call on each other. Clients cannot call those.
     const seats = one.object<typeof Seats>('Seats', 1)
     const booked: Booking = await seats.book('A1', 'ann')
     assert.ok(booked)
@@ -259,17 +259,18 @@ describe('client', () => {
     }
   })
 
-  it('N16: a request that crosses the end of a wire that has rested is made once more', async () => {
+  it('N16: retries a request if the peer closes the idle connection at the same moment', async () => {
     const requestMs = 250
     const a = await serve(requestMs)
     const one = await client(a)
     await one.status()
-    // Nothing is heard of the end meanwhile, and the peer's timer comes before what it has received.
+    // Block the event loop, so that the peer's idle timer fires before the peer reads the request and before the client sees
+    // the close.
     for (const end = performance.now() + 2 * requestMs; performance.now() < end; );
     assert.equal((await one.status()).peer, a.network.peer)
   })
 
-  it('N16: no peer, no address, another fleet: each is refused by its name', async () => {
+  it('N16: reports a missing peer, an invalid address and a foreign fleet by their error names', async () => {
     const a = await serve()
     await assert.rejects(createClient({ root: rootBytes, peers: [] }), { name: 'Usage' })
     await assert.rejects(createClient({ root: rootBytes, peers: ['/ip4/127.0.0.1/tcp/1'] }), { name: 'Usage' })

@@ -1,4 +1,4 @@
-/** SPEC Q23: whoever changes files under check can be held, or killed, before each change and in the middle of it. */
+/** SPEC Q23: the check can pause or kill code before each file change, and in the middle of a write. */
 import assert from 'node:assert/strict'
 import { appendFileSync, createWriteStream, mkdirSync, renameSync, unlink, writeFileSync } from 'node:fs'
 import {
@@ -22,7 +22,7 @@ import { CallGate } from '../../../../src/spec/interleaving.ts'
 
 type Work = (directory: string) => Promise<unknown>
 
-/** Ways of code to put `whole` into `file`, and what there is in between. */
+/** Different ways to write `whole` into `file`, with the intermediate states that each passes through. */
 const WAYS: Record<string, { work: Work; states: string[] }> = {
   'writeFile of promises': {
     work: (directory) => writeFile(join(directory, 'file'), 'whole', { flush: true }),
@@ -81,7 +81,7 @@ describe('files under check (SPEC Q23)', () => {
   })
   afterEach(async () => await rm(directory, { recursive: true, force: true }))
 
-  /** Kills the work at one of its points. @returns whether it came there */
+  /** Kills the work at the given crash point. Returns whether the work reached that point. */
   async function killedAt(work: Work, point: number, place: string): Promise<boolean> {
     await mkdir(place)
     const holder = new CallGate()
@@ -93,7 +93,7 @@ describe('files under check (SPEC Q23)', () => {
     return isHeld
   }
 
-  /** What a kill left: files with what they hold. */
+  /** Lists the files that remain after a kill, with their contents. */
   async function left(place: string): Promise<string> {
     const files = (await readdir(place, { recursive: true, withFileTypes: true })).filter((entry) => entry.isFile())
     const texts = files.map(async ({ parentPath, name }) => `${name}=${await readFile(join(parentPath, name), 'utf8')}`)
@@ -112,7 +112,7 @@ describe('files under check (SPEC Q23)', () => {
       assert.deepEqual(seen, states)
     })
 
-  it('what was killed changes nothing any more, and its handles are closed', async () => {
+  it('a killed process makes no more changes, and its handles are closed', async () => {
     const life = new SimulatedProcess({})
     const handle = await life.run(() => open(join(directory, 'file'), 'w'))
     let wentOn = false
@@ -128,7 +128,7 @@ describe('files under check (SPEC Q23)', () => {
     assert.equal(await readFile(join(directory, 'file'), 'utf8'), '')
   })
 
-  it('code outside is not held', async () => {
+  it('code outside the simulated process is not paused', async () => {
     const life = new SimulatedProcess({ point: () => assert.fail('held') })
     await writeFile(join(directory, 'file'), 'x')
     await life.end()

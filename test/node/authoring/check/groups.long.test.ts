@@ -1,4 +1,4 @@
-/** SPEC Q7: what only a group of members shows of a replicated class, through the commands. */
+/** SPEC Q7: bugs in a replicated class that only show up in a replica group. */
 import assert from 'node:assert/strict'
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -31,7 +31,7 @@ export default defineSpec({ old: Board, new: Board, durations: ['599999ms', '1ms
 const upgrade = (version: number, parts: string) => `import { defineUpgrade } from 'upstart-peer'
 export default defineUpgrade({ version: ${version}, description: 'a board', classes: { Board: { object: './board.ts', ${parts} } } })`
 
-/** Right on one peer, where every write passes this very object. */
+/** This cache is correct on a single peer, where every write goes through the same object. */
 const CACHING = board()
   .replace('async put(name, text) {', '#seen = new Map()\nasync put(name, text) { this.#seen.delete(name);')
   .replace(
@@ -74,7 +74,7 @@ describe('a replicated class in a group under check', function () {
   })
   after(async () => await rm(directory, { recursive: true, force: true }))
 
-  it('a right one is right, with time exact to the millisecond, also where members vote at a still older version', async () => {
+  it('a correct upgrade passes with millisecond timing, even if members vote at an older version', async () => {
     await upstart('pack', await second(), '--no-check', '--root', at('root.json'), '--parent', at('v1'), '-o', at('v2'))
     const { ok, inGroups, text } = await checked(await second(undefined, undefined, '', 3), ['v1', 'v2'])
     assert.ok(ok && inGroups, ok ? 'no group' : text())

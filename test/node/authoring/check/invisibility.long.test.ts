@@ -70,7 +70,7 @@ describe('the check without a specification', function () {
   })
   afterEach(() => project.remove())
 
-  describe('right upgrades pass', () => {
+  describe('correct upgrades pass', () => {
     it('Q40: a form, with ids and times that the class generates', async () => {
       await project.release({ code: PARCELS })
       const report = await project.check(GRAMS, '--strict')
@@ -113,7 +113,7 @@ describe('the check without a specification', function () {
       assert.deepEqual([report.ok, report.findings, report.intended], [true, [], ['add']])
     })
 
-    it('Q39: a version that comes again after its rollback', async () => {
+    it('Q39: a version that is reintroduced after its rollback', async () => {
       await project.release({ code: PARCELS })
       await project.release(GRAMS)
       project.parents.push(await rollbackOf(project.parents[1]!))
@@ -131,7 +131,7 @@ describe('the check without a specification', function () {
       assert.deepEqual([report.ok, kinds(report)], [true, ['different response']])
     })
 
-    it('Q41: state that a restart loses is not held against it', async () => {
+    it('Q41: state that is lost on a restart is not reported as a difference', async () => {
       const code = classOf(
         { hit: 'mutator', note: 'mutator', hits: 'observer', noted: 'observer', id: 'observer', put: 'mutator' },
         `count = 0
@@ -162,7 +162,7 @@ describe('the check without a specification', function () {
       assert.equal((await project.run('pack', '--no-check')).code, 0)
     })
 
-    it('Q41: a forgotten form without types shows in what the versions store', async () => {
+    it('Q41: a forgotten form without types is detected from the stored entries', async () => {
       const untyped = (code: string) => code.replaceAll(/\): \{ city.*?\| null/g, ')')
       await project.release({ code: untyped(PARCELS) })
       const report = await project.check({ code: formed(1, '{}', untyped(IN_GRAMS)) }, '--strict')

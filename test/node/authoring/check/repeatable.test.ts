@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
 
-/** In a process of its own, since functions of node are replaced. */
+/** This script runs in its own process, because it replaces built-in functions of Node. */
 const MAKES_UP = `
   const { interceptChance, repeatably } = await import(process.argv[1] + 'repeatable.ts')
   const { codeClock } = await import(process.argv[1] + 'code-clock.ts')
@@ -50,18 +50,18 @@ const MAKES_UP = `
   const [anew] = times()
   console.log(JSON.stringify({ one, same, other, another, isDate, first, later, next, ran, passed, inTransform, chained, hurried, anew, machine }))`
 
-describe('code under the same conditions', () => {
+describe('deterministic time and random numbers', () => {
   const module = new URL('../../../../node/authoring/check/', import.meta.url).href
   let seen: any
   before(() => {
-    // It ends only if the intervals of the machine have ended with their history.
+    // The process exits only if the real intervals were cancelled at the end of their history.
     const { stdout } = spawnSync(process.execPath, ['--input-type=module', '-e', MAKES_UP, module], {
       encoding: 'utf8'
     })
     seen = JSON.parse(stdout)
   })
 
-  it('Q24: time stands still during a call, and is another one in the next', () => {
+  it('Q24: time stands still during a call, and advances before the next call', () => {
     const [now] = seen.first
     assert.deepEqual(
       [seen.first, seen.later, seen.next],
@@ -85,18 +85,18 @@ describe('code under the same conditions', () => {
     assert.deepEqual([seen.ran, seen.passed], [ran, 120_000])
   })
 
-  it('Q37: a transform that is run twice has the time of its history', () => assert.equal(seen.inTransform, 120_000))
+  it('Q37: a migration that runs twice sees the time of its history', () => assert.equal(seen.inTransform, 120_000))
 
-  it('Q37: a timer that sets itself again runs exactly at first and at the end, and seldom between', () => {
+  it('Q37: a timer that reschedules itself fires exactly at the start and the end, and rarely in between', () => {
     const { chained } = seen
     assert.deepEqual([...chained.slice(0, 3), chained.at(-1)], [100, 200, 300, 30 * 86_400_000])
     assert.ok(chained.length < 200, `${chained.length} runs`)
   })
 
-  it('Q7: short timers of members run in no time, and none of a process that has ended', () =>
+  it('Q7: short timers fire immediately, and the timers of a stopped process never fire', () =>
     assert.deepEqual(seen.hurried, ['short']))
 
-  it('Q30: a transform makes up the same ids and dates, and others once they are over', () => {
+  it('Q30: a rerun of a migration generates the same ids and dates, and later code gets new values', () => {
     const { one, same, other, another, isDate } = seen
     assert.deepEqual(one, same)
     assert.equal(new Set([one[3], one[4], other[3], other[4], another[3], another[4]]).size, 6)

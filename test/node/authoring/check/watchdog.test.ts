@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { stuckIn } from '../../../../node/authoring/check/watchdog.ts'
 import { removeDirectory } from '../../../harness/removal.ts'
 
-/** In a process of its own: who is found stuck is killed. */
+/** This script runs in its own process, because the watchdog kills a process that hangs. */
 const THINKS_AFTER_A_KILL = `
   const { Watchdog } = await import(process.argv[1])
   const subject = await new Watchdog(process.argv[2], 200)
@@ -18,8 +18,8 @@ const THINKS_AFTER_A_KILL = `
   for (const until = performance.now() + 2000; performance.now() < until; );
   process.exit(0)`
 
-describe('watch over the code under check (SPEC Q11)', () => {
-  it('a specification may think for long, after a call that was killed, too', () => {
+describe('the watchdog (SPEC Q11)', () => {
+  it('a slow specification is not reported as a hang, even after a killed call', () => {
     const directory = mkdtempSync(join(tmpdir(), 'watch-'))
     try {
       const watch = new URL('../../../../node/authoring/check/watchdog.ts', import.meta.url).href

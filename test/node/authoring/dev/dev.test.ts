@@ -1,4 +1,4 @@
-/** SPEC C34: a class under development, as its author meets it. */
+/** SPEC C34: `upstart dev`, tested through its command line. */
 import assert from 'node:assert/strict'
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -72,7 +72,7 @@ export default class Till {
     await ended
   })
 
-  it('C34: it is called by HTTP; changed code goes on with the state; wrong code changes nothing; Ctrl-C leaves nothing', async () => {
+  it('C34: serves calls over HTTP, keeps the state across reloads, ignores broken code, and cleans up on Ctrl-C', async () => {
     const temporary = join(directory, 'tmp')
     const free = createServer().listen(0, '127.0.0.1')
     await once(free, 'listening')
@@ -114,7 +114,7 @@ export default class Till {
     assert.deepEqual(await ended, [0, null])
     assert.deepEqual(await readdir(temporary), [])
   })
-  it('C34: it ends at once, also while a class starts that never will', async function () {
+  it('C34: exits immediately, even while a class hangs during startup', async function () {
     // A start may take a minute.
     this.timeout(45_000)
     await mkdir(join(directory, 'slow'))

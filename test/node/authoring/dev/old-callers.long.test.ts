@@ -14,7 +14,7 @@ const exampleAt = (version: number) => join(ROOT, `examples/box-office/v${versio
 
 type Call = (version: number, method: string, ...args: unknown[]) => Promise<unknown>
 
-/** @param versions those that must get a port, in this order @returns what the command wrote to stderr */
+/** Runs `upstart dev`, and returns what it wrote to stderr. @param versions the versions that must get a port, in this order */
 async function withDev(args: string[], versions: number[], use: (call: Call) => Promise<void>): Promise<string> {
   const child = spawn(process.execPath, [join(ROOT, 'node/bin/upstart.js'), 'dev', '--json', ...args])
   const closed = once(child, 'close')
@@ -66,7 +66,7 @@ export default defineUpgrade({ version: 2, description: 'next', classes: { BoxOf
     return source
   }
 
-  it('C34: a form gives the version before a port, over the same state', async () => {
+  it('C34: with a form, the previous version gets a port and shares the state', async () => {
     await withDev([exampleAt(2)], [2, 1], async (call) => {
       await call(1, 'sell', 'A1', 1.5)
       assert.deepEqual(await call(2, 'order', 'A1'), { price: 150, zone: 'hall' })
@@ -75,7 +75,7 @@ export default defineUpgrade({ version: 2, description: 'next', classes: { BoxOf
     })
   })
 
-  it('C34: so does a subtype', async () => {
+  it('C34: with a subtype, the previous version gets a port too', async () => {
     const code = `export { default } from '${exampleAt(1)}/box-office.ts'`
     await withDev([secondVersion('subtype', code, "past: 'subtype'")], [2, 1], async (call) => {
       await call(1, 'sell', 'A1', 2)

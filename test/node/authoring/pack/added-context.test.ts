@@ -1,4 +1,4 @@
-/** SPEC V21: what bundles bring for peers of earlier releases. */
+/** SPEC V21: bundles include the parts of the context that peers of earlier releases lack. */
 import assert from 'node:assert/strict'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -46,7 +46,7 @@ export default defineUpgrade({ version: ${version}, description: 'x', classes: {
   after(() => rm(directory, { recursive: true }))
 
   for (const release of [...releases, undefined]) {
-    it(`objects and simulation objects call others by typed objects, and can count, at ${release ?? 'the present one'}`, async () => {
+    it(`objects and adapters can use typed calls and metrics on release ${release ?? 'current'}`, async () => {
       const runtimes = release === undefined ? undefined : await releasedRuntimes(directory, release)
       const node = await PackedNode.start(join(directory, `node-${release}`), 'Hall', files, runtimes)
       for (const version of [1, 2]) {

@@ -1,4 +1,4 @@
-/** SPEC U13: what a form yields, and why it does not yield the rest. */
+/** SPEC U13: which modules are derived from a form, and why the others are not. */
 import assert from 'node:assert/strict'
 import { derive } from '../../../../node/authoring/pack/derived.ts'
 import { checkClass } from '../../../../node/authoring/pack/interfaces.ts'
@@ -20,7 +20,7 @@ const definition = {
 }
 const NETWORK = { network: true }
 
-/** A class upgrade that differs from an ordinary one. */
+/** Returns an ordinary class upgrade with the given overrides. */
 const succession = ({ own = {}, old = {}, form = {}, future = null }: Record<string, any> = {}): any => ({
   definition: { ...definition, ...own },
   object: { interface: LINKED, statics: { form: { number: 2, through: {}, laws, ...form } } },
@@ -32,15 +32,15 @@ const succession = ({ own = {}, old = {}, form = {}, future = null }: Record<str
   former: { files: new Map([['notes.js', new Uint8Array()]]), form: undefined }
 })
 
-describe('what follows from a form', () => {
-  it('both simulation objects and the transform, with the code of the old class', () => {
+describe('modules that are derived from a form', () => {
+  it('both adapters and the migration are derived, using the code of the old class', () => {
     const { definition: made, texts, files, notes } = derive(succession())
     assert.deepEqual(Object.keys(texts).sort(), [made.future, made.past, made.transform].sort())
     assert.deepEqual([...files.keys()], ['Notes.former/notes.js'])
     assert.deepEqual(notes, [])
   })
 
-  it('parts that the author has written stay', () => {
+  it('hand-written modules are kept', () => {
     const own = { past: './past.ts', future: './future.ts', transform: './transform.ts' }
     const { definition: made, texts } = derive(succession({ own, future: {} }))
     assert.deepEqual([made.past, made.future], ['./past.ts', './future.ts'])
@@ -53,19 +53,19 @@ describe('what follows from a form', () => {
     ['an earlier release packed the old class', { old: { interface: OWN } }, 'future', /upstart init --repack/],
     ['the transform is written by hand', { own: { transform: './t.ts' } }, 'future', /\.\/t\.ts .*"future"/]
   ] as const)
-    it(`${title}: no ${lacks} simulation object, and the way out`, () => {
+    it(`${title}: no ${lacks} adapter is derived, and a note gives the fix`, () => {
       const { definition: made, notes } = derive(succession(change))
       assert.equal(made[lacks], null)
       assert.equal(notes.length, 1)
       assert.match(notes[0]!, note)
     })
 
-  it('the author can confirm that the old class works without what it needs', () => {
+  it('the author can confirm that the old class works without its needs', () => {
     const { definition: made } = derive(succession({ own: { past: 'form' }, old: { needs: NETWORK } }))
     assert.notEqual(made.past, null)
   })
 
-  it('simulation objects that intercept would miss calls: none follows', () => {
+  it('no adapter is derived if an older adapter intercepts calls', () => {
     const past = { module: 'past.js', interface: OWN, intercepts: ['put'] }
     const { definition: made, notes } = derive(succession({ old: { past } }))
     assert.deepEqual([made.past, made.future], [null, null])
@@ -85,17 +85,17 @@ describe('what follows from a form', () => {
       assert.throws(() => derive(succession(change)), { name, message })
     })
 
-  it('a future SO that seems to store something gets a note', () => {
+  it('a future adapter that seems to store data gets a note', () => {
     const { notes } = derive(succession({ own: { future: './f.ts' }, future: { writesState: true } }))
     assert.match(notes[0]!, /write "transform"/)
   })
 
-  it('values that are not tried are named', () => {
+  it('forms without example values are reported', () => {
     const { untried } = derive(succession({ form: { laws: { ...laws, untried: ['note/'] } } }))
     assert.match(untried[0]!, /^Notes: not checked, .*'note\/'; add "examples"/)
   })
 
-  describe('beside simulation objects that are written by hand', () => {
+  describe('together with hand-written adapters', () => {
     const derived = { module: 'd.js', interface: LINKED, intercepts: [] }
     const written = { module: 'w.js', interface: OWN, intercepts: [] }
     const checked = (before: object, now: object) =>
@@ -107,12 +107,12 @@ describe('what follows from a form', () => {
         ...now
       } as any)
 
-    it('a peer two versions behind cannot serve a derived one', () => {
+    it('a peer that is two versions behind cannot run a derived future adapter', () => {
       const [note] = checked({ future: written }, { past: derived, future: derived })
       assert.match(note!, /two versions behind cannot serve/)
     })
 
-    it('one that intercepts is refused above a derived one', () => {
+    it('an intercepting adapter is refused on top of a derived adapter', () => {
       const intercepting = { ...written, intercepts: ['put'] }
       assert.throws(() => checked({ past: derived }, { past: derived, future: intercepting }), {
         name: 'Malformed',

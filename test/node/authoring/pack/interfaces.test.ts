@@ -34,7 +34,7 @@ const good = { before, object: NEW, future: so(NEW, ['insert']), past: so(OLD, [
 const malformed = { name: 'Malformed' }
 
 describe('interfaces', () => {
-  it('U10: statics are short or long, and name methods that are there', () => {
+  it('U10: static methods use the short or the long syntax, and must be implemented', () => {
     const implemented = ['a', 'b']
     const statics = {
       methods: { a: 'observer', b: { kind: 'mutator', idempotent: true } },
@@ -66,13 +66,13 @@ describe('interfaces', () => {
     }
   })
 
-  it('U10: what callers of the old type would miss', () => {
+  it('U10: lists the changes that would break old callers', () => {
     assert.deepEqual(broken(OLD, NEW), ['insert is missing'])
     assert.deepEqual(broken(OLD, typeOf({ insert: 'observer', contains: 'observer' })), ['insert became an observer'])
     assert.deepEqual(broken(OLD, typeOf({ insert: 'mutator', contains: 'observer', more: 'mutator' })), [])
   })
 
-  it('U10: an SO has every method of its version and intercepts mutators of its delegate', () => {
+  it('U10: an adapter has every method of its version, and intercepts only mutators of its delegate', () => {
     assert.deepEqual(checkClass(definition, 2, good), [])
     const own = so(typeOf({ insert: 'mutator', contains: 'observer', ofItsOwn: 'mutator' }))
     assert.deepEqual(checkClass(definition, 2, { ...good, past: own }), [])
@@ -92,7 +92,7 @@ describe('interfaces', () => {
     }
   })
 
-  it('G3: stateless is a claim of SOs, and of none that intercepts for its mutators', () => {
+  it('G3: only adapters have stateless methods, and an intercepting adapter has no stateless mutators', () => {
     const stateless = (found: Interface, name: string): Interface => ({
       ...found,
       methods: { ...found.methods, [name]: { ...found.methods[name]!, stateless: true } }
@@ -108,7 +108,7 @@ describe('interfaces', () => {
     }
   })
 
-  it('U10: a subtype needs no past SO; a new class has nothing to break; the rest is said', () => {
+  it('U10: a subtype needs no past adapter, a new class breaks nothing, and other omissions get warnings', () => {
     const wider = typeOf({ insert: 'mutator', contains: 'observer', size: 'observer' })
     assert.deepEqual(checkClass(definition, 2, { before, object: wider, future: so(wider), past: 'subtype' }), [])
     assert.equal(
@@ -121,7 +121,7 @@ describe('interfaces', () => {
     )
   })
 
-  it('V14: what stacks must be told what passes below', () => {
+  it('V14: an adapter must report its effects to an intercepting adapter on top of it', () => {
     const older = { ...before, past: { ...so(OLD), intercepts: ['insert'] } }
     assert.throws(() => checkClass(definition, 2, { ...good, before: older }), {
       name: 'Malformed',

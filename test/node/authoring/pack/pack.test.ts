@@ -77,7 +77,7 @@ describe('pack', function () {
     assert.deepEqual(manifest.classes[0]!.schedule.constraints.at(-1), { kind: 'guard', failedPerMillion: 20_000 })
   })
 
-  it('S46: a schedule that waits for itself, for a class that nobody has, or in two orders is refused', async () => {
+  it('S46: refuses a schedule that waits for itself, waits for an unknown class, or has two orderings', async () => {
     const waiting = (when: string) => second({ 'upgrade.ts': ["after({ delay: '1s' })", when] })
     await assert.rejects(waiting("after({ class: 'IntSet', version: 2 })"), {
       name: 'Malformed',
@@ -109,7 +109,7 @@ describe('pack', function () {
     assert.deepEqual(upgrade!.schedule.when, { kind: 'after', delayMs: 1000 })
   })
 
-  it('U9: the same sources give the same bytes, wherever they lie', async () => {
+  it('U9: the same sources build to the same bytes in any directory', async () => {
     const [one, two] = [await second(), await second()]
     assert.equal(one.hash, two.hash)
     assert.deepEqual(readFileSync(one.path), readFileSync(two.path))
@@ -119,7 +119,7 @@ describe('pack', function () {
     assert.equal(text.includes('CallError = class'), true)
   })
 
-  it('U10: refuses an incompatible class without a past SO, and a claim to be a subtype that is none', async () => {
+  it('U10: refuses an incompatible class without a past adapter, and a false claim to be a subtype', async () => {
     await assert.rejects(second({ 'upgrade.ts': ["past: './past.ts',", ''] }), {
       name: 'Malformed',
       message: /IntSet → ColorSet: insert .*past: '\.\/past\.ts'/
@@ -130,7 +130,7 @@ describe('pack', function () {
     })
   })
 
-  it('V8: warns of a simulation object that is not told of calls that do not pass it', async () => {
+  it('V8: warns about a stateful adapter that does not intercept the calls that bypass it', async () => {
     const untold = await second({ 'v1/future.ts': ["static intercepts = ['delete']", ''] })
     assert.deepEqual(untold.warnings, [], 'it has no state')
     const keeping = 'insertColor () { this.context.state.put("1", "red");'
@@ -145,14 +145,14 @@ describe('pack', function () {
     assert.match(deaf.warnings.join(), /"static intercepts" .*delete.*"intercept"/)
   })
 
-  it('U10: warns of what is left out', async () => {
+  it('U10: warns about a missing adapter or migration', async () => {
     const { warnings } = await second({
       'upgrade.ts': ["transform: './transform.ts',\n      future: './v1/future.ts',", '']
     })
     assert.equal(warnings.length, 2)
   })
 
-  it('U10: names the module that is wrong, be it in building, importing or declaring', async () => {
+  it('U10: names the faulty module, whether it fails to build, to import or to validate', async () => {
     for (const changes of [
       { 'past.ts': ["insert: 'mutator', ", ''] },
       { 'color-set.ts': ['export default', 'throw new Error("boom")\nexport default'] },
@@ -172,7 +172,7 @@ describe('pack', function () {
     })
   })
 
-  it('C23: what an author misspells is answered with what was meant, and what is lacking with the mend', async () => {
+  it('C23: suggests a correction for a misspelled field, and a fix for a missing import', async () => {
     const cases: [Record<string, [string, string]>, RegExp][] = [
       [{ 'upgrade.ts': ["becomes: 'ColorSet'", "becoms: 'ColorSet'"] }, /"becoms"; did you mean becomes\?$/],
       [{ 'upgrade.ts': ['description:', 'descripton:'] }, /; did you mean description\?$/],
@@ -192,7 +192,7 @@ describe('pack', function () {
     await assert.rejects(second({ 'upgrade.ts': ["'./past.ts'", "'./../past.ts'"] }), { name: 'UnsafePath' })
   })
 
-  it('U8: an upgrade file that is none, or not whole, or not its entry’s, is refused', async () => {
+  it('U8: refuses an upgrade file that is invalid or truncated, or whose bundle does not match its entry', async () => {
     const path = join(directory, 'bad.upgrade')
     const refuses = async (name: string) => {
       await assert.rejects(

@@ -1,4 +1,4 @@
-/** SPEC Y20, U3: what `pack` makes of the files of programs. */
+/** SPEC Y20, U3: how `pack` bundles the files of programs. */
 import assert from 'node:assert/strict'
 import { hash } from 'node:crypto'
 import { chmod, cp, mkdir, mkdtemp, rm, symlink, truncate, utimes, writeFile } from 'node:fs/promises'
@@ -44,7 +44,7 @@ describe('files of programs', function () {
   })
   afterEach(async () => await rm(directory, { recursive: true }))
 
-  it('Y20: a directory travels as it is: any names, modes, links and empty directories', async () => {
+  it('Y20: a directory is packed unchanged, with its names, modes, symlinks and empty directories', async () => {
     const long = 'long '.repeat(40).trim()
     await write('shop/a b/ü.txt', 'x')
     await write(`shop/${long}`, 'y')
@@ -74,7 +74,7 @@ describe('files of programs', function () {
     ])
   })
 
-  it('Y20: what cannot be packed is named with its cause', async () => {
+  it('Y20: a file that cannot be packed is reported with the cause', async () => {
     await write('shop/server.js')
     await symlink('nowhere', join(directory, 'shop/link'))
     assert.match((await archived({ directory: './shop' }))['link']!, /nowhere/, 'a link stays as it is')
@@ -88,7 +88,7 @@ describe('files of programs', function () {
     await assert.rejects(packed({ directory: './shop' }), { name: 'Usage', message: /shop\/.* UTF-8/ })
   })
 
-  it('Y20: equal trees give equal bytes, whenever and by whomever they were made', async () => {
+  it('Y20: identical trees give identical bytes, whatever their timestamps and group permissions', async () => {
     const file = await write('shop/node_modules/one/index.js', 'x'.repeat(1000))
     await cp(directory, `${directory}-copy`, { recursive: true })
     try {
@@ -101,7 +101,7 @@ describe('files of programs', function () {
     }
   })
 
-  it('Y20, U11: of a large tree only the parts around a change travel again', async () => {
+  it('Y20, U11: a change in a large tree affects only the pieces around it', async () => {
     const lines = (of: number) => Array.from({ length: 100 }, (_, at) => hash('sha512', `${of} ${at}`)).join('\n')
     for (let at = 0; at < 300; at++) await write(`shop/node_modules/p${at}/index.js`, lines(at))
     const pieces = async (): Promise<string[]> =>
@@ -112,14 +112,14 @@ describe('files of programs', function () {
     assert.ok(before.size >= 10 && changed.length <= 2, `${changed.length} of ${before.size}`)
   })
 
-  it('Y20: what is excluded does not travel: paths from the upgrade, names at any depth', async () => {
+  it('Y20: excluded files are not packed, whether they match by path or by name', async () => {
     for (const path of ['server.js', 'server.js.map', 'docs/a.md', 'lib/docs/b.md', 'lib/c.map', '.cache/d'])
       await write(`shop/${path}`)
     const found = await archived({ directory: './shop', exclude: ['*.map', 'shop/docs', './shop/.cache/'] })
     assert.deepEqual(Object.keys(found), ['lib', 'lib/docs', 'lib/docs/b.md', 'server.js'])
   })
 
-  it('U3: what is too large is refused at once, with its largest files and the fix', async () => {
+  it('U3: oversized files are refused immediately, with the largest files and a fix', async () => {
     await write('shop/server.js')
     await truncate(await write('shop/media/video/film.mp4'), 2 ** 30)
     await truncate(await write('shop/backup.sql'), 2 ** 29)
@@ -132,14 +132,14 @@ describe('files of programs', function () {
     assert.equal(files.size, 1)
   })
 
-  it('Y1: a few plain files travel one by one, many as an archive', async () => {
+  it('Y1: a few plain files are packed individually, and many are packed as an archive', async () => {
     await write('lib/one.py')
     assert.deepEqual([...(await packed({ files: ['./lib'] })).files.keys()], ['lib/one.py'])
     for (let at = 0; at < 1100; at++) await write(`lib/${at}.py`)
     assert.deepEqual([...(await packed({ files: ['./lib'] })).files.keys()], ['Shop.object.tar'])
   })
 
-  it('U9: code that reads files beside itself, or loads native addons, is named with a way on', async () => {
+  it('U9: code that reads files relative to itself, or loads native addons, is reported with a fix', async () => {
     await write(
       'node_modules/letters/index.js',
       "module.exports = require('fs').readFileSync(__dirname + '/letter.txt')"
@@ -153,7 +153,7 @@ describe('files of programs', function () {
     await assert.rejects(buildFiles(directory, ['./fast.ts']), { name: 'Malformed', message: /fast\.node .*command/ })
   })
 
-  it('U9: files that code names beside itself travel, and are found there', async () => {
+  it('U9: files that the code names relative to itself are bundled at the same relative path', async () => {
     const sources: Record<string, string> = {
       'node_modules/letters/index.js':
         "const { join } = require('path')\nmodule.exports = require('fs').readFileSync(join(__dirname, 'text', 'a.txt'), 'utf8')",
@@ -188,7 +188,7 @@ export default [readFileSync(new URL('./prices.csv', import.meta.url), 'utf8'), 
     const both = await buildFiles(directory, ['./v1/both.ts'])
     assert.match(both.warnings.join(), /prices\.ts: .* not in the bundle/)
   })
-  it('U9: no secrets and no sources travel with a directory that code names', async () => {
+  it('U9: secrets and sources are left out of a directory that the code names', async () => {
     const key = '-----BEGIN PRIVATE KEY-----\nMC4CAQAwBQYDK2VwBCIEIA==\n-----END PRIVATE KEY-----\n'
     for (const place of ['v1/lib', 'v1/lib/data', 'v1/lib/data/.cache']) {
       await write(`${place}/.env`, 'PASSWORD=1')

@@ -1,4 +1,4 @@
-/** SPEC J3, U4: an entry has one name, whichever release opens it. */
+/** SPEC J3, U4: an entry has the same hash in every release. */
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { existsSync, mkdtempSync, writeFileSync } from 'node:fs'
@@ -17,7 +17,7 @@ const FROZEN = join(import.meta.dirname, '../../../fixtures/releases')
 
 describe('roots and entries of this release, opened by earlier ones', () => {
   for (const release of releases)
-    it(`${release} verifies and names them alike, with labels that are whole numbers, and texts of any kind`, () => {
+    it(`${release} verifies them and computes the same hashes, with integer labels and arbitrary strings`, () => {
       const directory = mkdtempSync(join(tmpdir(), 'released-'))
       try {
         execFileSync('tar', ['xzf', join(FROZEN, release, 'package.tgz'), '-C', directory])
@@ -33,7 +33,7 @@ describe('roots and entries of this release, opened by earlier ones', () => {
         const rotated = signRoot({ roles, expiresMs: FAR, after }, [testSigner(1)])
         const given = [rootBytes, rotated, ...entries].map((bytes) => Buffer.from(bytes).toString('base64'))
         writeFileSync(join(directory, 'given.json'), JSON.stringify(given))
-        // Files of the first release had other names.
+        // The first release had different file names.
         const built = (...names: string[]) =>
           names.map((one) => join(directory, 'package/dist', one)).find((path) => existsSync(path))!
         const trustModule = pathToFileURL(built('src/upgrade/trust.js', 'src/trust/trust.js')).href

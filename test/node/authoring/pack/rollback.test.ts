@@ -1,4 +1,4 @@
-/** SPEC U12: which peers the way back goes to, and how. `test/node/cli/undo.test.ts` goes it. */
+/** SPEC U12: which peers a rollback targets, and with which schedule. `test/node/cli/undo.test.ts` runs a rollback. */
 import assert from 'node:assert/strict'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -12,15 +12,15 @@ import { INT_SET, writeSources } from './sets.ts'
 
 const { trust } = testFleet()
 
-describe('the way back', function () {
+describe('the schedule of a rollback', function () {
   this.timeout(60_000)
   let directory: string
   before(async () => {
-    directory = await mkdtemp(join(tmpdir(), 'upstart-way-back-'))
+    directory = await mkdtemp(join(tmpdir(), 'upstart-rollback-'))
   })
   after(() => rm(directory, { recursive: true }))
 
-  it('U12: goes at once to the peers that the version was for, and needs groups only where that did', async () => {
+  it('U12: starts immediately on the peers that the upgrade targeted, and needs groups only if the upgrade did', async () => {
     const source = await writeSources(join(directory, 'v1'), INT_SET)
     const init = { fleet: trust.fleet, expiresMs: FAR }
     await packWithRollback({ ...init, source, parents: [], out: join(directory, '1.upgrade') })
@@ -32,7 +32,7 @@ describe('the way back', function () {
 export default defineUpgrade({ version: ${version}, description: 'sets', ${more}
   classes: { IntSet: { object: './int-set.ts', past: 'subtype', ${schedule} } } })
 `
-    const wayBackFrom = async (schedule: string): Promise<Schedule> => {
+    const rollbackScheduleFor = async (schedule: string): Promise<Schedule> => {
       const out = join(directory, '2.upgrade')
       const sources = {
         ...INT_SET,
@@ -65,9 +65,9 @@ export default defineUpgrade({ version: ${version}, description: 'sets', ${more}
       worse: { factorPercent: 200, differencePerMillion: 10_000, calls: 100 }
     }
     const rolling = { kind: 'rolling', by: 'group', unavailable: 1 }
-    assert.deepEqual(await wayBackFrom(''), { when: { kind: 'immediately' }, constraints: [rolling, guard] })
+    assert.deepEqual(await rollbackScheduleFor(''), { when: { kind: 'immediately' }, constraints: [rolling, guard] })
     const some = "all(where({ role: 'sets' }), canary({ count: 1, soak: '1h' }))"
-    assert.deepEqual(await wayBackFrom(`schedule: { when: ${some}, constraints: [] }`), {
+    assert.deepEqual(await rollbackScheduleFor(`schedule: { when: ${some}, constraints: [] }`), {
       when: { kind: 'where', labels: { role: ['sets'] } },
       constraints: [guard]
     })

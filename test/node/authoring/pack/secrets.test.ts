@@ -1,4 +1,4 @@
-/** SPEC Y20: private keys and files with secrets do not travel with a program, unless the author names them. */
+/** SPEC Y20: private keys and secrets files are not bundled unless the author lists them. */
 import assert from 'node:assert/strict'
 import { constants } from 'node:buffer'
 import { createPublicKey, generateKeyPairSync, type KeyObject } from 'node:crypto'
@@ -12,7 +12,7 @@ import { sealKey } from '../../../../node/keys/encrypted-key.ts'
 import { defineUpgrade, type ObjectCommand } from '../../../../src/index.ts'
 import { FAR, testFleet } from '../../../src/upgrade/fleet.ts'
 
-/** Made by OpenSSL: a key alone, and a certificate alone. */
+/** PKCS#12 files made by OpenSSL. The first has only a key, and the second has only a certificate. */
 const PKCS12 =
   'MIHiAgEDMIHcBgkqhkiG9w0BBwGggc4EgcswgcgwgcUGCSqGSIb3DQEHAaCBtwSBtDCBsTCBrgYLKoZIhvcNAQwKAQKggZ4wgZswVwYJKoZIhvcNAQUNMEowKQYJKoZIhvcNAQUMMBwECHgLXcq2MhanAgIIADAMBggqhkiG9w0CCQUAMB0GCWCGSAFlAwQBAgQQR2XYMLsRsI/6rGtew1M6mQRA6GHebKhMixosHDvgJFsxXuSwpFVf49D4g6RjevTHEUJQGnxWTqhVC0tKdwBi96Tj1SsqJcjODozYaFDThhDXHQ=='
 const CERTIFICATE =
@@ -27,7 +27,7 @@ describe('secrets in bundles', () => {
   const locked = { cipher: 'aes-256-cbc', passphrase: 'secret' }
   const pem = (key: KeyObject, type: any = 'pkcs8', more = {}) => String(key.export({ format: 'pem', type, ...more }))
 
-  it('private keys are known by their contents', async () => {
+  it('private keys are recognized by their contents', async () => {
     const ssh = `-----BEGIN OPENSSH PRIVATE KEY-----\r\n${'b3BlbnNzaC1rZXktdjEAAAAA'.repeat(3)}\r\n`
     const keys: Record<string, string | Uint8Array> = {
       'PKCS#8': pem(edwards),
@@ -60,13 +60,13 @@ describe('secrets in bundles', () => {
     assert.equal(kindOf('peer.key', `${'ab'.repeat(32)}\n`), 'key')
   })
 
-  it('a file that is longer than a text can be is looked through', () => {
+  it('a file that exceeds the maximum string length is scanned', () => {
     const model = Buffer.alloc(constants.MAX_STRING_LENGTH + 1)
     model.write('kty', 1000)
     assert.equal(secretIn('model.bin', model), undefined)
   })
 
-  it('what is public or only about keys is no key', () => {
+  it('public keys, and text that only mentions keys, are not reported', () => {
     const others: Record<string, string | Uint8Array> = {
       'public key': String(createPublicKey(rsa).export({ format: 'pem', type: 'spki' })),
       'public JWK': JSON.stringify(createPublicKey(ec).export({ format: 'jwk' })),
@@ -80,7 +80,7 @@ describe('secrets in bundles', () => {
     for (const [what, contents] of Object.entries(others)) assert.equal(kindOf('notes.txt', contents), undefined, what)
   })
 
-  it('files that usually hold secrets are known by their names', () => {
+  it('files that usually hold secrets are recognized by their names', () => {
     const secrets = [
       '.env',
       '.env.local',
@@ -133,7 +133,7 @@ describe('secrets in bundles', () => {
       assert.ok(!(await holds({ files: ['./shop'] }, 'hunter2')))
     })
 
-    it('a link does not hide the name of such a file', async () => {
+    it('a symlink does not hide the name of a secrets file', async () => {
       await write('elsewhere/prod.env', 'PASSWORD=hunter3')
       await write('linked/server.js', '')
       await symlink('../elsewhere/prod.env', join(directory, 'linked/settings'))
@@ -152,7 +152,7 @@ describe('secrets in bundles', () => {
       assert.ok(!(await holds({ directory: './shop', exclude: ['shop/lib'] }, key)))
     })
 
-    it('a private key in modules is refused, also one of a package', async () => {
+    it('a private key in a module is refused, even in a package', async () => {
       const { trust } = testFleet()
       const packed = async (code: string, more = '') => {
         const definition = `import { defineUpgrade } from 'upstart-peer'
@@ -183,7 +183,7 @@ export default defineUpgrade({ version: 1, description: '', classes: { Till: { o
       await assert.rejects(packed(company), { name: 'Usage', message: fix })
       assert.equal(await packed(company, "sharedKeys: ['../node_modules/of-the-company/index.js']"), '')
 
-      // The fix names all of them, in the form that the field takes.
+      // The fix lists all affected files, in the syntax of the field.
       for (const name of ['.keys/a.js', 'b:live.js'])
         await write(`up/${name}`, `export default ${JSON.stringify(pem(ec))}`)
       const both = "import a from './.keys/a.js'\nimport b from './b:live.js'\nconst account = [a, b]"
@@ -191,7 +191,7 @@ export default defineUpgrade({ version: 1, description: '', classes: { Till: { o
       await assert.rejects(packed(both), ({ message }: Error) => message.endsWith(insisting))
       assert.equal(await packed(both, insisting), '')
 
-      // What a compiler leaves out does not travel.
+      // A key that the bundler drops is not in the bundle.
       assert.equal(await packed(`/*\n${pem(ec)}*/\nconst unused = ${JSON.stringify(pem(ec))}\nconst account = 1`), '')
       assert.match(
         await packed('const account = 1', "sharedKeys: ['./account.json']"),
@@ -217,7 +217,7 @@ export default defineUpgrade({ version: 1, description: '', classes: { Till: { o
       })
     })
 
-    it('the author can insist on a file by its name', async () => {
+    it('the author can include a file by listing it', async () => {
       const files = ['./shop/prod.env', './shop/lib/notes.txt'] as const
       assert.ok(await holds({ directory: './shop', files: [...files] }, 'hunter2'))
       assert.ok(await holds({ files: ['./shop', ...files] }, 'hunter2'))

@@ -1,4 +1,4 @@
-/** SPEC U20, U21, C44: the types of a class travel in its bundle, and programs outside of the fleet get modules made of them. */
+/** SPEC U20, U21, C44: a bundle includes the types of its classes, and clients are generated from them. */
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
 import { mkdtemp, readFile, rm } from 'node:fs/promises'
@@ -103,13 +103,13 @@ describe('types for clients', function () {
     await rm(directory, { recursive: true })
   })
 
-  it('U20: declarations that need no other file, without comments of the author', () => {
+  it('U20: the declarations are self-contained, and omit the comments of the author', () => {
     const names = ['sell', 'order', 'list', 'isOpen', 'hash', 'from']
     const { text } = declarationsOf(join(directory, 'v1/hall.ts'), 'Hall', names)
     assert.equal(text.replace(/^\/\/.*\n/, ''), TYPES)
   })
 
-  it('U20: modules that declare no types, or pass on those of each other, do not keep an upgrade from being packed', async () => {
+  it('U20: modules without types, and circular re-exports, do not break packing', async () => {
     const source = await writeSources(join(directory, 'odd'), {
       'zones.json': '{ "box": 1 }',
       'types/index.ts': "export * from './seats.ts'\nexport * from './rows.ts'\n",
@@ -133,7 +133,7 @@ export default class Hall {
 
   const asked = () => received.splice(0).map(({ method, args, id }) => ({ method, args, id }))
 
-  it('U21: in TypeScript; only what does no harm is sent again, with the same id', async () => {
+  it('U21: the TypeScript client retries only safe calls, with the same id', async () => {
     const { connectHall } = await import(pathToFileURL(join(directory, 'lib/hall.ts')).href)
     const hall = connectHall(`http://127.0.0.1:${port}/`, { timeoutMs: 3_000 })
     const away = new CallError('Unavailable', 'it upgrades', { retryAfterMs: 10 })
@@ -148,7 +148,7 @@ export default class Hall {
     assert.equal(asked().length, 1)
   })
 
-  it('U21: in Python, with the standard library', async () => {
+  it('U21: the Python client needs only the standard library', async () => {
     const program = `from hall import CallError, Hall
 hall = Hall('http://127.0.0.1:${port}/', timeout=3)
 hall.sell('A1', {'price': 1, 'zone': 'box'}, times=2)
@@ -200,14 +200,14 @@ except CallError as error:
     assert.match(await readFile(join(lib, 'hall.ts'), 'utf8'), /Promise<Page<Order>>/)
   })
 
-  it('C44: the source of a class is not replaced by its client, and other tasks are not ignored', async () => {
+  it('C44: a client does not overwrite the source of a class, and conflicting options are refused', async () => {
     const command = ['init', '--client', join(directory, 'v1'), '--parent', join(directory, 'v1.upgrade')]
     assert.match((await runUpstart(command)).error, /v1\/hall\.ts exists, and is no client .*; name another directory/)
     assert.equal(await readFile(join(directory, 'v1/hall.ts'), 'utf8'), SOURCES['hall.ts'])
     assert.match((await runUpstart([...command, '--again', '2'])).error, /--client and --again exclude each other/)
   })
 
-  it('U21: both are typed', async () => {
+  it('U21: both clients are typed', async () => {
     const text = await readFile(join(directory, 'lib/hall.ts'), 'utf8')
     assert.match(
       text,

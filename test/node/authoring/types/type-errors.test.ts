@@ -32,14 +32,14 @@ describe('type errors', function () {
   })
   after(() => rm(directory, { recursive: true }))
 
-  it('are not looked for where the project has no compiler, which is said', async () => {
+  it('are not checked if the project has no compiler, and the report says so', async () => {
     const { errors, unchecked } = await typeErrors(join(directory, 'v1'), ['./hall.ts'])
     assert.deepEqual(errors, [])
     assert.match(unchecked!, /npm install --save-dev typescript/)
     assert.equal((await typeErrors(join(directory, 'v1'), ['./hall.js'])).unchecked, undefined)
   })
 
-  it('are those of the modules of the upgrade, with the options of the project', async () => {
+  it('are reported only for the modules of the upgrade, using the options of the project', async () => {
     await mkdir(join(directory, 'node_modules'))
     for (const name of ['typescript', '@typescript', '@types'])
       await symlink(join(LIBRARIES, name), join(directory, 'node_modules', name))
