@@ -27,15 +27,17 @@ export interface Scrape {
   metrics: Readonly<Record<string, string | null>>
   /** Names of the alerts that fire then, and no others. */
   firing: readonly string[]
+  /** Names of alerts that may fire too. @default none */
+  undecided?: readonly string[] | undefined
 }
 
 export function assertFiring(...scrapes: Scrape[]): void {
-  const tests = scrapes.map(({ metrics, firing }) => ({
+  const tests = scrapes.map(({ metrics, firing, undecided = [] }) => ({
     interval: '1m',
     input_series: Object.entries(metrics).flatMap(([instance, text]) => seriesOf(instance, text)),
     promql_expr_test: [
       {
-        expr: 'group by (alertname) (ALERTS{alertstate="firing"})',
+        expr: `group by (alertname) (ALERTS{alertstate="firing", alertname!~"${undecided.join('|')}"})`,
         eval_time: `${MINUTES}m`,
         exp_samples: firing.map((name) => ({ labels: `{alertname="${name}"}`, value: 1 }))
       }

@@ -25,7 +25,7 @@ const REMEMBERED_REQUESTS = 20
 export type Defect = 'fail' | 'hang' | 'slow' | 'crash'
 
 /** The defect is either part of the version, or comes from the file `trouble` on one host, which the service then names in its output. */
-const serviceSource = (etc: string, defect: Defect | null): string => `import os, sys, time
+const serviceSource = (etc: string, defect: Defect | null): string => `import os, sys, tempfile, time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 def settings():
     with open("${etc}/settings") as file: return file.read()
@@ -40,7 +40,7 @@ class Handler(BaseHTTPRequestHandler):
         if what == "crash": os._exit(1)
         time.sleep({"hang": 5, "slow": 1}.get(what, 0))
         try:
-            with open(os.path.join(os.environ["UPSTART_STATE"], "order"), "w") as file: file.write(settings())
+            with tempfile.TemporaryFile(dir=os.environ["UPSTART_STATE"], buffering=0) as file: file.write(settings().encode())
         except OSError: what = "fail"
         try:
             self.send_response(500 if what == "fail" else 200); self.send_header("content-length", "0"); self.end_headers()

@@ -31,6 +31,7 @@ interface Row {
   follow(shop: ShopHosts, host: Host, printed: string[]): unknown
   /** The alerts that fire on the metrics of the two other peers. */
   alerts: string[]
+  undecided?: string[]
   /** Whether the advice may concern the whole fleet. @default false */
   isOfVersion?: boolean
   /** Whether the clients of the host give up after two seconds. @default false */
@@ -67,6 +68,8 @@ const listenAt = (shop: ShopHosts, host: Host, pinned: string): void =>
 
 /** The program that has taken a port. */
 let squatter: Server | undefined
+/** The program that fills a disk. */
+let filler: NodeJS.Timeout | undefined
 
 /** The versions come first, because an incident of less than a minute becomes part of the baseline of its host. */
 const ROWS: Row[] = [
@@ -98,7 +101,7 @@ const ROWS: Row[] = [
     begin: (shop, host) => shop.restart(host, () => shop.configure(host, { allow: [] })),
     advice: /restart the peer with --allow (\S+),/,
     follow: (shop, host, [path]) => shop.restart(host, () => shop.configure(host, { allow: [path!] })),
-    alerts: ['UpstartFault']
+    alerts: ['UpstartFault', 'UpstartVersionUnwell']
   },
   {
     what: 'a file that the service needs is missing on one host',
@@ -106,20 +109,26 @@ const ROWS: Row[] = [
     begin: (_, { etc }) => rmSync(join(etc, 'settings')),
     advice: /create (\S+) so that the user of the peer can read it, and restart the peer/,
     follow: (shop, host, [path]) => shop.restart(host, () => writeFileSync(path!.replace(shop.etc, host.etc), 'open')),
-    alerts: ['UpstartFault']
+    alerts: ['UpstartFault', 'UpstartVersionUnwell']
   },
   {
     what: 'the disk of one host is full',
     host: 1,
     begin(_, { disk }) {
       const { bavail, bsize } = statfsSync(disk)
-      // The service rewrites its file with every request, so each block that it frees has to be taken as well.
-      const fill = `fallocate -l ${bavail * bsize - 2 ** 20} rubbish; for i in $(seq 400); do cat /dev/zero >> rubbish; done`
-      spawnSync('sh', ['-c', fill], { cwd: disk })
+      const fill = (command: string) => spawnSync('sh', ['-c', command], { cwd: disk })
+      fill(`fallocate -l ${bavail * bsize - 2 ** 20} rubbish`)
+      // Like a runaway log it takes whatever becomes free, such as the reserve of the peer.
+      filler = setInterval(() => fill('cat /dev/zero >> rubbish'), 1_000)
     },
     advice: /^free /,
-    follow: (_, { disk }) => rmSync(join(disk, 'rubbish')),
-    alerts: ['UpstartDisk']
+    follow(_, { disk }) {
+      clearInterval(filler)
+      rmSync(join(disk, 'rubbish'))
+    },
+    alerts: ['UpstartDisk'],
+    // The peer reports its failing calls only if it has not had to write since.
+    undecided: ['UpstartVersionUnwell']
   },
   {
     what: 'a host is dead',
@@ -236,6 +245,7 @@ describe('clients that suffer on one peer out of three', function () {
   })
   after(async () => {
     squatter?.close()
+    clearInterval(filler)
     await browser?.close()
     await shop?.close()
   })
@@ -268,7 +278,7 @@ describe('clients that suffer on one peer out of three', function () {
       const shown = await dashboard()
       assert.doesNotMatch(shown, /Nothing needs you|No problem is known/)
       assert.match(shown, new RegExp(`To fix[\\s\\S]*${host.name}`))
-      assertFiring({ metrics: await scrape(others), firing: row.alerts })
+      assertFiring({ metrics: await scrape(others), firing: row.alerts, undecided: row.undecided })
       const explained = await shop.succeed('explain', host.name, ...shop.fleet)
       for (const text of row.isOfVersion ? [] : [status, waited.text, doctor.text, explained])
         assert.doesNotMatch(text, /upstart (undo|abort)/)
