@@ -1,6 +1,7 @@
 /**
- * Conditions on other peers: `canary` and `waves`, which go by place (SPEC S7 to S9, S40), `domains`, which go by label
- * (S41), `after` of a class (S42), and `signalled`, which counts the peers that are ready (S43).
+ * Evaluates the conditions that depend on other peers. `canary` and `waves` select peers by their place, a pseudorandom number
+ * from 0 to 1 (SPEC S7 to S9, S40). `domains` selects them by label (S41), `after` by class (S42), and `signalled` counts ready
+ * peers (S43).
  */
 import { awaitCohorts, type Cohort, sayUnsettled } from './cohort-wait.ts'
 import { formatTime } from './duration.ts'
@@ -12,13 +13,13 @@ type Of<Kind extends Condition['kind']> = Extract<Condition, { kind: Kind }>
 type Waves = Of<'canary' | 'waves'>
 type FirstWave = Of<'canary'>['share']
 
-/** The calls that a peer has served at the version, as far as it has published them. */
+/** Returns the number of calls that a peer has served at the version, according to its last publication. */
 export type ServedCalls = (peer: string) => number
 
 const minimumOf = ({ minimumCalls }: Waves | Of<'domains'>, served: ServedCalls) =>
   minimumCalls === undefined ? undefined : { calls: minimumCalls, served }
 
-/** Canaries are the first of two waves. Later waves begin and end at these places, per million. */
+/** Treats canaries as the first of two waves. Each later wave is a range of places, in millionths. */
 function wavesOf(condition: Waves): { first: FirstWave; later: { from: number; to: number }[]; soakMs: number } {
   if (condition.kind === 'canary') {
     const { share, soakMs } = condition
@@ -68,7 +69,7 @@ export function evaluateWaves(
   return awaitCohorts(cohorts, rules, evaluation)
 }
 
-/** The peers below the fraction, or a number of the lowest: at least one. */
+/** Returns the members of the first wave: a fixed number of the lowest places, or all places below a fraction, but at least one peer. */
 export function firstWave(first: FirstWave, panel: Pick<Panel, 'judged'>): Panel['judged'] {
   const lowest = panel.judged.slice(0, MAX_JUDGED)
   if ('count' in first) return lowest.slice(0, first.count)
@@ -76,7 +77,7 @@ export function firstWave(first: FirstWave, panel: Pick<Panel, 'judged'>): Panel
   return below.length > 0 ? below : lowest.slice(0, 1)
 }
 
-/** A peer that is in the first wave only because it knows no lower one goes when that knowledge has settled. */
+/** A peer that is in the first wave only because it knows of no lower place waits until its knowledge has settled. */
 function evaluateLeader(kind: Waves['kind'], { progress, now }: Evaluation, settledMs: number | undefined): Verdict {
   if (settledMs !== undefined && settledMs >= SETTLE_MS) return { go: true, progress }
   const leftMs = settledMs === undefined ? undefined : SETTLE_MS - settledMs
@@ -124,7 +125,7 @@ export function evaluateDomains(
   return awaitCohorts(cohorts, rules, evaluation)
 }
 
-/** S47: a name that fits no peer is usually a mistake, and the peers that it was meant for have shown nothing. */
+/** A label that matches no peer is usually a typo, and the intended peers have not tried the version, so keep waiting (S47). */
 const waitForUnknown = (domain: string, { progress }: Evaluation): Verdict => ({
   ...wait(
     'label',
@@ -134,7 +135,7 @@ const waitForUnknown = (domain: string, { progress }: Evaluation): Verdict => ({
   unsure: true
 })
 
-/** A peer that joins when the others are done need not wait for a domain that has been given up since. */
+/** Whether most known peers run the version. A peer that joins then need not wait for a domain that has since been removed. */
 function isMostlyDone(peers: PeerSample): boolean {
   const { known, run } = peers.countBetween(0, 1)
   return 2 * run > known
@@ -159,7 +160,7 @@ const SCOPES: Readonly<Record<Of<'signalled'>['of'], string>> = {
   sample: 'the peers that it knows'
 }
 
-/** Met once, it stays met: a peer that has upgraded need not be ready any more. */
+/** Once this condition is met it stays met, because a peer that has upgraded need not remain ready. */
 export function evaluateSignalled(
   { kind, of, share }: Of<'signalled'>,
   { path, progress }: Evaluation,

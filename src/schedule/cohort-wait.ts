@@ -1,6 +1,7 @@
 /**
- * Waiting for other peers (SPEC S8, S40 to S42): one cohort after another has to run the version in good health, then
- * comes a soak. What is known of these peers comes from their signed records.
+ * Makes a peer wait for cohorts of other peers, such as canaries or earlier waves (SPEC S8, S40 to S42). Each cohort in turn
+ * must run the version and be healthy, and then a soak time must pass. The state of those peers comes from their signed
+ * records.
  */
 import { formatCount, peersInReason } from '../format.ts'
 import { formatDuration, formatTime } from './duration.ts'
@@ -17,12 +18,12 @@ import {
   withoutDeadline
 } from './verdict.ts'
 
-/** Where half of a cohort runs the version, peers that have shown nothing yet delay the others by this time in all, ms. */
+/** Once half of a cohort runs the version, the members that have not upgraded yet can delay the rollout by this much in total. */
 export const PATIENCE_MS = 3_600_000
 
-/** Peers that must run the version before this one may. */
+/** A set of peers that must run the version before this peer may. */
 export interface Cohort {
-  /** As sentences name it: 'canaries', 'wave 2 of 4'. */
+  /** The name in messages, such as 'canaries' or 'wave 2 of 4'. */
   readonly name: string
   readonly judged: readonly Candidate[]
   readonly settledMs: number | undefined
@@ -31,18 +32,18 @@ export interface Cohort {
 export interface CohortRules {
   readonly kind: Condition['kind']
   readonly version: number
-  /** Share of each cohort that must run the version, per million. */
+  /** The fraction of each cohort that must run the version, in millionths. */
   readonly success: number
   readonly soakMs: number
-  /** The calls that the last cohort must have served together, and the calls that each peer has published. */
+  /** The number of calls that the last cohort must have served in total, and a lookup for each peer's published number. */
   readonly minimum?: { readonly calls: number; served(peer: string): number } | undefined
-  /** Whether peers that know the upgrade are waited for without limit; the others never are. */
+  /** Whether to wait indefinitely for peers that know of the upgrade. The wait for other peers is subject to `PATIENCE_MS`. */
   readonly waitsForInformed: boolean
-  /** Other peers in this one's own cohort: where most of them run the version, their soak counts for this peer, too. */
+  /** Counts the other peers in this peer's own cohort. If most of them run the version, this peer skips the soak. */
   ownCohort?(): { known: number; run: number }
 }
 
-/** Progress counts one of two times, and remembers which. */
+/** The progress accumulates one of two timers at a time, and stores which of them is running. */
 const SOAK = 1
 const PATIENCE = 2
 
@@ -98,7 +99,7 @@ export function awaitCohorts(cohorts: readonly Cohort[], rules: CohortRules, eva
   const running = last.judged.filter((one) => one.state === 'runs')
   if (minimum === undefined || running.reduce((sum, { peer }) => sum + minimum.served(peer), 0) >= minimum.calls)
     return { go: true, progress }
-  // The number so far is left to the status: a reason is not published again when only a number in it changes.
+  // The current count is left to the status command, because a reason is not republished when only a number in it changes.
   return waits(
     progress,
     `${awaited}; waits until they have served ${formatCount(minimum.calls, 'call')}`,
@@ -107,7 +108,7 @@ export function awaitCohorts(cohorts: readonly Cohort[], rules: CohortRules, eva
   )
 }
 
-/** Why what is known of other peers does not count yet: it may be old, or incomplete. */
+/** Explains why this peer does not trust its knowledge of other peers yet, which may be outdated or incomplete. */
 export const sayUnsettled = (isCutOff: boolean): string =>
   isCutOff
     ? 'this peer is connected to no other'
@@ -128,18 +129,18 @@ const countNeeded = ({ judged }: Cohort, { success }: CohortRules): number =>
 const describe = (cohort: Cohort, { version }: CohortRules): string =>
   `${cohort.name}: ${countRunning(cohort)} of ${cohort.judged.length} run version ${version}`
 
-/** Without the other peer's own deadline, which would read as this one's. */
+/** Omits the other peer's deadline, because readers would take it for this peer's deadline. */
 const nameAndReason = ({ peer, reason }: Candidate, what: string): string =>
   `${peersInReason(peer)} ${what}${reason === '' ? '' : `: ${withoutDeadline(reason)}`}`
 
-/** The peers that failed, if they are more than the rules allow. */
+/** Returns the peers that failed, if there are more of them than the rules allow. */
 function haltingFailures(cohort: Cohort, rules: CohortRules): readonly Candidate[] {
   const failed = countOf(cohort, 'failed') + countOf(cohort, 'sick')
   if (failed <= cohort.judged.length - countNeeded(cohort, rules)) return NO_PEERS
   return cohort.judged.filter((one) => one.state === 'failed' || one.state === 'sick')
 }
 
-/** The peers that the cohort still needs, and whether it can go on without them once the patience is spent. */
+/** Returns the peers that the cohort is still waiting for, and whether they may be skipped after `PATIENCE_MS`. */
 function missingPeers(cohort: Cohort, rules: CohortRules): { missing: readonly Candidate[]; canSkip: boolean } {
   const running = countRunning(cohort)
   if (running >= countNeeded(cohort, rules)) return { missing: NO_PEERS, canSkip: false }

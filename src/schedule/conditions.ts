@@ -1,6 +1,6 @@
 /**
- * Evaluates the condition of a schedule: go, or wait for a reason (SPEC S2 to S14, S25 to S27, S44). Pure: progress comes in and goes
- * out, so that soaks count elapsed time and survive restarts.
+ * Evaluates the condition of a schedule to a verdict: go, or wait for a reason (SPEC S2 to S14, S25 to S27, S44). The
+ * evaluation is a pure function. The caller passes the progress in and stores the new progress, so soak times survive restarts.
  */
 
 import {
@@ -28,35 +28,35 @@ import {
 } from './verdict.ts'
 import { windowAt } from './window.ts'
 
-/** What conditions look at. What costs more than a look-up is a function, called only by the conditions that need it. */
+/** The inputs of conditions. Expensive inputs are functions, which are called only by the conditions that need them. */
 export interface Facts {
-  /** An operator approved the upgrade. */
+  /** Whether an operator has approved the upgrade. */
   readonly approved: boolean
-  /** The wall clock, Unix ms. */
+  /** The wall-clock time in Unix milliseconds. */
   readonly now: number
   /** The peer's own labels. */
   readonly labels: Readonly<Record<string, string>>
   others(): PeerSample
   readonly served: ServedCalls
-  /** What the code of a custom schedule answered last. */
+  /** Returns the last result of a custom schedule's code. */
   customAnswer(module: string): CustomAnswer
-  /** From 0 to 1, for this peer, this upgrade and a salt: the same at every evaluation. */
+  /** Returns a number from 0 to 1 that is fixed for this peer, this upgrade and the salt. */
   place(salt: string): number
-  /** From 0 to 1, by the peer's own generator: a new one at every call. */
+  /** Returns a new random number from 0 to 1, from the peer's own generator. */
   random(): number
-  /** All names that the object's class ever had. */
+  /** Returns all names that the object's class has had. */
   classes(): readonly string[]
-  /** Why the wall clock cannot be trusted (S27); undefined if it can. */
+  /** Returns why the wall clock cannot be trusted, or undefined if it can (S27). */
   clockError(): string | undefined
-  /** Whether this node answers fewer calls a second than that; undefined until it was measured. */
+  /** Whether this node serves fewer than `loadBelow` calls per second, or undefined if that has not been measured yet. */
   isQuiet(loadBelow: number): boolean | undefined
-  /** Locks that programs on this host hold. */
+  /** The locks that programs on this host hold. */
   readonly locks: readonly { readonly name: string; readonly reason: string }[]
 }
 
 /**
- * @param passedMs time since the last evaluation with this progress, while the peer was up
- * @param path where the condition keeps its progress, if there are others beside it
+ * @param passedMs how long the peer has been running since the last evaluation with this progress
+ * @param path the key prefix for this condition's progress, if several conditions share the progress
  */
 export function evaluate(condition: Condition, progress: Progress, passedMs: number, facts: Facts, path = ''): Verdict {
   return evaluateOne(condition, { path, progress, passedMs, now: facts.now }, facts)
@@ -123,7 +123,7 @@ function evaluateWhere(wanted: Record<string, string[]>, progress: Progress, lab
 }
 
 function evaluateAfter(delayMs: number, { path, progress, passedMs, now }: Evaluation): Verdict {
-  // Capped: progress that cannot change any more costs no write.
+  // The time is capped, so that the progress stops changing and causes no further writes.
   const elapsedMs = path in progress ? Math.min(delayMs, progress[path]! + passedMs) : 0
   const next = { ...progress, [path]: elapsedMs }
   const leftMs = delayMs - elapsedMs
@@ -131,7 +131,7 @@ function evaluateAfter(delayMs: number, { path, progress, passedMs, now }: Evalu
   return wait('after', next, `waits until ${formatTime(now + leftMs)}, ${formatDuration(delayMs)} in all`, leftMs)
 }
 
-/** The rate of upgrades at the end of a growing roll-out, as a multiple of the rate at its beginning. */
+/** The rate of upgrades at the end of a `growing` rollout, as a multiple of the rate at its start. */
 const GROWTH = 64
 
 function evaluateGradual(
@@ -148,7 +148,7 @@ function evaluateGradual(
   return { ...verdict, reason: { kind: 'gradual', sentence } }
 }
 
-/** The delay is drawn once, and kept with the elapsed time. */
+/** The delay is drawn once, and is stored with the elapsed time. */
 function evaluateRandom(
   { withinMs }: Extract<Condition, { kind: 'random' }>,
   evaluation: Evaluation,
@@ -163,7 +163,7 @@ function evaluateRandom(
   return { ...verdict, reason: { kind: 'random', sentence } }
 }
 
-/** While the clock may be wrong it is unknown whether a moment has come. */
+/** While the clock may be wrong, it is unknown whether the time has come. */
 function evaluateByClock(
   condition: Extract<Condition, { kind: 'at' | 'window' }>,
   progress: Progress,
@@ -184,7 +184,7 @@ function evaluateByClock(
   return wait('window', progress, `${window}, which opens at ${formatTime(untilMs)}`, inMs)
 }
 
-/** Time counts between two evaluations that both found the node quiet, so a restart of the peer loses little. */
+/** Time accumulates between consecutive evaluations that both found the node quiet, so a restart of the peer loses little of it. */
 function evaluateQuiet(
   { loadBelow, forMs }: Extract<Condition, { kind: 'quiet' }>,
   evaluation: Evaluation,
@@ -208,7 +208,7 @@ function evaluateQuiet(
   return wait('quiet', counted, sentence, leftMs)
 }
 
-/** The timeout is for all locks together: a program that takes a lock again and again cannot stop an upgrade. */
+/** The timeout covers all locks together, so a program cannot block an upgrade forever by taking a lock repeatedly. */
 function evaluateLock(
   { timeoutMs }: Extract<Condition, { kind: 'lock' }>,
   evaluation: Evaluation,
@@ -233,7 +233,7 @@ function evaluateNot(child: Condition, evaluation: Evaluation, facts: Facts): Ve
   return wait('not', one.progress, `waits until this condition no longer holds: ${child.kind}`, one.forMs)
 }
 
-/** Evaluates all children, so that the time of each goes on; one that holds is enough. */
+/** Holds if any child holds. All children are evaluated, so that each of them accumulates time. */
 function evaluateAny(children: readonly Condition[], evaluation: Evaluation, facts: Facts): Verdict {
   let { progress } = evaluation
   let met: Verdict | undefined
@@ -250,12 +250,12 @@ function evaluateAny(children: readonly Condition[], evaluation: Evaluation, fac
   return { go: false, progress, reason: eitherOf(children, waits, evaluation), inMs, ...unsure }
 }
 
-/** Of `deadline` the reason is that of its condition, with the time at which it ends. */
+/** Combines the reasons of alternatives. For `deadline`, the result is the reason of its condition, followed by the deadline. */
 function eitherOf(children: readonly Condition[], waits: readonly Wait[], { path, now }: Evaluation): Reason {
   const [first, latest] = waits
   if (waits.length === 2 && hasDeadline(children) && latest!.inMs !== undefined) {
     const end = formatTime(now + latest!.inMs)
-    // Of several steps the end of the last one is not known before its turn.
+    // In a sequence, the end of the last step is not known until that step has started.
     const steps = children[1]!.kind === 'sequence' ? children[1]!.of.length - 1 : 0
     const isLast = steps === 0 || latest!.progress[`${path}/1`] === steps
     const until = isLast ? `until ${end} at the latest` : `from ${end} on peers go one by one all the same`
@@ -273,7 +273,7 @@ function evaluateAll(children: readonly Condition[], evaluation: Evaluation, fac
   return verdict
 }
 
-/** The reason is that of the first that waits; the times are the earlier ones of both. */
+/** Combines two verdicts that must both hold. The result has the reason of the first that waits, and the earlier of their times. */
 function both(first: Verdict, second: Verdict): Verdict {
   const { progress } = second
   if (first.go) {
@@ -283,11 +283,11 @@ function both(first: Verdict, second: Verdict): Verdict {
   }
   const { unsure, ...rest } = first
   const waits = { ...rest, progress, inMs: earlier(first.inMs, second.go ? undefined : second.inMs) }
-  // One condition that surely does not hold is enough to know that they do not hold together.
+  // If either condition is known to be false, the conjunction is known to be false.
   return unsure === true && (second.go || second.unsure === true) ? { ...waits, unsure } : waits
 }
 
-/** A step that was met stays met. The time of the next one begins then. */
+/** A step stays met once it has been met, and the timer of the next step starts at that moment. */
 function evaluateSequence(steps: readonly Condition[], evaluation: Evaluation, facts: Facts): Verdict {
   const { path } = evaluation
   let { progress } = evaluation

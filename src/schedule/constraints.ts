@@ -1,6 +1,7 @@
 /**
- * Constraints (SPEC S5, S20 to S23): evaluated when the conditions hold, and again before the object stops. Nothing
- * overrides them. The permit that `rolling` needs comes from the group (SPEC P); the rest is decided here.
+ * Evaluates the constraints of a schedule (SPEC S5, S20 to S23). They are checked once the condition holds, and again before
+ * the object stops. Nothing overrides them. The permit for `rolling` is obtained from the group (SPEC P); everything else is
+ * decided here.
  */
 
 import { evaluate, type Facts } from './conditions.ts'
@@ -11,13 +12,13 @@ import type { Condition, Constraint } from './schedule.ts'
 import { type Evaluation, earlier, type Progress, type Verdict, wait } from './verdict.ts'
 
 export interface ConstraintFacts extends Facts {
-  /** The upgrade of this object elsewhere. Each piece of evidence can halt alone; none outweighs another. */
+  /** Returns how the upgrade is doing on other peers. Any one piece of evidence is enough to halt it. */
   evidence(): readonly Evidence[]
-  /** Other members of this peer's group, by its newest roster; undefined without one. */
+  /** Counts the other members in the newest roster of this peer's group, or returns undefined if there is no roster. */
   groupMembers(): { group: string; serving: number; down: number } | undefined
 }
 
-/** All but permits. `serves`: the object answers calls, so that its stop costs service; otherwise `rolling` does not apply. */
+/** Evaluates everything except permits. @param serves whether the object is serving calls. If it is not, `rolling` does not apply. */
 export function evaluateConstraints(
   constraints: readonly Constraint[],
   progress: Progress,
@@ -60,7 +61,7 @@ function evaluateConstraint(
   }
 }
 
-/** Members that may stop at the same moment, with permits of their own, do not count as alive. */
+/** Members that could stop at the same time with their own permits do not count as alive. */
 function evaluateMinimumAlive(
   { unavailable, minimumAlive }: Extract<Constraint, { kind: 'rolling' }>,
   progress: Progress,

@@ -1,49 +1,49 @@
-/** What the code of a custom schedule is given, and what it answers (SPEC S60, S61). */
+/** The input and the return value of a custom schedule's function (SPEC S60, S61). */
 import { Generator } from '../prng.ts'
 
-/** A peer, as its signed record shows it. */
+/** The state of a peer, according to its signed record. */
 export interface ScheduledPeer {
   readonly peer: string
   readonly group: string | null
   readonly labels: Readonly<Record<string, string>>
-  /** The version of the same object there (0: none), the lowest and the highest that it serves. */
+  /** The version of the object on that peer, or 0 if it is not installed. `lowest` and `highest` are the range that it serves. */
   readonly version: number
   readonly lowest: number
   readonly highest: number
   readonly phase: string
   readonly serving: boolean
-  /** Why it rolled back from the version in question; null if it did not. */
+  /** The reason why the peer rolled back from the new version, or null if it did not. */
   readonly failed: string | null
 }
 
-/** What the code is given, as plain data: at most 64 neighbours and 64 members of the group. */
+/** The input of a custom schedule, as plain data. It lists at most 64 neighbours and 64 members of the group. */
 export interface ScheduleFacts {
   /** The object, and the version that it would upgrade to. */
   readonly object: string
   readonly version: number
   readonly self: ScheduledPeer
-  /** From 0 to 1: this peer's place in the order of the upgrade, always the same. */
+  /** This peer's position in the order of the upgrade, from 0 to 1. It never changes for a given upgrade. */
   readonly place: number
   readonly neighbours: readonly ScheduledPeer[]
-  /** Other known members of its group. */
+  /** The other known members of this peer's group. */
   readonly group: readonly ScheduledPeer[]
-  /** Counts over the fleet, this peer included: exact where it knows all peers, else estimates. */
+  /** The numbers of peers in the fleet, including this peer. They are exact if this peer knows all peers, and estimates otherwise. */
   readonly census: { readonly known: number; readonly run: number; readonly simulate: number; readonly failed: number }
-  /** An operator approved the upgrade. */
+  /** Whether an operator has approved the upgrade. */
   readonly approved: boolean
-  /** The wall clock of this node, Unix ms. */
+  /** This node's wall-clock time in Unix milliseconds. */
   readonly now: number
-  /** The seed of `random`, new for each run of the code. */
+  /** The seed of `random`, which is different for each run of the code. */
   readonly seed: number
 }
 
 /** The argument of a custom schedule's function. */
 export interface ScheduleContext extends Omit<ScheduleFacts, 'seed'> {
-  /** From 0 to 1. */
+  /** Returns a random number from 0 to 1. */
   random(): number
 }
 
-/** `inMs`: run the code again after this time, at least 5 s, even if nothing that it sees has changed. */
+/** The return value of a custom schedule. With `inMs`, it runs again after that delay (at least 5 s) even if its input is unchanged. */
 export type ScheduleAnswer = { go: true; inMs?: number } | { wait: string; inMs?: number }
 
 export function contextOf({ seed, ...facts }: ScheduleFacts): ScheduleContext {

@@ -1,6 +1,6 @@
 /**
- * The condition `custom` (SPEC S60 to S63): code of the bundle answers go, or wait for a reason. It runs in a process of its
- * own; the core has its last answer, or its last failure.
+ * The `custom` condition, for which code from the bundle decides whether to go or to wait (SPEC S60 to S63). The code runs in a
+ * separate process, and the core only sees its last result or failure.
  */
 import { z } from 'zod'
 import type { ScheduleAnswer } from './custom-api.ts'
@@ -8,9 +8,9 @@ import { formatDuration } from './duration.ts'
 import { type Condition, MAX_DELAY_MS } from './schedule.ts'
 import { type Progress, type Verdict, wait } from './verdict.ts'
 
-/** The shortest time between two runs of the code, ms. */
+/** The minimum time between two runs of the code. */
 export const MIN_INTERVAL_MS = 5_000
-/** Neighbours, and members of the group, that the code is shown. */
+/** The maximum number of neighbours, and of group members, in the input of the code. */
 export const MAX_PEERS_LISTED = 64
 const MAX_REASON_LENGTH = 200
 
@@ -20,7 +20,7 @@ const answerSchema = z.union([
   z.strictObject({ wait: z.string().min(1), inMs })
 ])
 
-/** @throws Error if the code returned something else than an answer */
+/** @throws Error if the value is not a valid `ScheduleAnswer` */
 export function readAnswer(value: unknown): ScheduleAnswer {
   const parsed = answerSchema.safeParse(value)
   if (!parsed.success)
@@ -30,13 +30,13 @@ export function readAnswer(value: unknown): ScheduleAnswer {
   return 'go' in answer ? { go: true, ...next } : { wait: answer.wait.slice(0, MAX_REASON_LENGTH), ...next }
 }
 
-/** The last answer of the code. `inMs`: the time until it is run again. */
+/** The last result of the code. `inMs` is the delay until it runs again. */
 export type CustomAnswer =
   | { known: 'asked' }
   | { known: 'answer'; answer: ScheduleAnswer; inMs: number | undefined }
   | { known: 'failure'; reason: string; againMs: number; inMs: number | undefined }
 
-/** After a failure it is unknown whether the condition holds, so that `not` waits, too. */
+/** After a failure it is unknown whether the condition holds, so an enclosing `not` waits too. */
 export function evaluateCustom(
   { module }: Extract<Condition, { kind: 'custom' }>,
   progress: Progress,
@@ -57,7 +57,7 @@ export function evaluateCustom(
   }
 }
 
-/** A copy of plain data in which `rename` gives the path of each custom condition's module. */
+/** Returns a deep copy of plain data, with `rename` applied to the module path of each custom condition. */
 export function mapModules<Plain>(data: Plain, rename: (module: string) => string): Plain {
   if (data === null || typeof data !== 'object') return data
   if (Array.isArray(data)) return data.map((one) => mapModules(one, rename)) as Plain

@@ -1,6 +1,6 @@
 /**
- * Schedules as authors write them (SPEC S). Each function returns plain data, so that what is signed is what peers and the
- * simulator evaluate.
+ * The functions with which authors write schedules (SPEC S). Each returns plain data, so peers and the simulator evaluate
+ * exactly what was signed.
  */
 import { Refusal } from '../errors.ts'
 import { DURATION_FORM, parseDuration, parseTime, TIME_FORM } from './duration.ts'
@@ -22,13 +22,13 @@ import { windowError } from './window.ts'
 
 type Unit = 'ms' | 's' | 'm' | 'min' | 'h' | 'd' | 'w'
 
-/** A number of milliseconds, or a text with units: '500ms', '90s', '10m', '1h30m', '2d', '1w'. */
+/** A number of milliseconds, or a string with units, such as '500ms', '90s', '10m', '1h30m', '2d' or '1w'. */
 export type Duration = number | `${number}${Unit}` | `${number}${Unit}${number}${Unit}`
 
 /**
- * Milliseconds of a duration.
- * @param of the option that it is the value of, for the message
- * @throws Refusal Malformed for other text, for fractions of a millisecond, and for more than 366 days
+ * Converts a duration to milliseconds.
+ * @param of the name of the option, for the error message
+ * @throws Refusal Malformed for an invalid string, a fraction of a millisecond, or more than 366 days
  */
 export function durationMs(duration: Duration, of?: string): number {
   const ms = typeof duration === 'string' ? parseDuration(duration) : duration
@@ -41,17 +41,17 @@ export function durationMs(duration: Duration, of?: string): number {
   return ms
 }
 
-/** As soon as the node knows the upgrade and has its bundle. */
+/** Holds as soon as the node knows of the upgrade and has its bundle. */
 export function immediately(): Condition {
   return { kind: 'immediately' }
 }
 
-/** Once an operator has approved the upgrade (`upstart approve`). */
+/** Holds once an operator has approved the upgrade with `upstart approve`. */
 export function manual(): Condition {
   return { kind: 'manual' }
 }
 
-/** A share of peers, per million. */
+/** Converts a fraction of the peers to millionths. */
 function millionths(share: number, what: string): number {
   const perMillion = Math.round(share * MILLION)
   if (!(perMillion >= 1 && perMillion <= MILLION))
@@ -59,7 +59,7 @@ function millionths(share: number, what: string): number {
   return perMillion
 }
 
-/** Refuses options that do not exist: types are not checked when an upgrade is packed, so a typo would go unnoticed. */
+/** Refuses unknown options. Types are not checked when an upgrade is packed, so a typo would otherwise go unnoticed. */
 function checkOptions<T extends object>(options: T, what: string, ...names: string[]): T {
   if (typeof options !== 'object' || options === null)
     throw new Refusal('Malformed', `${what} takes an object with ${names.join(', ')}`)
@@ -68,7 +68,7 @@ function checkOptions<T extends object>(options: T, what: string, ...names: stri
   throw new Refusal('Malformed', `${what}: there is no "${unknown}"; there are ${names.join(', ')}`)
 }
 
-/** Applies the rules for signed schedules already where one is written. */
+/** Validates a condition with the schema for signed schedules, so that an error is reported where the condition is written. */
 function checked(condition: Condition, what: string): Condition {
   const parsed = conditionSchema.safeParse(condition)
   if (parsed.success) return condition
@@ -80,9 +80,9 @@ function checked(condition: Condition, what: string): Condition {
 }
 
 /**
- * Once `delay` has passed since the node learned of the upgrade (in a sequence: since the step before was met). Or, to
- * upgrade servers before clients: once a `fraction` of the peers that host a class (default: all) run this version of it, or
- * a later one.
+ * With `delay`, holds once that time has passed since the node learned of the upgrade or, in a sequence, since the previous
+ * step was met. With `class`, holds once a `fraction` of the peers that host that class (default: all) run `version` or later.
+ * Use that form to upgrade servers before their clients.
  */
 export function after(what: { delay: Duration } | { class: string; version: number; fraction?: number }): Condition {
   checkOptions(what, 'after', ...('class' in Object(what) ? ['class', 'version', 'fraction'] : ['delay']))
@@ -92,9 +92,10 @@ export function after(what: { delay: Duration } | { class: string; version: numb
 }
 
 /**
- * A few peers first: a fraction of the fleet (0.05), a number of peers (at most 64), or those with a label. The others
- * upgrade once these have run the version in good health for `soak`. The roll-out stops if more than 1 − `success` of the
- * canaries fail (default: if any fails). With `minimumCalls` the others also wait until the canaries together have served that many calls.
+ * Upgrades a few peers first: a fraction of the fleet (0.05), a number of peers (at most 64), or the peers with a label. The
+ * other peers upgrade once the canaries have been healthy on the new version for `soak`. The rollout stops if more than 1 −
+ * `success` of the canaries fail (by default, if any fails). With `minimumCalls`, the canaries must also have served that many
+ * calls in total.
  */
 export function canary(
   few: ({ fraction: number } | { count: number } | { where: Record<string, string | string[]> }) & {
@@ -136,7 +137,7 @@ function minimumOf({ minimumCalls }: Minimum, what: string): Minimum {
   return { minimumCalls }
 }
 
-/** Canaries that a label names are the first of two domains. */
+/** Canaries that are selected by a label are expressed as the first of two domains. */
 function labelledFirst(
   labels: Record<string, string | string[]>,
   every: Duration,
@@ -151,9 +152,9 @@ function labelledFirst(
 }
 
 /**
- * The fleet in growing shares, each wave once the one before has run the version in good health for `every`:
- * waves([0.01, 0.1, 0.5, 1], { every: '1h' }). The roll-out stops if more than 1 − `success` of a wave fail. With `minimumCalls`
- * each wave must also have served that many calls.
+ * Upgrades the fleet in growing waves, for example waves([0.01, 0.1, 0.5, 1], { every: '1h' }). Each wave starts once the
+ * previous wave has been healthy on the new version for `every`. The rollout stops if more than 1 − `success` of a wave fail.
+ * With `minimumCalls`, each wave must also have served that many calls.
  */
 export function waves(
   shares: readonly number[],
@@ -174,8 +175,8 @@ export function waves(
 }
 
 /**
- * One upgrade domain after another, by the values of a label: domains({ by: 'zone', order: ['a', 'b'] }). A domain may have
- * several values: order: [['a', 'b'], ['c', 'd']]. Peers with none of them upgrade last.
+ * Upgrades one domain after another, by the values of a label, for example domains({ by: 'zone', order: ['a', 'b'] }). A domain
+ * may have several values, as in order: [['a', 'b'], ['c', 'd']]. Peers with none of the values upgrade last.
  */
 export function domains(domain: {
   by: string
@@ -205,37 +206,37 @@ export function domains(domain: {
   )
 }
 
-/** Once a fraction of the peers, this one included, have the bundle and are ready. Met once, it stays met. */
+/** Holds once a fraction of the peers, including this peer, have the bundle and are ready to upgrade. After that it always holds. */
 export function signalled(ready: { fraction: number; of?: ReadinessScope }): Condition {
   const { fraction, of = 'sample' } = checkOptions(ready, 'signalled', 'fraction', 'of')
   return checked({ kind: 'signalled', of, share: millionths(fraction, 'signalled: fraction') }, 'signalled')
 }
 
-/** After a random time, drawn by each node for itself. */
+/** Holds after a random delay of at most `within`, which each node chooses independently. */
 export function random(time: { within: Duration }): Condition {
   const { within } = checkOptions(time, 'random', 'within')
   return checked({ kind: 'random', withinMs: durationMs(within, 'random: within') }, 'random: within')
 }
 
-/** A condition for each class, for schedules that several classes share; `otherwise` is for the other classes. */
+/** Selects a condition by class, for a schedule that several classes share. `otherwise` applies to the classes that are not listed. */
 export function byClass(classes: Record<string, Condition>, otherwise: Condition = never()): Condition {
   return checked({ kind: 'byClass', classes, otherwise }, 'byClass')
 }
 
 /**
- * A condition in code: a module beside upgrade.ts whose default export is a ScheduleFunction. Each node runs it in a process
- * of its own, for at most ten seconds. It can only answer go or wait.
+ * A condition that is written in code. `module` is a file next to upgrade.ts whose default export is a ScheduleFunction. Each
+ * node runs it in a separate process for at most ten seconds. It can only decide whether to go or to wait.
  */
 export function custom(module: `./${string}`): Condition {
   return checked({ kind: 'custom', module }, 'custom')
 }
 
-/** Never. For branches of other conditions. */
+/** Never holds. It is useful as a branch of another condition. */
 export function never(): Condition {
   return { kind: 'never' }
 }
 
-/** From a time on, on all nodes at once: '2026-12-01T02:00:00Z'. */
+/** Holds on all nodes from the given time on, for example at('2026-12-01T02:00:00Z'). */
 export function at(time: string): Condition {
   const timeMs = parseTime(String(time))
   if (timeMs === undefined) throw new Refusal('Malformed', `at: "${time}" is no time: write ${TIME_FORM}`)
@@ -243,8 +244,8 @@ export function at(time: string): Condition {
 }
 
 /**
- * Each node at its own moment within a time, by a hash of its id. The rate is even, or grows: it ends 64 times as high as it
- * began, so that trouble shows while few nodes have upgraded.
+ * Spreads the upgrades over a period. Each node's time is derived from a hash of its id. With the shape 'growing', the final
+ * rate is 64 times the initial rate, so that problems show up while few nodes have upgraded.
  */
 export function gradual(time: { over: Duration; shape?: 'even' | 'growing' }): Condition {
   const { over, shape = 'even' } = checkOptions(time, 'gradual', 'over', 'shape')
@@ -256,7 +257,7 @@ export function gradual(time: { over: Duration; shape?: 'even' | 'growing' }): C
   return { kind: 'gradual', overMs, shape }
 }
 
-/** For `duration` from each time that `cron` matches, in `timezone` ('Europe/Berlin'). */
+/** Holds for `duration` after each time that `cron` matches in `timezone`, such as 'Europe/Berlin'. */
 export function window(times: { cron: string; duration: Duration; timezone?: string }): Condition {
   const { cron, timezone = 'UTC' } = checkOptions(times, 'window', 'cron', 'duration', 'timezone')
   const wrong = windowError({ cron, timezone })
@@ -264,7 +265,7 @@ export function window(times: { cron: string; duration: Duration; timezone?: str
   return { kind: 'window', cron, timezone, durationMs: durationMs(times.duration, 'window: duration') }
 }
 
-/** Once this node has answered fewer than `loadBelow` calls a second for some time: quiet({ loadBelow: 5, for: '10m' }). */
+/** Holds once this node has served fewer than `loadBelow` calls per second for some time, as in quiet({ loadBelow: 5, for: '10m' }). */
 export function quiet(load: { loadBelow: number; for: Duration }): Condition {
   const { loadBelow, for: duration } = checkOptions(load, 'quiet', 'loadBelow', 'for')
   if (!Number.isInteger(loadBelow) || loadBelow < 1 || loadBelow > 1_000_000)
@@ -272,7 +273,7 @@ export function quiet(load: { loadBelow: number; for: Duration }): Condition {
   return { kind: 'quiet', loadBelow, forMs: durationMs(duration, 'quiet: for') }
 }
 
-/** While no program on this host holds a lock (`upstart lock`), or once locks have delayed the upgrade for `timeout` in all. */
+/** Holds while no local program has a lock (`upstart lock`), or once locks have delayed the upgrade for a total of `timeout`. */
 export function lock(held: { timeout: Duration }): Condition {
   const { timeout } = checkOptions(held, 'lock', 'timeout')
   const timeoutMs = durationMs(timeout, 'lock: timeout')
@@ -281,83 +282,87 @@ export function lock(held: { timeout: Duration }): Condition {
   return { kind: 'lock', timeoutMs }
 }
 
-/** On peers with these labels; several values are alternatives: where({ region: ['eu', 'us'] }). */
+/** Holds on the peers with these labels. Several values are alternatives, as in where({ region: ['eu', 'us'] }). */
 export function where(labels: Record<string, string | string[]>): Condition {
   const listed = Object.entries(labels).map(([label, values]) => [label, [values].flat()])
   return { kind: 'where', labels: Object.fromEntries(listed) }
 }
 
-/** While a condition does not hold. */
+/** Holds while the given condition does not. */
 export function not(of: Condition): Condition {
   return { kind: 'not', of }
 }
 
-/** While at least one condition holds. */
+/** Holds while at least one of the conditions holds. */
 export function any(...of: Condition[]): Condition {
   return { kind: 'any', of }
 }
 
-/** A condition, which ends at the latest `after` this time since the node learned of the upgrade. Constraints still apply. */
+/** Holds when the condition does, or once `after` has passed since the node learned of the upgrade. Constraints still apply. */
 export function deadline(of: Condition, latest: { after: Duration }): Condition {
   const { after: delay } = checkOptions(latest, 'deadline', 'after')
   return any(of, after({ delay }))
 }
 
-/** A condition for each value of a label: byLabel('region', { eu: window(…), us: window(…) }, manual()). */
+/** Selects a condition by the value of a label, as in byLabel('region', { eu: window(…), us: window(…) }, manual()). */
 export function byLabel(label: string, values: Record<string, Condition>, otherwise: Condition = never()): Condition {
   const branches = Object.entries(values).map(([value, condition]) => all(where({ [label]: value }), condition))
   return any(...branches, all(not(where({ [label]: Object.keys(values) })), otherwise))
 }
 
-/** While all conditions hold. */
+/** Holds while all of the conditions hold. */
 export function all(...of: Condition[]): Condition {
   return { kind: 'all', of }
 }
 
-/** Conditions as steps: each is evaluated once the one before was met. */
+/** Treats the conditions as steps. Each is evaluated only after the previous step has been met. */
 export function sequence(...of: Condition[]): Condition {
   return { kind: 'sequence', of }
 }
 
 /**
- * At most `unavailable` members of a group are down for the upgrade at a time; the group needs a roster. `minimumAlive`: a
- * member begins only while at least this many others are known to serve.
+ * Allows at most `unavailable` members of a group to be down for the upgrade at a time. The group needs a roster. With
+ * `minimumAlive`, a member starts only while at least that many other members are known to be serving.
  */
 export function rolling(group: { by: 'group'; unavailable: number; minimumAlive?: number }): Constraint {
   const { by, unavailable, minimumAlive } = checkOptions(group, 'rolling', 'by', 'unavailable', 'minimumAlive')
   return { kind: 'rolling', by, unavailable, ...(minimumAlive === undefined ? {} : { minimumAlive }) }
 }
 
-/** Not while a condition holds, nor while that is unknown: notWhile(window(…)). */
+/** Blocks the upgrade while a condition holds, or while it is unknown whether it holds, as in notWhile(window(…)). */
 export function notWhile(condition: Condition): Constraint {
   return { kind: 'notWhile', condition }
 }
 
-/** The share of failed calls is worse if it is more than `factor` times that before, and exceeds it by more than `difference`. */
+/** The failure rate is worse if it is more than `factor` times the rate before the upgrade, and exceeds it by more than `difference`. */
 export interface WorseThanBaseline {
   /** @default 2 */
   factor?: number
   /** @default 0.01 */
   difference?: number
-  /** Calls that are needed before the upgrade, and since, for a comparison. Fewer suffice if most of them fail. @default 100 */
+  /** The number of calls that a comparison needs, both before and after the upgrade. Fewer suffice if most fail. @default 100 */
   calls?: number
 }
 
-/** The p99 is too slow if it is more than `factor` times that before the upgrade, and exceeds it by more than `difference`. */
+/** The p99 latency is too high if it is more than `factor` times its value before the upgrade, and exceeds it by more than `difference`. */
 export interface SlowerThanBaseline {
   /** @default 2 */
   factor?: number
   /** @default '20ms' */
   difference?: Duration
-  /** Calls that a peer needs before the upgrade, and since, for a comparison. @default 100 */
+  /** The number of calls that a peer needs for a comparison, both before and after the upgrade. @default 100 */
   calls?: number
 }
 
 /**
- * Halts the upgrade on nodes that have not begun it, while it does badly elsewhere. `failedAbove`: a larger share of the
- * known peers that tried the version rolled back. `unhealthyAbove`: a larger share of those that run it do not serve, or
- * crash repeatedly. `worseThanBaseline`: more of their calls fail than on the same nodes before. `slowerThanBaseline`: the p99 latency
- * of at least half of them is higher than before. Shares lie in [0, 1]; a single peer halts the others only where the limit is 0.
+ * Halts the upgrade on the nodes that have not started it, for as long as it is doing badly on other nodes.
+ *
+ * - `failedAbove`: More than this fraction of the known peers that tried the version have rolled back.
+ * - `unhealthyAbove`: More than this fraction of the peers that run it are not serving, or crash repeatedly.
+ * - `worseThanBaseline`: More calls fail on those peers than before their upgrade.
+ * - `slowerThanBaseline`: The p99 latency of at least half of those peers is higher than before their upgrade.
+ *
+ * Fractions range from 0 to 1. A single peer can halt the others only if the limit is 0.
  */
 export function guard(limits: {
   failedAbove?: number
@@ -390,7 +395,7 @@ function worseOf(worse: WorseThanBaseline): Worse {
 }
 
 function slowerOf(slower: SlowerThanBaseline): Slower {
-  // Each peer is judged alone, and keeps no more calls than this for certain.
+  // Each peer is judged on its own, and its history is only guaranteed to retain `MOST_WEIGHT` calls.
   const { factorPercent, calls } = comparisonOf(slower, 'slowerThanBaseline', DEFAULT_SLOWER, MOST_WEIGHT)
   const { difference = DEFAULT_SLOWER.differenceMs } = slower
   return { factorPercent, differenceMs: durationMs(difference, 'guard: slowerThanBaseline.difference'), calls }
@@ -418,11 +423,11 @@ function perMillionOf(name: string, share: number): number {
 }
 
 /**
- * For classes without a schedule. One peer, and then 0.1 % of them, run the version for a minute before the others begin. If these do not
- * begin, since they are off or locked, the others go after ten minutes, one by one and ever faster. A failure, at any time, stops all that
- * have not begun.
- * `pack` writes it into the manifest, which peers of earlier releases read, too: it is made of kinds that all of them know.
- * @param repairs the upgrade replaces a faulty version: the way out of trouble has no canaries
+ * The schedule for classes that do not define one. One peer, and then 0.1% of the peers, run the version for a minute before
+ * the others start. If these canaries do not start, because they are down or locked, the others begin after ten minutes, at a
+ * growing rate. A failure at any time stops all peers that have not started. `pack` writes this schedule into the manifest, so
+ * it uses only kinds that every earlier release knows.
+ * @param repairs whether the upgrade replaces a faulty version. Such an upgrade is urgent, so it has no canaries.
  */
 export function defaultSchedule(repairs = false): Schedule {
   const isUnlocked = lock({ timeout: '1d' })

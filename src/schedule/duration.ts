@@ -1,6 +1,6 @@
-/** Durations and times as people write them: the same texts are read in schedules, settings, commands and scenarios. */
+/** Parses and formats durations and times. Schedules, settings, commands and scenarios all accept the same formats. */
 
-/** Milliseconds of each unit, by its names. */
+/** The length of each unit in milliseconds, under each of its names. */
 const UNITS: ReadonlyMap<string, number> = new Map(
   [
     [1, 'ms'],
@@ -12,10 +12,10 @@ const UNITS: ReadonlyMap<string, number> = new Map(
   ].flatMap(([ms, ...names]) => names.map((name) => [name as string, ms as number] as const))
 )
 
-/** How to write a duration, for messages. */
+/** The description of the format of durations, for error messages. */
 export const DURATION_FORM = 'a number and ms, s, m, h, d or w, like 90s, 10m or 1h30m'
 
-/** Milliseconds of '90s', '90 min', '1h30m' or '1w'; undefined for any other text, and for parts that do not get smaller. */
+/** Parses '90s', '90 min', '1h30m' or '1w' to milliseconds. Returns undefined for other strings, or if the units are not descending. */
 export function parseDuration(text: string): number | undefined {
   const compact = text.trim()
   if (!/^(\d{1,12}\s*[a-z]+\s*)+$/.test(compact) || compact.length > 60) return undefined
@@ -29,23 +29,23 @@ export function parseDuration(text: string): number | undefined {
   return sum
 }
 
-/** How to write a time, for messages. */
+/** The description of the format of times, for error messages. */
 export const TIME_FORM =
   'a date like 2030-01-31 (its beginning in UTC), or a time with its zone, like 2030-01-31T12:00Z or 2030-01-31T12:00+01:00'
 
-/** Unix ms of a date, or of a time with its zone; undefined for any other text, and for days that there are not, such as 30 February. */
+/** Parses a date, or a time with a zone, to Unix milliseconds. Returns undefined for other strings and for dates such as 30 February. */
 export function parseTime(text: string): number | undefined {
   const found = /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d)(:\d\d(?:\.\d{1,3})?)?\s?(Z|[+-]\d\d:?\d\d))?$/.exec(text.trim())
   if (found === null) return undefined
   const [, day, time = '00:00', seconds = ':00', zone = 'Z'] = found
-  // The parser takes 30 February for 2 March.
+  // `Date` would silently read 30 February as 2 March.
   const midnight = new Date(day!)
   if (Number.isNaN(midnight.getTime()) || !midnight.toISOString().startsWith(day!)) return undefined
   const ms = Date.parse(`${day}T${time}${seconds}${zone.replace(/^([+-]\d\d)(\d\d)$/, '$1:$2')}`)
   return Number.isNaN(ms) ? undefined : ms
 }
 
-/** Rounds up to whole units. */
+/** Formats a duration, rounded up to a whole number of one unit. */
 export function formatDuration(ms: number): string {
   if (ms < 1000) return `${Math.ceil(ms)}ms`
   const seconds = Math.ceil(ms / 1000)
@@ -56,12 +56,12 @@ export function formatDuration(ms: number): string {
 }
 
 /**
- * A moment, Unix ms, in whole seconds. What reasons say of times they say so: peers tell them unchanged for long, and other peers for
- * longer. Commands add how long it is until then.
+ * Formats a Unix time, rounded up to a second. Reasons use absolute times, because a record may be read long after it was
+ * signed. Commands add the remaining time when they display a reason.
  */
 export const formatTime = (ms: number): string => `${new Date(Math.ceil(ms / 1000) * 1000).toISOString().slice(0, -5)}Z`
 
-/** A duration that was set, exactly: in the longest unit of which it is a whole number. */
+/** Formats a duration exactly, in the largest of minutes, seconds and milliseconds that gives a whole number. */
 export function exactDuration(ms: number): string {
   if (ms > 0 && ms % 60_000 === 0) return `${ms / 60_000}m`
   return ms > 0 && ms % 1000 === 0 ? `${ms / 1000}s` : `${ms}ms`

@@ -1,6 +1,7 @@
 /**
- * Schedules as peers read them in signed entries (SPEC S45). A kind that only a later release knows must not keep an entry
- * out of the log, or peers of two releases would have two logs. It is read as `unknown`, and the peer does not upgrade.
+ * Parses the schedules in signed entries leniently (SPEC S45). A kind that only a later release knows must not keep an entry
+ * out of the upgrade log, or peers of different releases would have different logs. Such a kind is read as `unknown`, and the
+ * peer does not upgrade.
  */
 import { z } from 'zod'
 import {
@@ -12,11 +13,11 @@ import {
   whenSchema
 } from './schedule.ts'
 
-/** Unknown parts are only stored. They are bounded, and without fractions, which canonical JSON does not have. */
+/** Unknown parts are only stored. Their depth is limited, and they may not contain fractions, which canonical JSON does not allow. */
 const MAX_UNKNOWN_DEPTH = 32
 const MAX_KIND_LENGTH = 64
 
-/** Reads what the schema knows, and describes what it does not. */
+/** Wraps a schema so that a value of an unknown kind or form is parsed as `Unknown` instead of being rejected. */
 const tolerant = <Known>(schema: z.ZodType<Known>): z.ZodType<Known | Unknown> =>
   z.unknown().transform((value, context): Known | Unknown => {
     const parsed = schema.safeParse(value)
@@ -35,7 +36,7 @@ export const readScheduleSchema: z.ZodType<Schedule> = z.strictObject({
   constraints: z.array(tolerant<Constraint>(constraintSchema)).max(8)
 })
 
-/** The innermost kind around the first issue; `because` is empty if the kind itself is unknown. */
+/** Describes the innermost kind that contains the first validation error. `because` is empty if the kind itself is unknown. */
 function findUnknown(value: unknown, error: z.ZodError): Unknown | undefined {
   const issue = error.issues.find((one) => one.path.at(-1) === 'kind') ?? error.issues[0]!
   let strategy: string | undefined
@@ -56,7 +57,7 @@ function isPlain(value: unknown, depth: number): boolean {
   return Object.values(value).every((one) => isPlain(one, depth - 1))
 }
 
-/** The first part of a schedule that this release does not know, with the fix; undefined if it knows all. */
+/** Describes the first part of a schedule that this release does not know, with the fix. Returns undefined if it knows all parts. */
 export function describeUnknown(parts: readonly (Condition | Constraint | undefined)[]): string | undefined {
   const found = parts.find((one): one is Unknown => one?.kind === 'unknown')
   if (found === undefined) return undefined

@@ -1,6 +1,6 @@
 /**
- * Whether a guard halts a version, and whether the evidence blames that version (SPEC S22, S23, S51, S53). Peers that have not begun decide
- * by it, and the status shows the same verdict.
+ * Decides whether a guard halts a version, and whether the evidence blames that version (SPEC S22, S23, S51, S53). Peers that
+ * have not started the upgrade act on this verdict, and the status shows the same verdict.
  */
 import { formatCount, formatPercent, peersInReason } from '../format.ts'
 import { type Constraint, MILLION, type Slower, type Worse } from './schedule.ts'
@@ -18,26 +18,29 @@ import {
   pool
 } from './traffic-comparison.ts'
 
-/** How the version does elsewhere. */
+/** How the version is doing on other peers. */
 export interface Evidence {
-  /** Whose records it comes from, as sentences name them: 'known peers'. */
+  /** The source of the evidence as messages name it, such as 'known peers'. */
   readonly of: string
-  /** Peers that run the version or a later one, or rolled back from it. */
+  /** The number of peers that run the version or a later one, or have rolled back from it. */
   readonly tried: number
-  /** Peers that had not tried it by their records, which may be hours old, though failures of the same peers would be known. */
+  /** The number of peers that may have upgraded unnoticed. Their records may be hours old, although a failure would be known by now. */
   readonly mayRun: number
   readonly failed: number
-  /** Others that are known only because they failed: they count where none may, and say nothing of a share. */
+  /**
+   * The number of further peers that are known only because they failed. They would bias a fraction, so they count only if the
+   * limit is 0.
+   */
   readonly failedBeside: number
-  /** Peers that run it or a later one. */
+  /** The number of peers that run the version or a later one. */
   readonly run: number
   readonly unhealthy: number
-  /** Of the peers that run exactly this version, and know how their calls did before it. */
+  /** The calls of the peers that run exactly this version and have a baseline from before their upgrade. */
   readonly calls: ComparedCalls
-  /** The peers that run exactly this version, and the peers that still run an older one, as far as they have had calls. */
+  /** The peers that run exactly this version, and the peers that still run an older version. Peers without calls are omitted. */
   readonly upgraded?: readonly PeerTraffic[]
   readonly behind?: readonly PeerTraffic[]
-  /** The asking peer, if it runs a version that this one replaces. */
+  /** The state of the evaluating peer, if it runs a version that the new version replaces. */
   readonly repairs?: Repaired | undefined
   /** Some of the peers that failed or are unhealthy. */
   readonly culprits: readonly Culprit[]
@@ -46,23 +49,23 @@ export interface Evidence {
 export interface ComparedCalls {
   readonly calls: number
   readonly failed: number
-  /** Failures that these calls would have had at the rate before the upgrade. */
+  /** The number of failures that these calls would have had at the rate before the upgrade. */
   readonly expected: number
-  /** Calls before the upgrade from which that rate is known. */
+  /** The number of calls before the upgrade on which that rate is based. */
   readonly before: number
 }
 
 export interface PeerTraffic {
   readonly peer: string
   readonly recent: Figures
-  /** It is present while the peer does worse than it usually does at its version. */
+  /** The peer's usual figures at its version. They are present only while it is doing worse than usual. */
   readonly usual?: Figures | undefined
   readonly baseline?: Figures | undefined
-  /** How its calls fail, if its record says so. */
+  /** The description of its failures from its record, or an empty string. */
   readonly reason: string
 }
 
-/** How a peer does on a version that is being rolled back or replaced. */
+/** The health of a peer on a version that is being rolled back or replaced. */
 export interface Repaired {
   readonly isHealthy: boolean
   readonly recent: Figures | undefined
@@ -74,7 +77,10 @@ export interface Culprit {
   readonly reason: string
 }
 
-/** `shared-…`: peers on the old version suffer too. `no-baseline`: most calls fail, and no earlier calls are known to compare with. */
+/**
+ * `shared-…` means that peers on the old version are affected too. `no-baseline` means that most calls fail, but there are no
+ * earlier calls to compare with.
+ */
 export type HaltCause =
   | 'rolled-back'
   | 'unhealthy'
@@ -90,7 +96,7 @@ export interface Halt {
   readonly sentence: string
   /** Some of the peers on which the version does badly. */
   readonly peers: readonly string[]
-  /** Whether a peer has nothing to lose by the version, because the version that it replaces does no better there. */
+  /** Whether a peer is exempt from the halt, because the replaced version that it runs now is doing no better. */
   spares(peer: Repaired): boolean
 }
 
@@ -100,11 +106,11 @@ type Example = Pick<Culprit, 'peer' | 'reason'>
 const BLAMING: ReadonlySet<HaltCause> = new Set(['rolled-back', 'unhealthy', 'errors', 'latency'])
 export const blamesVersion = (cause: HaltCause): boolean => BLAMING.has(cause)
 
-/** A problem counts as shared if this share of the old version's peers has it. One sick host among many excuses nothing. */
+/** A problem counts as shared if this fraction of the old version's peers has it. One bad host among many is not enough. */
 const SHARED_BY = 0.25
 const MAX_PEERS = 8
 
-/** Each piece of evidence can halt alone, and none outweighs another. */
+/** Returns the first halt that applies. Any one piece of evidence is enough, regardless of the others. */
 export function findHalt(guard: Guard, evidence: readonly Evidence[]): Halt | undefined {
   for (const one of evidence) {
     const halts = [
@@ -128,11 +134,11 @@ function halt(cause: HaltCause, finding: string, examples: readonly Example[], s
 const sparesNone = (): boolean => false
 const culpritsOf = ({ culprits }: Evidence, what: Culprit['what']) => culprits.filter((one) => one.what === what)
 
-/** A single peer says nothing of a share of the fleet: alone it halts only where the limit is 0. */
+/** One peer is too small a sample for a fraction of the fleet, so it causes a halt only if the limit is 0. */
 const isAbove = (bad: number, all: number, limit: number): boolean =>
   bad * MILLION > all * limit && (bad > 1 || limit === 0)
 
-/** Without those that may run it a few failures would halt any large fleet: they are known first. */
+/** Failures become known before successes, so `mayRun` is added to the total. Otherwise a few failures would halt any large fleet. */
 function tooManyFailed(evidence: Evidence, limit: number | undefined): Halt | undefined {
   const { of, mayRun } = evidence
   const beside = limit === 0 ? evidence.failedBeside : 0
@@ -157,9 +163,9 @@ const percentOf = (counts: CallCounts): string => formatPercent(Number(failureRa
 /** A failure rate that is too high, and the rate that it was compared with. */
 interface Comparison {
   readonly now: CallCounts
-  /** Undefined if there is nothing to compare with. */
+  /** This is undefined if there is nothing to compare with. */
   readonly before: CallCounts | undefined
-  /** What `before` is, as the end of a sentence. */
+  /** The end of the sentence that describes `before`. */
   readonly when: string
   readonly examples: readonly Example[]
 }
@@ -193,7 +199,7 @@ function worseThanBaseline(evidence: Evidence, limits: Worse): Comparison | unde
   return { now, before, when: 'did before the upgrade', examples: culpritsOf(evidence, 'worse') }
 }
 
-/** A quiet or new service has too few calls for the comparison above, but a version that fails most of them must not pass for that. */
+/** A quiet or new service has too few calls for `worseThanBaseline`, but a version that fails most of its calls must still be halted. */
 function mostCallsFail({ upgraded = [], behind = [] }: Evidence, limits: Worse): Comparison | undefined {
   const now = pool(upgraded.map(({ recent }) => recent))
   if (!mostlyFails(now)) return undefined
@@ -213,14 +219,15 @@ function mostCallsFail({ upgraded = [], behind = [] }: Evidence, limits: Worse):
   return isUsual ? undefined : { now, before: undefined, when: '', examples }
 }
 
-/** The peers on the old version that share the problem; none if they are too few to explain it. */
+/** Returns the peers on the old version that have the same problem, or an empty list if they are too few to explain it. */
 function peersWithErrors(
   behind: readonly PeerTraffic[],
   now: CallCounts,
   before: CallCounts,
   limits: Worse
 ): readonly PeerTraffic[] {
-  // After an hour a peer takes a high rate for its usual one. It then still fails as often as the new version does.
+  // After an hour, a peer treats a high failure rate as usual. The second test catches it, since it fails as often as the new
+  // version.
   const suffering = behind.filter(
     ({ recent, usual }) =>
       (usual !== undefined && failsMore(recent, usual)) ||
@@ -231,7 +238,7 @@ function peersWithErrors(
 
 // ---- latency
 
-/** Percentiles cannot be added up, so each peer is judged alone. One slow host among many does not halt the roll-out. */
+/** Percentiles cannot be added up, so each peer is judged on its own. One slow host among many does not halt the rollout. */
 function tooSlow({ upgraded = [], behind = [] }: Evidence, limits: Slower): Halt | undefined {
   const compared = upgraded.filter(
     ({ recent, baseline }) => baseline?.p99Ms !== undefined && Math.min(recent.calls, baseline.calls) >= limits.calls

@@ -1,10 +1,13 @@
-/** What authors and operators should know of a schedule before it is used: what it cannot notice, and labels that no peer has (SPEC S47, S48). */
+/**
+ * Produces warnings about a schedule before it is used: the problems that it cannot detect, and labels that no peer has (SPEC
+ * S47, S48).
+ */
 import { didYouMean } from '../did-you-mean.ts'
 import { formatDuration } from './duration.ts'
 import { type Condition, childrenOf, combinedCondition, conditionsOf, type Schedule } from './schedule.ts'
 import { hasUnguardedWaves } from './wave-guards.ts'
 
-/** The longest time for which the first peers run the version before the last begin, ms; undefined if none go first. */
+/** Returns the longest soak time of any canaries, waves or domains in the condition, or undefined if it has none of them. */
 function longestSoak(when: Condition): number | undefined {
   const soaks = [...conditionsOf(when)].flatMap((one) =>
     one.kind === 'canary' ? [one.soakMs] : one.kind === 'waves' || one.kind === 'domains' ? [one.everyMs] : []
@@ -12,7 +15,7 @@ function longestSoak(when: Condition): number | undefined {
   return soaks.length === 0 ? undefined : Math.max(...soaks)
 }
 
-/** What goes wrong without stopping the peers that have not begun, as a list of clauses; never empty. */
+/** Lists the problems that would not stop the rollout under this schedule. The list is never empty. */
 export function blindSpots({ when, constraints }: Schedule): string[] {
   const guards = constraints.flatMap((one) => (one.kind === 'guard' ? [one] : []))
   const soakMs = longestSoak(when)
@@ -28,15 +31,18 @@ export function blindSpots({ when, constraints }: Schedule): string[] {
   return [...spots, 'wrong answers']
 }
 
-/** Peers that a schedule names by one of these values of a label. */
+/** A set of peers that a schedule selects by the values of a label. */
 export interface NamedPeers {
   label: string
   values: readonly string[]
-  /** The others wait for them; else a part of the schedule is for them alone. */
+  /** Whether the other peers wait for this set. Otherwise a part of the schedule applies only to this set. */
   goFirst: boolean
 }
 
-/** All such sets, without duplicates. What a `not` excludes may well be none. */
+/**
+ * Returns all sets that the schedule selects by label, without duplicates. Sets under a `not` are skipped, since they may well
+ * be empty.
+ */
 export function namedPeers(schedule: Schedule): NamedPeers[] {
   const found = new Map<string, NamedPeers>()
   const visit = (condition: Condition): void => {
@@ -57,7 +63,7 @@ export function namedPeers(schedule: Schedule): NamedPeers[] {
   return [...found.values()]
 }
 
-/** A sentence for each set that none of these peers belongs to, with the values that there are. */
+/** Returns a warning for each set that matches none of the given peers. It lists the values that do exist. */
 export function unknownPeers(schedule: Schedule, labels: readonly Readonly<Record<string, string>>[]): string[] {
   return namedPeers(schedule).flatMap(({ label, values, goFirst }) => {
     if (labels.some((one) => values.includes(one[label] ?? ''))) return []

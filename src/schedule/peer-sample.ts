@@ -1,47 +1,51 @@
 /**
- * What schedules see of other peers (SPEC S8, S40 to S43, O9): *panels*, which are bounded sets that every peer of a fleet
- * of any size comes to know alike, and what the signed record of each member shows of a version.
+ * The view that schedules have of other peers (SPEC S8, S40 to S43, O9). A *panel* is a bounded set of peers, such as the
+ * canaries, on which all peers of a fleet of any size converge. Each member's state comes from its signed record.
  */
 import type { Filter, ReadinessScope } from './schedule.ts'
 
-/** Members of a panel that are judged, the lowest by place: enough evidence at any size of the fleet, at constant cost. */
+/** Only this many members of a panel are judged, those with the lowest places. That gives enough evidence at a constant cost. */
 export const MAX_JUDGED = 64
-/** A panel counts once its members have been the same for this long, ms: gossip needs a few rounds. */
+/** A panel is trusted once its members have been the same for this long, because gossip needs a few rounds. */
 export const SETTLE_MS = 15_000
 
 /**
- * What a record shows of a version. `runs`: the object serves it or a later one. `sick`: it does, but fails. `failed`: it
- * rolled back. `waits`: it knows the upgrade, and waits or is on its way. `behind`: it does not know the upgrade.
+ * A peer's state with respect to a version:
+ * - `runs`: The object serves this version or a later one.
+ * - `sick`: It has this version or a later one, but is crashing or not serving.
+ * - `failed`: It rolled back from the version.
+ * - `waits`: It knows of the upgrade, and is waiting or upgrading.
+ * - `behind`: It does not know of the upgrade.
  */
 export type VersionState = 'runs' | 'waits' | 'behind' | 'failed' | 'sick'
 
 export interface Candidate {
   readonly peer: string
-  /** From 0 to 1. */
+  /** The peer's pseudorandom position in the order of the upgrade, from 0 to 1. */
   readonly place: number
   readonly state: VersionState
-  /** Why it waits or failed, as its record says. */
+  /** The reason from its record why it is waiting or has failed. */
   readonly reason: string
 }
 
 export interface Panel {
-  /** Ascending by place; this peer included if it is a member. By label: all that the peer knows. */
+  /** The members in ascending order of place, possibly including this peer. A panel by label lists all known members. */
   readonly judged: readonly Candidate[]
-  /** How long the members have been the same, ms; undefined while the peer is connected to no other. */
+  /** How long the members have been the same, or undefined while this peer has no neighbour. */
   readonly settledMs: number | undefined
-  /** Of a panel by label: whether a member was ever known since the upgrade came (S47). */
+  /** For a panel by label, whether any member has been known since the upgrade arrived (S47). */
   readonly wasKnown: boolean
 }
 
-/** The peers that a schedule looks at, for one upgrade of one object. */
+/** The peers that a schedule can observe, for one upgrade of one object. */
 export interface PeerSample {
   readonly self: string
   readonly version: number
   /** This peer's own place, from 0 to 1. */
   readonly place: number
   panel(filter: Filter): Panel
-  /** Other peers known with a place between these two, and those of them that run the version. */
+  /** Counts the other known peers with a place in this range, and how many of them run the version. */
   countBetween(from: number, to: number): { known: number; run: number }
-  /** Peers known, this one included, and those of them that hold the upgrade ready or run it; none for `group` without one. */
+  /** Counts the known peers including this peer, and how many are ready or upgraded. For `group`, both are 0 if there is no group. */
   countReady(of: ReadinessScope): { known: number; ready: number; settledMs: number | undefined }
 }

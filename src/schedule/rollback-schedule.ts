@@ -1,11 +1,11 @@
-/** The schedule of a rollback (SPEC U12): it is urgent, but it stops at its first failure. */
+/** Derives the schedule of a rollback (SPEC U12). A rollback is urgent, but it stops at its first failure. */
 import { defaultSchedule } from './dsl.ts'
 import { type Constraint, MAX_CONSTRAINTS, placesOf, type Schedule } from './schedule.ts'
 
 /**
- * A rollback has no canaries and no waiting times, but takes one member of a group at a time. It goes to the peers that the version
- * was for, and asks for permits where that did: else it would bring the class to all others, or wait for groups that do not exist.
- *
+ * A rollback has no canaries and no delays, but takes down only one member of a group at a time. It applies to the same peers
+ * as the undone version, and needs permits only if that version did. Otherwise it would install the class on other peers, or
+ * wait for groups that do not exist.
  * @param written the schedule that the rollback was written or derived with
  * @param undone the schedule of the version that it rolls back
  */
@@ -26,8 +26,8 @@ export function rollbackSchedule(written: Schedule, undone: Schedule | undefined
 }
 
 /**
- * Adds the guard of the default schedule, unless the author has said how many peers may fail. Earlier releases packed rollbacks without
- * any guard, so `undo` applies this to the rollbacks that it reads, too.
+ * Adds the guard of the default schedule, unless the author has set a limit on failures. Earlier releases packed rollbacks
+ * without any guard, so `undo` also applies this to the rollbacks that it reads.
  */
 export function withGuard(schedule: Schedule): Schedule {
   const { when, constraints } = schedule

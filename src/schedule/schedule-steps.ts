@@ -1,4 +1,4 @@
-/** A schedule as the steps that a fleet goes through, for people (SPEC W13). Peers decide by the conditions themselves. */
+/** Describes a schedule as a list of steps for display (SPEC W13). Peers do not use these steps; they evaluate the conditions directly. */
 import { formatPercent } from '../format.ts'
 import { firstWave } from './canaries-and-waves.ts'
 import { formatDuration } from './duration.ts'
@@ -16,28 +16,28 @@ import {
 } from './schedule.ts'
 
 export interface ScheduleStep {
-  /** Kind of the condition, by which records name what a peer waits for; `rest`: all peers that no step before named. */
+  /** The kind of the condition, as it appears in the records of waiting peers. `rest` stands for all peers that no earlier step covers. */
   kind: Condition['kind'] | 'rest'
   text: string
-  /** Peers that go first, and whom the next step waits for; null: the step is no set of peers. */
+  /** The peers that upgrade in this step and that the next step waits for, or null if the step is not a set of peers. */
   cohort: Cohort | null
-  /** How long they run it before the next step, ms. */
+  /** How long those peers must run the version before the next step. */
   soakMs: number
 }
 
 export interface Cohort {
   filter: Filter
-  /** Of those that fit. */
+  /** Selects the members from the peers that match the filter. */
   membersOf(fitting: readonly Candidate[]): readonly Candidate[]
-  /** Share that must run the version, per million. */
+  /** The fraction of the members that must run the version, in millionths. */
   success: number
-  /** The calls that its peers must have served together. */
+  /** The number of calls that the members must have served in total. */
   minimumCalls?: number | undefined
 }
 
 const atMost = (fitting: readonly Candidate[]): readonly Candidate[] => fitting.slice(0, MAX_JUDGED)
 
-/** @param classes names that the class of the object has had */
+/** @param classes all names that the object's class has had */
 export function stepsOf({ when, constraints }: Schedule, classes: readonly string[]): ScheduleStep[] {
   const steps = stepsIn(when, classes)
   const isFirst = steps.every(({ cohort }) => cohort === null)
@@ -104,9 +104,9 @@ function withLeaders(step: ScheduleStep, share: Parameters<typeof firstWave>[0])
   return { ...step, cohort: { ...step.cohort!, membersOf } }
 }
 
-/** Steps of the branch that looks at other peers; what else lets a peer go is told beside its last one. */
+/** Returns the steps of the alternative that depends on other peers. The other alternatives are appended to the text of its last step. */
 function alternatives(children: readonly Condition[], classes: readonly string[]): ScheduleStep[] {
-  // Peers that wait for a deadline give the reason of its condition.
+  // A peer that waits for a deadline reports the kind of the deadline's condition, not `any`.
   const isDeadline = hasDeadline(children)
   const main = children.find(dependsOnPeers)
   if (main === undefined) {

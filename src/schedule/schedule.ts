@@ -1,24 +1,24 @@
 /**
- * Schedules as data (SPEC S1): `{ when: condition, constraints: […] }`. Authors write them with `dsl.ts`; peers and the
- * simulator evaluate the same data (`conditions.ts`, `constraints.ts`).
+ * The data format of schedules: `{ when: condition, constraints: […] }` (SPEC S1). Authors build it with `dsl.ts`. Peers and
+ * the simulator evaluate the same data with `conditions.ts` and `constraints.ts`.
  */
 import { z } from 'zod'
 import { nameSchema, pathSchema, versionSchema } from '../names.ts'
 import { windowError } from './window.ts'
 
-/** Nesting and width of conditions are bounded, so that a schedule costs little to parse and to evaluate. */
+/** The depth and the width of conditions are limited, so that a schedule is cheap to parse and to evaluate. */
 export const MAX_CONDITION_DEPTH = 8
 export const MAX_CONDITIONS = 64
 export const MAX_CONSTRAINTS = 8
-/** Sets of other peers that one schedule judges: each takes room in the view of every peer. */
+/** The maximum number of sets of other peers that one schedule may depend on. Each set takes up room in every peer's view. */
 export const MAX_PANELS = 16
-/** Shares are whole millionths: canonical JSON has no fractions. */
+/** Fractions are stored as whole millionths, because canonical JSON allows only integers. */
 export const MILLION = 1_000_000
-/** A year. */
+/** The maximum delay, which is one year. */
 export const MAX_DELAY_MS = 366 * 24 * 3600 * 1000
 export const MAX_MINIMUM_CALLS = 1_000_000_000
 export const MAX_PORT = 65_535
-/** Ports that a peer holds for one server. */
+/** The maximum number of ports that a peer listens on for one server. */
 export const MAX_PORTS = 16
 
 export type Condition =
@@ -49,21 +49,21 @@ export type Condition =
   | { kind: 'signalled'; of: ReadinessScope; share: number }
   | { kind: 'random'; withinMs: number }
   | { kind: 'byClass'; classes: Record<string, Condition>; otherwise: Condition }
-  /** The module's path: relative to upgrade.ts as its author writes it, within the bundle once it is packed. */
+  /** The module's path is relative to upgrade.ts when the author writes it, and relative to the bundle once it is packed. */
   | { kind: 'custom'; module: string }
   | Unknown
 
-/** A condition or constraint of a later release: its kind, and what is new in it if the kind itself is known. */
+/** A condition or a constraint from a later release. `strategy` is its kind. If that kind is known, `because` names the unknown part. */
 export type Unknown = { kind: 'unknown'; strategy: string; because: string }
 
 /** Whose readiness counts: the peer's neighbours, the members of its group, or all peers that it knows. */
 export type ReadinessScope = 'neighbours' | 'group' | 'sample'
 
 export type Constraint =
-  /** `minimumAlive`: other members that must be known to serve. */
+  /** `minimumAlive` is the number of other members that must be known to be serving. */
   | { kind: 'rolling'; by: 'group'; unavailable: number; minimumAlive?: number }
   | { kind: 'notWhile'; condition: Condition }
-  /** Limits on shares of the known peers; at least one is given. */
+  /** The limits at which the rollout halts. At least one must be given. */
   | { kind: 'guard'; failedPerMillion?: number; unhealthyPerMillion?: number; worse?: Worse; slower?: Slower }
   | ServerConstraint
   /** Marks the rollback of a server, which brings back the code of version `to`. Each member checks that its version allows that (SPEC X8). */
@@ -73,9 +73,9 @@ export type Constraint =
 /** Marks a class as a server (SPEC X1). `pack` adds it. Earlier releases do not know the kind, so they wait instead of running the class. */
 export interface ServerConstraint {
   kind: 'server'
-  /** Each port of the peer, with the port of the server that it leads to. */
+  /** Pairs of a port on the peer and the server's port that it forwards to. */
   ports?: [outer: number, inner: number][]
-  /** Which hooks the recipe has. */
+  /** These three fields say which hooks the recipe defines. */
   leader?: true
   beforeStop?: true
   finish?: true
@@ -83,21 +83,21 @@ export interface ServerConstraint {
   undo?: 'never' | 'while-mixed'
 }
 
-/** When the share of failed calls counts as worse than before the upgrade: it exceeds both limits. */
+/** The failure rate counts as worse than before the upgrade if it exceeds both of these limits. */
 export interface Worse {
-  /** Limit relative to the share before. */
+  /** The limit as a percentage of the rate before the upgrade. */
   factorPercent: number
-  /** Limit on the increase. */
+  /** The limit on the absolute increase of the rate. */
   differencePerMillion: number
-  /** Calls needed on either side of the comparison. */
+  /** The number of calls that each side of the comparison needs. */
   calls: number
 }
 
-/** When the p99 of calls counts as slower than before the upgrade: it exceeds both limits. */
+/** The p99 latency counts as worse than before the upgrade if it exceeds both of these limits. */
 export interface Slower {
   factorPercent: number
   differenceMs: number
-  /** Calls needed on either side of the comparison. */
+  /** The number of calls that each side of the comparison needs. */
   calls: number
 }
 
@@ -108,13 +108,13 @@ export interface Schedule {
 
 const shareSchema = z.int().min(1).max(MILLION)
 const labelSchema = z.string().max(64)
-/** The calls that the peers which go first must have served together. Earlier releases do not know the field, so they hold the upgrade. */
+/** The number of calls that the first peers must have served in total. Earlier releases do not know the field, so they do not upgrade. */
 const minimumCallsSchema = z.int().min(1).max(MAX_MINIMUM_CALLS).optional()
 
 const peerConditions = [
   z.strictObject({
     kind: z.literal('waves'),
-    /** Where each wave ends: a share of the fleet, per million. */
+    /** The cumulative fraction of the fleet at which each wave ends, in millionths. */
     ends: z
       .array(shareSchema)
       .min(1)
@@ -122,14 +122,14 @@ const peerConditions = [
       .refine((ends) => ends.every((end, at) => at === 0 || end > ends[at - 1]!), 'shares of waves ascend')
       .refine((ends) => ends.at(-1) === MILLION, 'the last wave is all: 1'),
     everyMs: z.int().min(0).max(MAX_DELAY_MS),
-    /** Share of each wave that must run the version, per million. */
+    /** The fraction of each wave that must run the version, in millionths. */
     success: shareSchema,
     minimumCalls: minimumCallsSchema
   }),
   z.strictObject({
     kind: z.literal('domains'),
     by: labelSchema.min(1),
-    /** The domains in order, each one or several values of the label. */
+    /** The domains in order. Each consists of one or more values of the label. */
     order: z
       .array(z.array(labelSchema.min(1)).min(1).max(MAX_CONDITIONS))
       .min(1)
@@ -155,7 +155,7 @@ const peerConditions = [
 const nodeConditions = [
   z.strictObject({
     kind: z.literal('quiet'),
-    /** Calls a second. */
+    /** The threshold in calls per second. */
     loadBelow: z.int().min(1).max(1_000_000),
     forMs: z.int().min(0).max(MAX_DELAY_MS)
   }),
@@ -180,13 +180,13 @@ const leaf = [
   z.strictObject({ kind: z.literal('after'), delayMs: z.int().min(0).max(MAX_DELAY_MS) }),
   z.strictObject({
     kind: z.literal('canary'),
-    /** A share of the fleet, or a number of peers: at most the 64 that are judged. */
+    /** A fraction of the fleet, or a number of peers. The number is at most 64, because no more peers are judged. */
     share: z.union([
       z.strictObject({ perMillion: z.int().min(1).max(999_999) }),
       z.strictObject({ count: z.int().min(1).max(64) })
     ]),
     soakMs: z.int().min(0).max(MAX_DELAY_MS),
-    /** Share of the canaries that must run the version, per million; absent: all. */
+    /** The fraction of the canaries that must run the version, in millionths. By default, all of them must. */
     success: shareSchema.optional(),
     minimumCalls: minimumCallsSchema
   }),
@@ -216,7 +216,7 @@ const leaf = [
   })
 ] as const
 
-/** The message for a kind that does not exist. */
+/** Builds the error message for an unknown kind. */
 const unknownKind = (what: string) => ({
   error: ({ input, options }: { input?: any; options?: unknown }): string | undefined =>
     Array.isArray(options)
@@ -317,7 +317,7 @@ export const scheduleSchema: z.ZodType<Schedule> = z
   .strictObject({ when: whenSchema, constraints: z.array(constraintSchema).max(MAX_CONSTRAINTS) })
   .refine((schedule) => panelsOf(combinedCondition(schedule)).length <= MAX_PANELS, TOO_MANY_PANELS)
 
-/** The conditions that one is made of. `classes`: names of one class, of which `byClass` has a single branch. */
+/** Returns the direct children of a condition. If `classes` gives the names of one class, `byClass` yields only that class's branch. */
 export function childrenOf(condition: Condition, classes?: readonly string[]): readonly Condition[] {
   if (condition.kind === 'not') return [condition.of]
   if ('of' in condition && Array.isArray(condition.of)) return condition.of
@@ -327,7 +327,7 @@ export function childrenOf(condition: Condition, classes?: readonly string[]): r
     : [branchOf(condition, classes)[1]]
 }
 
-/** The branch of `byClass` for a class that has had these names; the name is empty for `otherwise`. */
+/** Returns the branch of `byClass` for a class that has had these names. The returned name is empty for `otherwise`. */
 export function branchOf(
   { classes: branches, otherwise }: Extract<Condition, { kind: 'byClass' }>,
   classes: readonly string[]
@@ -336,19 +336,19 @@ export function branchOf(
   return name === undefined ? ['', otherwise] : [name, branches[name]!]
 }
 
-/** A condition and all that it is made of. */
+/** Yields a condition and all its descendants. */
 export function* conditionsOf(condition: Condition, classes?: readonly string[]): IterableIterator<Condition> {
   yield condition
   for (const part of childrenOf(condition, classes)) yield* conditionsOf(part, classes)
 }
 
-/** The members of a panel: peers by place (per million), with a value of a label, or that host a class. */
+/** Selects the members of a panel: by a range of places in millionths, by the values of a label, or by a hosted class. */
 export type Filter =
   | { by: 'place'; from: number; to: number }
   | { by: 'label'; label: string; values: readonly string[] }
   | { by: 'class'; class: string; version: number }
 
-/** The panels that a condition looks at, without duplicates. */
+/** Returns the panels that a condition depends on, without duplicates. */
 export function panelsOf(condition: Condition, classes?: readonly string[]): Filter[] {
   const found = new Map<string, Filter>()
   for (const one of conditionsOf(condition, classes))
@@ -360,13 +360,13 @@ export const filterKey = (filter: Filter): string => JSON.stringify(filter)
 
 const LOWEST: Filter = { by: 'place', from: 0, to: MILLION }
 
-/** The panels of one condition, without its children's. The last wave has none, since no other peer waits for it. */
+/** Returns the panels of one condition, without those of its children. The last wave has no panel, because no peer waits for it. */
 export function filtersOf(condition: Condition): Filter[] {
   switch (condition.kind) {
     case 'canary':
       return [LOWEST]
     case 'waves':
-      // The first wave takes the lowest peers known, whatever their place, so that it has at least one.
+      // The first wave takes the lowest known peers regardless of their place, so that it always has at least one member.
       return condition.ends
         .slice(0, -1)
         .map((to, at) => (at === 0 ? LOWEST : { by: 'place', from: condition.ends[at - 1]!, to }))
@@ -379,13 +379,13 @@ export function filtersOf(condition: Condition): Filter[] {
   }
 }
 
-/** Which of the lowest peers known are a first wave: all below a place, per million, and the first few in any case. */
+/** A first wave consists of all peers with a place below `perMillion`, and at least the `count` peers with the lowest places. */
 export interface FirstWave {
   readonly perMillion: number
   readonly count: number
 }
 
-/** The largest first wave of a condition and all that it is made of. */
+/** Returns the largest first wave in a condition and its descendants. */
 export function firstWaveIn(condition: Condition, classes?: readonly string[]): FirstWave {
   let [perMillion, count] = [0, 1]
   for (const one of conditionsOf(condition, classes)) {
@@ -397,23 +397,23 @@ export function firstWaveIn(condition: Condition, classes?: readonly string[]): 
   return { perMillion, count }
 }
 
-/** One condition with all that a schedule looks at: its own, and those within its constraints. */
+/** Combines a schedule's own condition and the conditions inside its constraints into one condition. */
 export function combinedCondition({ when, constraints }: Schedule): Condition {
   return { kind: 'all', of: [when, ...constraints.flatMap((one) => (one.kind === 'notWhile' ? [one.condition] : []))] }
 }
 
-/** Whether a condition depends on other peers, so that a failure of one can stop the fleet by design. */
+/** Whether a condition depends on other peers, so that the failure of one peer can deliberately stop the rollout. */
 export function dependsOnPeers(condition: Condition): boolean {
   return [...conditionsOf(condition)].some((one) => one.kind === 'signalled' || filtersOf(one).length > 0)
 }
 
 const TIMES: ReadonlySet<Condition['kind']> = new Set(['after', 'gradual', 'random', 'sequence', 'all'])
 
-/** Whether the second of two alternatives only counts time, as in `deadline`: what a peer waits for is the first. */
+/** Whether there are two alternatives and the second is only a timer, as in `deadline`. The peer is then waiting for the first. */
 export const hasDeadline = ([, second, ...more]: readonly Condition[]): boolean =>
   second !== undefined && more.length === 0 && [...conditionsOf(second)].every(({ kind }) => TIMES.has(kind))
 
-/** Which peers a condition is for at all: what is left of it without canaries, waiting times and approvals. */
+/** Reduces a condition to the part that selects peers, by removing canaries, delays and approvals. */
 export function placesOf(condition: Condition): Condition {
   switch (condition.kind) {
     case 'where':
@@ -442,5 +442,5 @@ export function placesOf(condition: Condition): Condition {
 
 const ANYWHERE: Condition = { kind: 'immediately' }
 const isAnywhere = ({ kind }: Condition): boolean => kind === 'immediately'
-/** Conditions that only say which peers are meant. */
+/** The kinds of condition that only select peers. */
 const PLACING: ReadonlySet<Condition['kind']> = new Set(['where', 'never', 'not', 'any', 'all'])

@@ -6,7 +6,7 @@ import type { Slower, Worse } from './schedule.ts'
 
 export interface CallCounts {
   readonly calls: number
-  /** The calls that failed through the fault of the object. */
+  /** The number of calls that failed because of the object itself. */
   readonly failed: number
 }
 
@@ -14,16 +14,16 @@ export interface CallCounts {
 export interface Figures extends CallCounts {
   readonly p50Ms?: number | undefined
   readonly p99Ms?: number | undefined
-  /** The p99 is at least this high, after allowing for chance in these calls and in those that they are compared with. */
+  /** A lower bound for the p99, which allows for sampling error in these calls and in the calls that they are compared with. */
   readonly p99FloorMs?: number | undefined
 }
 
 export const DEFAULT_WORSE: Worse = { factorPercent: 200, differencePerMillion: 10_000, calls: 100 }
 export const DEFAULT_SLOWER: Slower = { factorPercent: 200, differenceMs: 20, calls: 100 }
 
-/** A failure rate of fewer calls is not used as a baseline on its own. */
+/** A failure rate that is based on fewer calls than this is not used as a baseline on its own. */
 export const LEAST_BASELINE_CALLS = 32
-/** This many failures are evidence however few calls there were, provided that they are the majority. */
+/** This many failures count as evidence regardless of the number of calls, provided that they are the majority. */
 export const DECISIVE_FAILURES = 10
 /** Equal rates differ by this many standard deviations, in one direction, about once in 30,000 comparisons. */
 const SIGNIFICANT = 4
@@ -31,8 +31,9 @@ const SIGNIFICANT = 4
 export const failureRate = ({ calls, failed }: CallCounts): number => (calls === 0 ? 0 : failed / calls)
 
 /**
- * How many standard deviations the failure rate of `a` lies above that of `b`; negative if it lies below. This is the signed root of the
- * likelihood ratio test (G-test). The usual normal approximation overrates two or three failures among few calls.
+ * Returns how many standard deviations the failure rate of `a` lies above that of `b`, which is negative if it lies below. This
+ * is the signed root of the likelihood ratio test (G-test). The usual normal approximation overrates two or three failures
+ * among few calls.
  */
 export function deviation(a: CallCounts, b: CallCounts): number {
   if (a.calls === 0 || b.calls === 0) return 0
@@ -44,7 +45,10 @@ export function deviation(a: CallCounts, b: CallCounts): number {
   return Math.sign(failureRate(a) - failureRate(b)) * Math.sqrt(Math.max(0, 2 * (terms(a) + terms(b))))
 }
 
-/** Whether a rate exceeds both limits, whatever the number of calls. A rate above a half cannot double, so halved successes count too. */
+/**
+ * Whether a rate exceeds both limits, regardless of the number of calls. A rate above 50% cannot double, so a halved success
+ * rate counts too.
+ */
 export function exceedsLimits(now: CallCounts, before: CallCounts, limits = DEFAULT_WORSE): boolean {
   const [rate, baseline, factor] = [failureRate(now), failureRate(before), limits.factorPercent / 100]
   const isMultiple = rate > baseline * factor || (1 - rate) * factor < 1 - baseline
@@ -68,11 +72,11 @@ export function isSlower(now: Figures, before: Figures, limits = DEFAULT_SLOWER)
   return now.p99FloorMs > latencyLimitMs(before.p99Ms, limits)
 }
 
-/** The limits of the status, which apply without a guard. They are wide, so that a busy moment or a version that does more work is no fault. */
+/** The limits for the status, which apply without a guard. They are generous, so that a busy moment or a heavier version is not a fault. */
 const SLOW_MEDIAN: Slower = { factorPercent: 300, differenceMs: 200, calls: 100 }
 const SLOW_P99: Slower = { factorPercent: 300, differenceMs: 2_000, calls: 100 }
 
-/** Whether an operator should know that calls are slow. The median shows that even where a few slow calls have raised the earlier p99. */
+/** Whether calls are slow enough to tell an operator. The median reveals that even if a few slow calls had inflated the earlier p99. */
 export function isMuchSlower(now: Figures, before: Figures): boolean {
   if (Math.min(now.calls, before.calls) < SLOW_MEDIAN.calls || before.p50Ms === undefined) return false
   return (now.p50Ms ?? 0) > latencyLimitMs(before.p50Ms, SLOW_MEDIAN) || isSlower(now, before, SLOW_P99)
@@ -81,7 +85,7 @@ export function isMuchSlower(now: Figures, before: Figures): boolean {
 export const latencyLimitMs = (baselineMs: number, { factorPercent, differenceMs }: Slower): number =>
   Math.max((baselineMs * factorPercent) / 100, baselineMs + differenceMs)
 
-/** The calls of one peer count up to this number in a total. With more it could hide the failures of all other peers. */
+/** One peer contributes at most this many calls to a total. Otherwise a busy peer could hide the failures of all other peers. */
 export const MOST_WEIGHT = 4096
 
 export function pool(all: readonly CallCounts[]): CallCounts {

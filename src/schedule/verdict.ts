@@ -1,31 +1,37 @@
 /**
- * What the evaluation of a condition or a constraint yields (SPEC S2): go, or wait for a reason; for how long that holds;
- * and the progress that it has counted.
+ * The result of evaluating a condition or a constraint (SPEC S2). A verdict says whether to go or to wait, for how long that
+ * result is valid, and what progress has accumulated.
  */
 import type { Condition, Constraint } from './schedule.ts'
 
 /**
- * Path of a condition within its schedule → elapsed ms (`after`, soaks), steps passed (`sequence`), what was drawn or met.
- * It is durable, so that soaks survive restarts: its keys are a format on disk.
+ * The state of each condition, keyed by its path in the schedule: elapsed milliseconds, completed steps, a random draw or a
+ * flag. It is persisted so that soaks survive restarts, which makes its keys part of the on-disk format.
  */
 export type Progress = Readonly<Record<string, number>>
 
-/** `label`: a label that a schedule names, and that no peer has. `allow`: a need of the version that the peer does not allow. */
+/**
+ * `label` means that no peer has a label that the schedule names. `allow` means that the version needs a permission that the
+ * peer lacks.
+ */
 type PeerWait = 'clock' | 'pause' | 'permit' | 'bundle' | 'turn' | 'adoption' | 'label' | 'allow'
 
 /**
- * What a member of a cluster waits for (SPEC X). `check`: it prepares the version. `beforeStop` and `finish`: that hook has answered "not yet", or is about to run.
- * `hook`: one of the two has failed. `unfinished`: an operator has yet to give `upstart finish`.
+ * What a member of a cluster is waiting for (SPEC X):
+ * - `check`: It is preparing the version.
+ * - `beforeStop`, `finish`: That hook has responded with "not yet", or is about to run.
+ * - `hook`: One of those two hooks has failed.
+ * - `unfinished`: An operator has not run `upstart finish` yet.
  */
 type ServerWait = 'check' | 'ready' | 'leader' | 'beforeStop' | 'finish' | 'hook' | 'unfinished'
 
-/** What a node waits for, as data and as one sentence. */
+/** What a node is waiting for, both as data and as a sentence. */
 export interface Reason {
   kind: Condition['kind'] | Constraint['kind'] | PeerWait | ServerWait
   sentence: string
-  /** Peers that it waits for, the first few. */
+  /** The first few peers that the node is waiting for. */
   peers?: readonly string[]
-  /** Hash of the statement that holds it. */
+  /** The hash of the statement that blocks the upgrade. */
   statement?: string
 }
 
@@ -33,9 +39,9 @@ export type Wait = {
   go: false
   progress: Progress
   reason: Reason
-  /** Evaluate again after this many ms; undefined: when something changes. */
+  /** The delay until the next evaluation, or undefined if only a change can end the wait. */
   inMs: number | undefined
-  /** Whether the condition holds is unknown: then `not` and `notWhile` wait, too. */
+  /** Set if it is unknown whether the condition holds. An enclosing `not` or `notWhile` then waits too. */
   unsure?: true
 }
 
@@ -43,17 +49,17 @@ export type Verdict =
   | {
       go: true
       progress: Progress
-      /** Valid for this many ms; absent: until something changes. */
+      /** How long the verdict is valid. If this is absent, it is valid until something changes. */
       forMs?: number
     }
   | Wait
 
-/** Where a condition keeps its progress, and the time since its last evaluation while the peer was up. */
+/** The context of one evaluation: the condition's key in the progress, and how long the peer has run since the last evaluation. */
 export interface Evaluation {
   readonly path: string
   readonly progress: Progress
   readonly passedMs: number
-  /** The wall clock, Unix ms: reasons name moments. */
+  /** The wall-clock time in Unix milliseconds, for the absolute times in reasons. */
   readonly now: number
 }
 
@@ -64,7 +70,7 @@ export const wait = (kind: Reason['kind'], progress: Progress, sentence: string,
   inMs
 })
 
-/** A reason without the end of its `deadline`, as this release says it and earlier ones did. */
+/** Removes the suffix that `deadline` adds to a reason, in the wording of this release or of an earlier release. */
 export const withoutDeadline = (sentence: string): string =>
   sentence.replace(/; (until \S+ at the latest|at the latest in \w+|from \S+ on peers go one by one all the same)$/, '')
 
@@ -79,8 +85,8 @@ export const earlier = (a: number | undefined, b: number | undefined): number | 
   a === undefined ? b : b === undefined ? a : Math.min(a, b)
 
 /**
- * Adds the time since the last evaluation to `key`, if `mark` shows that the same was counted then. It stops at `limitMs`:
- * progress that cannot change any more costs no write.
+ * Adds the time since the last evaluation to `key`, if `mark` shows that the same timer was running then. The total is capped
+ * at `limitMs`, so that the progress stops changing and causes no further writes.
  */
 export function countTime(
   { progress, passedMs }: Pick<Evaluation, 'progress' | 'passedMs'>,
@@ -93,7 +99,7 @@ export function countTime(
   return { ...progress, [key]: Math.min(limitMs, elapsedMs), [mark]: counting }
 }
 
-/** The progress without some keys: the same object if it has none of them. */
+/** Returns the progress without the given keys, or the same object if it has none of them. */
 export const without = (progress: Progress, ...keys: string[]): Progress =>
   keys.some((key) => key in progress)
     ? Object.fromEntries(Object.entries(progress).filter(([key]) => !keys.includes(key)))

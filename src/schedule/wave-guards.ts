@@ -1,15 +1,15 @@
 /**
- * Guards for waves (SPEC S50). A later wave looks at most at the 64 lowest peers of each earlier one, so in a large fleet most failures
- * of a wave would hold no other peer. A guard counts them all.
+ * Adds a guard to schedules with waves (SPEC S50). A wave observes at most 64 peers of each earlier wave, so in a large fleet
+ * most failures would go unnoticed. A guard counts all of them.
  */
 import { branchOf, type Condition, type Constraint, MILLION, type Schedule } from './schedule.ts'
 
 type Waves = Extract<Condition, { kind: 'waves' }>
 
-/** Constraints that a schedule can have. */
+/** The maximum number of constraints in a schedule. */
 const MAX_CONSTRAINTS = 8
 
-/** Waves that every peer follows, and those that another condition can replace or turn round. */
+/** Separates the waves that every peer must follow from the waves that an `any` can bypass or a `not` inverts. */
 function wavesIn(condition: Condition, classes: readonly string[]): { followed: Waves[]; other: Waves[] } {
   switch (condition.kind) {
     case 'waves':
@@ -34,8 +34,8 @@ function wavesIn(condition: Condition, classes: readonly string[]): { followed: 
 const isGuarded = ({ constraints }: Schedule): boolean => constraints.some(({ kind }) => kind === 'guard')
 
 /**
- * The schedule with a guard as strict as its waves, if it has waves and no guard.
- * @param classes names of the class that the schedule is for
+ * Adds a guard that is as strict as the schedule's waves, if it has waves but no guard.
+ * @param classes all names of the class that the schedule is for
  */
 export function withWaveGuard(schedule: Schedule, classes: readonly string[]): Schedule {
   const { when, constraints } = schedule

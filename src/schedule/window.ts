@@ -1,4 +1,4 @@
-/** The times of the condition `window` (SPEC S12): a cron expression in a time zone says when each one begins. */
+/** Computes the times of the `window` condition (SPEC S12). A cron expression in a time zone defines when each window opens. */
 import { Cron } from 'croner'
 
 interface WindowTimes {
@@ -6,15 +6,15 @@ interface WindowTimes {
   readonly timezone: string
 }
 
-/** A parsed expression with its runs around the last moment asked for: they answer every question until the next run. */
+/** A parsed cron expression, with its matches before and after the last queried time. They serve all queries until the next match. */
 interface Runs {
   cron: Cron
-  /** Start of the last run and of the next one, Unix ms; infinite: there is none. */
+  /** The previous and the next match in Unix milliseconds. A value is infinite if there is no such match. */
   lastMs: number
   nextMs: number
 }
 
-/** Shared by all peers of a process. Bounded, since expressions come from signed entries. */
+/** A cache that all peers in a process share. It is bounded, because the expressions come from signed entries. */
 const parsed = new Map<string, Runs>()
 const MAX_PARSED = 256
 
@@ -23,16 +23,16 @@ function runsOf({ cron, timezone }: WindowTimes): Runs {
   let found = parsed.get(key)
   if (found === undefined) {
     if (parsed.size >= MAX_PARSED) parsed.clear()
-    // Paused: only its times are needed, no timer.
+    // The job is paused, because only its times are needed and it must not start a timer.
     found = { cron: new Cron(cron, { timezone, paused: true }), lastMs: Number.NaN, nextMs: Number.NaN }
     parsed.set(key, found)
   }
   return found
 }
 
-/** What is wrong with an expression or a time zone, with the fix; undefined if it has times. */
+/** Returns what is wrong with an expression or a time zone, including the fix, or undefined if both are valid. */
 export function windowError({ cron, timezone }: WindowTimes): string | undefined {
-  // The zone first: the parser of expressions reports a bad one as a bad date.
+  // Check the zone first, because the cron parser reports a bad zone as a bad date.
   try {
     new Intl.DateTimeFormat('en', { timeZone: timezone })
   } catch {
@@ -51,7 +51,7 @@ export type DailyWindow = WindowTimes & { readonly durationMs: number }
 
 const DAY_MS = 24 * 3_600_000
 
-/** The window of "22:00-06:00" on each day in a time zone; undefined for other texts. */
+/** Parses hours such as "22:00-06:00" to a daily window in a time zone. Returns undefined for any other string. */
 export function dailyWindow(hours: string, timezone: string): DailyWindow | undefined {
   const [, ...found] = /^([01]?\d|2[0-3]):([0-5]\d)-([01]?\d|2[0-4]):([0-5]\d)$/.exec(hours) ?? []
   if (found.length === 0) return undefined
@@ -60,11 +60,11 @@ export function dailyWindow(hours: string, timezone: string): DailyWindow | unde
   return { cron: `${minute} ${hour} * * *`, timezone, durationMs: lengthMs > 0 ? lengthMs : lengthMs + DAY_MS }
 }
 
-/** Whether a window is open, and when that changes, Unix ms; Infinity: never. */
+/** Returns whether a window is open, and the Unix time at which that changes, or Infinity if it never does. */
 export function windowAt(window: DailyWindow, nowMs: number): { isOpen: boolean; untilMs: number } {
   const runs = runsOf(window)
   if (!(nowMs >= runs.lastMs && nowMs < runs.nextMs)) {
-    // `previousRuns` excludes a run at the very moment asked for.
+    // Add a millisecond, because `previousRuns` excludes a match at exactly the given time.
     runs.lastMs = runs.cron.previousRuns(1, new Date(nowMs + 1))[0]?.getTime() ?? Number.NEGATIVE_INFINITY
     runs.nextMs = runs.cron.nextRun(new Date(nowMs))?.getTime() ?? Number.POSITIVE_INFINITY
   }

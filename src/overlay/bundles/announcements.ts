@@ -1,26 +1,27 @@
 /**
- * When a peer announces the pieces that it holds, and to which neighbours (SPEC O7): a complete bundle at once, an incomplete one after a
- * pause. So fast links do not carry a message for each piece, and on slow links no rare one waits. `upload-hours.ts` may withhold it.
+ * Decides when a peer announces its pieces, and to which neighbours (SPEC O7). A complete bundle is announced at once, and a
+ * partial bundle after a short delay. The delay avoids one message per piece on fast links, without holding back rare pieces on
+ * slow links. `upload-hours.ts` may suppress an announcement.
  */
 
 import { SmallMap } from '../../small-map.ts'
 import { type Bundle, countHoldersOf } from './bundle-state.ts'
 import { PieceSet } from './piece-set.ts'
 
-/** The pause since the last announcement, if this factor more is held than was announced then. */
+/** The delay after the last announcement, if the number of pieces has grown by at least `ANNOUNCED_GROWTH` since then. */
 const ANNOUNCE_MS = 10
 const ANNOUNCED_GROWTH = 1 + 1 / 16
-/** The pause if less was added. */
+/** The delay if fewer pieces were added. */
 const ANNOUNCE_MAX_MS = 100
-/** The pause if all added pieces are common. */
+/** The delay if all added pieces are common. */
 const COMMON_MS = 1_000
-/** A piece is common if so many neighbours hold it: of eight others nearly every one has a neighbour, too, that has announced it. */
+/** A piece is common if this many neighbours have it. Nearly every other neighbour will then have heard of it from another peer. */
 const COMMON = 3
 
 export const hasNews = ({ held, announced, isRemovalUnannounced }: Bundle): boolean =>
   held.size !== announced.size || isRemovalUnannounced
 
-/** When the news is announced, ms. @param added pieces since the last announcement */
+/** Returns the time of the next announcement. @param added the pieces that were added since the last announcement */
 export function announcementAt(bundle: Bundle, added: PieceSet, now: number): number {
   const { held, announced, announcedAt, holders } = bundle
   if (held.isWhole || bundle.isRemovalUnannounced) return now
@@ -29,25 +30,26 @@ export function announcementAt(bundle: Bundle, added: PieceSet, now: number): nu
 }
 
 /**
- * Whether a neighbour receives the news: it lacks one of the added pieces, or may request what was removed. One that holds all receives
- * it only if it is to leave the fleet, which it may once another peer holds the bundle (SPEC O12).
+ * Whether a neighbour needs the announcement, because it lacks an added piece or might request a removed piece. A neighbour
+ * with the complete bundle needs it only if it is leaving the fleet, which it may not do until another peer has the bundle
+ * (SPEC O12).
  */
 export function needsNews(bundle: Bundle, added: PieceSet, peer: string, isLeaving: boolean): boolean {
   const { held, isRemovalUnannounced } = bundle
   const theirs = bundle.holders.get(peer)
   if (theirs?.isWhole) return isLeaving && held.isWhole && added.size > 0
-  // One that has announced that it holds nothing has removed the bundle, too.
+  // A neighbour that has announced an empty set has removed the bundle too, and will not request it.
   if (isRemovalUnannounced && theirs?.size !== 0) return true
   if (added.size === 0) return false
   return held.isWhole || theirs === undefined || !added.isSubsetOf(theirs)
 }
 
-/** Bundles of which one neighbour's announcements are stored. */
+/** The maximum number of unknown bundles for which one neighbour's announcements are stored. */
 const MAX_BUNDLES = 16
 
-/** What neighbours announced of bundles that the log does not name yet: the entries may be on their way (SPEC O7). */
+/** Stores announcements for bundles that are not in the upgrade log yet, because their entries may still be in transit (SPEC O7). */
 export class EarlyAnnouncements {
-  /** bundle → peer → a bit for each piece. */
+  /** The announced bit fields, by bundle and then by peer. */
   readonly #byBundle = new SmallMap<string, SmallMap<string, Uint8Array>>()
 
   set(sha256: string, peer: string, pieces: Uint8Array): void {
@@ -56,11 +58,11 @@ export class EarlyAnnouncements {
     if (count >= MAX_BUNDLES) return
     const peers = this.#byBundle.get(sha256) ?? new SmallMap()
     this.#byBundle.set(sha256, peers)
-    // A copy, since the message is part of a larger buffer.
+    // Copy the bytes, because the message is a slice of a larger buffer.
     peers.set(peer, pieces.slice())
   }
 
-  /** The log names the bundle. */
+  /** Moves the stored announcements to a bundle that has just appeared in the upgrade log. */
   moveTo({ table, holders, held }: Bundle): void {
     for (const [peer, bits] of this.#byBundle.get(table.sha256) ?? []) holders.set(peer, PieceSet.of(bits, held.count))
     this.#byBundle.delete(table.sha256)

@@ -1,9 +1,9 @@
-/** The state of the transfer of one bundle that the log names (SPEC O7). */
+/** The transfer state of one bundle from the upgrade log (SPEC O7). All times are in milliseconds. */
 import { SmallMap } from '../../small-map.ts'
 import type { BundleTable } from '../../upgrade/manifest.ts'
 import { PieceSet } from './piece-set.ts'
 
-/** What the disk held of a bundle at the start. */
+/** The part of a bundle that was on disk at startup. */
 export interface Stored {
   pieces: Uint8Array
   unpacked: boolean
@@ -19,76 +19,76 @@ export interface Choice {
 export interface PieceRequest {
   readonly from: string
   readonly requestedAt: number
-  /** When it counts as lost, ms. */
+  /** The time at which the request counts as lost. */
   deadline: number
-  /** When the piece is expected, by the neighbour's first answer, ms; undefined: it has not answered. */
+  /** The arrival time that the neighbour first estimated, or undefined if it has not responded. */
   expectedAt: number | undefined
-  /** Its deadline passed while this peer did not run. */
+  /** Whether the deadline was extended because it passed while this peer was not getting CPU time. */
   isExtended: boolean
   /**
-   * Undefined unless it was withdrawn. Then it is made `to` another neighbour once `from` has confirmed that it will not send the piece;
-   * `too late`: it is sending it.
+   * Set when the request is withdrawn. It moves to the neighbour `to` once `from` confirms that it will not send the piece.
+   * `too late` means that `from` is already sending it.
    */
   move: { readonly to: string } | 'too late' | undefined
 }
 
-/** Requests for pieces that no neighbour has announced. */
+/** The state of the search for pieces that no neighbour has announced. */
 export interface HolderSearch {
-  /** When the next one is made, ms; undefined: none is planned. */
+  /** The time of the next request, or undefined if none is scheduled. */
   at: number | undefined
   backoffMs: number
   count: number
-  /** The keeper that is dialled for the next one. */
+  /** The keeper that is being dialled for the next request. */
   dialledKeeper: string | undefined
 }
 
 export interface Bundle {
   readonly table: BundleTable
   readonly version: number
-  /** The lowest is fetched first; Infinity: it is not fetched. */
+  /** Bundles with lower values are fetched first. Infinity means that the bundle is not fetched. */
   priority: number
-  /** This peer runs its code, so it is unpacked when complete; otherwise it is only held for others. */
+  /** Whether this peer runs the bundle's code, and so unpacks it when it is complete. Otherwise it only stores it for other peers. */
   isNeeded: boolean
   held: PieceSet
 
   // ---- fetching
   readonly holders: PiecesByHolder
-  /** By piece, the oldest first. */
+  /** The outstanding requests by piece, oldest first. */
   readonly requests: SmallMap<number, PieceRequest>
-  /** Pieces that were given up at a neighbour, which may still send them: the last request of each. */
+  /** The last timed-out request for each piece. The neighbour may still send the piece. */
   readonly late: SmallMap<number, PieceRequest>
-  /** Pieces that have arrived, and that the disk verifies and stores, with their senders. */
+  /** The pieces that have arrived and are being verified and stored, each with its sender. */
   readonly storing: SmallMap<number, string>
-  /** Undefined until no neighbour is known to hold what is missing. */
+  /** This is set once no neighbour is known to have the missing pieces. */
   search: HolderSearch | undefined
 
   // ---- the disk
-  /** Copying of pieces that other bundles on this disk have in common with it; it precedes the first request. */
+  /** The state of copying the pieces that this bundle shares with other local bundles. That happens before the first request. */
   reuse: 'due' | 'under way' | 'done'
   unpacking: 'due' | 'under way' | 'done'
-  /** After a failure of the disk: when unpacking is retried, ms (undefined: that has begun), and the back-off after that. */
+  /** The time of the next attempt to unpack after a disk failure, and the following back-off. `at` is undefined during the attempt. */
   retry: { at: number | undefined; backoffMs: number } | undefined
-  /** How often its pieces did not unpack to what its hash says. */
+  /** How often the unpacked content did not match its hash. */
   failures: number
-  /** The disk had no space for it at the last attempt. */
+  /** Whether the disk was full at the last attempt. */
   isDiskFull: boolean
-  /** A sixteenth more of it is here than objects were told, and when they were told last, ms. */
+  /** Whether another sixteenth has arrived since progress was last reported to the objects, and the time of that report. */
   hasProgress: boolean
   shownAt: number
 
   // ---- sending
-  /** What neighbours were told last, and when, ms. */
+  /** The pieces in the last announcement, and its time. */
   announced: PieceSet
   announcedAt: number
-  /** It was removed, or pieces of it were lost, and neighbours were not told yet. */
+  /** Whether the bundle was removed or lost pieces since the last announcement. */
   isRemovalUnannounced: boolean
-  /** Pieces of an uploaded bundle that were not sent to any neighbour yet. */
+  /** The pieces of a bundle from an operator that have not been sent to any neighbour yet. */
   unsent: PieceSet
-  /** When a peer last requested a piece of it, ms. */
+  /** The last time at which another peer requested a piece. */
   lastRequestedAt: number
 }
 
-/** By their hashes. */
+/** The bundles, by hash. */
 export type Bundles = SmallMap<string, Bundle>
 
 export function bundleOf(table: BundleTable, version: number, stored: Stored | undefined): Bundle {
@@ -134,17 +134,18 @@ export const lengthOf = ({ table }: Bundle, index: number): number => table.leng
 
 export const isWanted = ({ held, priority }: Bundle): boolean => !held.isWhole && priority < Number.POSITIVE_INFINITY
 
-/** Pieces that are requested, or that the disk stores. */
+/** Counts the pieces that are requested or are being stored. */
 export const countInFlight = ({ requests, storing }: Bundle): number => requests.size + storing.size
 
-/** Pieces that are neither here nor in flight. */
+/** Returns the pieces that are neither stored nor in flight. */
 export const unrequested = ({ held, requests, storing }: Bundle): PieceSet =>
   held.complement([...requests.keys(), ...storing.keys()])
 
 /**
- * Like BitTorrent's super-seeding: the only source of a bundle answers with a piece that it has not sent yet, whichever was
- * requested. Its neighbours choose independently, and would request some pieces many times before others once.
- * @param isQueued whether the piece is on its way to the receiver already
+ * Chooses the piece to send, like super-seeding in BitTorrent. The only source of a bundle responds with a piece that it has
+ * not sent yet, even if another piece was requested. Its neighbours choose independently, so they would otherwise fetch some
+ * pieces several times before they fetch others at all.
+ * @param isQueued whether a piece is already queued for the receiver
  */
 export function superSeed(
   bundle: Bundle,
@@ -160,7 +161,7 @@ export function superSeed(
   return index
 }
 
-/** By neighbour, in the order of their first announcements. */
+/** The pieces of each neighbour, in the order of the neighbours' first announcements. */
 export type PiecesByHolder = SmallMap<string, PieceSet>
 
 export const holds = (holders: PiecesByHolder, peer: string, index: number): boolean =>
@@ -170,8 +171,8 @@ export const countHoldersOf = (holders: PiecesByHolder, index: number): number =
   holders.count((pieces) => pieces.has(index))
 
 /**
- * The neighbour sent a piece. If it had not announced it an announcement was lost, so it is assumed to hold all; its `lack`
- * messages correct that.
+ * Records that a neighbour sent a piece. If it had not announced the piece, an announcement was lost, so it is assumed to have
+ * all pieces. Its `lack` messages correct that assumption.
  */
 export function noteSent(holders: PiecesByHolder, peer: string, index: number, count: number): void {
   if (!holds(holders, peer, index)) holders.set(peer, PieceSet.all(count))

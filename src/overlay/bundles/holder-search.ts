@@ -1,7 +1,7 @@
 /**
- * The search for a holder (SPEC O7, B4). When nothing is in flight and no neighbour is known to hold what is missing, an announcement was
- * lost, every holder timed out once, or only keepers have the bundle. Then peers that did not announce a piece are asked for it, ever more
- * rarely.
+ * Searches for a peer that has the missing pieces of a bundle (SPEC O7, B4). The search starts when nothing is in flight and no
+ * neighbour is known to have them: an announcement was lost, every holder has timed out, or only keepers have the bundle. It
+ * requests pieces from peers that did not announce them, with exponential back-off.
  */
 import type { View } from '../gossip/view.ts'
 import type { Membership } from '../membership/membership.ts'
@@ -14,34 +14,37 @@ export interface Searcher {
   readonly context: PeerContext
   readonly view: View
   readonly membership: Membership
-  /** Undefined: this peer sends pieces at any time. */
+  /** This is undefined if the peer may send pieces at any time. */
   readonly hours: UploadHours | undefined
 }
 
-/** Returns the request to make now, or when the next one is due, ms. */
+/** Returns the request to make now, or the time of the next request. */
 export function searchHolder(searcher: Searcher, bundle: Bundle, now: number): Choice | number {
   const { context, hours } = searcher
   const { roundMaxMs, keepMs, pieceTimeoutMs } = context.limits
   bundle.search ??= { at: undefined, backoffMs: pieceTimeoutMs, count: 0, dialledKeeper: undefined }
   const { search } = bundle
-  // Stays below `keepMs`, so that a holder that does not need the bundle does not delete it between two requests.
+  // Stay below `keepMs`, so that a holder that does not need the bundle does not delete it between two requests.
   const mostMs = Math.max(Math.min(roundMaxMs, keepMs / 2), pieceTimeoutMs, hours?.pauseMs(bundle.version) ?? 0)
-  // A pause ends early if the version is hastened, a later one comes, or the clock is set.
+  // The wait ends early if the version is hastened, a later version arrives, or the clock is set.
   search.at = Math.min(search.at ?? now + search.backoffMs, now + mostMs)
   if (now < search.at) return search.at
   search.backoffMs = Math.min(2 * search.backoffMs, mostMs)
   search.at = now + search.backoffMs
   search.count += 1
   const index = context.generator.pick([...bundle.held.complement()])
-  // It may stay as it is for long, so objects say how much of it is here.
+  // The download may be stalled for a long time, so the objects should report its progress.
   context.report('stalledTransfer')
   const keeper = nextKeeper(searcher, search, bundle.table.sha256, now)
-  // A neighbour that did not send the piece in time may still hold it, and be the only one.
+  // A neighbour that did not send the piece in time may still be the only peer that has it.
   const late = (search.count + 1) % 4 > 1 ? bundle.late.get(index)?.from : undefined
   return { index, from: keeper ?? late ?? context.generator.pick(context.neighbours) }
 }
 
-/** Every other request goes to one of the bundle's keepers. One that has to be dialled first gets the next one, after `pieceTimeoutMs`. */
+/**
+ * Sends every second request to one of the bundle's keepers. If that keeper must be dialled first, it gets the following
+ * request, after `pieceTimeoutMs`.
+ */
 function nextKeeper(searcher: Searcher, search: HolderSearch, sha256: string, now: number): string | undefined {
   const { context, view, membership } = searcher
   const dialled = search.dialledKeeper

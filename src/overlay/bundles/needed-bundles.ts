@@ -1,6 +1,6 @@
 /**
- * The bundles that a peer needs for itself (SPEC B1): of the versions it runs, those on its way to the newest, future SOs, and
- * SOs that it may host for its own calls.
+ * Computes the bundles that a peer needs for itself (SPEC B1): those of the versions that it runs or will upgrade through, and
+ * those with the simulation objects that it hosts or may need for its own calls.
  */
 import { PHRASES } from '../../earlier-releases.ts'
 import { formatTime } from '../../schedule/duration.ts'
@@ -15,17 +15,17 @@ import type { PieceTransfer } from './transfer.ts'
 
 type NeedingObject = Pick<ObjectView, 'state' | 'pastOf'>
 
-/** Priorities of bundles for the upgrade under way, and of all others; the lower is fetched first. */
+/** The base priorities for the upgrade in progress and for all other bundles. Lower values are fetched first. */
 const [CURRENT_UPGRADE, OTHERS] = [0, 1_000_000]
 const NONE: readonly LineageVersion[] = []
 
-/** The version that an object is on its way to; 0 if there is none, or it has arrived and only has to serve. */
+/** Returns the version that an object is upgrading to, or 0 if there is none or the upgrade is already committed. */
 export function wayOf({ current, phase }: ObjectState): number {
-  // By its entry: on a branch of a fork the version may have the same number.
+  // Compare entries, because a version on another branch of a fork may have the same number.
   return 'entry' in phase && phase.entry !== current?.entry ? phase.target : 0
 }
 
-/** Bundle → its priority; among equals the oldest version is fetched first. */
+/** Returns the priority of each needed bundle. Within each base priority, the oldest version is fetched first. */
 export function neededBundles(log: UpgradeLog, objects: Iterable<NeedingObject>): Map<string, number> {
   const needed = new Map<string, number>()
   const add = (entry: Entry | undefined, base: number): void => {
@@ -33,7 +33,7 @@ export function neededBundles(log: UpgradeLog, objects: Iterable<NeedingObject>)
     const { sha256 } = entry.manifest.bundle
     needed.set(sha256, Math.min(needed.get(sha256) ?? Number.POSITIVE_INFINITY, base + entry.version))
   }
-  // Peers that join install the newest version, so every peer holds it for them.
+  // New peers install the newest version, so every peer stores it for them.
   add(log.chain.at(-1), OTHERS)
   for (const object of objects) {
     const { current, futures, simulated } = object.state
@@ -55,9 +55,9 @@ export function neededBundles(log: UpgradeLog, objects: Iterable<NeedingObject>)
 }
 
 /**
- * Upgrades whose code a node with this state needs to reach `target`: one for each step, and those that bring the past SOs it
- * will serve. A replaced upgrade that brings none is not needed. A node on another branch of a fork steps directly to `target`
- * (SPEC R3), so it needs all past SOs.
+ * Returns the upgrades whose code an object needs to reach `target`: one for each step, and those that contain the past
+ * simulation objects that it will serve. A replaced upgrade is skipped unless it contains such an object. A node on another
+ * branch of a fork steps directly to `target` (SPEC R3), so it needs all past simulation objects.
  */
 export function upgradePath(object: NeedingObject, target: LineageVersion, log: UpgradeLog): LineageVersion[] {
   const { schema } = log
@@ -73,12 +73,12 @@ export function upgradePath(object: NeedingObject, target: LineageVersion, log: 
   return path
 }
 
-/** The upgrades whose bundles have the past SOs of these versions: the past SO of a version is in that of the upgrade from it. */
+/** Returns the upgrades that contain the past simulation objects for these versions. Each is in the upgrade that follows its version. */
 function bringingPast(versions: readonly LineageVersion[], past: readonly number[]): readonly LineageVersion[] {
   if (past.length === 0) return NONE
   const bringing: LineageVersion[] = []
   let next = 0
-  // Both are ascending.
+  // Both lists are in ascending order.
   for (const version of past) {
     while (next < versions.length && versions[next]!.version <= version) next += 1
     if (next < versions.length) bringing.push(versions[next]!)
@@ -86,7 +86,7 @@ function bringingPast(versions: readonly LineageVersion[], past: readonly number
   return bringing
 }
 
-/** Why an upgrade to `target` waits for a bundle; undefined if all are unpacked. */
+/** Returns why an upgrade to `target` is waiting for a bundle, or undefined if all its bundles are unpacked. */
 export function missingBundle(
   object: NeedingObject,
   target: LineageVersion,
@@ -104,7 +104,7 @@ export function missingBundle(
   return undefined
 }
 
-/** Why this peer must not run an upgrade's code: its operator does not allow what it needs (SPEC H11). Undefined if it may. */
+/** Returns why this peer may not run an upgrade's code, or undefined if its operator grants all required permissions (SPEC H11). */
 export function refusedPermission(target: LineageVersion, allowed: readonly string[] | undefined): string | undefined {
   const { needs } = target.upgrade
   if (needs === undefined || allowed === undefined) return undefined

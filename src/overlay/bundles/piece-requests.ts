@@ -1,6 +1,7 @@
 /**
- * The pieces that a peer requests (SPEC O7): a few at a time, by the bundles' priority, and rarest first as in BitTorrent (`choosePiece`).
- * A request that is not answered in time is given up, and one that waits at a slow neighbour moves to a faster one.
+ * Decides which pieces a peer requests, and from whom (SPEC O7). It keeps a few requests in flight, ordered by the priority of
+ * the bundles and then rarest first, as in BitTorrent. A request is abandoned if it times out, and moves to a faster neighbour
+ * if it is queued at a slow one.
  */
 
 import type { Generator } from '../../prng.ts'
@@ -25,27 +26,31 @@ import type { PieceSet } from './piece-set.ts'
 import { ResponseTimes } from './response-times.ts'
 
 /**
- * Most requests that wait at one neighbour. Fewer where many neighbours hold the bundle, and for small bundles: a request that
- * waits in the source's queue is served by the source, though another neighbour could have served it by then.
+ * The maximum number of outstanding requests to one neighbour. The limit is lower for small bundles and when many neighbours
+ * have the bundle, because a request that is queued at the origin is served by the origin even if another neighbour gets the
+ * piece meanwhile.
  */
 const MAX_REQUESTS_PER_NEIGHBOUR = 4
-/** A neighbour may promise a piece within this time at most. */
+/** The longest wait that a neighbour's estimate can cause. */
 const MAX_WAIT_MS = 60 * 60_000
 const NEVER = Number.POSITIVE_INFINITY
 
 /**
- * What may lead to another request, after a search for pieces to request. With `nothing` all missing pieces are requested; with `room`
- * as many as may be at once; with `holder` no neighbour has the others, or time for them; with `anything` requests wait at slow
- * neighbours, and may move at any time.
+ * What has to change before another request is possible:
+ * - `nothing`: All missing pieces have been requested.
+ * - `room`: The limit on requests in flight has been reached.
+ * - `holder`: No neighbour has the remaining pieces and spare capacity.
+ * - `anything`: Requests are queued at slow neighbours, and may move at any time.
  */
 type Awaited = 'nothing' | 'room' | 'holder' | 'anything'
 
+/** Tracks the outstanding requests for all bundles. Each piece has at most one outstanding request. */
 export class PieceRequests {
   readonly #context: PeerContext
   readonly #searcher: Searcher
   readonly #bundles: Bundles
   readonly #responses = new ResponseTimes()
-  /** When the next search for pieces to request is due, ms; it is due at once after a change that may lead to a request. */
+  /** The time of the next search for pieces to request. It is set to 0 by any change that may allow a request. */
   #searchAt = 0
   #awaited: Awaited = 'nothing'
 
@@ -55,7 +60,7 @@ export class PieceRequests {
     this.#bundles = bundles
   }
 
-  /** Something changed that may lead to another request. */
+  /** Schedules a search, because something has changed that may allow another request. */
   searchAgain(): void {
     this.#searchAt = 0
     this.#context.report('transfer')
@@ -63,12 +68,12 @@ export class PieceRequests {
 
   // ---- what neighbours send
 
-  /** A neighbour is known to hold other pieces. */
+  /** Handles a change in the set of pieces that a neighbour has. */
   onAnnounced(peer: string, bundle: Bundle): void {
     if (this.#mayRequestFrom(peer, bundle)) this.searchAgain()
   }
 
-  /** The neighbour does not hold the piece, or confirms that it does not send one that was withdrawn. */
+  /** Handles a neighbour that does not have a piece, or that confirms the withdrawal of a request. */
   onLack(from: string, bundle: Bundle, index: number, now: number): void {
     this.searchAgain()
     const request = bundle.requests.get(index)
@@ -80,7 +85,7 @@ export class PieceRequests {
       this.#request(bundle, { index, from: move.to }, now)
   }
 
-  /** The neighbour will send the piece, but not at once. */
+  /** Handles a neighbour's notice that it has queued the piece and will send it later. */
   onQueued(from: string, bundle: Bundle, { index, waitMs }: MessageOf<'queued'>, now: number): void {
     const request = bundle.requests.get(index)
     if (request?.from !== from) return
@@ -92,7 +97,7 @@ export class PieceRequests {
     request.deadline = Math.min(now + waitMs + graceMs, request.requestedAt + MAX_WAIT_MS)
   }
 
-  /** Returns whether the piece is new, and is to be stored. It may come after its deadline, since on a slow link all are late. */
+  /** Returns whether the piece is new and should be stored. A late piece is accepted, because on a slow link every piece is late. */
   onPiece(from: string, bundle: Bundle, index: number, now: number): boolean {
     if (bundle.storing.get(index) === from) return false
     const request = bundle.requests.get(index)
@@ -103,12 +108,12 @@ export class PieceRequests {
     noteSent(bundle.holders, from, index, bundle.held.count)
     bundle.requests.delete(index)
     bundle.storing.set(index, from)
-    // It has time again, for any bundle.
+    // The neighbour has spare capacity again, which any bundle can use.
     if (this.#bundles.some((one) => this.#mayRequestFrom(from, one))) this.searchAgain()
     return true
   }
 
-  /** The request that a piece answers which is not awaited from its sender: one that was given up, else the oldest, by super-seeding. */
+  /** Finds the request that an unexpected piece responds to. It is either a timed-out request or, with super-seeding, the oldest one. */
   #answeredInstead(from: string, { late, requests }: Bundle, index: number): PieceRequest | undefined {
     const givenUp = late.get(index)
     if (givenUp?.from === from) {
@@ -124,15 +129,15 @@ export class PieceRequests {
     return undefined
   }
 
-  /** A piece has left the disk's queue. @param isStored false: it is missing again */
+  /** Handles the end of a piece's write to disk. @param isStored false if the write failed, so that the piece is missing again */
   onStoringEnded(bundle: Bundle, isStored: boolean): void {
-    // While neighbours are awaited another piece on the disk changes nothing for them, unless it was the last one in flight.
+    // A stored piece allows no new request while the search waits for neighbours, unless it was the last piece in flight.
     const isAwaiting = this.#awaited === 'nothing' || (this.#awaited === 'holder' && countInFlight(bundle) > 0)
     if (isAwaiting && isStored) this.#context.report('transfer')
     else this.searchAgain()
   }
 
-  /** A neighbour will not answer. What it sent already is still stored. */
+  /** Drops the requests to a neighbour that has disconnected. The pieces that it has already sent are still stored. */
   forget(peer: string): void {
     this.searchAgain()
     this.#responses.forget(peer)
@@ -142,7 +147,7 @@ export class PieceRequests {
     }
   }
 
-  /** Whether a search may find a piece of this bundle to request from a neighbour that has announced or sent one. */
+  /** Whether a search could find a piece of this bundle to request from a neighbour that has just announced or sent a piece. */
   #mayRequestFrom(peer: string, bundle: Bundle): boolean {
     if (this.#awaited === 'nothing' || this.#awaited === 'room' || !isWanted(bundle)) return false
     const theirs = bundle.holders.get(peer)
@@ -150,7 +155,7 @@ export class PieceRequests {
     return this.#awaited === 'anything' || !unrequested(bundle).isDisjointFrom(theirs)
   }
 
-  /** Pieces that a neighbour is to send. */
+  /** Counts the pieces that are expected from a neighbour. */
   #countRequests(peer: string): number {
     let count = 0
     this.#bundles.forEach(({ requests }) => {
@@ -159,7 +164,7 @@ export class PieceRequests {
     return count
   }
 
-  /** Most requests for a bundle that wait at one neighbour: its share of all. */
+  /** Returns the maximum number of requests to one neighbour for this bundle, which is its fair share of all requests. */
   #mostRequests({ held, holders }: Bundle): number {
     const share = this.#context.limits.piecesInFlight / holders.count((pieces) => pieces.size > 0)
     return Math.min(MAX_REQUESTS_PER_NEIGHBOUR, Math.ceil(held.count / 16), Math.ceil(share))
@@ -167,7 +172,7 @@ export class PieceRequests {
 
   // ---- the search for pieces to request
 
-  /** Gives overdue requests some more time, each once. */
+  /** Extends the deadline of each overdue request, but only once. */
   extendOverdue(now: number, byMs: number): void {
     for (const { requests } of this.#bundles.values())
       for (const request of requests.values()) {
@@ -177,13 +182,13 @@ export class PieceRequests {
       }
   }
 
-  /** Returns when to run again without a change, ms. */
+  /** Returns the time of the next run. */
   tick(now: number): number {
     if (this.#searchAt <= now || this.#awaited === 'anything' || this.#isPaused(now)) this.#searchAt = this.#search(now)
     return this.#searchAt
   }
 
-  /** The search for a holder waits for the upload hours. What ends that early wakes this component, and does not call `searchAgain`. */
+  /** Whether the search for a holder is waiting for the upload hours. Events that end this wait early do not call `searchAgain`. */
   #isPaused(now: number): boolean {
     if (this.#searcher.hours === undefined || this.#awaited !== 'holder') return false
     return this.#searchAt > now + this.#context.limits.roundMaxMs
@@ -224,7 +229,7 @@ export class PieceRequests {
     return next
   }
 
-  /** Pieces that another complete bundle has in common are copied first (SPEC U11). True while the driver does so. */
+  /** Starts copying the pieces that a complete local bundle shares with this one (SPEC U11). Returns true until the copying is done. */
   #isReusing(bundle: Bundle): boolean {
     if (bundle.reuse !== 'due') return bundle.reuse === 'under way'
     const hasSome = this.#bundles.some(({ held, table }) => held.isWhole && sharePieces(bundle.table, table))
@@ -247,7 +252,7 @@ export class PieceRequests {
     return sources
   }
 
-  /** Returns the deadline, ms. */
+  /** Sends a request and returns its deadline. */
   #request({ requests, table }: Bundle, { index, from }: Choice, now: number): number {
     const deadline = now + this.#responses.patienceMs(from, this.#context.limits.pieceTimeoutMs)
     requests.set(index, requestOf(from, now, deadline))
@@ -259,7 +264,7 @@ export class PieceRequests {
     this.#context.outbox.send({ type: 'send', to: from, message: { kind: 'withdraw', bundle: table.sha256, index } })
   }
 
-  /** What was not answered in time is requested elsewhere. Returns the next deadline, ms. */
+  /** Abandons the requests that have timed out, so that their pieces are requested elsewhere. Returns the next deadline. */
   #giveUpOverdue(bundle: Bundle, now: number): number {
     let next = NEVER
     bundle.requests.forEach((request, index) => {
@@ -280,8 +285,8 @@ export class PieceRequests {
   }
 
   /**
-   * A neighbour that could send more takes over what would take much longer elsewhere. It is asked only when the other one has
-   * confirmed that it does not send the piece, so none travels twice. Returns by when it has to, ms.
+   * Moves slow requests to faster neighbours with spare capacity. The new neighbour is asked only after the old one has
+   * confirmed the withdrawal, so no piece is sent twice. Returns the deadline for that confirmation.
    */
   #moveSlowRequests(bundle: Bundle, sources: readonly Source[], now: number): number {
     const leastMs = this.#leastExpectedMs(sources)
@@ -302,7 +307,7 @@ export class PieceRequests {
     return next
   }
 
-  /** A free neighbour that would need at most half of the time that is left; of several the fastest. */
+  /** Returns the fastest free neighbour that would need at most half of the request's remaining time. */
   #fasterHolder(sources: readonly Source[], index: number, request: PieceRequest, now: number): string | undefined {
     let fastest: string | undefined
     let leastMs = remainingMs(request, now) / 2
@@ -320,26 +325,26 @@ export class PieceRequests {
     return sources.reduce((leastMs, source) => Math.min(leastMs, this.#expectedMs(source)), NEVER)
   }
 
-  /** How long a request would take that moves to this neighbour, ms; Infinity if none may. */
+  /** Returns how long a request would take if it moved to this neighbour, or Infinity if it cannot move there. */
   #expectedMs(source: Source): number {
     if (!isFree(source) || source.isDoubted) return NEVER
     return this.#responses.expectedMs(source.peer) ?? this.#context.limits.pieceTimeoutMs
   }
 }
 
-/** The neighbour whose time a request takes. */
+/** Returns the neighbour whose capacity a request uses. */
 const senderOf = ({ from, move }: PieceRequest): string => (typeof move === 'object' ? move.to : from)
 
-/** The neighbour has said when it will send the piece. */
+/** Whether the neighbour has said when it will send the piece. */
 const isPromised = ({ expectedAt }: PieceRequest): boolean => expectedAt !== undefined
 
 const mayMove = (request: PieceRequest): boolean => isPromised(request) && request.move === undefined
 
-/** It has taken twice as long as the neighbour said at first. */
+/** Whether the piece has taken twice as long as the neighbour first estimated. */
 const isBroken = ({ expectedAt, requestedAt }: PieceRequest, now: number): boolean =>
   expectedAt !== undefined && now - requestedAt > 2 * (expectedAt - requestedAt)
 
-/** How long a promised piece will take, ms. What is overdue may take as long again. */
+/** Estimates the remaining time of a promised piece. An overdue piece is assumed to take as long again as it has so far. */
 const remainingMs = ({ expectedAt = 0, requestedAt }: PieceRequest, now: number): number =>
   expectedAt > now ? expectedAt - now : now - requestedAt
 
@@ -347,9 +352,9 @@ const remainingMs = ({ expectedAt = 0, requestedAt }: PieceRequest, now: number)
 export interface Source {
   readonly peer: string
   readonly pieces: PieceSet
-  /** For how many more pieces it may be asked. */
+  /** The number of further requests that the neighbour may be sent. */
   room: number
-  /** It broke a promise lately. */
+  /** Whether the neighbour has recently missed a deadline or its own estimate. */
   readonly isDoubted: boolean
 }
 
@@ -359,7 +364,7 @@ function addRoom(sources: readonly Source[], peer: string, by: number): void {
   for (const source of sources) if (source.peer === peer) source.room += by
 }
 
-/** What only doubted neighbours hold is requested from these, after all else. */
+/** Chooses a piece and a neighbour. A doubted neighbour is asked last, and only for pieces that no other neighbour has. */
 export function choosePiece(missing: PieceSet, sources: readonly Source[], generator: Generator): Choice | undefined {
   const trusted = sources.filter(({ isDoubted }) => !isDoubted)
   const choice = pickRarest(missing, trusted, generator)
@@ -368,8 +373,9 @@ export function choosePiece(missing: PieceSet, sources: readonly Source[], gener
 }
 
 /**
- * The rarest of the missing pieces that a free neighbour holds, ties at random. A neighbour that holds only a part is preferred: one
- * that holds all is mostly the origin, whose upload serves the fleet better with pieces that no other peer holds.
+ * Picks the rarest missing piece that a free neighbour has, and breaks ties at random. It prefers neighbours with a partial
+ * bundle. A neighbour with the complete bundle is usually the origin, whose bandwidth is better spent on pieces that no other
+ * peer has.
  */
 function pickRarest(missing: PieceSet, sources: readonly Source[], generator: Generator): Choice | undefined {
   const free = sources.filter(isFree)

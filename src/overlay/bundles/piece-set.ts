@@ -1,15 +1,16 @@
 /**
- * A set of pieces of one bundle, with the operations of `Set`. It is immutable. A bundle has thousands of pieces, and a peer compares its
- * set with those of its neighbours for each one that arrives: so the set is a bit field, and its operations take 32 pieces at a time.
+ * An immutable set of the pieces of one bundle, with operations like those of `Set`. A bundle has thousands of pieces, and a
+ * peer compares its set with its neighbours' sets whenever a piece arrives. The set is therefore a bit field, which is
+ * processed 32 pieces at a time.
  */
 
-/** A bit for each piece, 32 in each integer, the first piece in the lowest bit. */
+/** One bit for each piece, with 32 bits in each integer. The first piece is the lowest bit. */
 type Words = readonly number[]
 
 export class PieceSet implements Iterable<number> {
-  /** Nearly all sets are empty or whole, and there is one of each for a number of pieces. */
+  /** The shared empty and full set for each number of pieces. Nearly all sets are one of the two. */
   static readonly #ends = new Map<number, { none: PieceSet; all: PieceSet }>()
-  /** Pieces of the bundle. */
+  /** The total number of pieces in the bundle. */
   readonly count: number
   readonly size: number
   readonly #words: Words
@@ -28,7 +29,7 @@ export class PieceSet implements Iterable<number> {
     return PieceSet.#endsOf(count).all
   }
 
-  /** @param bits like those of `bits`, of any length; bits beyond the last piece are ignored */
+  /** @param bits a bit field in the format of the `bits` property. It may have any length; bits beyond the last piece are ignored. */
   static of(bits: Uint8Array, count: number): PieceSet {
     const all = PieceSet.all(count)
     return all.#withWords(all.#words.map((used, at) => used & wordOf(bits, at)))
@@ -70,7 +71,7 @@ export class PieceSet implements Iterable<number> {
     return this.#withWords(this.#words.with(index >>> 5, this.#words[index >>> 5]! & ~bitOf(index)))
   }
 
-  /** All pieces of the bundle but these and `others`. */
+  /** Returns the pieces of the bundle that are neither in this set nor in `others`. */
   complement(others: Iterable<number> = []): PieceSet {
     const words = PieceSet.all(this.count).#words.map((used, at) => used & ~this.#words[at]!)
     for (const index of others) words[index >>> 5]! &= ~bitOf(index)
@@ -96,7 +97,7 @@ export class PieceSet implements Iterable<number> {
     })
   }
 
-  /** Those of these pieces that at least one of `sets` has. */
+  /** Returns the pieces of this set that are in at least one of `sets`. */
   inAnyOf(sets: readonly PieceSet[]): PieceSet {
     if (sets.some((set) => set.isWhole)) return this
     const union = this.#words.map(() => 0)
@@ -104,13 +105,13 @@ export class PieceSet implements Iterable<number> {
     return this.#withWords(union)
   }
 
-  /** Those of these pieces that the fewest of `sets` have. */
+  /** Returns the pieces of this set that are in the fewest of `sets`. */
   rarestIn(sets: readonly PieceSet[]): PieceSet {
     if (this.size <= 1) return this
-    // How many sets have each piece, as binary numbers: `digits[0]` has the lowest digit of all pieces.
+    // Count the sets that have each piece, in bit-sliced binary counters. `digits[0]` holds the lowest bit of every counter.
     const digits: number[][] = []
     for (const set of sets) {
-      // It makes no piece rarer than another.
+      // A full set adds one to every counter, so it does not affect the order.
       if (set.isWhole) continue
       for (let at = 0; at < this.#words.length; at++) {
         for (let carry = set.#words[at]! & this.#words[at]!, place = 0; carry !== 0; place++) {
@@ -121,7 +122,7 @@ export class PieceSet implements Iterable<number> {
         }
       }
     }
-    // From the highest digit down: pieces with a 0 there, if any, are rarer than the others.
+    // Starting with the highest bit, keep only the pieces whose counter has a 0 there, if there are any.
     let rarest = this.#words
     for (const digit of digits.reverse()) {
       const rarer = rarest.map((word, at) => word & ~digit[at]!)
@@ -130,7 +131,7 @@ export class PieceSet implements Iterable<number> {
     return this.#withWords(rarest)
   }
 
-  /** The piece with so many before it. @param nth below `size` */
+  /** Returns the nth piece of the set, counting from 0. @param nth must be less than `size` */
   at(nth: number): number {
     let [at, left] = [0, nth]
     for (; left >= bitsIn(this.#words[at]!); at++) left -= bitsIn(this.#words[at]!)
@@ -143,7 +144,7 @@ export class PieceSet implements Iterable<number> {
     for (let index = 0; index < this.count; index++) if (this.has(index)) yield index
   }
 
-  /** As in BitTorrent's `bitfield`, but the lowest bit of the first byte is piece 0. */
+  /** The set as a bit field like BitTorrent's, except that piece 0 is the lowest bit of the first byte. */
   get bits(): Uint8Array {
     const bits = new Uint8Array(Math.ceil(this.count / 8))
     for (let at = 0; at < bits.length; at++) bits[at] = this.#words[at >> 2]! >>> (8 * (at & 3))
@@ -156,14 +157,14 @@ const lowestOf = (word: number): number => 31 - Math.clz32(word & -word)
 const withoutLowest = (word: number): number => word & (word - 1)
 const lowestBits = (count: number): number => (count >= 32 ? -1 : ~(-1 << count))
 
-/** Pieces 32·at to 32·at + 31 of a message's bits. */
+/** Returns the bits for the pieces 32·at to 32·at + 31 from a message's bit field. */
 function wordOf(bits: Uint8Array, at: number): number {
   let word = 0
   for (let byte = Math.min(4 * at + 4, bits.length) - 1; byte >= 4 * at; byte--) word = (word << 8) | bits[byte]!
   return word
 }
 
-/** Adds up neighbouring bits, then pairs, and so on. */
+/** Counts the set bits by adding adjacent bits, then adjacent pairs, and so on. */
 function bitsIn(word: number): number {
   const pairs = word - ((word >>> 1) & 0x55555555)
   const fours = (pairs & 0x33333333) + ((pairs >>> 2) & 0x33333333)

@@ -1,28 +1,28 @@
 /**
- * How long neighbours take to send a requested piece (SPEC O7). On a thin line that is a minute, on a fast one some
- * milliseconds: a request counts as lost by what its neighbour has shown.
+ * Tracks how long each neighbour takes to send a requested piece (SPEC O7). That can be a minute on a slow link and a few
+ * milliseconds on a fast link, so the timeout of a request depends on the neighbour's history. All times are in milliseconds.
  */
 import { SmallMap } from '../../small-map.ts'
 
-/** A neighbour's piece may take so many times longer than its last ones. */
+/** A piece may take this many times as long as the neighbour's recent pieces. */
 const TOLERANCE = 3
-/** Longest patience, ms. */
+/** The maximum timeout of a request. */
 const MAX_PATIENCE_MS = 30 * 60_000
-/** After a broken promise a neighbour is asked last for twice this time, ms, and twice as long after each further one. */
+/** After a missed deadline, a neighbour is asked last for twice this time. The period doubles with each further miss. */
 const DOUBT_MS = 10_000
 const MAX_DOUBLINGS = 8
 
 interface Times {
-  /** From request to arrival, of the latest pieces, ms; 0: none has come. */
+  /** The smoothed time from request to arrival of recent pieces, or 0 if no piece has arrived. */
   tookMs: number
-  /** The same of the next piece, by the neighbour's last word. */
+  /** The expected time for the next piece, from the last arrival or the neighbour's last estimate. */
   expectedMs: number
 }
 
 interface Doubt {
-  /** Pieces in a row that did not come as promised. */
+  /** The number of consecutive pieces that were late. */
   readonly broken: number
-  /** Until when the neighbour is therefore asked last, ms. */
+  /** The neighbour is asked last until this time. */
   readonly until: number
 }
 
@@ -37,12 +37,12 @@ export class ResponseTimes {
     this.#doubts.delete(peer)
   }
 
-  /** The neighbour has said how long the piece will have taken. */
+  /** Records the neighbour's estimate of the total time from request to arrival. */
   onPromise(peer: string, expectedMs: number): void {
     this.#of(peer).expectedMs = expectedMs
   }
 
-  /** A piece did not come in time. */
+  /** Records that a piece was late. */
   onBroken(peer: string, now: number): void {
     const broken = Math.min((this.#doubts.get(peer)?.broken ?? 0) + 1, MAX_DOUBLINGS)
     this.#doubts.set(peer, { broken, until: now + DOUBT_MS * 2 ** broken })
@@ -52,12 +52,12 @@ export class ResponseTimes {
     return now < (this.#doubts.get(peer)?.until ?? 0)
   }
 
-  /** How long the next piece will take, ms; undefined: not known. */
+  /** Returns how long the next piece is expected to take, or undefined if that is unknown. */
   expectedMs(peer: string): number | undefined {
     return this.#times.get(peer)?.expectedMs || undefined
   }
 
-  /** After this time without an answer a request counts as lost, ms. */
+  /** Returns the timeout for a request to this neighbour. */
   patienceMs(peer: string, leastMs: number): number {
     return Math.min(MAX_PATIENCE_MS, Math.max(leastMs, TOLERANCE * (this.#times.get(peer)?.tookMs ?? 0)))
   }

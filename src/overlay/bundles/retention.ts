@@ -1,6 +1,6 @@
 /**
- * Which bundles a peer stores (SPEC B1 to B6): those that it needs itself and, for late and returning peers, those that it is a
- * keeper of by rendezvous hashing.
+ * Decides which bundles a peer fetches, keeps and deletes (SPEC B1 to B6). A peer stores the bundles that it needs itself. It
+ * also stores those for which it is a keeper (`keepers.ts`), for the benefit of peers that join late or come back.
  */
 
 import { listOf, SmallMap, SmallSet } from '../../small-map.ts'
@@ -11,35 +11,35 @@ import { isKeeper } from './keepers.ts'
 import { neededBundles, wayOf } from './needed-bundles.ts'
 import { PieceTransfer } from './transfer.ts'
 
-/** Least time between two assignments of duties while only the view changes. */
+/** The minimum time between two assignments of bundles to keep, if only the view has changed. */
 const REASSIGN_MS = 60_000
-/** What is due may wait so long for another wake of the peer, ms: no other peer waits for it. */
+/** Due work may be delayed this long to share a timer with another component, because no other peer waits for it. */
 export const PATIENCE_MS = 10 * 60_000
-/** A bundle of which a piece was requested within this time is still being fetched, ms. */
+/** A bundle counts as being downloaded by another peer for this long after the last request for one of its pieces. */
 const FETCHING_MS = 10 * 60_000
 const NOTHING: readonly unknown[] = []
-/** Priority of bundles that are only kept for others: after all needed ones. */
+/** The base priority of bundles that are only kept for other peers. They are fetched after all needed bundles. */
 const KEEPER_PRIORITY = 2_000_000
 
 export class BundleRetention {
   readonly pieces: PieceTransfer
   readonly #context: PeerContext
   readonly #view: View
-  /** Inputs of the last assignment of duties: size of log and statements, states of objects, the view's counter; and its time, ms. */
+  /** The inputs of the last assignment, which are used to detect changes, and the time of that assignment. */
   #seenWords = -1
   #seenObjects: readonly unknown[] = NOTHING
   #seenView = -1
   #assignedAt = 0
-  /** A change of the view waits for the next assignment. */
+  /** Whether an assignment is already scheduled because the view has changed. */
   #isPlanned = false
-  /** Bundle that is held without a duty to keep it → since when, ms. Not persisted: a restart only prolongs its life. */
+  /** The time since which each stored bundle has been unneeded. It is not persisted, because a restart only delays the deletion. */
   readonly #idleSince = new SmallMap<string, number>()
-  /** The log names a bundle that this peer does not need. */
+  /** Whether the upgrade log contains a bundle that this peer does not need. */
   #hasUnneeded = false
-  /** Bundle → whether this peer is a keeper of it, by the view as of `#rankedView`. */
+  /** Whether this peer is a keeper of each bundle. The cache is valid while the view's change counter equals `#rankedView`. */
   readonly #keeps = new SmallMap<string, boolean>()
   #rankedView = -1
-  /** Bundles removed for lack of disk space; this process does not keep them for others again (SPEC B8). */
+  /** The bundles that were removed because the disk was full. This process does not keep them for other peers again (SPEC B8). */
   readonly #evicted = new SmallSet<string>()
 
   constructor(context: PeerContext, view: View, membership: Membership) {
@@ -48,22 +48,22 @@ export class BundleRetention {
     this.pieces = new PieceTransfer(context, view, membership)
   }
 
-  /** Whether a change of the view may lead to other duties: keepers are chosen among the peers in it. */
+  /** Whether a change of the view could change which bundles this peer keeps, since keepers are chosen from the view. */
   get watchesView(): boolean {
     return this.#hasUnneeded && !this.#isPlanned
   }
 
-  /** The next `tick` assigns all duties again, unless a change of the view waits for that (SPEC M76). */
+  /** Makes the next `tick` redo the assignment, unless one is already scheduled for a change of the view (SPEC M76). */
   recheck(): void {
     if (this.#view.changes === this.#seenView) this.#seenWords = -1
   }
 
-  /** Bundles of new entries are known from now on. What is done with them follows from what the objects of this peer are to run. */
+  /** Registers the bundles of new entries. The next `tick` decides whether to fetch them. */
   register(): void {
     for (const { manifest, version } of this.#context.log.entries()) this.pieces.register(manifest.bundle, version)
   }
 
-  /** Decides what is fetched and what is removed. Returns when the next decision is to be made at the latest, ms. */
+  /** Decides what to fetch and what to remove. Returns the latest time for the next run. */
   tick(now: number): number {
     const view = this.#view
     const hasMoved = this.#hasMoved()
@@ -79,8 +79,8 @@ export class BundleRetention {
   }
 
   /**
-   * Why a peer must not leave the fleet yet; undefined if it may. It may hold the only copy of the newest bundle, which every peer needs, or
-   * of an earlier one that neighbours are still fetching (SPEC O12).
+   * Why this peer must not leave the fleet yet, or undefined if it may. It may have the only copy of the newest bundle, which
+   * every peer needs, or of an older bundle that neighbours are still fetching (SPEC O12).
    */
   get soleCopy(): string | undefined {
     const { log, statements, neighbours, time } = this.#context
@@ -98,8 +98,9 @@ export class BundleRetention {
   }
 
   /**
-   * Removes one bundle after the disk was too full for `sha256`, whose transfer is then retried (SPEC B8). Idle bundles go first,
-   * longest idle first; then, if `sha256` is needed, those that are kept for others, oldest version first.
+   * Removes one bundle because the disk was too full for `sha256`, whose transfer is then retried (SPEC B8). The bundle that
+   * has been unneeded the longest is removed first. If there is none and `sha256` is needed, the oldest bundle that is kept for
+   * other peers goes.
    */
   freeSpace(sha256: string): void {
     const idle = [...this.#idleSince].sort((a, b) => a[1] - b[1]).map(([one]) => one)
@@ -132,7 +133,7 @@ export class BundleRetention {
       const mayKeep = !statements.forgotten(entry.hash) && !this.#evicted.has(sha256)
       if (mayKeep && this.#isKeeperOf(sha256)) kept.add(sha256)
     }
-    // A second loop, since two entries may name one bundle: it is kept if either says so.
+    // This needs a second loop, because two entries may name the same bundle. It is kept if either entry requires that.
     for (const entry of log.entries()) {
       const { sha256 } = entry.manifest.bundle
       const priority = needed.get(sha256) ?? (kept.has(sha256) ? KEEPER_PRIORITY + entry.version : undefined)
@@ -142,7 +143,7 @@ export class BundleRetention {
     }
   }
 
-  /** Looked up in the hashes of all known peers only after a change of the view. */
+  /** Caches the result until the view changes, because computing it hashes all known peers. */
   #isKeeperOf(sha256: string): boolean {
     const view = this.#view
     if (this.#rankedView !== view.changes) this.#keeps.clear()
@@ -162,7 +163,7 @@ export class BundleRetention {
       if (at > now) next = Math.min(next, at)
       else if (this.pieces.remove(sha256)) this.#idleSince.delete(sha256)
       else {
-        // The disk works on it.
+        // The bundle is being written or unpacked, so try again later.
         this.#idleSince.set(sha256, now)
         next = Math.min(next, now + this.#context.limits.keepMs)
       }
@@ -170,10 +171,10 @@ export class BundleRetention {
     return next
   }
 
-  /** Whether an input of the duties changed since the last call. */
+  /** Whether an input of the assignment has changed since the last call. */
   #hasMoved(): boolean {
     const { log, statements, hosted } = this.#context
-    // Each of the three only grows.
+    // All three numbers only grow, so their sum changes whenever one of them does.
     const words = log.size + statements.size + this.pieces.arrivals
     // States are immutable, so an unchanged part is the same object.
     const parts: unknown[] = []

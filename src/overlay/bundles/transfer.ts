@@ -1,7 +1,7 @@
 /**
- * Transfer of bundles in pieces, as in BitTorrent (SPEC O7): neighbours announce what they hold (`announcements.ts`), the rarest piece is
- * requested first (`piece-requests.ts`) and sent first (`upload-queue.ts`), and each piece is verified before it is stored and announced.
- * This class keeps what the disk holds of each bundle. The driver stores the bytes; the core only sees indexes.
+ * Transfers bundles in pieces, as in BitTorrent (SPEC O7). Neighbours announce their pieces (`announcements.ts`), and the
+ * rarest piece is requested first (`piece-requests.ts`) and sent first (`upload-queue.ts`). The driver stores the bytes; the
+ * core only sees the indexes of pieces.
  */
 
 import { SmallMap } from '../../small-map.ts'
@@ -31,35 +31,36 @@ import { ANSWER_MS, type Upload, UploadQueue } from './upload-queue.ts'
 const MAX_UNPACK_FAILURES = 3
 const MAX_UNPACK_RETRY_MS = 10 * 60_000
 /**
- * Objects say how much of a bundle is here, for which they evaluate their schedules: at each sixteenth, but only after this time, ms. If
- * the other pieces do not come they say it, too.
+ * The minimum time between two progress reports, which make the objects evaluate their schedules. Progress is reported for each
+ * sixteenth of a bundle, and also when a download stalls.
  */
 const PROGRESS_MS = 1_000
 /**
- * A peer that runs later than this after it was due had no processor: answers that have arrived wait to be read. Requests that
- * are overdue by then get this time once, or their pieces would travel twice, ms.
+ * A peer that wakes more than this late was starved of CPU time, so responses may be waiting unread. Overdue requests are then
+ * extended once by this time, so that their pieces are not sent twice.
  */
 const LATE_MS = 1_000
 const NEVER = Number.POSITIVE_INFINITY
 
 type EventOf<Type extends Event['type']> = Extract<Event, { type: Type }>
 
+/** Tracks which pieces of each bundle are on disk. A downloaded piece is announced only after it has been verified and stored. */
 export class PieceTransfer {
   readonly #context: PeerContext
   readonly #view: View
   readonly #bundles: Bundles = new SmallMap()
   readonly #requests: PieceRequests
-  /** Undefined in most peers: entries mostly come first. */
+  /** This is undefined on most peers, because an entry usually arrives before the announcements of its bundle. */
   #early: EarlyAnnouncements | undefined
-  /** Undefined: it sends pieces at any time. */
+  /** This is undefined if the peer may send pieces at any time. */
   readonly #hours: UploadHours | undefined
-  /** Undefined until a piece is requested from this peer. */
+  /** The queue is created when the first piece is requested from this peer. */
   #uploads: UploadQueue | undefined
-  /** What the disk held at the start, of bundles that the log does not name yet. */
+  /** The bundles that were on disk at startup, but are not in the upgrade log yet. */
   readonly #stored = new SmallMap<string, Stored>()
-  /** When `ask` is due, ms. */
+  /** The time of the next call to `ask`. */
   #askAt = NEVER
-  /** Grows when pieces come that this peer may not need: from an operator, or for a request that it made while it did. */
+  /** Increases when pieces arrive that this peer may not need: from an operator, or in response to an outdated request. */
   arrivals = 0
 
   constructor(context: PeerContext, view: View, membership: Membership) {
@@ -74,16 +75,16 @@ export class PieceTransfer {
     for (const one of bundles) this.#stored.set(one.bundle, one)
   }
 
-  /** Returns when to run again without a change, ms. */
+  /** Returns the time of the next run. */
   tick(now: number): number {
     return Math.min(this.ask(now), this.announce(now))
   }
 
-  /** Requests pieces, answers requests that wait, and retries unpacking. Returns when that is due again, ms. */
+  /** Requests pieces, serves queued requests, and retries unpacking. Returns the time of the next run. */
   ask(now: number): number {
     if (now > this.#askAt + LATE_MS) this.#requests.extendOverdue(now, LATE_MS)
     const next = Math.min(this.#uploads?.tick(now) ?? NEVER, this.#retryUnpacking(now), this.#requests.tick(now))
-    // These times move on with each piece. A timer that is set already finds out how far.
+    // The deadlines move later with every piece. Keep the earlier timer instead of resetting it each time.
     const isPlanned = now < this.#askAt && this.#askAt < next && next < NEVER
     if (!isPlanned) this.#askAt = next
     return this.#askAt
@@ -95,12 +96,12 @@ export class PieceTransfer {
     this.#early?.forget(peer)
   }
 
-  // ---- what others read
+  // ---- queries
 
   hasPieces(sha256: string): boolean {
     return this.pieceCounts(sha256)[0] > 0 || this.isReady(sha256)
   }
-  /** ⟨held, all⟩ pieces of a bundle. */
+  /** Returns the number of stored pieces of a bundle, and its total number of pieces. */
   pieceCounts(sha256: string): [number, number] {
     const held = this.#bundles.get(sha256)?.held
     return held === undefined ? [0, 0] : [held.size, held.count]
@@ -111,22 +112,22 @@ export class PieceTransfer {
   isDiskFull(sha256: string): boolean {
     return this.#bundles.get(sha256)?.isDiskFull === true
   }
-  /** Whether a neighbour announced that it holds all of a bundle. */
+  /** Whether a neighbour is known to have the complete bundle. */
   isSeeder(peer: string, sha256: string): boolean {
     return this.#bundles.get(sha256)?.holders.get(peer)?.isWhole === true
   }
-  /** When a peer last requested a piece of it, ms. */
+  /** Returns the last time at which another peer requested a piece of the bundle. */
   lastRequestedAt(sha256: string): number {
     return this.#bundles.get(sha256)?.lastRequestedAt ?? 0
   }
-  /** When this peer, and others with the same hours, begin to send the bundle of a version, Unix ms; undefined: they do. */
+  /** Returns the Unix time at which the upload hours next allow sending a version's bundle, or undefined if they allow it now. */
   sendsAt(version: number): number | undefined {
     return this.#hours?.opensFor(version)
   }
 
-  // ---- which bundles are here
+  // ---- adding and removing bundles
 
-  /** An entry of the log names this bundle. It is fetched once `setPriority` says so. */
+  /** Registers a bundle from the upgrade log. It is not fetched until `setPriority` gives it a priority. */
   register(table: BundleTable, version: number): void {
     if (this.#bundles.has(table.sha256)) return
     this.#reportBundles()
@@ -137,8 +138,8 @@ export class PieceTransfer {
   }
 
   /**
-   * @param priority The lowest is fetched first; undefined: it is not fetched.
-   * @param isNeeded This peer runs its code, so it is unpacked when complete.
+   * @param priority lower values are fetched first. If it is undefined, the bundle is not fetched.
+   * @param isNeeded whether this peer runs the bundle's code, and so unpacks it when it is complete
    */
   setPriority(sha256: string, priority: number | undefined, isNeeded: boolean): void {
     const bundle = this.#bundles.get(sha256)
@@ -150,7 +151,7 @@ export class PieceTransfer {
     if (priority !== undefined) this.#unpackIfWhole(bundle)
   }
 
-  /** Deletes a bundle. Returns false, and does nothing, while the disk works on it. */
+  /** Deletes a bundle. If the bundle is being written or unpacked, this does nothing and returns false. */
   remove(sha256: string): boolean {
     this.#reportBundles()
     const bundle = this.#bundles.get(sha256)
@@ -164,7 +165,7 @@ export class PieceTransfer {
     return true
   }
 
-  /** An operator uploaded the bundle: the driver verified and stored all pieces. */
+  /** Records that an operator has uploaded the bundle, and that the driver has verified and stored all its pieces. */
   onUploaded(sha256: string): void {
     this.#reportBundles()
     const bundle = this.#bundles.get(sha256)
@@ -183,7 +184,7 @@ export class PieceTransfer {
 
   // ---- announcements
 
-  /** Announces new pieces to the neighbours that need to know. Returns when the next announcement is due, ms. */
+  /** Announces new pieces to the neighbours that need to know. Returns the time of the next announcement. */
   announce(now: number): number {
     const { neighbours, outbox, statements } = this.#context
     let next = this.#hours?.next ?? NEVER
@@ -196,7 +197,7 @@ export class PieceTransfer {
         next = Math.min(next, dueAt)
         return
       }
-      // One message object for all neighbours is encoded once.
+      // All neighbours share one message object, so it is encoded only once.
       const message = haveOf(bundle)
       for (const to of neighbours)
         if (this.#maySend(to, bundle) && needsNews(bundle, added, to, statements.leaveOrders(to).length > 0))
@@ -208,7 +209,10 @@ export class PieceTransfer {
     return next
   }
 
-  /** Announces what is held here to a new neighbour, but for bundles that both records show: a disk may lose what its peer runs. */
+  /**
+   * Announces this peer's bundles to a new neighbour. A bundle is skipped only if the records of both peers imply that they
+   * have it, because a peer may have lost the bundle of a version that it runs.
+   */
   announceTo(peer: string): void {
     const { log, outbox, self, statements } = this.#context
     const [theirs, own] = [this.#view.get(peer), this.#view.get(self)]
@@ -222,13 +226,13 @@ export class PieceTransfer {
     }
   }
 
-  /** A neighbour that is ordered to leave waits until it knows that another peer holds what it does (SPEC O12). */
+  /** Announces all bundles to neighbours that are leaving, because they wait until another peer has their bundles (SPEC O12). */
   announceToLeavers(): void {
     const { neighbours, statements } = this.#context
     for (const peer of neighbours) if (statements.leaveOrders(peer).length > 0) this.announceTo(peer)
   }
 
-  /** A neighbour holds all of a bundle, though it has not announced that. */
+  /** Records that a neighbour has the complete bundle, although it has not announced that. */
   noteSeeder(peer: string, sha256: string): void {
     const bundle = this.#bundles.get(sha256)
     if (bundle === undefined) return
@@ -245,7 +249,7 @@ export class PieceTransfer {
     }
     const theirs = PieceSet.of(message.pieces, bundle.held.count)
     bundle.holders.set(from, theirs)
-    // It has them from another peer.
+    // Drop its queued requests for the pieces that it has since received from other peers.
     this.#uploads?.drop((one) => one.to === from && one.bundle === message.bundle && theirs.has(one.index))
     this.#requests.onAnnounced(from, bundle)
   }
@@ -262,7 +266,8 @@ export class PieceTransfer {
     this.#uploads ??= this.#uploadQueue()
     const isSent = bundle?.held.has(index) === true && this.#maySend(from, bundle)
     const isQueued = isSent && this.#uploads.add({ to: from, bundle: sha256, index }, lengthOf(bundle, index), now)
-    // Most pieces are sent long before their receivers are told how long they have to wait.
+    // An earlier timer is needed only if the piece is still queued after `ANSWER_MS`, and most pieces are sent long before
+    // then.
     if (isQueued && this.#askAt > now + ANSWER_MS) this.#context.report('transfer')
     if (!isQueued)
       this.#context.outbox.send({ type: 'send', to: from, message: { kind: 'lack', bundle: sha256, index } })
@@ -287,7 +292,7 @@ export class PieceTransfer {
 
   onSent(event: EventOf<'piece-sent'>, now: number): void {
     this.#uploads?.onSent(event, now)
-    // It need not wake any more to see whether the piece is stuck.
+    // The timer that checks for a stuck piece is no longer needed.
     if (this.#uploads?.isIdle) this.#context.report('transfer')
   }
 
@@ -310,7 +315,7 @@ export class PieceTransfer {
     this.#context.outbox.run({ type: 'store-piece', bundle, index, from, bytes, sha256 })
   }
 
-  // ---- what the disk reports
+  // ---- completions from the disk
 
   /** Returns the sender if the piece did not match its hash. */
   onStored(event: EventOf<'piece-stored'>, now: number): string | undefined {
@@ -326,7 +331,7 @@ export class PieceTransfer {
       return from
     }
     if (outcome === 'failed') {
-      // The disk refused it. The deadline delays the next request for it.
+      // The write failed. This placeholder request delays the next request for the piece until its deadline.
       bundle.requests.set(index, requestOf(from, now, now + this.#context.limits.pieceTimeoutMs))
       return undefined
     }
@@ -371,7 +376,7 @@ export class PieceTransfer {
     this.#unpackIfWhole(bundle)
   }
 
-  /** The disk lost a piece: it is fetched again, and the remaining ones are announced. */
+  /** Handles a piece that was lost from the disk. It is fetched again, and the remaining pieces are announced. */
   onLost(sha256: string, index: number): void {
     const bundle = this.#bundles.get(sha256)
     if (bundle === undefined || !bundle.held.has(index)) return
@@ -398,7 +403,7 @@ export class PieceTransfer {
   onUnpacked(event: EventOf<'unpacked'>, now: number): void {
     this.#reportBundles()
     const bundle = this.#bundles.get(event.bundle)
-    // A damaged bundle is reported at each use; it is being fetched again since the first report.
+    // A damaged bundle is reported on every use, but the first report has already started the download.
     if (bundle === undefined || (!event.ok && bundle.unpacking === 'due')) return
     bundle.unpacking = event.ok ? 'done' : 'due'
     bundle.isDiskFull = !event.ok && event.full === true
@@ -411,7 +416,7 @@ export class PieceTransfer {
     }
   }
 
-  /** Damaged pieces are fetched again, a bounded number of times; all if each one is right, and the whole is not. */
+  /** Fetches damaged pieces again, a limited number of times. If every piece is intact but the whole is wrong, all are fetched again. */
   #onDamaged(bundle: Bundle, intactBits: Uint8Array): void {
     bundle.failures += 1
     if (bundle.failures >= MAX_UNPACK_FAILURES) return
@@ -421,7 +426,7 @@ export class PieceTransfer {
     announceAgain(bundle)
   }
 
-  /** Returns when the next retry is, ms. */
+  /** Returns the time of the next retry. */
   #retryUnpacking(now: number): number {
     let next = NEVER
     this.#bundles.forEach((bundle) => {
@@ -443,7 +448,7 @@ const haveOf = ({ table, held }: Bundle): MessageOf<'have'> => ({
   pieces: held.bits
 })
 
-/** All that is held is news to the neighbours. */
+/** Makes the next announcement treat all stored pieces as new. */
 function announceAgain(bundle: Bundle): void {
   bundle.announced = PieceSet.none(bundle.held.count)
 }

@@ -1,6 +1,7 @@
 /**
- * The hours in which a peer sends the bundles of upgrades to others (SPEC B9). They bind the sender, so they hold for receivers of
- * every release. What a peer needs to serve at all, versions that replace a faulty one, and hastened ones are sent at any time.
+ * Restricts the hours in which a peer sends bundles to other peers (SPEC B9). The sender enforces the restriction, so it works
+ * with receivers of every release. It does not apply to peers that have nothing to serve yet, to versions that replace a faulty
+ * version, or to hastened versions.
  */
 import { type DailyWindow, windowAt } from '../../schedule/window.ts'
 import type { View } from '../gossip/view.ts'
@@ -10,7 +11,7 @@ export class UploadHours {
   readonly #hours: DailyWindow
   readonly #context: PeerContext
   readonly #view: View
-  /** Versions whose bundles some peer was not sent, or told of, since they ended. */
+  /** The versions whose bundles were withheld from some peer since the upload hours last ended. */
   readonly #refused = new Set<number>()
 
   constructor(hours: DailyWindow, context: PeerContext, view: View) {
@@ -19,37 +20,37 @@ export class UploadHours {
     this.#view = view
   }
 
-  /** Whether the bundle of a version is sent to a peer now. */
+  /** Whether the bundle of a version may be sent to a peer now. */
   allows(peer: string, version: number): boolean {
     const { statements, self } = this.#context
     if (this.opensFor(version) === undefined) return true
-    // One that leaves hands over what only it holds.
+    // A peer that is leaving must hand over the bundles that only it has.
     if (statements.leaveOrders(self).length > 0) return true
     if (!this.#servesEarlier(peer, version)) return true
-    // The bundles are announced again when the hours begin.
+    // Schedule a timer, so that the bundles are announced again when the hours begin.
     if (this.#refused.size === 0) this.#context.report('transfer')
     this.#refused.add(version)
     return false
   }
 
-  /** Only such a peer waits for the hours, as far as its record shows. */
+  /** Whether a peer's record shows that it serves only earlier versions. Only such a peer has to wait for the hours. */
   #servesEarlier(peer: string, version: number): boolean {
     const running = Object.values(this.#view.get(peer)?.objects ?? {}).map((object) => object.version)
     return running.some((one) => one > 0) && running.every((one) => one < version)
   }
 
-  /** When the bundle of a version is sent to peers that serve without it, Unix ms; undefined: now. */
+  /** Returns the Unix time from which a version's bundle may be sent, or undefined if it may be sent now. */
   opensFor(version: number): number | undefined {
     const { log } = this.#context
     const entry = log.at(version)
-    // The bundle of a replaced version has past SOs that its successor needs.
+    // The bundle of a replaced version contains past simulation objects that its successor needs.
     const isRepair = entry?.manifest.replaces !== undefined || log.schema.replaced.has(entry?.hash ?? '')
     return isRepair || this.#isHastened(version) ? undefined : this.#opensAt()
   }
 
   /**
-   * For how long a search for a bundle may pause, ms. Holders mostly have the same hours, and announce it when these begin. Only of the
-   * newest version: a holder may delete another one for which nobody asks.
+   * Returns how long the search for a bundle may pause. Holders usually have the same hours, and announce the bundle when those
+   * begin. Only the search for the newest version pauses, because a holder may delete an older bundle that nobody requests.
    */
   pauseMs(version: number): number {
     const { log, self } = this.#context
@@ -58,7 +59,7 @@ export class UploadHours {
     return opensAt === undefined ? 0 : Math.ceil(opensAt - this.#context.unixTime())
   }
 
-  /** Whether an operator hastened this version or a later one, which peers reach through this one. */
+  /** Whether an operator has hastened this version, or a later version that peers can only reach through this one. */
   #isHastened(version: number): boolean {
     const { log, statements } = this.#context
     if (!statements.mayHave('hasten')) return false
@@ -69,7 +70,7 @@ export class UploadHours {
     }
   }
 
-  /** Whether something that a peer was refused may be sent now: the hours have begun, or an operator hastened it. */
+  /** Whether a withheld bundle may be sent now, because the hours have begun or an operator has hastened it. */
   haveBegun(): boolean {
     for (const version of this.#refused)
       if (this.opensFor(version) === undefined) {
@@ -79,13 +80,13 @@ export class UploadHours {
     return false
   }
 
-  /** When `haveBegun` is to be asked, ms. */
+  /** The time at which to call `haveBegun` next. */
   get next(): number {
     const opensAt = this.#refused.size > 0 ? this.#opensAt() : undefined
     return opensAt === undefined ? Number.POSITIVE_INFINITY : this.#context.nowAt(opensAt)
   }
 
-  /** Unix ms; undefined within the hours. */
+  /** Returns the Unix time at which the hours next begin, or undefined during the hours. */
   #opensAt(): number | undefined {
     const { isOpen, untilMs } = windowAt(this.#hours, this.#context.unixTime())
     return isOpen ? undefined : untilMs

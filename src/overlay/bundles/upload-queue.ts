@@ -1,32 +1,33 @@
 /**
- * Pieces that other peers requested from this one (SPEC O7). They are handed to the driver one after the other: pieces that are
- * sent together share the line, and all of them arrive late. One that waits may be withdrawn, and the peer that it is for knows
- * how long it will wait.
+ * The queue of pieces that other peers have requested (SPEC O7). Only a few pieces are handed to the driver at a time, because
+ * concurrent pieces share the bandwidth and would all arrive late. A queued request can be withdrawn, and its receiver is told
+ * how long it will wait. All times are in milliseconds.
  */
 import type { Outbox } from '../protocol/outbox.ts'
 
-/** Within this time a request is answered: by the piece, or by when it is expected, ms. */
+/** Every request gets a response within this time: either the piece, or an estimate of when it will arrive. */
 export const ANSWER_MS = 1_000
-/** Requests of one peer that wait. An honest one has at most eight, over all its neighbours. */
+/** The maximum number of queued requests from one peer. An honest peer has at most eight across all its neighbours. */
 const MAX_WAITING = 32
 /**
- * Pieces at the driver at once: so many as leave within the first time, ms, but two, so that the line does not idle while one is
- * read from the disk; one where that takes longer than the second time. What is chosen later is chosen better.
+ * The driver is given as many pieces as it can send within `SENDING_MS`. It gets at least two, so that the link is not idle
+ * during a disk read, but only one if a piece takes longer than `SLOW_MS`. Keeping this number low lets later choices use newer
+ * information.
  */
 const SENDING_MS = 60
 const SLOW_MS = 1_000
 const MAX_SENDING = 8
-/** Before the speed of the line is known. */
+/** The number of concurrent pieces until the bandwidth has been measured. */
 const FIRST_SENDING = 2
 /**
- * A piece that takes so long, and several times longer than others, is stuck: its receiver does not read, or the disk does not
- * answer. The next one does not wait for it, ms.
+ * A piece is stuck if it takes longer than this and `STUCK_FACTOR` times as long as expected, because the receiver is not
+ * reading or the disk hangs. The next piece does not wait for a stuck piece.
  */
 const STUCK_MS = 30_000
 const STUCK_FACTOR = 4
-/** Within this time after a piece was sent, a request for it may have been on its way already, ms. */
+/** A request that arrives within this time after its piece was sent may have crossed the piece in transit. */
 const CROSSING_MS = 5_000
-/** Weight of earlier pieces in the measured rate. */
+/** The weight of earlier pieces in the moving average of the bandwidth. */
 const MEMORY = 0.8
 
 const NONE: never[] = []
@@ -34,27 +35,27 @@ const NONE: never[] = []
 export interface Upload {
   readonly to: string
   readonly bundle: string
-  /** The piece that was requested; another one may be sent in its place. */
+  /** The piece that was requested. Another piece may be sent in its place. */
   index: number
   bytes: number
 }
 
-/** A request that waits, or whose piece the driver sends. */
+/** A request that is queued or is being served. */
 interface Request extends Upload {
-  /** When the receiver is told next for how long it has to wait, ms. */
+  /** The time at which the receiver is next sent an estimate. */
   answerAt: number
-  /** The piece that is sent. */
+  /** The piece that is actually sent. */
   sent: number
-  /** When what is sent counts as stuck, ms. */
+  /** The time at which the transfer counts as stuck. */
   stuckAt: number
-  /** The connection with the receiver ended: it may request the piece again. */
+  /** Whether the connection to the receiver has closed. If so, the receiver may request the piece again. */
   isLost: boolean
 }
 
-/** A piece that answered the request for another one. */
+/** A piece that was sent in place of the requested piece. */
 interface Substitute extends Upload {
   readonly sent: number
-  /** When it was sent, ms; Infinity: it is being sent. */
+  /** The time at which it was sent, or Infinity while it is being sent. */
   sentAt: number
 }
 
@@ -62,28 +63,28 @@ type Piece = Pick<Upload, 'to' | 'bundle' | 'index'>
 
 const isSame = (a: Piece, b: Piece): boolean => a.index === b.index && a.to === b.to && a.bundle === b.bundle
 
-/** What the queue asks about pieces. */
+/** The information about pieces that the queue needs. */
 export interface UploadedPieces {
-  /** Which piece answers a request; undefined if the requested one is not here any more. */
+  /** Returns the piece to send for a request, or undefined if the requested piece is no longer stored. */
   choose(upload: Upload): number | undefined
-  /** Neighbours that hold the piece. */
+  /** Counts the neighbours that have the piece. */
   countHolders(upload: Upload): number
 }
 
 export class UploadQueue {
   readonly #outbox: Outbox
   readonly #pieces: UploadedPieces
-  /** In the order of the requests. */
+  /** The queued requests, in order of arrival. */
   readonly #waiting: Request[] = []
   readonly #sending: Request[] = []
   #substitutes: readonly Substitute[] = NONE
-  /** Receivers, the last served one at the end. */
+  /** The recent receivers, with the most recently served last. */
   readonly #served: string[] = []
-  /** Bytes sent, and the time that it took, ms; the latest pieces count most. */
+  /** Exponentially decaying totals of the bytes sent, the time taken and the pieces sent. */
   #sentBytes = 0
   #sentMs = 0
   #sentPieces = 0
-  /** Until when `#sentMs` counts the time, ms. */
+  /** The time up to which `#sentMs` has been counted. */
   #measuredAt = 0
 
   constructor(outbox: Outbox, pieces: UploadedPieces) {
@@ -95,7 +96,7 @@ export class UploadQueue {
     return this.#waiting.length === 0 && this.#sending.length === 0
   }
 
-  /** Returns false if the peer has too many requests waiting. */
+  /** Queues a request. Returns false if the peer already has too many queued requests. */
   add(piece: Piece, bytes: number, now: number): boolean {
     if (this.has(piece)) return true
     if (this.#waiting.filter(({ to }) => to === piece.to).length >= MAX_WAITING) return false
@@ -109,8 +110,8 @@ export class UploadQueue {
   }
 
   /**
-   * The receiver requests a piece that is on its way to it in place of another one. The piece answers this request, and the other one
-   * is still open.
+   * Handles a request for a piece that is already in transit as a substitute. That piece now counts as the response to this
+   * request, and the originally requested piece is queued instead.
    */
   #replace(request: Request, now: number): void {
     const isCrossed = (one: Substitute): boolean =>
@@ -123,12 +124,12 @@ export class UploadQueue {
     request.bytes = found.bytes
   }
 
-  /** Whether the piece is waiting, or being sent. */
+  /** Whether the piece is queued or is being sent. */
   has(piece: Piece): boolean {
     return this.#waiting.some((one) => isSame(one, piece)) || this.#sendingOf(piece) !== undefined
   }
 
-  /** The receiver does not want the piece any more. What is being sent already is still sent, and the receiver learns that. */
+  /** Cancels a request. If the piece is already being sent, the transfer continues and the receiver is told so. */
   withdraw(piece: Piece, now: number): void {
     const sending = this.#sendingOf(piece)
     if (sending !== undefined) {
@@ -143,19 +144,19 @@ export class UploadQueue {
     return this.#sending.find((one) => isSame(one, piece) && !one.isLost)
   }
 
-  /** The connection with a receiver has ended. */
+  /** Drops the requests of a receiver that has disconnected. */
   forget(peer: string): void {
     this.drop(({ to }) => to === peer)
     if (this.#substitutes.length > 0) this.#substitutes = this.#substitutes.filter(({ to }) => to !== peer)
     for (const one of this.#sending) if (one.to === peer) one.isLost = true
   }
 
-  /** Forgets requests that wait, without an answer: the receiver has the piece from another peer. */
+  /** Drops the matching queued requests without a response, for example because the receiver got the piece from another peer. */
   drop(isVoid: (upload: Upload) => boolean): void {
     for (let at = this.#waiting.length - 1; at >= 0; at--) if (isVoid(this.#waiting[at]!)) this.#waiting.splice(at, 1)
   }
 
-  /** The driver has sent a piece, or could not. */
+  /** Records that the driver has sent a piece, or has failed to. */
   onSent(piece: Piece, now: number): void {
     const place = this.#sending.findIndex(({ to, bundle, sent }) => isSame({ to, bundle, index: sent }, piece))
     const sent = this.#sending[place]
@@ -170,7 +171,7 @@ export class UploadQueue {
     this.#sendNext(now)
   }
 
-  /** Tells receivers that have waited for a while how much longer it will be. Returns when to run again, ms. */
+  /** Sends estimates to the receivers that have been waiting for a while. Returns the time of the next run. */
   tick(now: number): number {
     if (this.isIdle) return Number.POSITIVE_INFINITY
     this.#sendNext(now)
@@ -189,7 +190,7 @@ export class UploadQueue {
     return next
   }
 
-  /** Tells a receiver how long so many bytes will take, if that is due. Returns when it is due next, ms. */
+  /** Tells a receiver how long `bytes` will take, if an estimate is due. Returns the time of the next estimate. */
   #answerAfter(request: Request, bytes: number, now: number): number {
     if (request.answerAt <= now) this.#answer(request, this.#remainingMs(bytes, now), now)
     return request.answerAt
@@ -205,13 +206,13 @@ export class UploadQueue {
     this.#outbox.send({ type: 'send', to, message: { kind: 'lack', bundle, index } })
   }
 
-  /** How long so many bytes will take, ms: at the measured rate, or at the present one if that is lower. */
+  /** Estimates how long `bytes` will take, at the measured rate or at the rate of the current transfer, whichever is lower. */
   #remainingMs(bytes: number, now: number): number {
     const present = (this.#sentMs + now - this.#measuredAt) / (this.#sentBytes + (this.#sending[0]?.bytes ?? 1))
     return Math.ceil(Math.max(ANSWER_MS, bytes * Math.max(this.#msPerByte, present)))
   }
 
-  /** Of the last pieces; 0 before the first. */
+  /** The average over recent pieces, or 0 before the first piece. */
   get #msPerByte(): number {
     return this.#sentBytes === 0 ? 0 : this.#sentMs / this.#sentBytes
   }
@@ -263,13 +264,14 @@ export class UploadQueue {
   }
 
   /**
-   * The rarest piece goes first, since its receivers pass it on. A quarter of them, those served last, wait meanwhile, so that
-   * one with many requests does not delay the others. One that is stuck has no turn. Returns the place among those that wait; −1: none.
+   * Returns the index of the next request to serve, or −1 if there is none. The rarest piece goes first, because its receiver
+   * will pass it on. The most recently served quarter of the receivers is skipped, so that a receiver with many requests cannot
+   * starve the others. Receivers with a stuck piece are skipped too.
    */
   #nextTurn(now: number): number {
     const receivers: string[] = []
     for (const { to } of this.#waiting) if (!receivers.includes(to) && !this.#isStuck(to, now)) receivers.push(to)
-    // Those that remain have a turn.
+    // Remove the most recently served receivers from the candidates.
     if (receivers.length > 1) {
       let resting = Math.ceil(receivers.length / 4)
       for (let at = this.#served.length - 1; at >= 0 && resting > 0; at--) {
@@ -298,7 +300,7 @@ export class UploadQueue {
   }
 }
 
-/** Removes the element at a place. `splice` would make a list of what it removes. */
+/** Removes the element at an index. Unlike `splice`, this does not allocate an array for the removed element. */
 function take(list: unknown[], place: number): void {
   for (let at = place + 1; at < list.length; at++) list[at - 1] = list[at]
   list.pop()

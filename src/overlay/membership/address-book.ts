@@ -1,4 +1,7 @@
-/** Where peers can be dialled: from their records, the passive view, the configuration, and contacts of earlier runs (SPEC O2, O10). */
+/**
+ * Finds the addresses of other peers in their records, the passive view, the configuration, and the contacts that earlier runs
+ * persisted (SPEC O2, O10).
+ */
 
 import { listOf } from '../../small-map.ts'
 import type { View } from '../gossip/view.ts'
@@ -6,9 +9,9 @@ import type { PeerContext } from '../protocol/peer-context.ts'
 import { hasLeft } from '../protocol/record.ts'
 import { type Contact, PassiveView } from './passive-view.ts'
 
-/** Contacts that are persisted. */
+/** The maximum number of persisted contacts. */
 const MAX_CONTACTS = 16
-/** So many are not added to: each write costs the disk more than a few more contacts are worth. */
+/** Once this many contacts are persisted, further contacts are not worth another disk write. */
 const ENOUGH_CONTACTS = 8
 const NO_ADDRESSES: readonly string[] = []
 const NO_CONTACTS: readonly Contact[] = []
@@ -17,19 +20,22 @@ export class AddressBook {
   readonly passive: PassiveView
   readonly #context: PeerContext
   readonly #view: View
-  /** Persisted peers, so that a restart does not depend on the bootstrap peers. */
+  /** The persisted contacts, which let a peer restart even if its bootstrap peers are down. */
   #persisted: readonly Contact[]
 
-  /** @param persisted what an earlier run stored as `contacts` */
+  /** @param persisted the value that an earlier run stored under the key `contacts` */
   constructor(context: PeerContext, view: View, persisted: readonly Contact[] = NO_CONTACTS) {
     this.#context = context
     this.#view = view
     this.passive = new PassiveView(context.limits.passive, context.generator)
-    // Earlier releases stored more.
+    // Earlier releases stored more contacts.
     this.#persisted = persisted.length > MAX_CONTACTS ? persisted.slice(0, MAX_CONTACTS) : persisted
   }
 
-  /** The passive view has half of its size, or of the known peers that could be in it: in a small fleet it cannot have more. */
+  /**
+   * Whether the passive view is at least half full. In a small fleet, its capacity is the number of known peers that are not
+   * neighbours.
+   */
   get hasEnoughContacts(): boolean {
     const { limits, neighbours } = this.#context
     const others = this.#view.size - 1 - neighbours.length
@@ -38,7 +44,7 @@ export class AddressBook {
   get hasNoSeeds(): boolean {
     return this.#context.init.bootstrap.length === 0 && this.#persisted.length === 0
   }
-  /** Peers to join the fleet by. */
+  /** Returns the peers through which this peer can join the fleet. */
   seeds(): readonly Contact[] {
     const { bootstrap } = this.#context.init
     return this.#persisted.length === 0 ? bootstrap : [...bootstrap, ...this.#persisted]
@@ -51,14 +57,14 @@ export class AddressBook {
     const contact = this.passive.get(peer) ?? this.#context.init.bootstrap.find(isPeer) ?? this.#persisted.find(isPeer)
     return contact?.addresses ?? NO_ADDRESSES
   }
-  /** The peer's own addresses, then those through its relays. */
+  /** Returns a peer's direct addresses, followed by those through its relays. */
   dialAddresses(peer: string): readonly string[] {
     const own = this.addresses(peer)
     const relays = this.#view.annexes.get(peer)?.annex.relays
     return relays === undefined ? own : [...own, ...relays.map((relay) => `${relay}/p2p-circuit/p2p/${peer}`)]
   }
 
-  /** Returns whether a peer is connected, and dials it if not. It does not become a neighbour by that. */
+  /** Returns whether a peer is connected, and dials it if it is not. This does not make it a neighbour. */
   connect(peer: string): boolean {
     if (this.#context.isConnected(peer)) return true
     const addresses = this.dialAddresses(peer)
@@ -66,7 +72,7 @@ export class AddressBook {
     return false
   }
 
-  /** Whether a contact is worth storing: not of a neighbour, nor of a peer that left the fleet. */
+  /** Whether a contact is worth storing. Neighbours and peers that have left the fleet are not. */
   isUseful(peer: string): boolean {
     return !this.#context.isNeighbour(peer) && !hasLeft(this.#view.get(peer))
   }
@@ -77,8 +83,8 @@ export class AddressBook {
   }
 
   /**
-   * Peers to dial, alternately from the passive view and the view. The passive view is fresher, but strangers choose its content;
-   * the view is sampled with this peer's own salt, but may be old.
+   * Yields peers to dial, alternating between the passive view and the view. The passive view is fresher, but other peers
+   * choose its content. The view is sampled with this peer's own salt, but may be outdated.
    */
   *candidates(): IterableIterator<string> {
     const { generator, self } = this.#context
@@ -96,8 +102,8 @@ export class AddressBook {
   }
 
   /**
-   * Persists neighbours and passive contacts for the next start, while few are persisted and more are known, or if most of the persisted
-   * ones are no longer known.
+   * Persists neighbours and passive contacts for the next start. It writes only if too few are persisted and more are known, or
+   * if most of the persisted contacts are no longer known.
    */
   persistContacts(neighbours: readonly string[]): void {
     const count = this.#persisted.length

@@ -1,19 +1,20 @@
 /**
- * Connection reversal, for a peer that this one cannot dial (SPEC O30). A member that is connected with both passes a `seek` on,
- * and the other peer connects from its side. If that fails too it reserves a slot at that member, which relays (SPEC N24).
+ * Connection reversal, for reaching a peer that cannot be dialled (SPEC O30). A peer that is connected to both forwards a
+ * `seek` message, and the unreachable peer dials back. If that fails too, it reserves a relay slot at the forwarding peer (SPEC
+ * N24).
  */
 import { SmallMap } from '../../small-map.ts'
 import type { MessageOf } from '../protocol/messages.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import type { AddressBook } from './address-book.ts'
 
-/** First and longest back-off between two requests for one peer, ms. */
+/** The initial and the maximum back-off between two requests for the same peer. */
 const [FIRST_MS, MAX_MS] = [5_000, 10 * 60_000]
-/** Least time between two answers to one peer, ms. */
+/** The minimum time between two attempts to dial back the same peer. */
 const ANSWER_AGAIN_MS = 2_000
 /**
- * Peers whose back-off is remembered: more than a peer of a small fleet wants to reach, of which most may be off. A forgotten back-off
- * begins again, with a message to every connected peer.
+ * The maximum number of remembered back-offs. It exceeds the size of a small fleet, most of which may be down. If a back-off is
+ * forgotten, it starts again with a message to every connected peer.
  */
 const MAX_REQUESTED = 512
 const MAX_ANSWERED = 64
@@ -21,11 +22,11 @@ const MAX_ANSWERED = 64
 export class ConnectionReversal {
   readonly #context: PeerContext
   readonly #book: AddressBook
-  /** Requested peer → when the next request may be sent, ms, and the back-off after it. */
+  /** For each sought peer, the earliest time of the next request and the following back-off. */
   readonly #requested = new SmallMap<string, { at: number; waitMs: number }>()
-  /** Requesting peer → when it was answered, ms. */
+  /** The time at which each requesting peer was last dialled back. */
   readonly #answered = new SmallMap<string, number>()
-  /** Requesting peer that is being dialled → the member that passed its request on. */
+  /** For each requesting peer that is being dialled, the peer that forwarded its request. */
   readonly #dialled = new SmallMap<string, string>()
 
   constructor(context: PeerContext, book: AddressBook) {
@@ -33,7 +34,7 @@ export class ConnectionReversal {
     this.#book = book
   }
 
-  /** Asks all connected members to pass a `seek` on. Returns when to repeat it, ms. */
+  /** Asks all connected peers to forward a `seek`. Returns the time at which to retry. */
   request(peer: string, now: number): number {
     const { self, addresses, connected, outbox } = this.#context
     const before = this.#requested.get(peer)
@@ -51,7 +52,7 @@ export class ConnectionReversal {
     this.#dialled.delete(peer)
   }
 
-  /** Only a dial that failed after the request shows that a relay is needed. Earlier ones may have failed because the peer was down. */
+  /** Only a dial that fails after the request shows that a relay is needed. An earlier dial may have failed because the peer was down. */
   onConnectFailed(peer: string): void {
     const relay = this.#dialled.get(peer)
     this.#dialled.delete(peer)
@@ -62,7 +63,7 @@ export class ConnectionReversal {
     const { self, outbox } = this.#context
     const { peer, by } = message
     if (peer === self) this.#answer(message, from, now)
-    // Passed on once: only if it came from the requesting peer itself.
+    // Forward the message only if it came directly from the requesting peer, so that it makes at most one hop.
     else if (by === from && this.#context.isConnected(peer)) outbox.send({ type: 'send', to: peer, message })
   }
 
@@ -76,7 +77,7 @@ export class ConnectionReversal {
   }
 }
 
-/** Adds the newest and evicts the oldest. */
+/** Adds an entry as the newest, and evicts the oldest entry if the map is full. */
 function remember<T>(known: SmallMap<string, T>, peer: string, value: T, most: number): void {
   known.delete(peer)
   known.set(peer, value)

@@ -1,43 +1,45 @@
 /**
- * Decides which process stays where two run with one peer's key: a cloned machine, or a snapshot that was restored while the original
- * runs (SPEC I). Each process draws a random number at its start, and signs attestations with it. What holds:
+ * Decides which process keeps serving when two run with the same peer key, for example after a machine was cloned or a snapshot
+ * was restored next to the original (SPEC I). Each process picks a random number at startup, and includes it in its signed
+ * attestations. The invariants are:
  *
- *   I2  another process is known only by an attestation with another number that answers one of this process, which is at most 30 s
- *       old. So it was alive after that; a relay can neither forge attestations nor replay old ones.
- *   I3  a process stops only for one that has signed that it stays. If both have, the lower number stays. So at least one goes on,
- *       in whatever order and however often they are asked.
- *   I4  the process that has been in the fleet longer stays. If an earlier run of it yielded to another process, its first ten
- *       minutes do not count: after a power failure the copy must not win because its host was up first.
+ * - I2: Another process is recognised only by an attestation that has a different number and responds to an attestation of this
+ *   process from the last 30 s. That proves that it was alive since then, because a relay can neither forge nor replay
+ *   attestations.
+ * - I3: A process stops only in favour of a process that has signed that it stays. If both have, the lower number stays. At
+ *   least one process therefore keeps running, regardless of the order and the number of challenges.
+ * - I4: The process that has been in the fleet longer stays. If its previous run yielded to another process, its first ten
+ *   minutes do not count, so that a copy cannot win just because its host booted first after a power failure.
  */
 import { attempt, Refusal } from '../../errors.ts'
 import type { Attestation, AttestationForm, Role } from '../protocol/attestation.ts'
 
-/** An answer to an attestation of this process counts within this time. */
+/** A response to an attestation of this process counts only if it arrives within this time. */
 export const FRESH_MS = 30_000
-/** Without a newer attestation another process counts as ended. More than `2 * FRESH_MS`, or I3 would not hold. */
+/** Another process is presumed dead after this long without a new attestation. I3 requires it to exceed `2 * FRESH_MS`. */
 export const LEASE_MS = 90_000
-/** After this time without neighbours the time in the fleet starts from 0. */
+/** After this long without neighbours, the time in the fleet is reset to 0. */
 const ALONE_MS = 5 * 60_000
 const HANDICAP_MS = 10 * 60_000
-/** Other processes that are remembered: an image of a machine may be copied many times. */
+/** The maximum number of other processes that are remembered. A machine image may have been copied many times. */
 const MAX_OTHERS = 8
 
 export interface OtherProcess {
-  /** Its number; null if its release knows no attestations. */
+  /** The random number of the process, or null if its release does not support attestations. */
   readonly process: string | null
   readonly addresses: readonly string[]
   readonly role: Role
-  /** The latest time at which it was certainly alive, ms since the start of this process. */
+  /** The last time at which it was certainly alive, in milliseconds since this process started. */
   readonly seenAt: number
 }
 
 export interface DuplicateStatus {
   readonly role: Role
-  /** Those that may still be alive. */
+  /** The other processes that may still be alive. */
   readonly others: readonly OtherProcess[]
 }
 
-/** One sentence for operators. */
+/** Describes the conflict in one sentence for operators. */
 export function describeDuplicates(addresses: readonly string[]): string {
   const where = addresses.length === 0 ? '' : `, at ${addresses.join(', ')}`
   return `another process runs with this peer's identity${where}: until one of the two ends, neither upgrades nor takes part in permits`
@@ -48,22 +50,22 @@ export interface OwnProcessInit {
   readonly form: AttestationForm
   /** Returns 16 random hex digits. */
   draw(): string
-  /** An earlier run stopped for another process. @default false */
+  /** Whether an earlier run stopped in favour of another process. @default false */
   readonly hasYielded?: boolean
 }
 
-/** All times are ms since the start of this process. */
+/** This process's side of the election. All times are in milliseconds since the process started. */
 export class OwnProcess {
   readonly #init: OwnProcessInit
   #number: string
   #count = 0
   #role: Role = 'undecided'
   #others: readonly OtherProcess[] = []
-  /** When it last answered another process, which may rely on the role in that answer. */
+  /** The time of the last response to another process, which may rely on the role in that response. */
   #answeredAt = Number.NEGATIVE_INFINITY
   #memberSince: number | undefined
   #aloneSince: number | undefined
-  /** Where this process can be dialled. */
+  /** The addresses at which this process can be dialled. */
   addresses: readonly string[] = []
 
   constructor(init: OwnProcessInit) {
@@ -83,8 +85,8 @@ export class OwnProcess {
   }
 
   /**
-   * Answers the question whether this process is alive.
-   * @param chain a nonce, or the attestation to answer, after the one that it answers
+   * Responds to a challenge with a signed attestation.
+   * @param chain a nonce, or another process's attestation preceded by the challenge that it responded to
    */
   attest(chain: readonly Uint8Array[], now: number): Uint8Array {
     const { peer, form } = this.#init
@@ -102,7 +104,7 @@ export class OwnProcess {
     })
   }
 
-  /** A process whose release knows no attestations was dialled, and proved the key. */
+  /** Records a process that proved the same key when it was dialled, but whose release does not support attestations. */
   onLegacyProcess(addresses: readonly string[], now: number): void {
     this.#addOther({ process: null, addresses, role: 'undecided', seenAt: now })
   }
@@ -110,7 +112,8 @@ export class OwnProcess {
   status(now: number): DuplicateStatus {
     const others = this.#others.filter(({ seenAt }) => now - seenAt <= LEASE_MS)
     if (others.length < this.#others.length) this.#others = others
-    // With no other process left the next one is decided on afresh, since it may have replaced this one meanwhile.
+    // Once no other process is left, forget the decision. The next process that appears may have replaced this one in the
+    // meantime.
     if (this.#role === 'staying' && others.length === 0 && now - this.#answeredAt > LEASE_MS) this.#role = 'undecided'
     return { role: this.#role, others: this.#others }
   }
@@ -120,7 +123,8 @@ export class OwnProcess {
     const [before, last] = chain.length === 1 ? [undefined, chain[0]] : [chain.at(-2), chain.at(-1)]
     const mine = this.#open(before)
     const theirs = this.#open(last)
-    // I5: a snapshot may contain this process's memory. Then both have one number, until one sees a count that it has not reached.
+    // A snapshot may include this process's memory, so both copies have the same number. A count from the future reveals that
+    // (I5).
     if ([mine, theirs].some((one) => one?.process === this.#number && one.count > this.#count)) {
       this.#number = this.#init.draw()
       return
@@ -134,7 +138,7 @@ export class OwnProcess {
     this.#role = this.#decide(theirs, now)
   }
 
-  /** I3, I4. */
+  /** Applies the rules I3 and I4. */
   #decide(theirs: Attestation, now: number): Role {
     const isLower = this.#number < theirs.process
     if (this.#role === 'stopped' || theirs.role === 'stopped') return this.#role
@@ -148,7 +152,7 @@ export class OwnProcess {
     this.#others = [other, ...rest].slice(0, MAX_OTHERS)
   }
 
-  /** Undefined for a nonce, and for what this peer's key did not sign. */
+  /** Returns undefined for a nonce, and for anything that this peer's key did not sign. */
   #open(bytes: Uint8Array | undefined): Attestation | undefined {
     if (bytes === undefined) return undefined
     const opened = attempt(() => this.#init.form.open(bytes))

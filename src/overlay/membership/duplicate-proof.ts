@@ -1,19 +1,19 @@
 /**
- * Decides whether two paths to a peer end at two processes (SPEC I6). They are asked alternately, each to attest over the other's
- * answer. If the first answers with its number before and after a different one, both were alive at the same time.
- * A restart, a change of address and a dead connection do not produce such a chain.
+ * Determines whether two paths to a peer lead to two different processes (SPEC I6). The paths are challenged alternately, each
+ * with the other's last response. If the same process number appears before and after a different number, both processes were
+ * alive at the same time. A restart, a change of address or a dead connection cannot produce such a chain.
  */
 import { Refusal } from '../../errors.ts'
 import type { Attestation, AttestationForm } from '../protocol/attestation.ts'
 
-/** Enough for both to learn of each other, to agree which one stays, and to learn that the other agrees. */
+/** This many responses let both processes learn of each other, agree which of them stays, and learn that the other agrees. */
 const MAX_ANSWERS = 8
-/** Enough to see that both paths end at one process. */
+/** This many responses show that both paths lead to the same process. */
 const ANSWERS_OF_ONE = 3
 
 /** Two processes that were alive at the same time, and the three attestations that prove it. */
 export interface Proof {
-  /** The last answer on each path. */
+  /** The last response on each path. */
   readonly processes: readonly [Attestation, Attestation]
   readonly chain: readonly [Uint8Array, Uint8Array, Uint8Array]
 }
@@ -21,25 +21,25 @@ export interface Proof {
 export class Inquiry {
   readonly #peer: string
   readonly #form: AttestationForm
-  /** The nonce, then the answers. */
+  /** The nonce, followed by the responses. */
   readonly #chain: Uint8Array[]
   readonly #answers: Attestation[] = []
 
-  /** @param nonce random, so that no answer can be older */
+  /** @param nonce must be random, so that no response can predate it */
   constructor(peer: string, form: AttestationForm, nonce: Uint8Array) {
     this.#peer = peer
     this.#form = form
     this.#chain = [nonce]
   }
 
-  /** The path to ask next, and what to attest over; undefined when further answers would change nothing. */
+  /** The path to challenge next and the challenge itself, or undefined if further responses would change nothing. */
   get next(): { way: 0 | 1; chain: readonly Uint8Array[] } | undefined {
     const { length } = this.#answers
     if (length >= MAX_ANSWERS || this.#isSettled()) return undefined
     return { way: (length % 2) as 0 | 1, chain: this.#chain.slice(-2) }
   }
 
-  /** @throws Refusal Malformed if it is not this peer's answer to the last question */
+  /** @throws Refusal Malformed if the bytes are not this peer's response to the last challenge */
   receive(bytes: Uint8Array): Attestation {
     const answer = this.#form.open(bytes)
     if (answer.peer !== this.#peer || answer.over !== this.#form.hash(this.#chain.at(-1)!))
@@ -66,7 +66,7 @@ export class Inquiry {
     if (length < ANSWERS_OF_ONE) return false
     const processes = new Set(this.#answers.map(({ process }) => process))
     if (processes.size === 1) return true
-    // The last one to answer has seen that the other stopped.
+    // The process that responded last has seen that the other process stopped.
     return this.proof !== undefined && this.#answers[length - 2]!.role === 'stopped'
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Search for members of the own group whose address is unknown or outdated (SPEC O28). In a small fleet every peer knows every other.
- * In one larger than the view two members may never meet, though each needs the other's permit.
+ * Searches for members of this peer's group whose address is unknown or outdated (SPEC O28). In a small fleet all peers know
+ * each other. In a fleet larger than the view, two members may never meet, although each needs the other's grant for a permit.
  */
 
 import { SmallSet } from '../../small-map.ts'
@@ -8,19 +8,19 @@ import type { PeerContext } from '../protocol/peer-context.ts'
 import type { Stamp } from '../protocol/record.ts'
 import type { AddressBook } from './address-book.ts'
 
-/** Time between two dials. About a hundred peers have the record of any given one, so few dials are needed. */
+/** The time between two dials. About a hundred peers store any given record, so few dials are needed. */
 const NEXT_MS = 2_000
-/** First and longest back-off after all known peers were asked: meanwhile others become known. */
+/** The initial and the maximum back-off after all known peers have been asked. More peers become known in the meantime. */
 const [FIRST_REST_MS, MAX_REST_MS] = [60_000, 4 * 60 * 60_000]
 
 export class GroupSearch {
   readonly #context: PeerContext
   readonly #book: AddressBook
-  /** Peers asked in this round. */
+  /** The peers that were asked in this round. */
   readonly #asked = new SmallSet<string>()
-  /** Members that were searched for in any round. */
+  /** The members that were searched for in any round. */
   readonly #sought = new SmallSet<string>()
-  /** Peers still to dial in this round; undefined: the next round starts. */
+  /** The peers that remain to be dialled in this round, or undefined between rounds. */
   #candidates: string[] | undefined
   #dialled = ''
   #nextAt = 0
@@ -32,8 +32,8 @@ export class GroupSearch {
   }
 
   /**
-   * Asks all connected peers and dials one more. Returns when the next dial is due, ms.
-   * @param missing the records known of the missing members: newer ones are requested
+   * Asks all connected peers and dials one more. Returns the time of the next dial.
+   * @param missing the known stamps of the missing members. Newer records are requested.
    */
   tick(missing: readonly Stamp[], now: number): number {
     if (missing.some(([peer]) => !this.#sought.has(peer))) this.#restart(missing, now)
@@ -45,7 +45,7 @@ export class GroupSearch {
     const wasAsked = this.#asked.has(this.#dialled)
     for (const peer of this.#context.connected) if (!this.#asked.has(peer)) this.#ask(peer, missing)
     if (!isDue) return this.#nextAt
-    // In a private fleet the dialled peer could only be asked now, after the exchange of tickets: wait for its answer.
+    // In a private fleet, the dialled peer could not be asked until tickets were exchanged. Give it time to respond.
     if (!wasAsked && this.#asked.has(this.#dialled)) {
       this.#nextAt = now + NEXT_MS
       return this.#nextAt
@@ -58,7 +58,7 @@ export class GroupSearch {
     return this.#nextAt
   }
 
-  /** No peer was asked for a member that is missing since now, and the back-off may have grown to hours. */
+  /** Restarts the search for a newly missing member. No peer has been asked for it yet, and the back-off may have grown to hours. */
   #restart(missing: readonly Stamp[], now: number): void {
     for (const [peer] of missing) this.#sought.add(peer)
     this.#candidates = undefined
@@ -68,12 +68,12 @@ export class GroupSearch {
 
   #ask(peer: string, missing: readonly Stamp[]): void {
     const records = missing.map((one): [string, number, number] => [...one])
-    // `send` returns false to a peer of a private fleet that has not shown its ticket yet.
+    // In a private fleet, `send` returns false if the peer has not presented its ticket yet.
     if (this.#context.outbox.send({ type: 'send', to: peer, message: { kind: 'request', records } }))
       this.#asked.add(peer)
   }
 
-  /** Ends the connection that was made only to ask. */
+  /** Closes the connection that was opened only for the search. */
   disconnectDialled(): void {
     const peer = this.#dialled
     if (this.#context.isNeighbour(peer) || !this.#context.isConnected(peer)) return

@@ -1,6 +1,7 @@
 /**
- * Membership as in HyParView (SPEC O2, O10 to O12): an active view of neighbours, and a passive view of contacts that shuffles keep
- * fresh. In addition to that paper this class searches for the own group, and probes peers that were silent for long.
+ * Membership as in HyParView (SPEC O2, O10 to O12): an active view of neighbours, and a passive view of contacts that shuffles
+ * keep fresh. Beyond that paper, this class searches for the members of the peer's group, and probes peers that have been
+ * silent for a long time.
  */
 import type { Gossip } from '../gossip/gossip-components.ts'
 import type { View } from '../gossip/view.ts'
@@ -13,13 +14,19 @@ import { Neighbours } from './neighbours.ts'
 import type { Contact, PassiveView } from './passive-view.ts'
 import { Shuffles } from './shuffles.ts'
 
-/** Time between two probes of silent peers. */
+/** The time between two probes of silent peers. */
 const PROBE_MS = 5 * 60_000
-/** Longest time without a look for one: the last sign of life of a former neighbour is as old as its neighbourhood. */
+/**
+ * The maximum time between two checks for silent peers. A former neighbour can become overdue at any time, because its last
+ * sign of life may date from when it became a neighbour.
+ */
 const MAX_PROBE_MS = 2 * 60 * 60_000
-/** A look may come early by this part of that time, where that saves the peer a wake. */
+/** A check may run early by this fraction of `MAX_PROBE_MS` if that saves a timer. */
 const EARLY = 1 / 4
-/** Unanswered dials after which a group member with a known address is searched for: some minutes, since mostly it is only down. */
+/**
+ * A group member with a known address is searched for after this many unanswered dials. That takes minutes, since it is usually
+ * just down.
+ */
 const DIALS_TO_SEARCH = 15
 
 export class Membership {
@@ -28,16 +35,16 @@ export class Membership {
   readonly #view: View
   readonly #book: AddressBook
   readonly #shuffles: Shuffles
-  /** While an address of a group member is missing. */
+  /** This exists only while the address of a group member is missing. */
   #search: GroupSearch | undefined
   #probeAt = 0
   #earliestProbe = 0
-  /** From then on a `tick` does something that is due later, if the peer wakes for something else, ms. */
+  /** From this time on, `tick` may run early if the peer wakes for another reason. */
   earliestAt = 0
   /** The silent peer that is being dialled. */
   #probed = ''
 
-  /** @param contacts what an earlier run stored as `contacts` */
+  /** @param contacts the value that an earlier run stored under the key `contacts` */
   constructor(context: PeerContext, { view, ownRecord }: Gossip, contacts: unknown) {
     this.#context = context
     this.#view = view
@@ -59,22 +66,22 @@ export class Membership {
     return this.#book.connect(peer)
   }
 
-  /** Whether new records may change whom this peer dials: members of its group, or strangers while it has too few. */
+  /** Whether new records can change whom this peer dials, because it has a group or has too few neighbours. */
   get watchesView(): boolean {
     return this.#context.group !== null || this.neighbours.missingCount > 0
   }
 
-  /** Without any neighbour, though other peers are known: the view may be outdated. */
+  /** Whether this peer has no neighbour although it knows of other peers. Its view may then be outdated. */
   get isCutOff(): boolean {
     return this.neighbours.size === 0 && (!this.#book.hasNoSeeds || this.passive.size > 0)
   }
 
-  /** No peer is configured, none ever was a neighbour, and none is known: as far as this peer can tell it is the whole fleet. */
+  /** Whether this peer is the whole fleet as far as it can tell: no other peer is configured or known, or has ever been a neighbour. */
   get isAlone(): boolean {
     return this.neighbours.size === 0 && this.#book.hasNoSeeds && this.passive.size === 0 && this.#view.size <= 1
   }
 
-  /** A call could not reach a peer. */
+  /** Handles a call that could not reach a peer. */
   onUnreached(peer: string, now: number): void {
     if (!this.neighbours.isConnected(peer)) this.neighbours.reversal.request(peer, now)
   }
@@ -103,7 +110,7 @@ export class Membership {
     this.passive.drop(peer)
     if (!this.#book.hasEnoughContacts) this.#wakeShuffles(now)
     this.neighbours.onConnectFailed(peer, now)
-    // Silent for long, and now unreachable: its record goes (SPEC O11).
+    // The probed peer has been silent for a long time and is now unreachable, so its record is dropped (SPEC O11).
     if (peer !== this.#probed) return
     this.#probed = ''
     this.#view.drop(peer)
@@ -117,14 +124,14 @@ export class Membership {
     return this.#view.groupMembers.has(peer)
   }
 
-  /** A peer was discovered, such as by multicast DNS. */
+  /** Handles a peer that was discovered, for example by multicast DNS. */
   onFound(contact: Contact, now: number): void {
     this.#context.report('contacts')
     if (contact.peer !== this.#context.self && !this.neighbours.has(contact.peer))
       this.passive.add({ ...contact, lastSeenAt: now })
   }
 
-  /** It has neighbours enough and no group: who else comes is of no consequence. */
+  /** Whether this peer has enough neighbours and no group, so that new connections do not matter. */
   get #isIdle(): boolean {
     return this.#context.group === null && this.neighbours.isIdle
   }
@@ -137,7 +144,7 @@ export class Membership {
     if (added !== undefined) {
       this.passive.drop(added)
       this.#book.persistContacts(this.neighbours.all())
-      // Not after each exploration, or a quiet fleet would never back off.
+      // Do this only when contacts are scarce. Otherwise each exploration would reset the back-off of a quiet fleet.
       if (!this.#book.hasEnoughContacts) this.#wakeShuffles(now)
     } else if (was && !this.neighbours.has(from)) {
       this.#context.report('contacts')
@@ -158,21 +165,21 @@ export class Membership {
     else this.neighbours.sendLeave(from)
   }
 
-  /** Shuffles and probes are as rare as they become while nothing changes. */
+  /** Sets the intervals of shuffles and probes to the values that they reach in a quiet fleet. */
   rest(now: number): void {
     this.#shuffles.rest(now)
     this.#probeAt = now + MAX_PROBE_MS
     this.#earliestProbe = this.#probeAt - MAX_PROBE_MS * EARLY
   }
 
-  /** A peer left the fleet. */
+  /** Handles a peer that has left the fleet. */
   onLeft(peer: string): void {
     this.#context.report('contacts')
     this.passive.drop(peer)
     this.neighbours.release(peer)
   }
 
-  /** Runs what is due. Returns when the next step is, ms. */
+  /** Runs the tasks that are due, and returns the time of the next task. */
   tick(now: number): number {
     const next = Math.min(this.neighbours.tick(now), this.#findGroup(now))
     const later = Math.min(this.#shuffles.tick(now), this.#probe(now))
@@ -197,24 +204,24 @@ export class Membership {
   #isMissing(peer: string): boolean {
     if (this.neighbours.has(peer)) return false
     if (this.#book.addresses(peer).length === 0) return true
-    // It may have moved. An address without a record is of an earlier run, and is given up sooner.
+    // The member may have moved. An address without a record dates from an earlier run, so it is given up sooner.
     return this.neighbours.isUnreachable(peer, this.#view.get(peer) === undefined ? undefined : DIALS_TO_SEARCH)
   }
 
-  /** A former neighbour stays a contact. */
+  /** Keeps a former neighbour as a contact. */
   #addToPassiveView(peer: string, now: number): void {
     const addresses = this.#book.addresses(peer)
     if (addresses.length > 0) this.passive.add({ peer, addresses, lastSeenAt: now })
   }
 
-  /** Dials the peer that was silent longest, and drops its record if it cannot be reached (SPEC O11). */
+  /** Dials the peer that has been silent the longest, and drops its record if it cannot be reached (SPEC O11). */
   #probe(now: number): number {
     if (this.#probeAt === 0) this.#earliestProbe = this.#probeAt = now + this.#context.generator.jittered(PROBE_MS)
     if (now < this.#earliestProbe) return this.#probeAt
     this.#probeAt = now + this.#context.generator.jittered(PROBE_MS)
     this.#earliestProbe = this.#probeAt
     const silent = this.#view.longestSilent(now - this.#context.limits.silentMs)
-    // The next one to exceed `silentMs` is the one with the oldest sign of life now.
+    // No peer is overdue, so sleep until the peer with the oldest sign of life exceeds `silentMs`.
     if (silent === undefined) {
       const silentAt = Math.min(this.#view.oldestLastSeen, now) + this.#context.limits.silentMs
       this.#probeAt = Math.max(this.#probeAt, Math.min(silentAt, now + MAX_PROBE_MS))

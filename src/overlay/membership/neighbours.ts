@@ -1,7 +1,8 @@
 /**
- * Neighbours, HyParView's active view: a bounded, symmetric set of peers to gossip with (SPEC O2). The own group always belongs to
- * it, and other peers ("strangers") fill it to `limits.degree`. Unlike in HyParView a peer with enough neighbours may refuse
- * another one, and now and then a neighbour is replaced at random, which reunites a fleet after a partition.
+ * Maintains the neighbours, which are the bounded, symmetric set of peers to gossip with (HyParView's active view; SPEC O2).
+ * All members of this peer's group are neighbours. Up to `limits.degree` other peers, called strangers, are added. Unlike in
+ * HyParView, a peer with enough neighbours may refuse a request, and occasionally replaces a neighbour at random, which heals
+ * partitions.
  */
 
 import { SmallMap } from '../../small-map.ts'
@@ -15,39 +16,39 @@ import { ConnectionReversal } from './connection-reversal.ts'
 
 const FIRST_RETRY_MS = 500
 const MAX_RETRY_MS = 30_000
-/** After so many unanswered dials, some ten minutes, a stranger is dialled more rarely: it is off, and dials itself when it comes back. */
+/** After this many unanswered dials, or about ten minutes, a stranger is dialled less often. It is down, and will dial when it is back. */
 const DIALS_TO_ABSENT = 25
 const MAX_ABSENT_MS = 8 * 60_000
-/** The same for a bootstrap peer, where no neighbour is missing. Many peers know its address, so one of them finds it soon. */
+/** The interval for dialling an absent bootstrap peer while no neighbour is missing. Many peers dial it, so one will find it soon. */
 const MAX_LATE_SEED_MS = 60 * 60_000
-/** Longest back-off after a refusal. */
+/** The maximum back-off after a refusal. */
 const MAX_REFUSAL_MS = 15 * 60_000
-/** Concurrent dials, so that a fleet that starts on one host does not overload it. */
+/** The maximum number of concurrent dials, so that a fleet that starts on one host does not overload it. */
 const MAX_DIALS = 4
-/** Unanswered dials after which a peer counts as unreachable: some seconds, which a restart does not take. */
+/** A peer counts as unreachable after this many unanswered dials. They take a few seconds, which is longer than a restart. */
 const DIALS_TO_UNREACHABLE = 3
-/** Unanswered dials after which the peer is asked, through others, to connect from its side. */
+/** After this many unanswered dials, the peer is asked through other peers to dial back. */
 const DIALS_TO_REVERSAL = 2
 const ASK_TIMEOUT_MS = 5_000
-/** A dial that takes longer is not waited for: another peer is dialled too. */
+/** If a dial takes longer than this, another peer is dialled concurrently. */
 const SLOW_DIAL_MS = 5_000
-/** A peer that had `degree` strangers replaces lost ones only when fewer than this part is left: most that go come back, and dial then. */
+/** Lost strangers are replaced only when fewer than this fraction of `degree` remain, because most of them come back by themselves. */
 const ENOUGH = 3 / 4
 
-/** Share of explorations that go to a bootstrap peer or a persisted contact. */
+/** The fraction of explorations that go to a bootstrap peer or a persisted contact. */
 const SEEDS_EXPLORED = 0.25
-/** Peers whose back-off is remembered. */
+/** The maximum number of peers whose back-off is remembered. */
 const MAX_DIALS_REMEMBERED = 512
 
 const NO_PEERS: readonly string[] = []
 
 interface Dial {
-  /** Consecutive dials and asks that did not lead to a neighbour. */
+  /** The number of consecutive dials and requests that did not yield a neighbour. */
   failures: number
-  /** No dial before this time, ms. */
+  /** The earliest time of the next dial. */
   notBefore: number
   underWay: boolean
-  /** Consecutive dials without an answer; a refusal is an answer. */
+  /** The number of consecutive dials without any response. A refusal counts as a response. */
   unanswered?: number
 }
 
@@ -56,21 +57,21 @@ export class Neighbours {
   readonly #view: View
   readonly #book: AddressBook
   readonly #ownRecord: SelfRecord
-  /** Created when a peer first cannot be dialled, here or elsewhere. */
+  /** This is created on demand, when this peer first sends or receives a `seek`. */
   #reversal: ConnectionReversal | undefined
-  /** This peer leaves the fleet, or has left it. */
+  /** Whether this peer is leaving the fleet or has left it. */
   isClosed = false
-  /** Peer → when it was asked to become a neighbour, ms. */
+  /** The time at which each pending request to become a neighbour was sent. */
   readonly #asked = new SmallMap<string, number>()
   readonly #dials = new SmallMap<string, Dial>()
-  /** Time of the last exploration, ms, and the wait for the next one, as a factor of the mean. */
+  /** The time of the last exploration, and the delay until the next one as a multiple of the mean interval. */
   #exploredAt = 0
   #exploreFactor = 0
-  /** Peers that just lost a neighbour to this one, so they have a free slot: asked before others. */
+  /** The peers that were just evicted to make room for this peer. They have a free slot, so they are asked first. */
   #introduced: readonly string[] = NO_PEERS
-  /** The stranger that is to replace a neighbour. */
+  /** The stranger that will replace a neighbour if it accepts. */
   #exploredPeer = ''
-  /** It had `degree` strangers, and has enough of them. */
+  /** Whether this peer has reached `degree` strangers and still has enough of them. */
   #isFilled = false
 
   constructor(context: PeerContext, view: View, book: AddressBook, ownRecord: SelfRecord) {
@@ -100,25 +101,25 @@ export class Neighbours {
     this.#reversal ??= new ConnectionReversal(this.#context, this.#book)
     return this.#reversal
   }
-  /** Returns when to repeat it, ms. In a large fleet another stranger serves as well as one that cannot be dialled. */
+  /** Returns the time at which to retry. In a large fleet an unreachable stranger is skipped, because any other stranger will do. */
   #requestReversal(peer: string, now: number): number {
     if (this.#context.fleet.replacesStrangers && !this.#isGroup(peer)) return Number.POSITIVE_INFINITY
     return this.reversal.request(peer, now)
   }
 
-  /** Whether a peer may be a neighbour at all. */
+  /** Whether a peer is eligible to be a neighbour. */
   #isFit(peer: string): boolean {
     return !this.isClosed && !hasLeft(this.#view.get(peer))
   }
 
-  /** `tick` has nothing to do, whichever peers are connected. */
+  /** Whether `tick` has nothing to do, regardless of which peers are connected. */
   get isIdle(): boolean {
     return (
       this.#asked.size === 0 && this.#dials.size === 0 && this.#view.groupMembers.size === 0 && this.missingCount === 0
     )
   }
 
-  /** How many strangers this peer lacks; none while it has enough. */
+  /** The number of strangers that this peer lacks, or 0 while it has enough. */
   get missingCount(): number {
     const { degree } = this.#context.limits
     const strangers = this.#countStrangers()
@@ -130,7 +131,7 @@ export class Neighbours {
     if (!this.isConnected(peer)) this.#context.connected = this.#context.connected.concat([peer])
     // The side that dialled sends the `ask`.
     const isDialled = this.#dials.get(peer)?.underWay === true
-    // It takes the place of another neighbour, as an explored peer does.
+    // A bootstrap peer that came up late replaces another neighbour, just as an explored peer does.
     if (isDialled && this.#isLateSeed(peer)) this.#exploredPeer = peer
     this.#dials.delete(peer)
     if (isDialled && !this.has(peer) && this.#wants(peer)) this.#ask(peer, now)
@@ -145,12 +146,12 @@ export class Neighbours {
     this.#context.connected = without(this.#context.connected, peer)
     this.#asked.delete(peer)
     if (!this.#remove(peer)) return
-    // It is probably restarting.
+    // The neighbour is probably restarting, so dial it again soon.
     if (this.#isGroup(peer) || this.missingCount > 0)
       this.#dials.set(peer, { failures: 0, notBefore: now + this.#jitter(FIRST_RETRY_MS), underWay: false })
   }
 
-  /** Whether the last dials went unanswered. False for a peer that this one has no reason to dial. */
+  /** Whether the recent dials to a peer went unanswered. It is false for a peer that this peer has no reason to dial. */
   isUnreachable(peer: string, dials = DIALS_TO_UNREACHABLE): boolean {
     return !this.isConnected(peer) && (this.#dials.get(peer)?.unanswered ?? 0) >= dials && this.#wants(peer)
   }
@@ -163,7 +164,7 @@ export class Neighbours {
     this.#reversal?.onConnectFailed(peer)
     const failures = (this.#dials.get(peer)?.failures ?? 0) + 1
     const unanswered = (this.#dials.get(peer)?.unanswered ?? 0) + 1
-    // Without any neighbour this peer may be the one that is cut off.
+    // A peer without any neighbour keeps dialling often, because it may itself be the one that is cut off.
     const isAbsent = unanswered >= this.#dialsToAbsent && this.size > 0 && !this.#isGroup(peer)
     const absentMs = this.missingCount > 0 ? MAX_ABSENT_MS : MAX_LATE_SEED_MS
     const waitMs = isAbsent ? absentMs : Math.min(MAX_RETRY_MS, FIRST_RETRY_MS * 2 ** failures)
@@ -172,7 +173,7 @@ export class Neighbours {
     if (unanswered >= DIALS_TO_REVERSAL && this.#wants(peer)) this.#requestReversal(peer, now)
   }
 
-  /** While a small fleet forms its bootstrap peer may be a few minutes late. A large one has formed long ago. */
+  /** While a small fleet is forming, its bootstrap peer may start a few minutes late. A large fleet formed long ago. */
   get #dialsToAbsent(): number {
     return this.#context.fleet.replacesStrangers && this.missingCount === 0 ? DIALS_TO_UNREACHABLE : DIALS_TO_ABSENT
   }
@@ -187,7 +188,7 @@ export class Neighbours {
           this.#send(from, 'refuse', this.#contactsOf(others))
           return undefined
         }
-        // The evicted neighbour is named to the sender, which asks it next: it gets a neighbour back.
+        // Tell the sender which neighbour was evicted. The sender asks that peer next, so it gets a neighbour back.
         const evicted = hasRoom ? undefined : this.#evictStranger()
         const record = this.#ownRecord.bytes
         const own = record === undefined ? {} : { record }
@@ -196,7 +197,7 @@ export class Neighbours {
       }
       case 'accept':
         this.#addIntroduced(message, now)
-        // The answer came after the time-out, and another peer has the slot. `leave` keeps the sets symmetric.
+        // The response came after the timeout, and another peer has taken the slot. Sending `leave` keeps the sets symmetric.
         if (!this.#asked.delete(from) && !this.has(from) && !this.#wants(from)) {
           this.#send(from, 'leave')
           return undefined
@@ -214,12 +215,12 @@ export class Neighbours {
     }
   }
 
-  /** Answers a peer that believes to be a neighbour: a `leave` to it was lost. */
+  /** Corrects a peer that still believes it is a neighbour, because an earlier `leave` was lost. */
   sendLeave(peer: string): void {
     if (!this.#asked.has(peer)) this.#send(peer, 'leave')
   }
 
-  /** Stores the contacts of an `accept`: peers that were evicted for this one. */
+  /** Stores the contacts from an `accept`, which are the peers that were evicted to make room for this peer. */
   #addIntroduced({ contacts = [] }: MessageOf<'neighbour'>, now: number): void {
     for (const contact of contacts) {
       if (contact.peer === this.#context.self || this.has(contact.peer)) continue
@@ -235,25 +236,25 @@ export class Neighbours {
     return contacts.length === 0 ? {} : { contacts }
   }
 
-  /** Leaves the fleet: gives up all neighbours and accepts no new ones. */
+  /** Drops all neighbours and refuses new ones, because this peer is leaving the fleet. */
   close(): void {
     this.isClosed = true
     for (const peer of this.all()) this.release(peer)
   }
 
-  /** Gives up a neighbour. */
+  /** Drops a neighbour and notifies it. */
   release(peer: string): void {
     this.#asked.delete(peer)
     if (this.#remove(peer)) this.#send(peer, 'leave')
   }
 
-  /** Dials a peer to learn whether it is alive. Returns whether the dial is under way. */
+  /** Dials a peer to find out whether it is alive. Returns whether a dial was started. */
   probe(peer: string, now: number): boolean {
     if (this.isConnected(peer) || this.#dials.get(peer)?.underWay === true) return false
     return this.#dial(peer, now)
   }
 
-  /** Backs off: where all others have enough neighbours, a peer that lacks some would ask them for ever. */
+  /** Backs off after a refusal. Otherwise a peer that lacks neighbours would keep asking in a fleet where all others have enough. */
   #onRefused(peer: string, now: number): void {
     const failures = (this.#dials.get(peer)?.failures ?? 0) + 1
     const waitMs = Math.min(MAX_REFUSAL_MS, MAX_RETRY_MS * 2 ** Math.min(failures - 1, 10))
@@ -261,7 +262,7 @@ export class Neighbours {
     this.#boundDials()
   }
 
-  /** Dials and asks for missing neighbours. Returns when the next attempt is due, ms. */
+  /** Dials and asks peers to replace missing neighbours. Returns the time of the next attempt. */
   tick(now: number): number {
     if (this.#asked.size > 0)
       for (const [peer, at] of this.#asked) if (at + ASK_TIMEOUT_MS <= now) this.#asked.delete(peer)
@@ -277,8 +278,8 @@ export class Neighbours {
   }
 
   /**
-   * A bootstrap peer that was off at first may know no other one, and be alone until a peer that knows it comes. So it is dialled though no
-   * neighbour is missing, after some ten minutes rarely.
+   * Keeps dialling bootstrap peers that were down, even if no neighbour is missing. Such a peer may know no other peer, and
+   * would stay alone until it is dialled. After about ten minutes, the dials become rare.
    */
   #pursueLateSeeds(now: number): number {
     let next = Number.POSITIVE_INFINITY
@@ -293,18 +294,18 @@ export class Neighbours {
   }
 
   /**
-   * Replaces a neighbour by a random stranger now and then. Without this the two halves of a partitioned fleet, whose neighbours
-   * filled up meanwhile, would not find each other again.
+   * Occasionally replaces a neighbour with a random stranger. Otherwise the two halves of a partitioned fleet would never
+   * reconnect, because each half has filled its neighbour slots in the meantime.
    */
   #explore(now: number): number {
     if (this.#exploredAt === 0) this.#planExploration(now)
-    // The wait is drawn as a factor, so that it follows when the fleet turns out to be large.
+    // The delay is stored as a factor, so that it adapts if the fleet turns out to be large.
     const everyMs = this.#context.fleet.exploreMs
     const exploreAt = this.#exploredAt + Math.ceil(everyMs * this.#exploreFactor)
     if (now < exploreAt) return exploreAt
     this.#planExploration(now)
     const isStranger = (peer: string) => !this.has(peer) && !this.#isGroup(peer) && this.#isFit(peer)
-    // After a long split the seeds may be the only peers of the other half that are still known.
+    // After a long partition, the seeds may be the only peers of the other half that are still known.
     const seeds = this.#context.generator.chance(SEEDS_EXPLORED) ? this.#seeds() : []
     const strangers = [seeds, [...this.#book.candidates()]].map((list) => list.filter(isStranger))
     const list = strangers.find((one) => one.length > 0)
@@ -334,7 +335,7 @@ export class Neighbours {
     for (const peer of this.#strangers()) {
       if (begun >= missing) break
       if (this.#asked.has(peer) || this.has(peer) || this.#isGroup(peer) || !this.#isFit(peer)) continue
-      // Counted above, unless it is slow: then another peer is dialled beside it.
+      // A dial in progress was counted above, unless it is slow. In that case another peer is dialled as well.
       if (this.#dials.get(peer)?.underWay === true) continue
       const at = this.#pursue(peer, now)
       const isDialled = this.#dials.get(peer)?.underWay === true
@@ -346,7 +347,7 @@ export class Neighbours {
     return next
   }
 
-  /** Peers to ask, each once or more: those with a free slot first, and the seeds last. */
+  /** Yields the peers to ask, possibly with duplicates. Peers with a free slot come first, and the seeds last. */
   *#strangers(): IterableIterator<string> {
     yield* this.#introduced
     yield* this.#book.candidates()
@@ -360,7 +361,7 @@ export class Neighbours {
       .filter((peer) => peer !== this.#context.self)
   }
 
-  /** Takes the next step toward having `peer` as a neighbour. Returns when the one after it is due, ms. */
+  /** Takes the next step towards making `peer` a neighbour. Returns the time of the following step. */
   #pursue(peer: string, now: number): number {
     if (this.#asked.has(peer)) return this.#asked.get(peer)! + ASK_TIMEOUT_MS
     const dial = this.#dials.get(peer)
@@ -396,8 +397,8 @@ export class Neighbours {
   }
 
   /**
-   * Whether an ask must not be refused, like HyParView's high priority: with no neighbour, and with fewer strangers than half of
-   * `degree`, since few peers that have only each other would be an island.
+   * Whether a request must not be refused, like a high-priority request in HyParView. That is the case with no neighbour, or
+   * with fewer than `degree / 2` strangers, because a few peers that only know each other would be cut off from the fleet.
    */
   #isUrgent(): boolean {
     return this.size === 0 || this.#countStrangers() < this.#context.limits.degree / 2

@@ -1,6 +1,6 @@
 /**
- * HyParView's passive view: a bounded random sample of the fleet's peers with their addresses (SPEC O10). Strangers choose its
- * content, so a contact is only an address to dial: the connection proves which peer answers.
+ * HyParView's passive view: a bounded random sample of the fleet's peers with their addresses (SPEC O10). Its content comes
+ * unverified from other peers, so a contact is only an address to try. The connection itself proves which peer is there.
  */
 
 import type { Generator } from '../../prng.ts'
@@ -12,7 +12,7 @@ export interface Contact {
 }
 
 export interface PassiveContact extends Contact {
-  /** Latest sign of life that any peer reported, ms; stored in whole seconds. */
+  /** The time of the last sign of life that any peer has reported. It is rounded down to a second when it is stored. */
   lastSeenAt: number
 }
 
@@ -51,24 +51,25 @@ export class PassiveView {
     this.#addresses.delete(peer)
   }
 
-  /** Removes contacts without a sign of life since `before`, ms. */
+  /** Removes the contacts that have shown no sign of life since the time `before`. */
   expire(before: number): void {
     for (const peer of this.peers()) if (this.#addresses.lastSeenAt(peer) < before) this.drop(peer)
   }
 
   /**
-   * Adds a contact, or updates it if this one is fresher. As in Cyclon a full view first evicts those that were just sent to the
-   * other peer (`sent`), so that a shuffle swaps contacts instead of multiplying some; then a random one.
+   * Adds a contact, or updates it if the new information is fresher. As in Cyclon, a full view first evicts the contacts in
+   * `sent`, which were just given to the other peer, so that a shuffle swaps contacts instead of duplicating them. After that
+   * it evicts at random.
    */
   add({ peer, addresses, lastSeenAt }: PassiveContact, sent: string[] = []): void {
     if (this.has(peer)) {
-      // Later within the same second is not fresher.
+      // Times are stored in whole seconds, so a later time within the same second is not fresher.
       if (lastSeenAt < this.#addresses.lastSeenAt(peer) + 1000) return
     } else if (this.size > 0 && this.size >= this.#size) this.drop(this.#victim(sent))
     this.#addresses.set(peer, addresses, lastSeenAt)
   }
 
-  /** The contact that makes room for another one in a full view. */
+  /** Chooses the contact to evict from a full view. */
   #victim(sent: string[]): string {
     for (let peer = sent.pop(); peer !== undefined; peer = sent.pop()) if (this.has(peer)) return peer
     return this.#generator.pick(this.peers())

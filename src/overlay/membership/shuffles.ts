@@ -1,6 +1,7 @@
 /**
  * HyParView's shuffles: neighbours exchange a few contacts, so that each passive view stays a fresh random sample of the fleet
- * (SPEC O10). They go one hop, not a random walk, and their interval grows while neighbours stay the same.
+ * (SPEC O10). A shuffle makes one hop instead of a random walk. The interval between shuffles grows while the neighbours stay
+ * the same.
  */
 
 import { SmallMap } from '../../small-map.ts'
@@ -10,19 +11,19 @@ import type { PeerContext } from '../protocol/peer-context.ts'
 import { hasLeft } from '../protocol/record.ts'
 import type { AddressBook } from './address-book.ts'
 
-/** First interval between the shuffles that a peer starts. */
+/** The initial interval between the shuffles that a peer starts. */
 const FIRST_SHUFFLE_MS = 5_000
 /** The interval after ten minutes without a change. */
 const RESTING_MS = FIRST_SHUFFLE_MS * 4 ** 4
-/** Longest interval after a neighbour was lost, while there are contacts enough: peers stay for hours, so its contacts are good. */
+/** The maximum interval after a neighbour was lost, if there are enough contacts. Peers stay for hours, so contacts remain valid. */
 const CHANGED_MS = 60 * 60_000
-/** A shuffle may come early by this part of its interval, where that saves the peer a wake. */
+/** A shuffle may start early by this fraction of its interval if that saves a timer. */
 const EARLY = 1 / 4
-/** Growth of the interval while the passive view fills, and once it is half full. */
+/** The factors by which the interval grows before and after the passive view is half full. */
 const [GROWTH, FILLED_GROWTH] = [2, 16]
-/** Contacts of one neighbour are accepted once in this time, so that it cannot fill the view. */
+/** A neighbour may start only one shuffle in this time, so that it cannot flood the passive view. */
 const ACCEPT_AGAIN_MS = 2_000
-/** Neighbours among the contacts of a shuffle, after this peer itself; the rest comes from the passive view. */
+/** The number of neighbours in a shuffle. The other contacts are this peer itself and a sample of the passive view. */
 const NEIGHBOURS_SENT = 3
 
 export class Shuffles {
@@ -31,9 +32,9 @@ export class Shuffles {
   readonly #book: AddressBook
   #intervalMs = FIRST_SHUFFLE_MS
   #nextAt = 0
-  /** The shuffle that was started last, until it is answered. */
+  /** The last shuffle that this peer started, until its response arrives. */
   #pending: { with: string; sent: string[] } | undefined
-  /** Neighbour → when its contacts were accepted, ms. */
+  /** The time at which a shuffle from each neighbour was last accepted. */
   #acceptedAt: SmallMap<string, number> | undefined
 
   constructor(context: PeerContext, view: View, book: AddressBook) {
@@ -42,13 +43,13 @@ export class Shuffles {
     this.#book = book
   }
 
-  /** Shortens the interval, because the neighbours changed. Only a peer with few contacts needs others soon. */
+  /** Shortens the interval because the neighbours have changed. A shuffle follows soon only if this peer has few contacts. */
   wake(now: number): void {
     this.#intervalMs = Math.min(this.#intervalMs, this.#book.hasEnoughContacts ? CHANGED_MS : FIRST_SHUFFLE_MS)
     this.#nextAt = Math.min(this.#nextAt, now + this.#context.generator.jittered(this.#intervalMs))
   }
 
-  /** Shuffles are as rare as ten minutes after the neighbours changed last (SPEC M32). */
+  /** Sets the interval to the value that it reaches ten minutes after the last change of neighbours (SPEC M32). */
   rest(now: number): void {
     this.#intervalMs = RESTING_MS
     this.#nextAt = now + this.#context.generator.jittered(this.#intervalMs)
@@ -58,12 +59,12 @@ export class Shuffles {
     this.#acceptedAt?.delete(peer)
   }
 
-  /** When the next shuffle may be started, ms. */
+  /** The earliest time at which the next shuffle may start. */
   get earliestAt(): number {
     return this.#nextAt - this.#intervalMs * EARLY
   }
 
-  /** Starts a shuffle if one is due, or will be soon. Returns when the next one is, ms. */
+  /** Starts a shuffle if one is due or almost due. Returns the time of the next shuffle. */
   tick(now: number): number {
     const { neighbours, generator, fleet } = this.#context
     if (neighbours.length === 0) return Number.POSITIVE_INFINITY
@@ -78,7 +79,7 @@ export class Shuffles {
     return this.#nextAt
   }
 
-  /** Contacts are accepted in answer to a shuffle of this peer, and otherwise at most every `ACCEPT_AGAIN_MS`. */
+  /** Accepts the contacts if they respond to this peer's shuffle, and otherwise at most once every `ACCEPT_AGAIN_MS`. */
   onMessage(from: string, message: MessageOf<'shuffle'>, now: number): void {
     let sent: string[] = []
     if (message.answer) {
@@ -109,7 +110,7 @@ export class Shuffles {
     if (this.#acceptedAt.size === 0) this.#acceptedAt = undefined
   }
 
-  /** Returns the contacts sent from the passive view: their slots are free for those that come in exchange. */
+  /** Sends a shuffle. Returns the contacts that were taken from the passive view, which the received contacts may replace. */
   #send(to: string, answer: boolean, now: number): string[] {
     const { self, addresses, neighbours, generator, outbox, limits } = this.#context
     const { passive } = this.#book

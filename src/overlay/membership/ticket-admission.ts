@@ -1,6 +1,6 @@
 /**
- * Admission to a private fleet (SPEC A3 to A6). Peers send each other their tickets when they connect; until a peer has shown a
- * valid one it gets almost no message, and few are accepted from it. An open fleet has no such object.
+ * Admission control for a private fleet (SPEC A3 to A6). Peers exchange tickets when they connect. Until a peer has presented a
+ * valid ticket, only a few kinds of message are sent to it or accepted from it. Open fleets do not use this class.
  */
 import { attempt, Refusal } from '../../errors.ts'
 import { SmallMap } from '../../small-map.ts'
@@ -13,30 +13,30 @@ import type { PeerContext } from '../protocol/peer-context.ts'
 import type { SignedRecord } from '../protocol/record.ts'
 import type { Membership } from './membership.ts'
 
-/** Token bucket for entries and statements of peers without a ticket, all of them together: its size; it refills by one a second. */
+/** The size of the token bucket that limits the entries and statements from all peers without a ticket. It gains one token a second. */
 export const STRANGERS_CREDIT = 64
 const REFILL_MS = 1_000
-/** Time between two checks for expired tickets. */
+/** The time between two checks for expired tickets. */
 const CHECK_MS = 60_000
 
-/** Messages that may be sent to a peer that has shown no ticket yet. */
+/** The messages that may be sent to a peer that has not presented a ticket yet. */
 const TO_STRANGERS: ReadonlySet<Message['kind']> = new Set(['ticket', 'neighbour', 'want'])
-/** Messages that are accepted from it; of a `delta` only entries and statements. */
+/** The messages that are accepted from such a peer. The records and annexes in its deltas are ignored. */
 const FROM_STRANGERS: ReadonlySet<Message['kind']> = new Set(['ticket', 'delta'])
 
 export class TicketAdmission implements Admission {
   readonly #context: PeerContext
   readonly #gossip: Gossip
   readonly #membership: Membership
-  /** Tickets of connected peers. */
+  /** The tickets of the connected peers. */
   readonly #tickets = new SmallMap<string, Ticket>()
   #own: Ticket
   #credit = STRANGERS_CREDIT
   #creditAt = 0
-  /** The state of the own ticket in the last alarm. */
+  /** The state of this peer's ticket when the last alarm was raised. */
   #warned = ''
 
-  /** @throws Refusal NotAdmitted where this peer has no valid ticket */
+  /** @throws Refusal NotAdmitted if this peer has no valid ticket */
   constructor(context: PeerContext, gossip: Gossip, membership: Membership) {
     this.#context = context
     this.#gossip = gossip
@@ -58,12 +58,12 @@ export class TicketAdmission implements Admission {
     const { roots } = this.#gossip
     const { statements } = this.#context
     if (this.#context.unixTime() >= ticket.expires || ticket.number <= statements.revokedUpTo(ticket.peer)) return false
-    // Checked against the newest root, since a rotation may remove the key that signed it.
+    // Check the ticket against the newest root, because a rotation may have removed the key that signed it.
     return !(attempt(() => roots.trust.openTicket(ticket.text)) instanceof Refusal)
   }
 
   covers({ record: { peer, labels, objects, ticket } }: SignedRecord): boolean {
-    // The own record is accepted back without a valid ticket: this peer must start an incarnation after it.
+    // This peer's own records are accepted even without a valid ticket, because it must start a higher incarnation than theirs.
     if (peer === this.#context.self) return true
     if (ticket === undefined) return false
     const opened = this.#open(ticket, { peer, labels, objects: Object.keys(objects) })
@@ -98,20 +98,20 @@ export class TicketAdmission implements Admission {
 
   onTicket(from: string, text: string, root?: Head): void {
     const ticket = this.#open(text, { peer: from, labels: {}, objects: [] })
-    // A newer root, which is not known here yet, may contain its signer.
+    // The ticket's signer may be in a newer root that this peer does not know yet.
     if (ticket instanceof Refusal && ticket.code === 'UnknownKey') return
     if (ticket instanceof Refusal) {
       const reason = `${ticket.name}: ${ticket.message}`
       this.#context.outbox.send({ type: 'disconnect', peer: from, reason, blame: true })
     } else if (this.isGood(ticket)) {
       this.#tickets.set(from, ticket)
-      // It may be asked for members of the group from now on.
+      // The peer can now be asked for missing group members.
       this.#context.report('contacts')
       this.#sendMissingRoots(from, root)
     }
   }
 
-  /** A peer with an older root may not know the signer of this peer's ticket: it gets the roots first, then the ticket again. */
+  /** Sends newer roots to a peer that is behind, and then resends this peer's ticket, whose signer the other peer may not have known. */
   #sendMissingRoots(peer: string, root: Head | undefined): void {
     const { roots, antiEntropy } = this.#gossip
     if (roots.compare(root) !== 'behind') return
@@ -177,7 +177,7 @@ export class TicketAdmission implements Admission {
     })
   }
 
-  /** Raises an alarm in time for a new ticket. */
+  /** Raises an alarm if this peer's ticket is invalid or expires soon. */
   #warn(now: number): void {
     const { expires, number, peer } = this.#own
     const until = new Date(expires).toISOString()

@@ -129,7 +129,7 @@ const fields = {
   traffic: trafficSchema.optional().catch(undefined),
   trafficRevision: count.optional().catch(undefined),
   countsTraffic: z.boolean().optional().catch(undefined),
-  /** For each object, the last rollback of a server in which the object went back to the data of an earlier version (SPEC X8). */
+  /** For each object, the last rollback of a server that was applied to its existing data (SPEC X8). */
   rolledBack: z
     .record(nameSchema, versionSchema)
     .refine((objects) => Object.keys(objects).length <= MAX_CLASSES)

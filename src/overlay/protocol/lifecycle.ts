@@ -85,7 +85,7 @@ export interface ObjectState {
   isUnproven?: true
   /** The hashes of the entries that have run on the data and restrict downgrades, oldest first (X8). */
   restricted?: string[]
-  /** The last rollback of a server in which this object went back to the data of an earlier version (X8). */
+  /** The last rollback of a server that this object applied to its existing data (X8). */
   rolledBack?: number
   /** The hash of the entry whose `finish` hook has succeeded on this peer (X9). */
   finished?: string

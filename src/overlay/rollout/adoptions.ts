@@ -1,6 +1,6 @@
 /**
- * Classes whose first state on this peer is the data of a service that runs on its host already (SPEC Z1 to Z4). The object is
- * installed when `upstart adopt` has copied that data, and stops for good when the service takes its data back.
+ * Tracks the classes whose initial state on this peer is the data of an existing service on the host (SPEC Z1 to Z4). The
+ * object is installed once `upstart adopt` has copied that data, and stops permanently if the service takes its data back.
  */
 import { PHRASES } from '../../earlier-releases.ts'
 import type { UpgradeLog } from '../../upgrade/log.ts'
@@ -11,10 +11,11 @@ import type { ObjectState } from '../protocol/lifecycle.ts'
 import type { Outbox } from '../protocol/outbox.ts'
 
 /**
- * - `awaited`: nothing is installed, since the service still has the data;
- * - `prepared`: the same, but the object's process is started, and waits;
- * - `given`: the data is copied: the object is installed on it, and has it from its commit on;
- * - `returned`: the object has stopped, and its data is being copied back.
+ * The steps of an adoption are:
+ * - `awaited`: Nothing is installed, because the service still owns the data.
+ * - `prepared`: The service still owns the data, but the object's process has started and is waiting.
+ * - `given`: The data has been copied. The object is installed on it, and owns it after the commit.
+ * - `returned`: The object has stopped, and its data is being copied back.
  */
 export interface Adoption {
   readonly step: 'awaited' | 'prepared' | 'given' | 'returned'
@@ -22,17 +23,17 @@ export interface Adoption {
   readonly failure?: string
 }
 
-/** The hosted object, as an order needs it. */
+/** The operations on a hosted object that the adoption commands need. */
 export interface AdoptedObject {
   readonly state: ObjectState
   readonly reason: string
-  /** All but the data is there. */
+  /** Whether the object is ready to be installed, and only waits for the data. */
   readonly awaitsData: boolean
-  /** Rolls back an installation that is under way. */
+  /** Rolls back an installation that is in progress. */
   cancel(reason: string): void
   stop(): void
   start(): void
-  /** Drops its state. */
+  /** Discards the object's state. */
   empty(): void
 }
 
@@ -44,10 +45,10 @@ const NONE: Adoptions = new Map()
 export class AdoptedClasses {
   readonly #outbox: Outbox
   readonly #log: UpgradeLog
-  /** By the name that the class has in version 1, which is that of its objects. */
+  /** The adoptions by object name, which is the first name of the class. */
   #adoptions: Adoptions
 
-  /** @param named classes of the configuration; those that the peer has state of are left out */
+  /** @param named the classes to adopt according to the configuration. Classes that already have state on this peer are ignored. */
   constructor(
     outbox: Outbox,
     log: UpgradeLog,
@@ -69,12 +70,12 @@ export class AdoptedClasses {
     return this.#adoptions
   }
 
-  /** Makes the wait outlive the setting. */
+  /** Persists the adoptions, so that the peer keeps waiting for the data even if it is restarted without the setting. */
   boot(): void {
     if (this.#adoptions !== NONE) this.#outbox.persist(KEY, [...this.#adoptions])
   }
 
-  /** Why the object must not be installed, nor upgraded; undefined if it may. */
+  /** Returns why the object must not be installed or upgraded, or undefined if it may be. */
   obstacle(object: string): string | undefined {
     const adoption = this.#adoptions.get(object)
     if (adoption === undefined || adoption.step === 'given' || adoption.step === 'prepared') return undefined
@@ -84,7 +85,7 @@ export class AdoptedClasses {
     return `waits for the data of the service that runs on this host: upstart adopt ${object}${failure}`
   }
 
-  /** An installation ended before its commit: the service goes on with its data. */
+  /** Records that an installation failed before its commit. The service keeps its data. */
   onFailed(object: string, failure: string): void {
     if (!['prepared', 'given'].includes(this.#adoptions.get(object)?.step ?? '')) return
     this.#set(object, { step: 'awaited', failure: failure.slice(0, 200) })
@@ -100,7 +101,7 @@ export class AdoptedClasses {
     )
   }
 
-  /** Each order may come again after a crash of its sender. Returns why it is refused. */
+  /** Carries out a command, or returns why it is refused. Commands are idempotent, because their sender may crash and retry. */
   #obey(name: string, order: Exclude<AdoptionOrder, 'stop'>, object: AdoptedObject | undefined): string | undefined {
     const step = this.#adoptions.get(name)?.step
     if (step === undefined) return notAwaited(name)
@@ -117,7 +118,7 @@ export class AdoptedClasses {
       case 'cancel': {
         if (current !== null)
           return `${name} is installed, and has the data; repeat the command to complete the adoption`
-        // The command also cancels after an installation that failed, and the cause of that stays known.
+        // `upstart adopt` also cancels after a failed installation, so keep the reason for that failure.
         const failed = step === 'awaited' ? this.#adoptions.get(name)! : {}
         object?.cancel('the adoption was given up')
         return this.#set(name, { ...failed, step: 'awaited' })
@@ -136,7 +137,7 @@ export class AdoptedClasses {
     }
   }
 
-  /** The way back is open until another version is committed: the service cannot read that one's data. */
+  /** Stops the object to give its data back. This is refused once another version is committed, whose data the service cannot read. */
   #stop(name: string, object: AdoptedObject | undefined, discardsFuture: boolean): string | undefined {
     const step = this.#adoptions.get(name)?.step
     if (step === undefined) return notAwaited(name)
@@ -156,7 +157,7 @@ export class AdoptedClasses {
     return undefined
   }
 
-  /** Whether a rollback has brought back the server that was adopted, whose data the service can read (SPEC X15). */
+  /** Whether a rollback has restored the adopted version of a server, whose data the service can read (SPEC X15). */
   #isRolledBack({ object, current }: ObjectState, first: LineageVersion | undefined): boolean {
     const { schema } = this.#log
     let running = schema.at(object, current!.version)
@@ -183,13 +184,13 @@ export class AdoptedClasses {
 export const hasData = (adoption: Adoption | undefined): boolean =>
   adoption?.step === 'given' || adoption?.step === 'returned'
 
-/** Its state is on the disk, and the settings leave the class out. To take that for "has no data" would lose what it wrote. */
+/** The refusal for a class that has state on disk but is not configured. Reporting "no data" instead would lose the object's writes. */
 export const notHosted = (name: string): string =>
   `this peer may have the data of ${name}, but does not host it; start the peer with --class ${name}, and repeat the command`
 
 const notAwaited = (name: string): string =>
   `this peer does not wait for the data of ${name}; start one that has no state of it with --adopt ${name}`
 
-/** The version that reads the data of the service: the first one that no upgrade replaced. */
+/** Returns the version that reads the service's data, which is the first version that has not been replaced. */
 export const adoptedVersion = ({ schema }: UpgradeLog, object: string): LineageVersion | undefined =>
   schema.versions(object).find(({ entry }) => !schema.replaced.has(entry.hash))

@@ -1,6 +1,6 @@
 /**
- * Callees go first (SPEC S49): an object does not begin a version whose code calls a version of another class that nothing serves.
- * Otherwise the new version would run, and fail its callers.
+ * Makes callees upgrade before their callers (SPEC S49). An object does not upgrade to a version that calls a version of
+ * another class which no peer serves. Otherwise the new version would run, but its calls would fail.
  */
 import { evaluate, type Facts } from '../../schedule/conditions.ts'
 import { type Condition, combinedCondition, conditionsOf, placesOf, type Schedule } from '../../schedule/schedule.ts'
@@ -15,7 +15,7 @@ import { isWrittenOff, type ObjectRecord } from '../protocol/record.ts'
 type Callee = LineageVersion & { object: string }
 
 const NONE: readonly Callee[] = []
-/** Peers whose failure a reason names, at most. */
+/** The maximum number of failed peers that a reason names. */
 const MAX_NAMED = 4
 
 export class Callees {
@@ -24,7 +24,7 @@ export class Callees {
   readonly #census: Census
   readonly #factsOf: (entry: Entry, object: string) => Facts
 
-  /** @param factsOf what the schedule of an upgrade looks at */
+  /** @param factsOf returns the inputs of an upgrade's schedule */
   constructor(context: PeerContext, view: View, census: Census, factsOf: (entry: Entry, object: string) => Facts) {
     this.#context = context
     this.#view = view
@@ -32,7 +32,7 @@ export class Callees {
     this.#factsOf = factsOf
   }
 
-  /** What an object waits for before it begins this version; undefined: all that its code calls is served. */
+  /** Returns the callee that an object must wait for before this upgrade, or undefined if everything that its code calls is served. */
   awaited(target: LineageVersion, object: string): Reason | undefined {
     if (isEmpty(target.upgrade.interface.calls)) return undefined
     for (const callee of calleesOf(this.#context.log.schemaOf(target.entry.hash), target, object)) {
@@ -44,7 +44,7 @@ export class Callees {
     return undefined
   }
 
-  /** Whether the schedule gives the new version of a class to other peers only. */
+  /** Whether the callee's schedule gives its new version only to other peers. */
   #isForOthers({ version }: ObjectRecord, { version: wanted, upgrade, entry, object }: Callee): boolean {
     if (version >= wanted) return false
     return !evaluate(placesIn(upgrade.schedule), {}, 0, this.#factsOf(entry, object)).go
@@ -72,7 +72,7 @@ export class Callees {
   }
 }
 
-/** Which peers a schedule is for. */
+/** Reduces a schedule to the condition that selects which peers it applies to. */
 function placesIn({ when, constraints }: Schedule): Condition {
   const exceptions = constraints.flatMap((one): Condition[] =>
     one.kind === 'notWhile' ? [{ kind: 'not', of: one.condition }] : []
@@ -89,17 +89,17 @@ function waitHere(hosted: ObjectRecord, callee: Callee): Reason | undefined {
   if (hosted.version >= callee.version) return hosted.serving ? undefined : turn('it does not serve here')
   const failure = failureOf(hosted, callee)
   if (failure !== undefined) return turn(`it rolled back here (${failure.reason})`)
-  // Its future SO answers the calls until then.
+  // If the callee has a future simulation object, that serves the calls until the callee has upgraded.
   return callee.upgrade.future === null ? turn('it goes first') : undefined
 }
 
 const failureOf = ({ version, failed }: ObjectRecord, callee: Callee) =>
   version < callee.version ? failed.find((one) => one.version === callee.version) : undefined
 
-/** By the upgrade that calls them: all peers of a process share its entry. */
+/** A cache of the callees of each upgrade, which all peers in a process share. */
 const known = new WeakMap<ClassUpgrade, readonly Callee[]>()
 
-/** Versions of other classes that the code of an upgrade calls, without those that wait for it themselves. */
+/** Returns the versions of other classes that an upgrade calls. Versions that wait for this upgrade are omitted, to avoid a deadlock. */
 function calleesOf(schema: Schema, target: LineageVersion, object: string): readonly Callee[] {
   const found = known.get(target.upgrade)
   if (found !== undefined) return found
@@ -112,7 +112,7 @@ function calleesOf(schema: Schema, target: LineageVersion, object: string): read
 const calledBy = (schema: Schema, { upgrade }: LineageVersion): Callee[] =>
   Object.entries(upgrade.interface.calls).flatMap(([name, version]) => schema.lineageAt(name, version) ?? [])
 
-/** Whether a version goes after another one, directly or not: its code calls it, or its schedule names it. */
+/** Whether `from` waits for `to`, directly or indirectly, because its code calls it or its schedule names it. */
 function awaits(schema: Schema, from: Callee, to: Callee): boolean {
   const seen = new Set<ClassUpgrade>()
   const open = [from]

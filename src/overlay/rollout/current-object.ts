@@ -1,6 +1,6 @@
 /**
- * The service of an object at its current version (SPEC L4, L16, R6): starts its process, restarts it with back-off, and removes
- * retired past SOs from it.
+ * Keeps the current version of an object running (SPEC L4, L16, R6). It starts the process, restarts it with back-off, and
+ * removes retired past simulation objects (SOs) from it.
  */
 import type { StatementSet } from '../../statements/statement-set.ts'
 import type { Schema } from '../../upgrade/version-schema.ts'
@@ -8,12 +8,12 @@ import type { Event } from '../protocol/events.ts'
 import type { FutureSos, FutureSosOwner } from './future-sos.ts'
 import { RestartBackoff } from './restart-backoff.ts'
 
-/** Whether the current object answers calls. `stopped`: for an upgrade, or since a service has its data. */
+/** Whether the current object serves calls. It is `stopped` during an upgrade, and after its data was given back to a service. */
 export type Service = 'none' | 'starting' | 'serving' | 'stopped' | 'failing'
 
 type ServiceState =
   | { readonly name: 'none' | 'starting' | 'serving' | 'stopped' }
-  /** It serves while past SOs are removed from it. */
+  /** The object keeps serving while past simulation objects are removed from it. */
   | { readonly name: 'retiring' }
   | { readonly name: 'failing'; readonly restartAt: number }
 
@@ -32,7 +32,7 @@ export class CurrentObject {
   readonly #futures: FutureSos
   #deaths = new RestartBackoff()
   #state = NONE
-  /** Versions of the past that its process hosts. */
+  /** The past versions that the object's process hosts. */
   #hostedPast = NO_VERSIONS
 
   constructor(owner: FutureSosOwner, futures: FutureSos) {
@@ -47,19 +47,19 @@ export class CurrentObject {
   get isRetiring(): boolean {
     return this.#state.name === 'retiring'
   }
-  /** The SOs in its process, as a text to compare. Each has a part in the state. */
+  /** The simulation objects in the process, as a string that can be compared. Each of them owns a part of the state. */
   get hosted(): string {
     return `${this.#hostedPast} ${this.#futures.loaded()}`
   }
   get crashes(): number {
     return this.#deaths.crashes
   }
-  /** When it is started again, ms. */
+  /** The time at which a failed object is restarted. */
   get restartAt(): number {
     return this.#state.name === 'failing' ? this.#state.restartAt : Number.POSITIVE_INFINITY
   }
 
-  /** Restarts it if that is due. Returns when it will count as steady, ms. */
+  /** Restarts the object if that is due. Returns the time at which it will count as stable. */
   tick(now: number): number {
     if (this.restartAt <= now) this.start()
     return this.#deaths.tick(this.service === 'serving', now)
@@ -75,15 +75,15 @@ export class CurrentObject {
     this.#owner.run({ command: 'start', object, attempt, version, past, future: this.#futures.loaded() })
   }
 
-  /** It does not serve, and is not restarted, until `start` or `onServing`. The owner drains its process, if it has one. */
+  /** Marks the object as stopped until `start` or `onServing` is called. The owner must drain its process, if it has one. */
   stop(): void {
     this.#state = this.#owner.state.current === null ? NONE : STOPPED
   }
 
-  /** The next version has become the current one. @param hostedPast past SOs of its process, those retired since included */
+  /** Records that the next version is now current. @param hostedPast the past versions in its process, even if they are now retired */
   onCommitted(hostedPast: readonly number[]): void {
     this.#hostedPast = hostedPast
-    // The crashes of a faulty version must not count against the rollback, whose guard would then halt at every peer.
+    // The crashes of a faulty version must not count against the rollback, or the rollback's guard would halt it on every peer.
     this.#deaths = new RestartBackoff()
   }
 
@@ -92,7 +92,7 @@ export class CurrentObject {
     this.#deaths.served(now)
   }
 
-  /** Restarts with back-off: after the commit there is no rollback (L4). */
+  /** Schedules a restart with back-off, because there is no automatic rollback after the commit (L4). */
   onFailed({ reason, interrupted, again }: Pick<Done, 'reason' | 'interrupted' | 'again'>, now: number): void {
     const cause = again === true ? 'space' : interrupted === true ? 'kill' : 'own'
     this.#state = { name: 'failing', restartAt: now + this.#deaths.add(this.service === 'serving', cause, now) }
@@ -104,7 +104,7 @@ export class CurrentObject {
     host.outbox.send({ type: 'alarm', name: 'ObjectFailing', text })
   }
 
-  /** Removes past SOs from the running object that a statement has retired, with all below them (R6). */
+  /** Removes the past simulation objects of retired versions, and of all versions below them, from the running object (R6). */
   considerRetirement(): void {
     const { current, object } = this.#owner.state
     if (current === null || this.#hostedPast.length === 0 || this.#state.name !== 'serving') return
@@ -123,26 +123,26 @@ export class CurrentObject {
   }
 }
 
-/** Versions of the past that an object at `version` serves: what the schema can, less what is retired (R6). */
+/** Returns the past versions that an object at `version` serves: all that the schema supports, except the retired versions (R6). */
 export function pastOf({ state, host }: Pick<FutureSosOwner, 'state' | 'host'>, version: number): readonly number[] {
   const { log, statements } = host
   const { current, object } = state
-  // Its current version may be on a fork that is not on the chain any more.
+  // The current version may be on an abandoned branch of a fork.
   const schema = current?.version === version ? log.schemaOf(current.entry) : log.schema
   return servedPast(schema, statements, object, version)
 }
 
-/** Peers that share a schema share these lists: by object, and its version. */
+/** A cache of the past versions, by object and version. Peers with the same schema share it. */
 const PAST_BY = new WeakMap<Schema, Map<string, Map<number, readonly number[]>>>()
 
-/** What the schema can serve below a version, less what is retired, ascending. */
+/** Returns the versions below `version` that the schema supports and that are not retired, in ascending order. */
 function servedPast(schema: Schema, statements: StatementSet, object: string, version: number): readonly number[] {
   const past = pastBy(schema, object, version)
   if (past.length === 0 || !statements.mayHave('retire')) return past
   let retired = 0
   for (const one of schema.versions(object))
     if (one.version <= version && statements.retired(one.entry.hash)) retired = one.version
-  // Kept for long: a copy has no room for more, which a filtered list has.
+  // The list is long-lived, so copy it to release the spare capacity that `filter` allocates.
   return retired === 0 ? past : past.filter((one) => one > retired).slice()
 }
 

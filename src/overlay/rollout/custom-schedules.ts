@@ -1,6 +1,6 @@
 /**
- * Runs the code of custom schedules (SPEC S60 to S63), one question at a time, when a condition needs its answer and what the
- * code sees has changed. Until then its last answer counts.
+ * Runs the code of custom schedules, one run at a time (SPEC S60 to S63). The code runs when a condition needs its result and
+ * its inputs have changed. In between, its last result applies.
  */
 
 import type { ScheduledPeer, ScheduleFacts } from '../../schedule/custom-api.ts'
@@ -13,21 +13,21 @@ import type { Event } from '../protocol/events.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { isWrittenOff, type PeerRecord } from '../protocol/record.ts'
 
-/** Code that fails runs again after this time, which doubles up to the maximum, ms. */
+/** The initial and the maximum back-off before failed code runs again. */
 const [FIRST_RETRY_MS, LAST_RETRY_MS] = [10_000, 600_000]
 const MAX_KEPT = 64
 const MAX_REASON = 160
 
-/** About one upgrade of one object, to one module. */
+/** The state of one custom schedule module for one upgrade of one object. */
 interface Question {
   opinion: CustomAnswer
-  /** When it was answered or failed, when its inputs were last compared, ms, and failures in a row. */
+  /** The time of the last result or failure, the time of the last check of the inputs, and the number of consecutive failures. */
   at: number
   lookedAt: number
   failures: number
-  /** Versions of the view, the census, the statements and the log at that comparison … */
+  /** The change counters of the view, the census, the statements and the upgrade log at that check. */
   looked: string
-  /** … and a hash of the inputs. */
+  /** A hash of the inputs of the last run. */
   seen: number
 }
 
@@ -36,7 +36,7 @@ export class CustomSchedules {
   readonly #gossip: Gossip
   readonly #pieces: PieceTransfer
   readonly #questions = new SmallMap<string, Question>()
-  /** The one that is under way. */
+  /** The run that is in progress. */
   #pending: { number: number; question: Question } | undefined
   #number = 0
 
@@ -46,7 +46,7 @@ export class CustomSchedules {
     this.#pieces = pieces
   }
 
-  /** The last answer; runs the code again if the answer may have changed. */
+  /** Returns the last result, and runs the code again if the result may have changed. */
   opinion(entry: Entry, object: string, module: string, now: number): CustomAnswer {
     const pieces = this.#pieces
     const question = this.#question(`${entry.hash} ${object} ${module}`)
@@ -61,7 +61,7 @@ export class CustomSchedules {
     return this.#now(question, pieces.isReady(bundle), now)
   }
 
-  /** The code has answered or failed. */
+  /** Records the result or the failure of a run. */
   onAnswer(event: Extract<Event, { type: 'schedule-answer' }>, now: number): void {
     if (event.question !== this.#pending?.number) return
     const { question } = this.#pending
@@ -106,11 +106,11 @@ export class CustomSchedules {
     return this.#newsIn(this.#facts(entry, object, now)) !== question.seen
   }
 
-  /** The last answer, with the time left until the code has to run again. */
+  /** Returns the last result, with the time that remains until the code has to run again. */
   #now(question: Question, canAsk: boolean, now: number): CustomAnswer {
     const { opinion, at, looked, lookedAt } = question
     if (opinion.known === 'asked') return opinion
-    // The answer that is on its way wakes the peer, whichever question it is of; so does a bundle that comes.
+    // No timer is needed, because the end of any pending run wakes the peer, and so does the arrival of the bundle.
     if (this.#pending !== undefined || !canAsk) return { ...opinion, inMs: undefined }
     const left = (ms: number, since = at) => Math.max(1, since + ms - now)
     if (opinion.known === 'failure') return { ...opinion, inMs: left(opinion.againMs) }
@@ -120,14 +120,14 @@ export class CustomSchedules {
     return { ...opinion, inMs: next.length === 0 ? undefined : Math.min(...next) }
   }
 
-  /** Changes whenever something changes that the code can see. */
+  /** Returns a string that changes whenever an input of the code may have changed. */
   #look(): string {
     const { statements, log, fleet } = this.#context
     const { view, census } = this.#gossip
     return `${view.changes} ${fleet.estimatesByCensus ? census.readChanges() : ''} ${statements.size} ${log.size}`
   }
 
-  /** S61: time and chance are no news, nor that the peer itself came to wait. */
+  /** Hashes the inputs. The time, the random seed and this peer's own phase are omitted, so they do not cause another run (S61). */
   #newsIn({ now: _now, seed: _seed, self, ...rest }: ScheduleFacts): number {
     return this.#context.hash53(JSON.stringify({ ...rest, self: { ...self, phase: '' } }))
   }
@@ -174,7 +174,7 @@ export class CustomSchedules {
   }
 }
 
-/** In an order that does not depend on when records came, which would look like a change. */
+/** Sorts and truncates the list. Without sorting, a different order of arrival would look like a change. */
 const bounded = (peers: ScheduledPeer[]): ScheduledPeer[] =>
   peers.sort((a, b) => (a.peer < b.peer ? -1 : 1)).slice(0, MAX_PEERS_LISTED)
 

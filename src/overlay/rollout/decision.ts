@@ -1,6 +1,7 @@
 /**
- * Whether an object starts its next upgrade now (SPEC S): by the condition of its schedule, statements, other work of this
- * node, and last the constraints. The verdict is data: go, or wait and why.
+ * Decides whether an object starts its next upgrade now (SPEC S). It considers the schedule's condition, the operators'
+ * statements, other work on this node, and finally the constraints. The verdict is either to go, or to wait for a stated
+ * reason.
  */
 
 import { evaluate } from '../../schedule/conditions.ts'
@@ -14,25 +15,25 @@ import type { ServerMember } from './server-member.ts'
 import { SoakTimer } from './soak-timer.ts'
 import { pauseOf } from './target.ts'
 
-/** How long to wait after an obstacle that is not the version's fault. */
+/** How long to wait after a failure that is not the version's fault. */
 const TRY_AGAIN_MS = 30_000
 
-/** What a decision needs of its object. */
+/** The parts of a hosted object that a decision needs. */
 export interface DecisionOwner {
   readonly state: ObjectState
   readonly host: ObjectHost
-  /** Undefined unless the object is a server, or is about to become one. */
+  /** This is undefined unless the object is a server or is about to become one. */
   readonly server: ServerMember | undefined
-  /** Why the object must not stop now, whatever the schedule says; undefined if it may. */
+  /** Returns why the object must not stop now regardless of the schedule, or undefined if it may. */
   obstacle(target: number): string | undefined
-  /** Stores the time that the schedule has counted; in memory only unless `durable`. */
+  /** Stores the progress of the schedule. It is written to disk only if `durable` is true. */
   progress(progress: ObjectState['progress'], durable: boolean): void
 }
 
 export class Decision {
   readonly #owner: DecisionOwner
   readonly #timer = new SoakTimer()
-  /** After a failure that was not the version's fault: no new attempt before this time, and the reason. */
+  /** After a failure that was not the version's fault, the earliest time of the next attempt and the reason for the delay. */
   #notBefore = 0
   #obstacle = ''
 
@@ -40,18 +41,18 @@ export class Decision {
     this.#owner = owner
   }
 
-  /** The object has a new target: its schedule starts to count now. */
+  /** Starts the schedule's timers for a new target version. */
   begin(now: number): void {
     this.#timer.begin(now)
   }
 
-  /** An attempt failed, and not through the version: it is retried later. */
+  /** Delays the next attempt after a failure that was not the version's fault. */
   postpone(obstacle: string, now: number): void {
     this.#notBefore = now + TRY_AGAIN_MS
     this.#obstacle = obstacle
   }
 
-  /** How many of its group may be down while this upgrade is: the k of the permit it needs; null if it needs none. */
+  /** Returns how many members of the group may be down at once during this upgrade, or null if the upgrade needs no permit. */
   permitFor(target: LineageVersion, now: number): number | null {
     if (this.#owner.server?.isStranded(target, now) === true) return null
     const { constraints } = target.upgrade.schedule
@@ -60,12 +61,12 @@ export class Decision {
     return state.current === null || most.length === 0 || host.isPermitNeedless ? null : Math.min(...most)
   }
 
-  /** Checked again after the new code was imported, before the object stops: the permit may have been released (S5). */
+  /** Checks again after the new code was imported and before the object stops, because the permit may have been released (S5). */
   mayBegin(target: LineageVersion, now: number): boolean {
     return this.judge(target, now).go && (this.permitFor(target, now) === null || this.#holdsPermit())
   }
 
-  /** The verdict with the permit that it needs. A permit is requested only when all else holds. */
+  /** Returns the verdict together with the permit that it needs. A permit is requested only when everything else allows the upgrade. */
   consider(target: LineageVersion, now: number): Verdict & { permit: number | null } {
     const verdict = this.judge(target, now)
     if (!verdict.go) return { ...verdict, inMs: this.#timer.nextEvaluation(verdict, now), permit: null }
@@ -75,7 +76,7 @@ export class Decision {
     return { go: false, progress: verdict.progress, reason, inMs: verdict.forMs, permit }
   }
 
-  /** All but the permit. */
+  /** Checks everything except the permit. */
   judge(target: LineageVersion, now: number): Verdict {
     const { host, state, server } = this.#owner
     const isStranded = server?.isStranded(target, now) === true
@@ -85,8 +86,8 @@ export class Decision {
     let verdict!: Verdict
     const judged = (passedMs: number): Verdict => {
       verdict = evaluate(when, state.progress, passedMs, facts)
-      // A guard counts no time, so it is not asked before its answer matters: it reads every record of the view.
-      // Members that have taken a rollback stay unhealthy until a quorum has, so guards must not stop a stranded member.
+      // A guard reads every record in the view and has no timer, so it is evaluated only when its result matters. Guards must
+      // not stop a stranded member, because members that have rolled back stay unhealthy until a quorum has done so.
       const asked = (verdict.go || isHastened) && !isStranded ? facts : { ...facts, evidence: () => [] }
       return evaluateConstraints(constraints, verdict.progress, passedMs, asked, state.current !== null && !isStranded)
     }
@@ -94,7 +95,7 @@ export class Decision {
       this.#owner.progress(next, durable)
     )
     const { progress } = this.#owner.state
-    // The time of the schedule goes on meanwhile, from step to step (S3).
+    // The schedule's timers keep running while the object waits for something else (S3).
     const dueMs = verdict.go ? undefined : verdict.inMs
     const wait = (kind: Reason['kind'], sentence: string, inMs?: number): Verdict & { go: false } => ({
       go: false,
@@ -114,7 +115,7 @@ export class Decision {
       return { ...paused, reason: { ...paused.reason, statement: pause.hash } }
     }
     if (!verdict.go && !isHastened) return verdict
-    // A member leaves only after it has released its permit, and a stranded member releases it only after the rollback.
+    // A member leaves only after it has released its permit, and a stranded member releases its permit only after the rollback.
     const mustRecover = isStranded && state.awaitsReady === true
     if (host.departure.isOrdered && !mustRecover) return wait('turn', 'this peer is leaving the fleet')
     if (now < this.#notBefore) return wait('turn', this.#obstacle, this.#notBefore - now)
@@ -125,7 +126,7 @@ export class Decision {
     if (!isHeld.go) return isHeld
     const callee = state.current === null ? undefined : host.awaitedCallee(target, state.object)
     if (callee !== undefined) return { go: false, progress, reason: callee, inMs: dueMs }
-    // Last, since a service is stopped for its adoption only when all else is there.
+    // Check this last, because a service is stopped for its adoption only when everything else is ready.
     const adoption = host.adopted.obstacle(state.object)
     if (adoption !== undefined) return wait('adoption', adoption)
     const forMs = earlier(verdict.go ? verdict.forMs : undefined, isHeld.forMs)

@@ -1,7 +1,8 @@
 /**
- * How a peer leaves the fleet when a signed statement orders it to (SPEC O12, P11). It starts no upgrade, ends the one under
- * way, waits until its group has a roster without it, sends its last record, and exits. After a crash the next process
- * goes on with that. A peer that has left takes no part until its host's operator returns it.
+ * Takes a peer out of the fleet when a signed `leave` command tells it to (SPEC O12, P11). The peer starts no new upgrade,
+ * finishes the current one, waits until its group has a roster without it, sends its last record, and exits. After a crash, the
+ * next process continues the departure. A peer that has left stays inactive until an operator runs `upstart return` on its
+ * host.
  */
 import { peersInReason } from '../../format.ts'
 import type { Statement } from '../../statements/statement.ts'
@@ -11,15 +12,15 @@ import type { PeerContext } from '../protocol/peer-context.ts'
 import { MAX_OBEYED, type PermitRecord } from '../protocol/record.ts'
 import type { PermitState } from './permits.ts'
 
-/** From the last record to the end of the process: time to send it. */
+/** The time that is allowed for sending the last record before the process exits. */
 const FAREWELL_MS = 500
 const NONE: readonly string[] = []
-/** Key of the snapshot. */
+/** The snapshot key that marks a peer that has left. */
 export const AWAY = 'away'
 
 /**
- * Whether the peer with this snapshot has left and was not returned. `away` holds the incarnation that left: a release that
- * knows no `away` returns a peer by starting it, in a later incarnation.
+ * Whether the peer with this snapshot has left and has not been returned. The key stores the incarnation that left, because an
+ * older release that ignores the key returns the peer simply by starting a new incarnation.
  */
 export function isAwayIn(snapshot: ReadonlyMap<string, unknown>): boolean {
   const peer = snapshot.get('peer') as { incarnation: number } | undefined
@@ -30,13 +31,13 @@ export class Departure {
   readonly #context: PeerContext
   readonly #view: View
   readonly #ownRecord: SelfRecord
-  /** Hashes of orders that were carried out: a returned peer does not obey them again. */
+  /** The hashes of the `leave` commands that were carried out. A peer that has returned does not obey them again. */
   #obeyed: readonly string[]
-  /** When the process ends, ms; undefined before the last record. */
+  /** The time at which the process exits, or undefined before the last record is sent. */
   #endsAt: number | undefined
   #isAway: boolean
 
-  /** @param snapshot what earlier lives persisted, `left` and `away` among it */
+  /** @param snapshot the key-value pairs that earlier runs persisted */
   constructor(context: PeerContext, view: View, ownRecord: SelfRecord, snapshot: ReadonlyMap<string, unknown>) {
     this.#context = context
     this.#view = view
@@ -45,32 +46,32 @@ export class Departure {
     this.#isAway = isAwayIn(snapshot)
   }
 
-  /** An earlier process left the fleet, and no operator returned the peer since. */
+  /** Whether an earlier process left the fleet, and no operator has returned the peer since. */
   get isAway(): boolean {
     return this.#isAway
   }
 
-  /** The peer takes part from now on. */
+  /** Makes the peer rejoin the fleet if it had left. */
   join(): void {
     if (!this.#isAway) return
     this.#isAway = false
     this.#context.outbox.forget(AWAY)
   }
 
-  /** Whether this peer is ordered to leave: it starts no upgrade. */
+  /** Whether this peer has been told to leave. If so, it starts no upgrade. */
   get isOrdered(): boolean {
     return this.#orders().length > 0
   }
-  /** Orders that earlier lives carried out. */
+  /** The number of `leave` commands that earlier runs carried out. */
   get obeyed(): number {
     return this.#obeyed.length
   }
-  /** It has sent its last record, in this process or in an earlier one. */
+  /** Whether the peer has sent its last record, in this process or in an earlier one. */
   get isGone(): boolean {
     return this.#isAway || this.#endsAt !== undefined
   }
 
-  /** Why it is still here, in one sentence; undefined if nothing holds it. */
+  /** Returns a sentence that says why the peer cannot leave yet, or undefined if it can. */
   obstacle(permit: PermitState, busy: string | undefined): string | undefined {
     if (busy !== undefined) return `waits until the upgrade of ${busy} ends`
     if (permit.asking > 0) return 'releases its permit'
@@ -78,31 +79,32 @@ export class Departure {
     const newest = this.#context.statements.newestRoster(this.#context.group)
     const members = this.#context.statements.roster(this.#context.group, newest)?.members ?? []
     const others = members.filter((peer) => peer !== this.#context.self)
-    // No other member is left whose permits could need this peer.
+    // No other member remains that could need this peer's grant.
     if (others.length === 0) return undefined
     if (others.length < members.length)
       return `waits for a roster of group ${this.#context.group} without it; "upstart leave" or "upstart roster" states one`
     const successors = others.filter((peer) => this.#hasTakenOver(peer, newest))
     if (permit.adopted < newest || successors.length === 0)
       return `waits until a member of roster ${newest} of group ${this.#context.group} has adopted it: ${peersInReason(...others)}`
-    // Members that cannot be reached now receive the release from the others. This peer cannot send it again once it has left.
+    // This peer cannot resend the release after it has left, so members that are unreachable now must get it from another
+    // member.
     const uninformed = others.filter((peer) => this.#countsGrant(peer))
     const isPassedOn = successors.some((peer) => !uninformed.includes(peer))
     if (isPassedOn && !uninformed.some((peer) => this.#context.isConnected(peer))) return undefined
     return `waits until ${peersInReason(...uninformed)} received the release of its permit`
   }
 
-  /** A member counts its grant until it receives the release, and grants no other permit meanwhile. */
+  /** Whether a member still has a grant outstanding for this peer. It cannot give that grant to anyone else until it sees the release. */
   #countsGrant(peer: string): boolean {
     return this.#permitOf(peer)?.grants.some(({ holder }) => holder === this.#context.self) === true
   }
 
-  /** A member that grants under the new roster knows that a majority of the old one adopted it. */
+  /** Whether a member gives grants under the new roster, which shows that a majority of the old roster has adopted it. */
   #hasTakenOver(peer: string, roster: number): boolean {
     return (this.#permitOf(peer)?.active ?? 0) >= roster
   }
 
-  /** What a member says of the permits of this peer's group. */
+  /** Returns a member's permit record, if it is for this peer's group. */
   #permitOf(peer: string): PermitRecord | undefined {
     const permit = this.#view.get(peer)?.permit
     return permit?.group === this.#context.group ? permit : undefined
@@ -112,7 +114,7 @@ export class Departure {
     this.#endsAt = now + FAREWELL_MS
   }
 
-  /** After the last record: ends the process when it is time. Returns when that is, ms. */
+  /** Makes the process exit once the last record has had time to be sent. Returns the time of the exit. */
   tick(now: number): number {
     if (this.#endsAt === undefined) return Number.POSITIVE_INFINITY
     if (now < this.#endsAt) return this.#endsAt

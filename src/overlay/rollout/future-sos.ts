@@ -1,6 +1,7 @@
 /**
- * The future SOs of one object (SPEC L8, L14, L15, L21). They start lowest version first, since each calls the one below.
- * After repeated crashes the object starts without them, until an operator's retry discards their state.
+ * Manages the future simulation objects (SOs) of one object (SPEC L8, L14, L15, L21). They start in ascending order of version,
+ * because each calls the one below it. After repeated crashes they are *withheld*: the object starts without them, until an
+ * operator's retry discards their state.
  */
 import { evaluate } from '../../schedule/conditions.ts'
 import { earlier, type Progress } from '../../schedule/verdict.ts'
@@ -16,10 +17,10 @@ import { forbidden, pauseOf } from './target.ts'
 type Done = Extract<Event, { type: 'done' }>
 
 const NONE: readonly number[] = []
-/** After a start for which the node had no space or no process, ms. */
+/** The delay before another start, if the node lacked disk space or could not create a process. */
 const AGAIN_MS = 30_000
 
-/** What the object lets its future SOs see and do. */
+/** The parts of a hosted object that its future simulation objects need. */
 export interface FutureSosOwner {
   readonly state: ObjectState
   readonly host: ObjectHost
@@ -27,26 +28,26 @@ export interface FutureSosOwner {
   persistState(state: ObjectState): void
   setStateInMemory(state: ObjectState): void
   run(command: HostCommand): void
-  /** Why the object waits, or its last failure. */
+  /** The reason why the object is waiting, or its last failure. */
   reason: string
 }
 
 export class FutureSos {
   readonly #owner: FutureSosOwner
   readonly #schedule: FutureSoSchedule
-  /** Why the next SO that a schedule starts is not started yet. */
+  /** The reason why the next scheduled simulation object has not started yet. */
   reason = ''
-  /** The highest version that a call, or a schedule, asked for and that is not served yet. */
+  /** The highest version that a call or a schedule has requested, and that is not served yet. */
   #wanted = 0
-  /** The version whose future SO is starting; 0 if none. */
+  /** The version whose simulation object is starting, or 0 if there is none. */
   #simulating = 0
-  /** No start is tried before this time. */
+  /** The earliest time of the next attempt to start a simulation object. */
   #againAt = 0
-  /** Versions that are being removed. */
+  /** The versions that are being removed. */
   #discarding: readonly number[] = NONE
-  /** Retries that were known when a removal failed in this process. */
+  /** The number of `retry --discard-future` statements when a removal last failed in this process. */
   #failedDiscards = 0
-  /** Versions whose future SO did not start here; not tried again by this process. */
+  /** The versions whose simulation object failed to start. This process does not try them again. */
   readonly #unsimulable = new SmallSet<number>()
 
   constructor(owner: FutureSosOwner) {
@@ -54,30 +55,30 @@ export class FutureSos {
     this.#schedule = new FutureSoSchedule(owner)
   }
 
-  /** The version that a call asked for, while it is on its way; its bundles are needed. 0 if none. */
+  /** The highest version that was requested and is not served yet, or 0 if there is none. */
   get wanted(): number {
     return this.#wanted
   }
 
-  /** Why the object must not stop now, if it must not. */
+  /** The reason why the object must not stop now, or undefined if it may. */
   get obstacle(): string | undefined {
     if (this.#simulating > 0) return `the future SO of version ${this.#simulating} is starting`
     return this.#discarding.length > 0 ? 'future SOs are being discarded' : undefined
   }
 
-  /** Versions whose future SO the object is started with. */
+  /** Returns the versions whose future simulation objects are started with the object. */
   loaded(): number[] {
     const { futures, withheld } = this.#owner.state
     return futures.filter((version) => !withheld.includes(version))
   }
 
-  /** The highest version that calls are answered at, `current` if no future SO serves. */
+  /** Returns the highest version that is served, which is `current` if no future simulation object is running. */
   highest(current: number): number {
     if (this.#owner.state.futures.length === 0) return current
     return Math.max(current, ...this.loaded().filter((version) => version !== this.#simulating))
   }
 
-  /** L14: the version of a future SO that missed calls and that an upgrade to `target` would need; 0 if none. */
+  /** Returns the version of a simulation object that missed calls and that an upgrade to `target` would need, or 0 (L14). */
   stale(target: number): number {
     return this.#owner.state.withheld.find((version) => version <= target) ?? 0
   }
@@ -86,7 +87,7 @@ export class FutureSos {
     this.#wanted = Math.max(this.#wanted, version)
   }
 
-  /** Takes the next step that is possible now. Returns when to run again without an event, ms. */
+  /** Takes the next step that is possible now. Returns the time of the next run. */
   advance(now: number): number {
     const { current, phase } = this.#owner.state
     this.reason = ''
@@ -102,7 +103,7 @@ export class FutureSos {
     return next
   }
 
-  /** SOs that an upgrade starts before a call needs them (L21). */
+  /** Requests the simulation objects that their upgrade's schedule starts before any call needs them (L21). */
   #considerSchedules(current: { version: number; entry: string }, now: number): number {
     let next = Number.POSITIVE_INFINITY
     for (const one of this.#ahead(current)) {
@@ -118,7 +119,7 @@ export class FutureSos {
     return next
   }
 
-  /** Starts the next SO that a call or a schedule needs. The start is durable before the SO answers (L8). */
+  /** Starts the next simulation object that a call or a schedule needs. The start is durable before the object serves a call (L8). */
   #considerSimulation(current: { version: number; entry: string }): void {
     const { host, state } = this.#owner
     const next = this.#next(current)
@@ -126,7 +127,7 @@ export class FutureSos {
       this.#wanted = 0
       return
     }
-    // The bundle is on its way; the call waits as long as it can.
+    // The bundle is still being fetched. The call waits until its own deadline.
     if (!host.pieces.isReady(next.entry.manifest.bundle.sha256)) return
     this.#simulating = next.version
     const simulated = { ...state.simulated, [next.version]: next.entry.hash }
@@ -134,7 +135,7 @@ export class FutureSos {
     this.#owner.run({ command: 'simulate', object: state.object, version: next.version })
   }
 
-  /** The lowest version up to the wanted one that has no future SO yet; undefined if none can be added. */
+  /** Returns the lowest version up to `#wanted` that has no simulation object yet, or undefined if none can be added. */
   #next(current: { version: number; entry: string }): LineageVersion | undefined {
     for (const one of this.#ahead(current)) {
       if (one.version > this.#wanted) return undefined
@@ -143,7 +144,7 @@ export class FutureSos {
     return undefined
   }
 
-  /** Versions above the current one that future SOs serve, or could, ascending: each rests on the one below. */
+  /** Yields the consecutive versions above the current version that future simulation objects serve or could serve. */
   *#ahead(current: { version: number; entry: string }): Generator<LineageVersion> {
     const { host, state } = this.#owner
     const { schema } = host.log
@@ -169,7 +170,7 @@ export class FutureSos {
     this.#alarm('SimulationFailed', reason)
   }
 
-  /** The object died. A future SO that was starting has answered no call, so the next start leaves it out. */
+  /** Handles a crash of the object. A simulation object that was still starting has served no call, so the next start omits it. */
   onDied(interrupted: boolean): void {
     this.#discarding = []
     if (this.#simulating === 0) return
@@ -177,7 +178,7 @@ export class FutureSos {
     this.#simulating = 0
   }
 
-  /** L14: durably before the object serves so. */
+  /** Withholds all future simulation objects. This is durable before the object serves without them (L14). */
   withhold(deaths: number): void {
     const loaded = this.loaded()
     if (loaded.length === 0) return
@@ -187,8 +188,9 @@ export class FutureSos {
   }
 
   /**
-   * D24, R3: the fork ended on the other branch. What callers of this one wrote through its SO is of another version of
-   * the same number: it answers no call, no TF reads it, and an operator decides when to discard it.
+   * Withholds the simulation objects from an abandoned branch of a fork (D24, R3). Their state belongs to a different upgrade
+   * with the same version number. They serve no calls, no transform function reads their state, and an operator decides when to
+   * discard it.
    */
   withholdStrays(): void {
     const { host, state } = this.#owner
@@ -203,7 +205,7 @@ export class FutureSos {
     this.#alarm('SimulationWithheld', `the future SO of version ${stray} is of a fork that the fleet abandoned`)
   }
 
-  /** The host quarantined a future SO while it served; what rests on it went with it (V10). */
+  /** Handles a simulation object that the host has quarantined. The simulation objects above it have stopped too (V10). */
   onQuarantined(version: number, reason: string): void {
     const { futures, withheld, current } = this.#owner.state
     this.#alarm('SimulationQuarantined', `the SO of version ${version} was stopped permanently: ${reason}`)
@@ -211,7 +213,7 @@ export class FutureSos {
     if (futures.includes(version)) this.#keepWithheld([...withheld, ...futures.filter((one) => one >= version)])
   }
 
-  /** The object was started: those it was started without and that have no state are simply gone (MODEL: dropped). */
+  /** Handles a start of the object. Withheld simulation objects that have no state are simply dropped; `stale` lists those with state. */
   onStarted(stale: readonly number[]): void {
     const { withheld } = this.#owner.state
     const dropped = withheld.filter((version) => !stale.includes(version))
@@ -220,7 +222,7 @@ export class FutureSos {
     if (unheard.some((version) => !this.#owner.state.withheld.includes(version))) this.#keepWithheld(unheard)
   }
 
-  /** L15: a retry that discards them was stated since they were withheld. */
+  /** Discards the withheld simulation objects if an operator has issued `retry --discard-future` since they were withheld (L15). */
   #considerDiscard(): void {
     const { state, host } = this.#owner
     const known = Math.max(state.discards ?? 0, this.#failedDiscards)
@@ -229,18 +231,21 @@ export class FutureSos {
     this.#owner.run({ command: 'remove', object: state.object, versions: state.withheld })
   }
 
-  /** SOs were removed with their state. Discarded future SOs start again from MF(O) when a call needs them. */
+  /**
+   * Handles the removal of simulation objects and their state. When a call needs them again, they start from the current
+   * object's state.
+   */
   onRemoved(event: Done): void {
     const discarded = this.#discarding
     if (discarded.length === 0) return
     this.#discarding = []
     const { state, host } = this.#owner
     if (!event.ok) {
-      // Tried again in the next life of this process, or by the next retry.
+      // The removal is tried again after a restart of the peer, or after another retry.
       this.#failedDiscards = host.statements.discardRetries(host.self)
       return this.#alarm('DiscardFailed', event.reason)
     }
-    // The operator's retry did not mean SOs that were quarantined since: these need another one.
+    // Simulation objects that were quarantined after the operator's retry stay withheld, and need another retry.
     const rest = (list: readonly number[]) => list.filter((version) => !discarded.includes(version))
     this.#owner.persistState({ ...state, futures: rest(state.futures), withheld: rest(state.withheld) })
     for (const version of discarded) this.#unsimulable.delete(version)
@@ -253,7 +258,7 @@ export class FutureSos {
     this.#owner.persistState({ ...state, withheld, discards: host.statements.discardRetries(host.self) })
   }
 
-  /** @param again they did not cause the failure (L20): the next call may start them */
+  /** @param again true if these versions did not cause the failure, so that the next call may start them again (L20) */
   #without(versions: readonly number[], again: boolean): void {
     const { state } = this.#owner
     const rest = (list: readonly number[]) => list.filter((version) => !versions.includes(version))
@@ -267,22 +272,25 @@ export class FutureSos {
   }
 }
 
-/** Starts future SOs before a call needs them, by the `simulate` condition of their upgrades (L21). */
+/** Evaluates the `simulate` condition of an upgrade, which starts its future simulation object before a call needs it (L21). */
 class FutureSoSchedule {
   readonly #owner: FutureSosOwner
-  /** By the hash of the upgrade's entry. */
+  /** The timers, by the hash of the upgrade's entry. */
   readonly #timers = new SmallMap<string, SoakTimer>()
 
   constructor(owner: FutureSosOwner) {
     this.#owner = owner
   }
 
-  /** Whether the SO of this version starts now; else why not, and when to check again, ms. */
+  /**
+   * Returns whether this version's simulation object should start now. If not, it returns the reason and the delay until the
+   * next check.
+   */
   judge(one: LineageVersion, now: number): { go: true } | { go: false; reason: string; inMs: number | undefined } {
     const { host, state } = this.#owner
     const { simulate } = one.upgrade
     if (simulate === undefined) return { go: false, reason: '', inMs: undefined }
-    // Of an upgrade that was stopped only a call starts the SO, since nothing else can answer it.
+    // If the upgrade was aborted or replaced, its simulation object starts only for a call, which nothing else could serve.
     const forbids = forbidden(host, one.entry.hash)
     if (forbids !== undefined) return { go: false, reason: forbids, inMs: undefined }
     const timer = this.#timer(one)
@@ -315,7 +323,7 @@ class FutureSoSchedule {
     return found
   }
 
-  /** Drops the progress of upgrades up to the current version. */
+  /** Stores the progress of one upgrade, and drops the progress of all upgrades up to the current version. */
   #keep({ entry }: LineageVersion, progress: Progress, durable: boolean): void {
     const { state, host } = this.#owner
     const ahead = Object.entries(state.simulations ?? {}).filter(

@@ -1,6 +1,6 @@
 /**
- * Which members of the own group have reported since this peer started (SPEC P12): have sent their own record. Most do so when
- * they become neighbours; this peer requests the record of the others.
+ * Tracks which members of this peer's group have *reported* since this peer started, by sending their own record (SPEC P12).
+ * Most members report when they become neighbours. This class requests the records of the others.
  */
 import { SmallMap, SmallSet } from '../../small-map.ts'
 import type { Membership } from '../membership/membership.ts'
@@ -8,19 +8,19 @@ import type { Message } from '../protocol/messages.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import type { PermitRecord } from '../protocol/record.ts'
 
-/** A neighbour that has not reported for so long is asked, and again after the same time, ms. */
+/** A neighbour that has not reported within this time is asked for its record, and is asked again at the same interval. */
 const ASK_MS = 1_000
 
 export class GrantReports {
   readonly #context: PeerContext
   readonly #membership: Membership
   readonly #reported = new SmallSet<string>()
-  /** When each neighbour that has not reported was asked last, or came to be one, ms. */
+  /** For each neighbour that has not reported, the time at which it was last asked or became a neighbour. */
   readonly #askedAt = new SmallMap<string, number>()
-  /** The newest roster that a member has adopted, and the newest one under which one grants. */
+  /** The newest roster that any member has adopted, and the newest roster under which any member gives grants. */
   adopted = 0
   active = 0
-  /** Grows with every change. */
+  /** A counter that increases with every change. */
   changes = 0
 
   constructor(context: PeerContext, membership: Membership) {
@@ -32,7 +32,7 @@ export class GrantReports {
     return this.#reported.has(peer)
   }
 
-  /** Another process with this peer's identity has ended: it may have granted what this one does not know of. */
+  /** Forgets all reports after a duplicate of this peer has exited, because it may have given grants that this process does not know of. */
   reset(): void {
     this.#reported.clear()
     this.#askedAt.clear()
@@ -41,7 +41,7 @@ export class GrantReports {
     this.active = 0
   }
 
-  /** A member has sent its own record, with this part in the permits of the group. Returns whether there is news in it. */
+  /** Records a member's report. Returns whether it contains anything new. */
   receive(peer: string, permit: PermitRecord | undefined): boolean {
     const { adopted = 0, active = 0 } = permit ?? {}
     const isNews = !this.#reported.has(peer) || adopted > this.adopted || active > this.active
@@ -53,7 +53,7 @@ export class GrantReports {
     return isNews
   }
 
-  /** Asks neighbours that have not reported. Returns when to run again, ms. */
+  /** Asks the neighbours that have not reported. Returns the time of the next run. */
   tick(now: number): number {
     let next = Number.POSITIVE_INFINITY
     for (const peer of this.#membership.groupNeighbours()) {
@@ -67,7 +67,7 @@ export class GrantReports {
     return next
   }
 
-  /** Names a record older than any, so the peer answers with its own. */
+  /** Requests a record with the lowest possible stamp, so that the peer always responds with its own record. */
   #ask(peer: string): void {
     const message: Message = { kind: 'request', records: [[peer, 0, 0]] }
     this.#context.outbox.send({ type: 'send', to: peer, message })

@@ -1,6 +1,6 @@
 /**
- * Failures of an upgrade on other peers, for guards (SPEC S22): counted in the view, and in a fleet larger than the view also
- * estimated by the census (O24).
+ * Collects the evidence for guards: how an upgrade is doing on other peers (SPEC S22). Failures are counted in the view. In a
+ * fleet larger than the view, the census estimates them too (O24).
  */
 
 import {
@@ -23,14 +23,14 @@ import { isWrittenOff, type ObjectRecord } from '../protocol/record.ts'
 import { type TrafficReport, trafficAt } from '../protocol/traffic-report.ts'
 import { gotWorse, statusIn } from '../protocol/version-status.ts'
 
-/** Named in a verdict, at most. */
+/** The maximum number of peers that a verdict names for each kind of problem. */
 const MAX_CULPRITS = 8
 
 export class Guards {
   readonly #context: PeerContext
   readonly #view: View
   readonly #census: Census
-  /** The last counts by object; valid until the view or the statements change. */
+  /** The cached evidence for each object. It is valid until the view or the statements change. */
   #counted: SmallMap<string, { entry: Entry; seen: number; evidence: Evidence }> | undefined
 
   constructor(context: PeerContext, view: View, census: Census) {
@@ -39,18 +39,18 @@ export class Guards {
     this.#census = census
   }
 
-  /** What this peer's own guard decides by. */
+  /** Returns the evidence for this peer's own guard. */
   evidence(entry: Entry, object: string): readonly Evidence[] {
     const known = this.#ofOthers(entry, object)
     const own = this.#context.objects.get(object)?.record()
     if (own === undefined) return this.#withCensus(known, entry, object)
-    // The view has this peer's record and annex only as they were last sent.
+    // Use the live values, because the view has this peer's record and annex only as they were last sent.
     const report = this.#traffic(this.#context.self, object, own)
     const behind = [...(known.behind ?? []), ...withCalls(this.#context.self, own, report)]
     return this.#withCensus({ ...known, behind, repairs: this.#repaired(own, report, entry, object) }, entry, object)
   }
 
-  /** The halt that the known peers decide by, and how many of them it holds back; undefined if it holds back none. */
+  /** Returns the halt that the known peers would see, and how many of them it holds back. Returns undefined if it holds back none. */
   halt(entry: Entry, object: string, { constraints }: Schedule): (Halt & { waiting: number }) | undefined {
     const guards = constraints.filter((one) => one.kind === 'guard')
     if (guards.length === 0) return undefined
@@ -64,13 +64,13 @@ export class Guards {
         return false
       if (BEGUN.has(own.phase) || statusIn(record, object, entry).state === 'failed') return false
       const repaired = this.#repaired(own, this.#traffic(record.peer, object, own), entry, object)
-      // A stranded member of a cluster takes a repair whatever the guard says (X5).
+      // A stranded member of a cluster installs a replacement regardless of the guard (X5).
       return repaired === undefined || !(halt.spares(repaired) || (isServer && !repaired.isHealthy))
     })
     return held.length === 0 ? undefined : { ...halt, waiting: held.length }
   }
 
-  /** The calls that a peer has served at the version. A peer that has gone on to a later version has nothing more to show. */
+  /** Returns the number of calls that a peer has served at the version, or Infinity if the peer has moved on to a later version. */
   served(peer: string, entry: Entry, object: string): number {
     const record = this.#view.get(peer)?.objects[object]
     if (record === undefined || record.version < entry.version) return 0
@@ -84,7 +84,7 @@ export class Guards {
     return trafficAt(peer === self ? annex : this.#view.annexes.get(peer)?.annex, object, version)
   }
 
-  /** Undefined unless the object runs a version that has been rolled back or replaced. */
+  /** Returns the health of an object that runs a rolled-back or replaced version, and undefined for any other object. */
   #repaired(
     record: ObjectRecord,
     report: TrafficReport | undefined,
@@ -107,7 +107,7 @@ export class Guards {
     return evidence
   }
 
-  /** Adds what the census says of the whole fleet. It has no names: known peers that failed are its examples. */
+  /** Adds the census estimate for the whole fleet. The census has no names, so it uses the known failed peers as examples. */
   #withCensus(known: Evidence, entry: Entry, object: string): readonly Evidence[] {
     const { fleet, time } = this.#context
     const reading = fleet.estimatesByCensus ? this.#census.read(entry, object, time) : undefined
@@ -122,7 +122,7 @@ export class Guards {
     ]
   }
 
-  /** @param except the peer that asks for itself */
+  /** @param except a peer to omit, because it is the peer that the evidence is for */
   #count(entry: Entry, object: string, except: string | undefined): Evidence {
     const counts = { tried: 0, mayRun: 0, failed: 0, failedBeside: 0, run: 0, unhealthy: 0 }
     const culprits: Culprit[] = []
@@ -132,17 +132,17 @@ export class Guards {
       if (culprits.filter((one) => one.what === what).length < MAX_CULPRITS) culprits.push({ peer, what, reason })
     }
     const { self, statements, fleet } = this.#context
-    // In a fleet larger than the view a failure arrives within minutes, and within hours that a peer runs the version.
+    // In a large fleet, a failure arrives within minutes, but a success can take hours unless the peer's record is pinned.
     const timely = fleet.keepsEveryRecord ? undefined : this.#view.judged.pinned
     const beside = this.#view.knownAsFailed()
     for (const { record } of this.#view.all()) {
-      // A peer that rolled back itself asks only after a retry, which its own record may not show yet.
+      // Skip the asking peer. If it has rolled back, it only asks after a retry, which its record may not show yet.
       if (record.peer === except || record.objects[object] === undefined || isWrittenOff(record, statements)) continue
       const { state, reason } = statusIn(record, object, entry)
       const runs = state === 'runs' || state === 'sick'
       const own = record.objects[object]
       const traffic = withCalls(record.peer, own, this.#traffic(record.peer, object, own))
-      // In a fleet larger than the view the figures of most peers are hours old, and would hide what has just happened.
+      // In a fleet larger than the view, the figures of most peers are hours old, and would hide a recent problem.
       const isTimely = (): boolean =>
         timely === undefined || record.peer === self || this.#view.judged.isAwaited(record.peer)
       if (own.version === entry.version && runs) upgraded.push(...traffic)
@@ -169,14 +169,14 @@ export class Guards {
   }
 }
 
-/** Empty for a peer without calls. */
+/** Returns the peer's traffic as a list of one element, or an empty list if it has had no calls. */
 function withCalls(peer: string, { reason, why }: ObjectRecord, report: TrafficReport | undefined): PeerTraffic[] {
   if (report === undefined || report.recent.calls === 0) return []
   const { recent, usual, baseline } = report
   return [{ peer, recent, usual, baseline, reason: why === undefined ? reason : '' }]
 }
 
-/** S23: adds one peer's calls; in words if they got worse. */
+/** Adds one peer's calls to `all`. Returns a description if they have got worse, and false otherwise (S23). */
 function compare(
   { calls, reason }: ObjectRecord,
   all: { calls: number; failed: number; expected: number; before: number }

@@ -1,4 +1,4 @@
-/** The objects of one peer. They upgrade one at a time, and share its permit (SPEC L, P). */
+/** The objects that one peer hosts. They upgrade one at a time, and share the peer's permit (SPEC L, P). */
 import { listOf, type SmallMap } from '../../small-map.ts'
 import type { UpgradeLog } from '../../upgrade/log.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
@@ -7,7 +7,7 @@ import type { PeerContext } from '../protocol/peer-context.ts'
 import { HostedObject } from './object-upgrade.ts'
 import type { ObjectHost } from './rollout-components.ts'
 
-/** Times that objects and the permit answer each other in one tick. */
+/** The maximum number of times that the objects and the permit react to each other in one tick. */
 const MAX_ADVANCES = 4
 
 export class HostedObjects {
@@ -15,10 +15,13 @@ export class HostedObjects {
   readonly #host: ObjectHost
   readonly byName: SmallMap<string, HostedObject>
   all: readonly HostedObject[] = []
-  /** When they ran last some object waited for what the census shows, or read it: a guard or the code of a schedule may halt one that waits for its permit. */
+  /**
+   * Whether any object read the census or waited for it in the last tick. A guard or a custom schedule can halt an object even
+   * while it waits for its permit.
+   */
   readsCensus = false
 
-  /** @param byName is empty; lower layers read it as `context.objects` */
+  /** @param byName an empty map, which lower layers read as `context.objects` */
   constructor(context: PeerContext, host: ObjectHost, byName: SmallMap<string, HostedObject>) {
     this.#context = context
     this.#host = host
@@ -31,8 +34,8 @@ export class HostedObjects {
   }
 
   /**
-   * An object's wish changes the permit, a permit lets an object begin, and one that ends lets the next begin. Returns when to run again
-   * without a change, ms.
+   * Advances the objects and the permit until they are stable: an object's request changes the permit, the permit lets an
+   * object start, and a finished upgrade lets the next object start. Returns the time of the next run.
    */
   tick(now: number): number {
     this.#context.report('objectStates')
@@ -48,11 +51,11 @@ export class HostedObjects {
       for (const object of this.all) {
         const { futures } = object.state
         next = Math.min(next, object.advance(now))
-        // A future SO starts after its object has decided, and a copy of the state without it is of no use.
+        // A future simulation object starts after its object has decided, and makes any earlier copy of the state useless.
         haveOtherFutures ||= object.state.futures.length !== futures.length
       }
       if (!this.#host.permit.decide(this.all) && this.#countBusy() === busy && !haveOtherFutures) break
-      // After the last time there is more to settle, in a step of its own.
+      // If this was the last pass, the remaining work is done in another step.
       next = now
     }
     this.readsCensus = census.reads > reads || this.all.some((object) => object.readsCensus)
@@ -64,10 +67,10 @@ export class HostedObjects {
   }
 }
 
-/** `object`: the lineage. */
+/** `object` is the name of the object, which stays the same if its class is renamed. */
 export type Resolved = LineageVersion & { object: string }
 
-/** By the chain, or by a branch that an object here runs: it stays in service (T6). */
+/** Resolves a class by the upgrade log, or by a branch of a fork that a local object runs, since that object keeps serving (T6). */
 export function resolveClass(
   log: UpgradeLog,
   objects: Iterable<HostedObject>,

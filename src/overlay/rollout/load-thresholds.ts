@@ -1,23 +1,23 @@
 /**
- * The load of this node, for schedules (SPEC S25). The driver measures only while a schedule has asked for a threshold of
- * late, and reports only when the load crosses one.
+ * Tracks this node's load for schedules (SPEC S25). The driver measures the load only if a schedule has recently asked about a
+ * threshold, and reports only when the load crosses a threshold.
  */
 import { SmallMap } from '../../small-map.ts'
 import type { Outbox } from '../protocol/outbox.ts'
 
-/** A threshold is watched for so long after a schedule asked for it, since schedules do not run while new code is imported, ms. */
+/** A threshold is watched for this long after a schedule last asked about it, because schedules do not run while code is imported. */
 const WATCHED_MS = 600_000
 /** Hysteresis, so that a load near the threshold does not flip the condition. */
 const AGAIN = 0.8
 
-/** Calls a second, against a threshold that the load was, or was not, below of. */
+/** Whether a load, in calls per second, counts as below a threshold. `was` is the previous result. */
 export function staysQuiet(was: boolean, load: number, below: number): boolean {
   return load < (was ? below : below * AGAIN)
 }
 
 export class LoadThresholds {
   readonly #outbox: Outbox
-  /** Threshold → when a schedule last asked for it, ms. */
+  /** The time at which a schedule last asked about each threshold. */
   readonly #asked = new SmallMap<number, number>()
   readonly #quiet = new SmallMap<number, boolean>()
   #watched = ''
@@ -26,7 +26,7 @@ export class LoadThresholds {
     this.#outbox = outbox
   }
 
-  /** Whether this node answers fewer calls a second; undefined until it was measured. */
+  /** Whether this node serves fewer than `below` calls per second, or undefined if that has not been measured yet. */
   isQuiet(below: number, now: number): boolean | undefined {
     this.#asked.set(below, now)
     return this.#quiet.get(below)
@@ -36,10 +36,7 @@ export class LoadThresholds {
     if (this.#asked.has(below)) this.#quiet.set(below, quiet)
   }
 
-  /**
-   * Tells the driver which thresholds to watch. Returns when schedules are to run once more, ms: a threshold that none asks
-   * for then is dropped.
-   */
+  /** Tells the driver which thresholds to watch. Returns the time at which a threshold is dropped unless a schedule asks about it again. */
   tick(now: number): number {
     if (this.#asked.size === 0 && this.#watched === '') return Number.POSITIVE_INFINITY
     for (const [below, at] of this.#asked) {

@@ -1,4 +1,4 @@
-/** What schedules ask of this node: its clock, its load, and the locks of local programs (SPEC S25 to S27). */
+/** The local inputs of schedules: this node's clock, its load, and the locks of local programs (SPEC S25 to S27). */
 import { Refusal } from '../../errors.ts'
 import type { ClockSkew } from '../gossip/clock-skew.ts'
 import type { Event } from '../protocol/events.ts'
@@ -13,19 +13,19 @@ export class LocalConditions {
   #load: LoadThresholds | undefined
   readonly #locks: UpgradeLocks
   readonly #context: PeerContext
-  /** How far the time of day was ahead of `now` when the locks were last read, ms. */
+  /** The offset of the wall clock from `now` when the locks were last read. */
   #aheadMs = 0
-  /** What `tick` returned last. */
+  /** The last result of `tick`. */
   dueAt = Number.POSITIVE_INFINITY
 
-  /** @param kept what an earlier life persisted as `locks` */
+  /** @param kept the value that an earlier run stored under the key `locks` */
   constructor(context: PeerContext, clock: ClockSkew, kept: unknown) {
     this.#context = context
     this.#clock = clock
     this.#locks = new UpgradeLocks(context.outbox, kept)
   }
 
-  /** Created on demand, since most schedules do not use it. */
+  /** This is created on demand, because most schedules do not use it. */
   get load(): LoadThresholds {
     this.#load ??= new LoadThresholds(this.#context.outbox)
     return this.#load
@@ -55,7 +55,7 @@ export class LocalConditions {
     else this.#context.outbox.send({ type: 'answer', request, ok: true, text: done })
   }
 
-  /** The time of day. Locks last as long as they were to when that is set. */
+  /** Returns the wall-clock time. If the clock was set, the locks are shifted first, so that their remaining duration stays the same. */
   #timeAt(now: number): number {
     const aheadMs = this.#context.clockAheadMs
     if (aheadMs !== this.#aheadMs) this.#locks.move(aheadMs - this.#aheadMs)
@@ -63,7 +63,7 @@ export class LocalConditions {
     return this.#context.timeAt(now)
   }
 
-  /** Returns when to run again without an event, ms. */
+  /** Returns the time of the next run. */
   tick(now: number): number {
     const load = this.#load?.tick(now) ?? Number.POSITIVE_INFINITY
     const clock = this.#clock.tick(now)

@@ -1,7 +1,7 @@
 /**
- * Drives one object through its upgrades (SPEC L): decides by log, bundles, schedule and permit, sends commands to the host,
- * and receives their completions. The step that changes `state` persists it. The phases, and what a crash leads to in each, are the table in
- * `lifecycle.ts`. TF: transform function; SO: simulation object.
+ * Drives one object through its upgrades (SPEC L). It decides from the upgrade log, the bundles, the schedule and the permit,
+ * sends commands to the host, and handles their completions. `lifecycle.ts` defines the phases, and what happens after a crash
+ * in each.
  */
 import { shortHash } from '../../names.ts'
 import { earlier, type Reason, type Wait } from '../../schedule/verdict.ts'
@@ -34,7 +34,7 @@ import { ServerMember } from './server-member.ts'
 import type { ReadinessEvent } from './server-readiness.ts'
 import { chooseTarget, forbidden } from './target.ts'
 
-/** Kinds of reasons that depend on records of other peers, and those that may depend on the census. */
+/** The kinds of reason that depend on the records of other peers, and the kinds that may depend on the census. */
 const AWAIT_OTHERS: ReadonlySet<string> = new Set([
   'canary',
   'waves',
@@ -46,61 +46,62 @@ const AWAIT_OTHERS: ReadonlySet<string> = new Set([
 ])
 const READ_CENSUS: ReadonlySet<string> = new Set(['guard', 'custom', 'any', 'not', 'notWhile'])
 
-/** A call that needs a future SO waits so long for the end of `warming`, ms. Then the SO comes first. */
+/** How long a call that needs a future simulation object waits for `warming` to end, before the attempt is abandoned for it. */
 const SHORT_WARMING_MS = 2_000
 
 type Done = Extract<Event, { type: 'done' }>
 
-/** The state of an object for its next version, copied while it serves. */
+/** A copy of an object's state for its next version, which is made while the object serves. */
 interface StateCopy {
   readonly attempt: number
-  /** Hash of the entry that it is made for. */
+  /** The hash of the entry that the copy is for. */
   readonly entry: string
-  /** Versions that the object's process hosts: each has a part in the state. */
+  /** The simulation objects in the object's process when the copy was started. Each of them owns a part of the state. */
   readonly hosted: string
 }
 
-/** What this process has prepared of the upgrade, beyond the durable phase. */
+/** The in-memory progress of an upgrade within its durable phase. */
 type Preparation =
   | { readonly name: 'none' }
-  /** In `waiting`. `due`: the host is yet to be told to go on with it. `copied`: it has all but the last changes, and follows the object. */
+  /** In `waiting`. `due` means that the host must be told to resume the copy, and `copied` that the copy has caught up. */
   | { readonly name: 'due' | 'copying' | 'copied'; readonly copy: StateCopy }
-  /** In `warming`. An object without state has no copy. */
+  /** In `warming`. An object that has no state yet has no copy. */
   | { readonly name: 'warming'; readonly copy: StateCopy | undefined; readonly since: number }
-  /** In `warming`: hooks of a server have to agree before the old version stops (SPEC X7). */
+  /** In `warming`. The hooks of a server must agree before the old version stops (SPEC X7). */
   | { readonly name: 'handing over'; readonly copy: StateCopy | undefined }
-  /** In `warming`: its process is started, and waits for the data of a service (SPEC Z3). */
+  /** In `warming`. The process has started, and is waiting for the data of an adopted service (SPEC Z3). */
   | { readonly name: 'awaiting data' }
-  /** In `transforming`: this process started while the object was down for its upgrade, and the TF has to run again. */
+  /** In `transforming`. The peer restarted during the upgrade, so the transform function has to run again. */
   | { readonly name: 'resuming' }
 
 const UNPREPARED: Preparation = { name: 'none' }
 
-/** Members of its group need not wait for that, which may take minutes. */
+/** The copy may take minutes, so it is made before the permit is requested. Otherwise the rest of the group would have to wait. */
 const COPYING: Reason = { kind: 'turn', sentence: 'its state is copied before its group is asked for a permit' }
 const CHECKING: Reason = { kind: 'check', sentence: 'the new version is unpacked and checked while the old one runs' }
 
-/** Shared by most records, and never changed. */
+/** Most records share these arrays, so they must never be modified. */
 const NO_FAILURES: ObjectRecord['failed'] = []
 const NO_PEERS: string[] = []
 
+/** One object on this peer. Every change of phase is persisted in the same step, before the host command that follows from it runs. */
 export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwner {
   state: ObjectState
   readonly host: ObjectHost
   readonly #decision: Decision
   readonly #futures: FutureSos
   readonly #current: CurrentObject
-  /** Few objects are servers, and a simulated fleet has a million objects. */
+  /** This is created on demand, because few objects are servers and a simulated fleet has a million objects. */
   server: ServerMember | undefined
-  /** Undefined until the object has had a call or a baseline. */
+  /** This is undefined until the object has had a call or has a baseline. */
   traffic: ObjectTraffic | undefined
   #preparation = UNPREPARED
-  /** As data where a schedule gives it. */
+  /** This is a `Reason` if it comes from a schedule, and a plain sentence otherwise. */
   #reason: string | Reason = ''
-  /** Past SOs of the process that was warmed last, those retired since included. */
+  /** The past versions in the process that was warmed last, even if they are now retired. */
   #warmPast = NO_VERSIONS
   #permitWish: number | null = null
-  /** The highest version whose future SO an attempt was given up for. */
+  /** The highest version for whose future simulation object an attempt was abandoned. */
   #yieldedTo = 0
 
   constructor(state: ObjectState, host: ObjectHost) {
@@ -114,11 +115,11 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   get service(): Service {
     return this.#current.service
   }
-  /** The driver has stopped it. */
+  /** Records that the driver has stopped the object. */
   set service(_: 'stopped') {
     this.#current.stop()
   }
-  /** Why it waits, or what went wrong: one sentence. */
+  /** A sentence that says why the object is waiting, or what went wrong. */
   get reason(): string {
     return typeof this.#reason === 'string' ? this.#reason : this.#reason.sentence
   }
@@ -128,18 +129,18 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   get #why(): Reason | undefined {
     return typeof this.#reason === 'string' ? undefined : this.#reason
   }
-  /** Whether what it waits for may depend on the census: a guard, or a custom schedule. */
+  /** Whether the object's wait may depend on the census, as with a guard or a custom schedule. */
   get readsCensus(): boolean {
     return READ_CENSUS.has(this.#why?.kind ?? '')
   }
-  /** Whether it waits for what records of other peers show. */
+  /** Whether the object is waiting for the records of other peers. */
   get awaitsOthers(): boolean {
     return AWAIT_OTHERS.has(this.#why?.kind ?? '')
   }
   get countsReadyPeers(): boolean {
     return this.#why?.kind === 'signalled' || this.#why?.kind === 'any'
   }
-  /** Its schedule gives the class to other peers, by label: this one has no state of it, and never will. */
+  /** Whether the schedule assigns the class only to other peers, so that this peer has no state for it and never will. */
   get isElsewhere(): boolean {
     return this.state.current === null && (this.#why?.kind === 'where' || this.#why?.kind === 'never')
   }
@@ -150,7 +151,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     const { current, phase, awaitsReady } = this.state
     return current !== null && (BEGUN.has(phase.name) || awaitsReady === true)
   }
-  /** Why the next future SO that a schedule starts is not started yet; empty if there is none. */
+  /** The reason why the next scheduled future simulation object has not started yet, or an empty string. */
   get futureReason(): string {
     return this.#futures.reason
   }
@@ -161,7 +162,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     return this.state.phase.name === 'warming' || BEGUN.has(this.state.phase.name)
   }
 
-  /** After construction from durable state. */
+  /** Resumes from the durable state after the peer has started. */
   boot(now: number): void {
     this.#onVersion(now)
     this.traffic = this.host.restoreTraffic(this)
@@ -182,7 +183,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     this.#preparation = { name: 'resuming' }
   }
 
-  /** Takes every step that is possible now. Returns when to run again without an event, ms. */
+  /** Takes every step that is possible now. Returns the time of the next run. */
   advance(now: number): number {
     const steadyAt = this.#isChecking ? Number.POSITIVE_INFINITY : this.#current.tick(now)
     this.#futures.withholdStrays()
@@ -191,13 +192,13 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     let next = this.#advanceServer(now)
     if (name === 'idle' || name === 'fetching' || name === 'waiting') next = Math.min(next, this.#considerUpgrade(now))
     if (this.isPrepared && this.host.adopted.all.get(this.state.object)?.step === 'given') this.#beginTransform()
-    // A drain is not interrupted: it is short, and the old object cannot start again before its end.
+    // A drain is never interrupted, because it is short and the old object cannot start again until it ends.
     if (name === 'transforming' || name === 'proving' || this.#isConverting) this.#considerAbort()
     if (this.#preparation.name === 'warming') next = Math.min(next, this.#considerYield(this.#preparation.since, now))
     if (this.#preparation.name === 'resuming') next = Math.min(next, this.#resume(now))
     if (!this.#current.isRetiring) next = Math.min(next, this.#futures.advance(now))
     this.#current.considerRetirement()
-    // The copy has the state of the SOs that are removed: the next run gives it up.
+    // The copy contains the state of the simulation objects that are being removed, so run again at once to abandon it.
     if (this.#current.isRetiring && this.#copy !== undefined && this.state.phase.name === 'waiting') next = now
     return Math.min(next, this.#isChecking ? Number.POSITIVE_INFINITY : this.#current.restartAt, steadyAt, publishAt)
   }
@@ -212,7 +213,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     return next
   }
 
-  /** A server that crashes is not restarted meanwhile. The restart would wait behind the next version's check, and then void its result. */
+  /** A crashed server is not restarted while the next version is checked. The restart would wait for the check, and then invalidate it. */
   get #isChecking(): boolean {
     return this.server !== undefined && this.#preparation.name === 'warming'
   }
@@ -227,7 +228,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
 
   onDied(event: Extract<Event, { type: 'died' }>, now: number): void {
     const { phase, current } = this.state
-    // The host may report the end of a process before it reports that the process serves.
+    // The host may report that a process has exited before it reports that the process was serving.
     const activating = phase.name === 'activating' && current?.attempt === event.attempt
     if (this.service === 'serving' || this.service === 'starting' || activating) this.#onFailed(event, now)
   }
@@ -238,7 +239,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   }
 
   onReadiness(event: ReadinessEvent, now: number): void {
-    // The probe may have ended just before the server was told to stop.
+    // The probe may have finished just before the server was told to stop.
     const isStale = event.ready && this.service === 'stopped' && this.state.phase.name !== 'activating'
     if (!isStale) this.server?.onProbed(event, now)
   }
@@ -291,7 +292,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     this.traffic.onMeasured(event, now)
   }
 
-  /** Its part of the own record; `SelfRecord` fills `since` in. */
+  /** Returns this object's part of the peer's record. `SelfRecord` fills in `since`. */
   record(): ObjectRecord {
     const { current, phase, failures, object } = this.state
     const version = current?.version ?? 0
@@ -324,7 +325,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     return record
   }
 
-  /** That a server is not ready matters more than what its next upgrade waits for, unless only an operator can end that wait. */
+  /** An unready server matters more than what its next upgrade is waiting for, unless only an operator can end that wait. */
   get #publishedReason(): string | Reason {
     const ofServer = this.busy || this.service === 'stopped' ? undefined : this.server?.reason
     if (ofServer === undefined) return this.#reason
@@ -332,7 +333,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     return this.#why?.kind === 'downgrade' || this.#why?.kind === 'pause' ? this.#reason : ofServer
   }
 
-  /** The current version has changed, or is read from the disk. */
+  /** Called after the current version has changed or was loaded from disk. */
   #onVersion(now: number): void {
     const { current, object, awaitsReady, rolledBack } = this.state
     const found = current === null ? undefined : this.host.log.schemaOf(current.entry).at(object, current.version)
@@ -356,13 +357,13 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     return Math.min(this.#approach(target, now), now + (choice.inMs ?? Number.POSITIVE_INFINITY))
   }
 
-  /** Fetches what the version needs, and then begins when its schedule says so. */
+  /** Waits for the version's bundles, and then starts the upgrade when the schedule allows it. */
   #approach(target: LineageVersion, now: number): number {
     const { version, entry } = target
     if ((findServer(target.upgrade) ?? findDowngrade(target.upgrade)) !== undefined)
       this.server ??= new ServerMember(this)
     if (!('entry' in this.state.phase) || this.state.phase.entry !== entry.hash) {
-      // A retry has lifted an earlier failure: only the new attempt counts.
+      // A retry has cleared any earlier failure of this entry, so only the new attempt counts.
       const failures = this.state.failures.filter((one) => one.entry !== entry.hash)
       const next = enter(this.state, { name: 'fetching', target: version, entry: entry.hash })
       const progress = this.state.progressOf === entry.hash ? this.state.progress : {}
@@ -380,7 +381,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     return this.#decide(target, now)
   }
 
-  /** By scheduling function, constraints and permit. */
+  /** Starts warming if the schedule's condition, its constraints and the permit all allow it. */
   #decide(target: LineageVersion, now: number): number {
     const verdict = this.#decision.consider(target, now)
     const isDue = verdict.permit !== null || (verdict.go && this.server?.isReady === true)
@@ -404,7 +405,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     return Number.POSITIVE_INFINITY
   }
 
-  /** Takes the steps that come before the request for a permit. Returns what it waits for; undefined if all of them are done. */
+  /** Takes the steps that precede the request for a permit. Returns what they are waiting for, or undefined if all are done. */
   #prepare(target: LineageVersion, now: number): Pick<Wait, 'reason' | 'inMs'> | undefined {
     if (!this.#isCopied(target))
       return { reason: this.#inPlace.inPlace === undefined ? COPYING : CHECKING, inMs: undefined }
@@ -412,7 +413,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     return copy === undefined ? undefined : this.server?.awaitTurn(target, copy.attempt, now)
   }
 
-  /** A server without a migration keeps the directory that it has (X3). */
+  /** A server without a migration keeps its existing state directory (X3). */
   get #inPlace(): { inPlace?: number } {
     const { current, object, phase } = this.state
     if (this.server === undefined || current === null || !('entry' in phase)) return {}
@@ -428,13 +429,13 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     return 'copy' in this.#preparation ? this.#preparation.copy : undefined
   }
 
-  /** Whether the state is copied for a version, but for the last changes (L6). If not, that begins. */
+  /** Whether the copy of the state for this version has caught up (L6). It starts the copy if there is none. */
   #isCopied(target: LineageVersion): boolean {
-    // The upgrade may repair an object that fails, which no copy could follow.
+    // A copy cannot follow an object that is failing, and the upgrade may be the repair, so do not wait for a copy.
     if (this.service !== 'serving') return true
     if (this.#copy === undefined) {
       const copy = this.#newCopy(target)
-      // The number is never used again, by later processes neither.
+      // Persist the attempt number, so that it is never reused, even after a restart.
       this.persistState({ ...this.state, attempts: copy.attempt })
       this.#orderCopy(copy, target)
     }
@@ -449,7 +450,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     this.run({ command: 'copy', object, attempt, version, future: this.#futures.loaded(), ...this.#inPlace })
   }
 
-  /** Drops a copy that cannot become the state of the next version, and has one go on that was made for an attempt which did not begin. */
+  /** Abandons a copy that the next version can no longer use, or resumes a copy whose attempt went back to waiting. */
   #checkCopy(target: LineageVersion | undefined): void {
     const copy = this.#copy
     if (copy === undefined) return
@@ -473,8 +474,9 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   }
 
   /**
-   * No future SO starts in `warming`, which lasts minutes for a large state. So the attempt is given up for calls that need one, and the
-   * next copy has its state, too. Once for each version, since the SO may fail to start. Returns when to run again, ms.
+   * Abandons the attempt if a call needs a future simulation object, because none can start during `warming`, which can take
+   * minutes. This happens only once per version, since the simulation object may fail to start. Returns the time of the next
+   * run.
    */
   #considerYield(since: number, now: number): number {
     const never = Number.POSITIVE_INFINITY
@@ -492,7 +494,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     return never
   }
 
-  /** Why the object must not stop now, whatever the schedule says; undefined if it may. */
+  /** Returns why the object must not stop now regardless of the schedule, or undefined if it may. */
   obstacle(target: number): string | undefined {
     if (this.service === 'starting') return 'the current object is starting'
     if (this.#futures.obstacle !== undefined) return this.#futures.obstacle
@@ -510,7 +512,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     if (!event.ok) return this.#unsuccessful(event, now)
     const target = this.#confirmTarget(now)
     if (target === undefined) return this.#waitAgain()
-    // How long the pause will be, if the host expects a long one.
+    // If the host expects a long pause, its reason says how long.
     if (event.reason !== '' && this.isServing) this.reason = event.reason
     if (this.server?.askHooks(target, event.attempt, now) !== true) return this.#stopCurrent(now)
     this.#preparation = { name: 'handing over', copy: this.#copy }
@@ -520,12 +522,12 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     const isStopping = this.#preparation.name === 'handing over' && this.#attempt().attempt === event.attempt
     const outcome = this.server?.onHook(event, isStopping, now)
     if (!isStopping || outcome === 'pending') return
-    // A hook may take a while, and a hand-over may leave another member not ready.
+    // Check the conditions again, because a hook may take a while and a hand-over may leave another member unready.
     if (outcome === 'stop' && this.#confirmTarget(now) !== undefined) this.#stopCurrent(now)
     else this.#waitAgain()
   }
 
-  /** The version of this attempt, if the object may still stop for it. */
+  /** Returns the version of this attempt, or undefined if the object may no longer stop for it. */
   #confirmTarget(now: number): LineageVersion | undefined {
     const { target } = chooseTarget(this.state, this.host, now)
     return target?.entry.hash === this.#attempt().entry && this.#decision.mayBegin(target, now) ? target : undefined
@@ -536,7 +538,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     const copy = this.#copy
     this.persistState(enter(this.state, { name: 'waiting', target, entry }))
     if (copy === undefined) return this.#abandon(attempt)
-    // It is of use when the conditions hold again. A server's attempt without a migration is still complete.
+    // Keep the copy for when the conditions hold again. The attempt of a server without a migration is still complete.
     this.#preparation = { name: this.#inPlace.inPlace === undefined ? 'due' : 'copied', copy }
   }
 
@@ -564,8 +566,8 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   }
 
   /**
-   * The disk may be an older copy, and the permit may have been released since (P12). Then the old version serves, and the
-   * upgrade asks for a permit again. Returns when to run again, ms.
+   * Resumes an upgrade after a restart. The disk may be an older copy whose permit has since been released (P12). In that case
+   * the old version serves, and the upgrade requests a new permit. Returns the time of the next run.
    */
   #resume(now: number): number {
     const isAllowed = this.state.current === null || this.host.permit.mayGoOn(now)
@@ -580,7 +582,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     return Number.POSITIVE_INFINITY
   }
 
-  /** Handles a completion of the current phase, and ignores those of earlier attempts. */
+  /** Handles the completion of the current phase, and ignores completions from earlier attempts. */
   #onStep(event: Done, phase: 'draining' | 'transforming' | 'proving', now: number, go: () => void): void {
     if (this.state.phase.name !== phase) return
     if (phase !== 'draining' && event.attempt !== this.state.phase.attempt) return
@@ -612,7 +614,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     this.run({ command: 'serve', object: this.state.object, attempt, version: target })
   }
 
-  /** A step failed: through the version, which is then remembered, or through the node, which retries later (L12). */
+  /** Handles a failed step. A failure of the version is recorded, but a failure of the node is retried later (L12). */
   #unsuccessful(event: Done, now: number): void {
     if (event.interrupted === true) return this.#repeat(event.reason)
     if (event.again !== true) return this.#fail(event.reason)
@@ -631,7 +633,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     this.host.outbox.send({ type: 'alarm', name: 'UpgradePostponed', text: `${this.state.object}: ${reason}` })
   }
 
-  /** After an interruption from outside the step runs again in a fresh attempt, a bounded number of times (L20). */
+  /** Repeats an interrupted step in a new attempt, a limited number of times (L20). */
   #repeat(reason: string): void {
     const again = repeat(this.state)
     if (again === undefined) return this.#fail(reason)
@@ -643,12 +645,12 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     if (again.phase.name === 'transforming') this.#transform()
   }
 
-  /** Its state may be converted while it serves, for as long as a TF runs. */
+  /** Whether the transform function may be converting the state while the object still serves, which can take a long time. */
   get #isConverting(): boolean {
     return this.state.phase.name === 'warming' && this.service === 'serving'
   }
 
-  /** Rolls back at once if the target was aborted, replaced or forked (T6, L11, R1): a TF may run for hours. */
+  /** Rolls back at once if the target was aborted, replaced or forked, because a transform function may run for hours (T6, L11, R1). */
   #considerAbort(): void {
     const reason = forbidden(this.host, this.#attempt().entry)
     if (reason !== undefined) this.#rollBack(reason)
@@ -662,7 +664,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     this.#abandon(attempt)
   }
 
-  /** The version failed here: rolls back and remembers it (L4, L5). */
+  /** Records that the version has failed on this peer, and rolls back (L4, L5). */
   #fail(reason: string, attempt = this.#attempt().attempt): void {
     this.reason = `rolled back from version ${targetOf(this.state.phase)}: ${reason}`
     this.#endAdoption(reason)
@@ -671,28 +673,28 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     this.#abandon(attempt)
   }
 
-  /** The failed attempt is deleted: the old version serves again. */
+  /** Lets the old version serve again after the failed attempt has been deleted. */
   #returned(): void {
     if (this.state.current === null || this.service === 'serving') {
       this.#permitWish = null
       this.persistState(enter(this.state, { name: 'idle' }))
-      // An object that died while the new code was imported may be starting already.
+      // An object that crashed while the new code was being imported may already be starting.
     } else if (this.service !== 'starting') this.#current.start()
   }
 
-  /** Ends an attempt. The data of a service that it began with is set aside, so that the next attempt need not copy it. */
+  /** Abandons an attempt. Any adopted data in it is set aside, so that the next attempt need not copy it again. */
   #abandon(attempt: number): void {
     if ((this.#copy?.attempt ?? attempt) === attempt) this.#preparation = UNPREPARED
     this.run({ command: 'abandon', object: this.state.object, attempt, ...this.#adopted })
   }
 
-  // ---- the service whose data it adopts (SPEC Z)
+  // ---- adopting the data of a service (SPEC Z)
 
   get #adopted(): { adopted?: true } {
     const isAdopted = this.state.current === null && this.host.adopted.all.has(this.state.object)
     return isAdopted ? { adopted: true } : {}
   }
-  /** An installation that does not reach its commit leaves the data to the service. */
+  /** Leaves the data with the service, because the installation has not reached its commit. */
   #endAdoption(reason: string): void {
     if (this.state.current === null) this.host.adopted.onFailed(this.state.object, reason)
   }
@@ -725,7 +727,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     this.#abandon(current!.attempt)
   }
 
-  // ---- the current object's service
+  // ---- starting the current object
 
   #onStarted(event: Done, now: number): void {
     if (this.service !== 'starting' || event.attempt !== this.state.current?.attempt) return
@@ -747,7 +749,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     this.run({ command: 'clean', object: this.state.object, keep: this.state.current!.attempt })
   }
 
-  // ---- for its decision and its future SOs
+  // ---- callbacks for `Decision` and `FutureSos`
 
   get isServing(): boolean {
     return this.service === 'serving'
@@ -760,7 +762,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     else this.state = { ...this.state, progress }
   }
 
-  // ---- small
+  // ---- helpers
 
   #attempt(): { target: number; entry: string; attempt: number } {
     const { phase } = this.state
@@ -768,18 +770,18 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     return { target: phase.target, entry: phase.entry, attempt: phase.attempt }
   }
 
-  /** Retries that statements ordered for the target. */
+  /** Returns the number of `retry` statements for the target version. */
   #retries(): number {
     const { phase } = this.state
     return 'entry' in phase ? this.host.statements.retries(phase.entry, this.host.self) : 0
   }
 
-  /** Versions of the past that an object at `version` serves: what the schema can, less what is retired (R6). */
+  /** Returns the past versions that this object serves at `version`, without the retired versions (R6). */
   pastOf(version: number): readonly number[] {
     return pastOf(this, version)
   }
 
-  /** Future SOs above the new version: they go on with it as their delegate. */
+  /** Returns the future simulation objects above the new version. They keep running, with the new version as their delegate. */
   #rebased(target: number): number[] {
     return this.#futures.loaded().filter((version) => version > target)
   }

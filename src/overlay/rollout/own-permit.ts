@@ -1,4 +1,7 @@
-/** The permit of one peer: the object that asks for it or holds it, and this peer's durable part in the permits of its group (SPEC P). */
+/**
+ * Connects one peer to the permit protocol in `permits.ts` (SPEC P). It persists the peer's state in the protocol, and decides
+ * which of the peer's objects requests or holds the permit.
+ */
 
 import { PHRASES } from '../../earlier-releases.ts'
 import type { View } from '../gossip/view.ts'
@@ -23,16 +26,16 @@ import {
   startPermits
 } from './permits.ts'
 
-/** After its start a peer that is down with a permit waits so long for members to confirm it, ms. */
+/** How long a peer that restarts during an upgrade waits for the members to confirm its permit. */
 const PROOF_MS = 10_000
 
-/** An object that may want a permit. */
+/** An object that may need a permit. */
 interface Asker {
   readonly state: { readonly object: string }
   readonly wish: PermitWish
 }
 
-/** All that `decidePermits` reads, at a time when nothing followed from it. */
+/** All inputs of `decidePermits` at the last call that changed nothing. */
 interface Settled {
   readonly state: PermitState
   readonly unavailable: number | null
@@ -45,21 +48,21 @@ interface Settled {
 
 export class OwnPermit {
   state: PermitState
-  /** The object that asks for it, or holds it: one at a time. */
+  /** The object that requests or holds the permit. Only one object can do so at a time. */
   #owner = ''
-  /** Undefined without a group. */
+  /** This is undefined if the peer has no group. */
   readonly #permitView: PermitView | undefined
   readonly #reports: GrantReports
   readonly #context: PeerContext
   readonly #view: View
   readonly #membership: Membership
   #settled: Settled | undefined
-  /** What the own record says of `state`. */
+  /** The cached permit record for `state`. */
   #record: { readonly of: PermitState; readonly said: PermitRecord } | undefined
-  /** Until when members may confirm the permit with which an object was down at the start, ms; undefined: they need not. */
+  /** The deadline for the members to confirm a permit that was held at startup, or undefined if no confirmation is needed. */
   #provedBy: number | undefined
 
-  /** @param kept what an earlier life persisted as `permit` */
+  /** @param kept the value that an earlier run stored under the key `permit` */
   constructor(context: PeerContext, view: View, membership: Membership, kept: unknown) {
     this.state = (kept as PermitState | undefined) ?? noPermits
     this.#context = context
@@ -70,14 +73,14 @@ export class OwnPermit {
     if (group !== null) this.#permitView = permitView(context, view, group, this.#reports, this.state.active)
   }
 
-  /** The process starts (P12). `begun`: an object is down for its upgrade. */
+  /** Called when the process starts (P12). @param begun whether an object is down for its upgrade */
   start(begun: boolean, now: number): void {
     if (this.#permitView === undefined) return
     this.#persist(startPermits(this.state, this.#permitView.self, begun, now))
     if (this.state.holding) this.#provedBy = now + PROOF_MS
   }
 
-  /** A member of the group has sent its own record. */
+  /** Handles a record that a member of the group has sent about itself. */
   onReport({ peer, group, permit }: PeerRecord): void {
     if (this.#permitView === undefined || group !== this.#permitView.group) return
     const said = permit?.group === group ? permit : undefined
@@ -87,24 +90,24 @@ export class OwnPermit {
     this.#context.report('grants')
   }
 
-  /** No other process has this peer's identity any more (SPEC I9): members have to report again, as after a start. */
+  /** Makes all members report again, as after a restart, because a duplicate of this peer has exited (SPEC I9). */
   onDuplicatesEnded(): void {
     this.#reports.reset()
   }
 
-  /** The next `decide` evaluates everything again (SPEC M76). */
+  /** Makes the next `decide` evaluate everything again (SPEC M76). */
   recheck(): void {
     this.#settled = undefined
   }
 
-  /** Asks members for their reports. Returns when to run again, ms. */
+  /** Asks members for their reports. Returns the time of the next run. */
   tick(now: number): number {
     return this.#permitView === undefined ? Number.POSITIVE_INFINITY : this.#reports.tick(now)
   }
 
   /**
-   * Whether an object that was down with a permit when this process started may go on with its upgrade. A number: not known
-   * yet, and the time at which it rolls back without an answer, ms.
+   * Whether an object that held a permit when this process started may continue its upgrade. While that is still unknown, it
+   * returns the time at which the object will roll back if no confirmation has arrived.
    */
   mayGoOn(now: number): boolean | number {
     if (this.#provedBy === undefined || this.#permitView === undefined) return true
@@ -120,7 +123,7 @@ export class OwnPermit {
     return this.#record.said
   }
 
-  /** Takes over what an earlier process of this peer signed, which its disk may not know of. */
+  /** Merges a permit record that an earlier process of this peer signed, and that may be newer than the disk. */
   recall(said: PermitRecord | null): void {
     if (this.#permitView === undefined || said?.group !== this.#permitView.group) return
     this.#persist(recallPermits(this.state, said, this.#permitView.self))
@@ -137,13 +140,16 @@ export class OwnPermit {
     return this.state.holding && this.#owner === object
   }
 
-  /** There is no peer to ask (S20): the fleet has no groups, or this peer never knew another, and no roster names members of its group. */
+  /**
+   * Whether there is no peer to ask for a permit (S20). Either the fleet has no rosters and this peer has no group, or this
+   * peer has never known another peer and its group has no roster.
+   */
   get isNeedless(): boolean {
     if (this.#permitView === undefined) return !this.#context.statements.hasRosters
     return this.#membership.isAlone && this.#permitView.newestRoster() === 0
   }
 
-  /** Why this peer has no permit yet, for operators, and the members that it waits for. */
+  /** Tells operators why this peer has no permit yet, and which members it is waiting for. */
   explain(unavailable: number): { sentence: string; peers: string[] } {
     if (this.#permitView === undefined) {
       const sentence =
@@ -154,7 +160,7 @@ export class OwnPermit {
     return { sentence, peers: permitBlockers(this.state, this.#permitView, unavailable) }
   }
 
-  /** How many other members of the newest roster serve, without those excluded. */
+  /** Counts the other members of the newest roster that are serving and that are down. Excluded members are not counted. */
   otherMembers(): { group: string; serving: number; down: number } | undefined {
     const view = this.#permitView
     if (view === undefined) return undefined
@@ -168,8 +174,9 @@ export class OwnPermit {
   }
 
   /**
-   * One step of the protocol. Returns whether anything changed. While another process has this peer's identity (SPEC I9)
-   * nothing is granted or asked for, and what has not begun is given back; what was granted counts on.
+   * Runs one step of the protocol, and returns whether anything changed. While another process has this peer's identity (SPEC
+   * I9), the peer neither gives grants nor requests a permit, and it releases an unused permit. Its earlier grants remain
+   * valid.
    */
   decide(objects: readonly Asker[]): boolean {
     if (this.#permitView === undefined) return false
@@ -178,7 +185,7 @@ export class OwnPermit {
     const moved = this.#owner !== (owner?.state.object ?? '')
     this.#owner = owner?.state.object ?? ''
     const wish = owner?.wish ?? { unavailable: null, begun: false }
-    // A permit that members did not confirm cannot be used for the next upgrade.
+    // A permit that the members did not confirm cannot be used for the next upgrade.
     if (this.#provedBy !== undefined && !wish.begun) {
       this.#provedBy = undefined
       this.#persist(endAttempt(this.state, this.#permitView.self))
@@ -187,7 +194,7 @@ export class OwnPermit {
     const next = decidePermits(this.state, this.#permitView, wish)
     if (next === this.state) {
       this.#settle(wish)
-      // Held for another object now: it may begin.
+      // If the permit has passed to another object, that object can start now.
       return moved && next.holding
     }
     this.state = next
@@ -195,7 +202,7 @@ export class OwnPermit {
     return true
   }
 
-  /** One that is down for its upgrade, else the one that asks already, else the first that needs a permit. */
+  /** Prefers an object that is down for its upgrade, then the current owner, and then the first object that needs a permit. */
   #nextOwner(objects: readonly Asker[]): Asker | undefined {
     let first: Asker | undefined
     let last: Asker | undefined
@@ -210,7 +217,7 @@ export class OwnPermit {
     return last ?? first
   }
 
-  /** Whether all is as it was when nothing followed from it: most steps of a peer change nothing that permits depend on. */
+  /** Whether the inputs are the same as at the last call that changed nothing. Most steps of a peer do not affect permits. */
   #isSettled({ unavailable, begun }: PermitWish): boolean {
     const settled = this.#settled
     return (
@@ -241,7 +248,7 @@ export class OwnPermit {
   }
 }
 
-/** What this peer knows of its group when it decides about permits. @param startedUnder the roster under which this peer granted when it started */
+/** Builds the view of the group that the protocol reads. @param startedUnder the roster under which this peer gave grants at startup */
 function permitView(
   context: PeerContext,
   view: View,
@@ -250,7 +257,7 @@ function permitView(
   startedUnder: number
 ): PermitView {
   const { self, statements } = context
-  /** The last record of a peer that was ordered to leave may be lost: then it is enough that it is not connected. */
+  /** The last record of a peer that was told to leave may have been lost, so it also counts as gone if it is not connected. */
   const isGone = (peer: string): boolean =>
     hasLeft(view.get(peer)) || (statements.leaveOrders(peer).length > 0 && !context.isConnected(peer))
   const isListed = (peer: string): boolean =>
@@ -264,11 +271,12 @@ function permitView(
     record: (peer) => {
       const permit = view.get(peer)?.permit ?? undefined
       if (permit === undefined || permit.group === group) return permit
-      // It started in another group since. Attempts go on there, so its record releases what it asked for in this one.
+      // The peer has moved to another group. Its attempt numbers continue there, so its record still releases its attempts in
+      // this group.
       return { ...permitRecord(noPermits, group), released: permit.released }
     },
     startedUnder,
-    // A peer that only earlier rosters name may be gone for good: it gives its permit back before it leaves (O12).
+    // A peer that is only in earlier rosters may be gone permanently. It released its permit before it left (O12).
     reported: (peer) => reports.has(peer) || (!isListed(peer) && isGone(peer)),
     get reportedRoster() {
       return reports.adopted

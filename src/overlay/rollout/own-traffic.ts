@@ -1,12 +1,12 @@
 /**
- * Keeps the traffic history of one object, stores it, and decides when the peer publishes it (SPEC S24, S52). Every publication travels to
- * all peers, so a report is replaced only for one of these reasons:
+ * Keeps the traffic history of one object, stores it, and decides when the peer publishes it (SPEC S24, S52). Every publication
+ * is sent to all peers, so a report is replaced only for one of these reasons:
  *
- * - the number of calls served has reached its next step, which happens a bounded number of times for each version;
- * - a guard or an operator would judge the object differently;
- * - the request rate, the failure rate or the latency has moved.
+ * - The number of calls served has reached its next step, which happens a bounded number of times for each version.
+ * - A guard or an operator would judge the object differently.
+ * - The request rate, the failure rate or the latency has changed.
  *
- * The last two are limited in rate. Steady traffic, or none, publishes nothing.
+ * The last two are rate-limited. Steady traffic, or no traffic, causes no publication.
  */
 import { conditionsOf, type Slower, type Worse } from '../../schedule/schedule.ts'
 import {
@@ -40,7 +40,7 @@ const MINUTE_MS = 60_000
 const NEVER = Number.POSITIVE_INFINITY
 /** A history that has had calls is stored at least this often, so a crash loses no more than that. */
 const STORE_MS = 15 * MINUTE_MS
-/** A peer publishes when it has served this many calls. A canary also does so at each doubling, up to the last of these. */
+/** A peer publishes when it has served this many calls. A canary also publishes at each doubling, up to the last step. */
 const STEPS = [1, 16, 128, 1024, 8192]
 /** The growth between two publications while other peers wait for a minimum number of calls. */
 const AWAITED_GROWTH = 1.25
@@ -48,9 +48,12 @@ const AWAITED_GROWTH = 1.25
 const MOVED = 1.5
 /** An alarm is withdrawn when it has been absent for this long. */
 const CALM_MS = 30_000
-/** A peer that waits for an upgrade takes longer. After a shared outage the canary would otherwise be the last to fail, and be blamed. */
+/**
+ * A peer that is waiting for an upgrade withdraws alarms later. Otherwise the canary would recover last from a shared outage,
+ * and be blamed.
+ */
 const CALM_BEHIND_MS = 2 * MINUTE_MS
-/** The share of failed calls from which on the record names an error. */
+/** If at least this fraction of calls fails, the record includes the error. */
 const MANY_FAILED = 0.1
 
 /** Allows a burst of publications, and then one in each interval. */
@@ -75,10 +78,11 @@ class Budget {
 class RequestRate {
   #windows: { at: number; calls: number }[] = []
 
-  /** Returns the time that the window stands for, ms. */
+  /** Adds a window, and returns the duration that it represents. */
   add(calls: number, now: number): number {
     const gapMs = now - (this.#windows.at(-1)?.at ?? Number.NEGATIVE_INFINITY)
-    // A burst after a silence says nothing about the silence. Single calls do: they are the rate of a quiet service.
+    // A burst after an idle period does not tell the rate during that period. Isolated calls do, because they are a quiet
+    // service's rate.
     const isFresh = gapMs > STORE_MS || (now >= this.idleAt && calls > 2)
     this.#windows = [...(isFresh ? [] : this.#windows.slice(-6)), { at: now, calls }]
     return isFresh ? WINDOW_MS : Math.max(1, gapMs)
@@ -102,7 +106,7 @@ class RequestRate {
   }
 }
 
-/** What the schedule of the running version asks of its calls. */
+/** The requirements that the schedule of the running version places on its calls. */
 interface Demands {
   readonly worse: Worse | undefined
   readonly slower: Slower | undefined
@@ -119,13 +123,13 @@ export class ObjectTraffic {
   #history: TrafficHistory
   #stored = { served: 0, at: 0 }
   #published: TrafficReport | undefined
-  /** Since when published alarms have been absent from the figures, and whether the halting alarm is one of them. */
+  /** The time since which the figures no longer justify the published alarms, and whether one of those alarms halts the rollout. */
   #calm: { since: number; isLifting: boolean } | undefined
-  /** When to look at the figures again. Nothing changes them but a window, a commit and time. */
+  /** The time of the next check of the figures. Only a new window, a commit or the passage of time can change them. */
   #dueAt = 0
   #countsFrom = 0
 
-  /** @param stored what an earlier process stored, perhaps for another version */
+  /** @param stored the history that an earlier process stored, which may be for another version */
   constructor(
     owner: { readonly state: ObjectState },
     context: PeerContext,
@@ -179,7 +183,7 @@ export class ObjectTraffic {
     return nextBaseline(this.#history, this.#baseline, { version: current.version, isReplaced })
   }
 
-  /** The object runs another version now, or none. */
+  /** Resets the history, because the object now runs another version or none. */
   onVersion(): void {
     const now = this.#context.time
     this.#history = emptyHistory(this.#owner.state.current?.entry ?? '')
@@ -190,7 +194,7 @@ export class ObjectTraffic {
     this.#publish(this.report(now), false)
   }
 
-  /** The figures as of the last window; undefined for an object without state. */
+  /** Returns the figures as of the last window, or undefined for an object without state. */
   report(now: number): TrafficReport | undefined {
     const { current } = this.#owner.state
     if (current === null) return undefined
@@ -209,7 +213,7 @@ export class ObjectTraffic {
     return this.#published
   }
 
-  /** The part of the record that guards of every release read. It costs messages, so it is there only if a guard uses it. */
+  /** The part of the record that guards of every release read. It causes messages, so it is present only if a guard uses it. */
   get compared(): ObjectRecord['calls'] {
     const { recent, baseline } = this.#published ?? {}
     if (recent === undefined || baseline === undefined || baseline.calls < LEAST_BASELINE_CALLS) return undefined
@@ -219,7 +223,7 @@ export class ObjectTraffic {
     return { now: countsOf(recent), before: countsOf(baseline) }
   }
 
-  /** How the calls fail, if many do or more than before the upgrade; otherwise empty. */
+  /** A description of the failures if many calls fail, or more than before the upgrade. Otherwise it is an empty string. */
   get failures(): string {
     const { recent, baseline } = this.#published ?? {}
     if (recent === undefined || this.#history.fault === '') return ''
@@ -227,7 +231,7 @@ export class ObjectTraffic {
     return isBad ? `calls fail: ${this.#history.fault}` : ''
   }
 
-  /** Publishes the figures if that is due. Returns when to run again without a window, ms. */
+  /** Publishes the figures if that is due. Returns the time of the next run. */
   tick(now: number): number {
     if (now < this.#dueAt) return this.#dueAt
     const report = this.report(now)
@@ -236,7 +240,7 @@ export class ObjectTraffic {
     return this.#dueAt
   }
 
-  /** Returns when a change that is held back can be published, ms. */
+  /** Publishes a report if it is due. Returns the time at which a deferred change can be published. */
   #consider(measured: TrafficReport, now: number): number {
     const last = this.#published
     const demands = this.#demands
@@ -250,7 +254,7 @@ export class ObjectTraffic {
     const heldUntil = this.#holdAlarms(last, measured, demands, now)
     const report = heldUntil === undefined ? measured : withAlarmsOf(last, measured)
     const nextAt = heldUntil ?? NEVER
-    // A new alarm never waits. Its rate is bounded all the same, because it can only come again after it was withdrawn.
+    // A new alarm is never delayed. Its rate is still bounded, because it can only recur after it has been withdrawn.
     if (alarmsOf(report, demands) !== alarmsOf(last, demands)) {
       this.#store(now)
       this.#publish(report, true)
@@ -267,9 +271,9 @@ export class ObjectTraffic {
   }
 
   /**
-   * A halt that lifts for a moment lets every waiting peer go. So an alarm is withdrawn only after it has been absent for a while, and a
-   * halting alarm stays for as long as the figures exceed the limits, even if they are too few to raise it again.
-   * Returns until when the published alarms stay, ms; undefined if none has to be held.
+   * Delays the withdrawal of alarms, because even a brief end of a halt lets every waiting peer upgrade. An alarm is withdrawn
+   * only after it has been absent for a while. A halting alarm also stays while the figures exceed the limits, even if there
+   * are too few calls to raise it again. Returns the time until which the published alarms stay, or undefined if none has to.
    */
   #holdAlarms(last: TrafficReport, measured: TrafficReport, demands: Demands, now: number): number | undefined {
     const isCalmer = (alarmsOf(last, demands) & ~alarmsOf(measured, demands)) !== 0
@@ -290,7 +294,7 @@ export class ObjectTraffic {
     return Math.max(calmAt, this.#withdrawals.availableAt)
   }
 
-  /** `awaited`: other peers wait for the number, or an operator watches it. */
+  /** Whether the number of calls has passed a step. The step is `awaited` if other peers wait for it or an operator is watching it. */
   #stepBetween(from: number, to: number, { minimumCalls }: Demands): 'awaited' | 'plain' | undefined {
     const { self, fleet } = this.#context
     if (to > from && this.#judged.isAwaited(self)) {
@@ -320,7 +324,7 @@ export class ObjectTraffic {
   }
 }
 
-/** The stored histories by object; undefined if there is none, as on most simulated peers. */
+/** Returns the stored histories by object, or undefined if there are none, as on most simulated peers. */
 export function storedHistories(snapshot: ReadonlyMap<string, unknown>): Map<string, TrafficHistory> | undefined {
   const entries = entriesUnder(snapshot, TRAFFIC_KEYS)
   if (entries.length === 0) return undefined
@@ -331,7 +335,7 @@ const countsOf = ({ calls, failed }: Figures) => ({ calls, failed })
 
 const manyFail = (recent: Figures): boolean => isConclusive(recent) && failureRate(recent) >= MANY_FAILED
 
-/** Whether a guard with these limits halts for the report of a single canary. */
+/** Whether this report from a single canary would trigger a guard with these limits. */
 function halts({ recent, baseline }: TrafficReport, { worse, slower }: Demands): boolean {
   if (baseline === undefined) return false
   const areEnough = worse !== undefined && (recent.calls >= worse.calls || mostlyFails(recent))
@@ -363,7 +367,7 @@ function alarmsOf(report: TrafficReport, demands: Demands): number {
   return findings.reduce((bits, isFound) => 2 * bits + Number(isFound), 0)
 }
 
-/** The newest report with the figures that raised the alarms of the last one, unless its own figures are more alarming. */
+/** Returns the new report with the figures that raised the previous alarms, unless the new figures are even worse. */
 function withAlarmsOf(last: TrafficReport, measured: TrafficReport): TrafficReport {
   const isWorse = mostlyFails(measured.recent) && !mostlyFails(last.recent)
   const usual = last.usual ?? measured.usual
@@ -373,13 +377,13 @@ function withAlarmsOf(last: TrafficReport, measured: TrafficReport): TrafficRepo
 function hasMoved(last: TrafficReport, next: TrafficReport): boolean {
   const differ = (a = 0, b = 0, factor = MOVED): boolean => Math.max(a, b) > factor * Math.min(a, b)
   const [before, now] = [last.recent, next.recent]
-  // After a change the first figures rest on few calls.
+  // The first figures after a change are based on few calls, so publish again when there are many more.
   const isFirmer = before.calls < MOST_WEIGHT && now.calls >= 8 * Math.max(1, before.calls)
   const isTimed = now.calls >= DEFAULT_SLOWER.calls
   return (
     isFirmer ||
     (Math.abs(failureRate(before) - failureRate(now)) > 0.01 && Math.abs(deviation(before, now)) > 5) ||
-    // The rate of a quiet service rests on a few calls, and would move all the time.
+    // The rate of a quiet service is based on a few calls and fluctuates constantly, so it gets a wider tolerance.
     differ(last.perSecond, next.perSecond, Math.min(last.perSecond, next.perSecond) < 1 ? 4 : MOVED) ||
     (isTimed && (differ(before.p50Ms, now.p50Ms) || differ(before.p99Ms, now.p99Ms)))
   )

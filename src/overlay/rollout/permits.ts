@@ -1,27 +1,28 @@
 /**
- * Permits: never more than k of a group down for the upgrade (SPEC P). State-based: asks, grants and releases are
- * fields of signed records, so loss, duplication, reordering and replay of messages cannot break what holds:
+ * The permit protocol ensures that at most k of a group's n members are down for an upgrade at once (SPEC P). A member needs
+ * grants from a quorum to hold a permit. Requests, grants and releases are fields of signed records, so lost, duplicated,
+ * reordered or replayed messages cannot break these invariants:
  *
- *   P1  a holder has ⌊n·k/(k+1)⌋ + 1 own grants, of members of the roster it asked under, for this very attempt;
- *   P2  a member gives a grant only while it has fewer than k outstanding, inherited ones included, all of the same k;
- *   P3  a grant is durable before it is sent, and ends only with the holder's release, never by time;
- *   P4  attempts are durable and only grow; an attempt released is never granted again;
- *   P5  a member that adopted roster r gives no grant under an older one;
- *   P6  it gives grants under r only when a quorum of r − 1 adopted r (roster 1: at once), and then counts what those
- *       members have outstanding as its own burden (inherited);
- *   P14 after a disputed roster r − 1 it gives grants under r only when every member that either statement names has adopted r,
- *       and counts what any of them asks for or holds as its burden, too;
- *   P12 its disk may be an older copy: after each start a member counts every other one as the holder of a grant until
- *       that one reports itself what it asks for and holds, and its attempts go on above those of all earlier lives.
+ * - P1: A holder has ⌊n·k/(k+1)⌋ + 1 direct grants for its current attempt, from members of the roster that it asked under.
+ * - P2: A member gives a grant only while it has fewer than k outstanding grants, including inherited ones, all for the same k.
+ * - P3: A grant is durable before it is sent. It ends only when the holder releases it, never by a timeout.
+ * - P4: Attempt numbers are durable and only grow. A released attempt is never granted again.
+ * - P5: A member that has adopted roster r gives no grant under an older roster.
+ * - P6: A member gives grants under r only after a quorum of r − 1 has adopted r (immediately for roster 1). It inherits the
+ *   outstanding grants of that quorum, which count against its own limit.
+ * - P14: If roster r − 1 is disputed, every member that either statement names must adopt r first. Everything that those
+ *   members request or hold is inherited too.
+ * - P12: A member's disk may be an older copy. After each start, it therefore assumes that every other member holds one of its
+ *   grants until that member reports its state. Its attempt numbers continue above those of all earlier runs.
  *
- * k + 1 holders would need more than n·k grants of n members that give at most k each: impossible (P1, P2). Two rosters:
- * the quorum of adopters meets every quorum of r − 1, so every holder there, present or future, is inherited (P5, P6).
+ * k + 1 holders would need more than n·k grants, but n members give at most k each (P1, P2). Across two rosters, the quorum of
+ * adopters intersects every quorum of r − 1, so every current or future holder under r − 1 is inherited (P5, P6).
  */
 import { peersInReason } from '../../format.ts'
 import type { Roster } from '../../statements/statement-set.ts'
 import type { Grant, PermitRecord } from '../protocol/record.ts'
 
-/** Durable. `released` by holder: the newest known release (P4). */
+/** A member's durable state. `released` holds the newest known released attempt of each holder (P4). */
 export interface PermitState {
   adopted: number
   active: number
@@ -47,8 +48,9 @@ export const noPermits: PermitState = {
 }
 
 /**
- * A record of this peer, of a life that its disk may not know of. Attempts go on from there where the clock was behind at the
- * start: members grant nothing that was released (P4). What was given back then is not held (P1).
+ * Merges a record from an earlier run of this peer that may be newer than the disk. Attempt numbers continue from that record,
+ * in case the clock was behind at startup, because members never grant a released attempt (P4). A permit that it released is
+ * dropped (P1).
  */
 export function recallPermits(state: PermitState, said: PermitRecord, self: string): PermitState {
   const attempt = Math.max(said.released, said.asking)
@@ -60,10 +62,10 @@ export function recallPermits(state: PermitState, said: PermitRecord, self: stri
 }
 
 /**
- * P4, P12: with what a peer starts. What it asked for is given back, unless its object is down with the permit. Attempts go
- * on by the clock: a life that this disk does not know of used lower ones.
- * @param begun the object has stopped serving for its upgrade
- * @param now ms
+ * Returns the state with which a peer starts (P4, P12). Any request is released, unless the object is down with the permit.
+ * Attempt numbers continue from the clock, so that they exceed those of any run that this disk does not know of.
+ * @param begun whether the object has stopped serving for its upgrade
+ * @param now the time in milliseconds
  */
 export function startPermits(state: PermitState, self: string, begun: boolean, now: number): PermitState {
   const started = { ...state, attempt: Math.max(state.attempt, Math.floor(now)) }
@@ -71,10 +73,11 @@ export function startPermits(state: PermitState, self: string, begun: boolean, n
 }
 
 /**
- * P12: another member has reported an attempt that it asks for or holds. The attempt may rest on a grant that was given here and that
- * this disk does not know of. So it is a burden until its release: it takes the room of a grant, but its holder cannot count it as
- * one. The same holds for the grants which that member inherited from earlier rosters.
- * @param isFirst since the start: what it asks for later cannot rest on a grant of an earlier life
+ * Records an attempt that another member reports as requested or held (P12). It may rely on a grant from this member that the
+ * disk does not know of. It is therefore a *burden* until it is released: it occupies a grant slot, but does not count as a
+ * vote. The same applies to the grants that the other member inherited from earlier rosters.
+ * @param isFirst whether this is the member's first report since startup. Later requests cannot rely on a grant of an earlier
+ * run.
  */
 export function noteReport(state: PermitState, holder: string, said: PermitRecord, isFirst: boolean): PermitState {
   const { asking: attempt, askedUnder: roster, unavailable, active } = said
@@ -85,38 +88,41 @@ export function noteReport(state: PermitState, holder: string, said: PermitRecor
     grant.attempt <= (state.released[grant.holder] ?? 0)
   const burdens = [...asked, ...inherited].filter((one) => !isKnown(one))
   if (burdens.length === 0) return state
-  // Its earlier attempts are released by a later one.
+  // A holder's new attempt implies that its earlier attempts are released.
   const others = state.grants.filter(({ holder }) => !burdens.some((one) => one.holder === holder))
   return { ...state, grants: [...others, ...burdens.map((one) => ({ ...one, own: false }))] }
 }
 
 const NO_PEERS: readonly string[] = []
 
-/** What a member knows when it decides, by its own view. Safety rests on the signed records alone. */
+/** A member's local knowledge of its group. Safety depends only on the signed records. */
 export interface PermitView {
   self: string
   group: string
   newestRoster(): number
   roster(number: number): Roster | undefined
-  /** The newest verified permit record of a member of this group. */
+  /** Returns the newest verified permit record of a member of this group. */
   record(peer: string): PermitRecord | undefined
-  /** Whether an operator stated that a member is gone for good, as far as this roster goes (P10). */
+  /** Whether an operator has permanently excluded a member from this roster (P10). */
   excluded(peer: string, roster: number): boolean
-  /** Why a member counts as down, or undefined if it serves. */
+  /** Returns why a member counts as down, or undefined if it is serving. */
   down(peer: string): string | undefined
   hash53(text: string): number
-  /** The roster under which this peer granted when it started: its disk knows all that it granted under older ones. */
+  /** The roster under which this peer gave grants at startup. Its disk knows all the grants that it gave under older rosters. */
   readonly startedUnder: number
-  /** Whether a member has itself sent its record since this peer started (P12). */
+  /** Whether a member has sent its own record since this peer started (P12). */
   reported(peer: string): boolean
-  /** The newest roster that a member reported to have adopted, and the newest one under which one grants. */
+  /** The newest roster that any member has reported as adopted, and the newest roster under which any member gives grants. */
   readonly reportedRoster: number
   readonly reportedActive: number
-  /** Why this peer takes no part in permits, in one sentence; undefined if it does. */
+  /** A sentence that says why this peer is not taking part in permits, or undefined if it is. */
   readonly suspended: string | undefined
 }
 
-/** The permit that the node needs: its k, or null for none. `begun`: the object has stopped serving, so only its end releases. */
+/**
+ * The permit that the node needs. `unavailable` is its k, or null if no permit is needed. `begun` means that the object has
+ * stopped serving, so the permit must be kept until the upgrade ends.
+ */
 export interface PermitWish {
   unavailable: number | null
   begun: boolean
@@ -125,7 +131,7 @@ export interface PermitWish {
 export const quorum = (members: number, unavailable: number): number =>
   Math.floor((members * unavailable) / (unavailable + 1)) + 1
 
-/** One step of the permit protocol: the state that follows from what is seen. The same object if nothing changes. */
+/** Runs one step of the protocol and returns the new state, or `state` itself if nothing changes. */
 export function decidePermits(state: PermitState, view: PermitView, wish: PermitWish): PermitState {
   let next = noteReleases(state, view)
   next = adopt(next, view)
@@ -136,7 +142,7 @@ export function decidePermits(state: PermitState, view: PermitView, wish: Permit
   return next
 }
 
-/** P3, P4, P10: a grant ends with the holder's own release, or its exclusion. */
+/** Drops the grants whose holders have released them or have been excluded (P3, P4, P10). */
 function noteReleases(state: PermitState, view: PermitView): PermitState {
   let { released } = state
   for (const { holder } of state.grants) {
@@ -153,8 +159,8 @@ function noteReleases(state: PermitState, view: PermitView): PermitState {
 const releasedBy = (state: PermitState): number => (state.asking > 0 ? state.asking - 1 : state.attempt)
 
 /**
- * P12: members that may hold what this peer granted and does not know of, by its rosters up to this one. What is outstanding
- * under earlier ones, a member that grants under the last has taken over.
+ * Returns the members of the rosters up to `newest` that may hold a grant which this peer has forgotten (P12). A roster is
+ * skipped if a member already gives grants under a later roster, because that member has inherited its outstanding grants.
  */
 export function unreported(view: PermitView, newest = view.newestRoster()): readonly string[] {
   let missing = NO_PEERS
@@ -169,23 +175,24 @@ export function unreported(view: PermitView, newest = view.newestRoster()): read
   return missing
 }
 
-/** Members but `holder` that may hold a grant of this peer. */
+/** Returns the members other than `holder` that may hold a grant from this peer. */
 function otherHolders(state: PermitState, view: PermitView, holder: string): string[] {
   const others = [...state.grants.map((one) => one.holder), ...unreported(view)]
   return [...new Set(others)].filter((peer) => peer !== holder)
 }
 
-/** P5: rosters that members adopted are there, whether this peer has their statements or not. */
+/** Includes the rosters that other members have adopted, even if this peer does not have their statements yet (P5). */
 const newestKnown = (view: PermitView): number => Math.max(view.newestRoster(), view.reportedRoster)
 
-/** P5, P6. */
+/** Adopts the newest roster, and starts to give grants under it once that is safe (P5, P6). */
 function adopt(state: PermitState, view: PermitView): PermitState {
   const newest = view.newestRoster()
-  // Adopters of a later roster take its grants over from its record, so the record must have all of them (P12).
+  // Other members inherit this member's grants from its record when it adopts a roster, so the record must be complete first
+  // (P12).
   const isWhole = state.adopted < newest && unreported(view, newest - 1).length === 0
   let next = isWhole ? { ...state, adopted: newest } : state
   while (next.active < next.adopted) {
-    // A new member, which has given no grant, may start at any roster whose predecessor's quorum it knows.
+    // A new member has given no grants, so it may start at any roster that a quorum of the previous roster has adopted.
     const candidates = next.active === 0 ? range(1, next.adopted).reverse() : [next.active + 1]
     const found = candidates.map((number) => activate(next, number, view)).find((activated) => activated !== undefined)
     if (found === undefined) return next
@@ -196,7 +203,7 @@ function adopt(state: PermitState, view: PermitView): PermitState {
 
 type Adopter = [peer: string, said: PermitRecord]
 
-/** Members of the roster before that have adopted this one, and give no more grants under any earlier one. */
+/** Returns the members of the previous roster that have adopted roster `number`, and so give no more grants under earlier rosters. */
 function adoptersOf(state: PermitState, number: number, before: Roster, view: PermitView): Adopter[] {
   return before.members.flatMap((peer): Adopter[] => {
     const said = peer === view.self ? permitRecord(state, view.group) : view.record(peer)
@@ -204,13 +211,13 @@ function adoptersOf(state: PermitState, number: number, before: Roster, view: Pe
   })
 }
 
-/** P14: members of a disputed roster that may still grant under it. */
+/** Returns the members of a disputed roster that may still give grants under it (P14). */
 function missingAdopters(state: PermitState, number: number, before: Roster, view: PermitView): string[] {
   const adopters = new Set(adoptersOf(state, number, before, view).map(([peer]) => peer))
   return before.members.filter((peer) => !adopters.has(peer) && !view.excluded(peer, number - 1))
 }
 
-/** What a member asks for or holds, as a burden. */
+/** Returns a member's requested or held attempt as an inherited grant. */
 const attemptOf = (holder: string, { asking, askedUnder, unavailable }: PermitRecord): Grant[] =>
   asking === 0 ? [] : [{ holder, attempt: asking, roster: askedUnder, unavailable, own: false }]
 
@@ -219,7 +226,8 @@ function activate(state: PermitState, number: number, view: PermitView): PermitS
   const before = view.roster(number - 1)
   if (before === undefined) return undefined
   const adopters = adoptersOf(state, number, before, view)
-  // A majority meets every quorum of holders, whatever their k: quorum(n, k) ≥ quorum(n, 1). Under a disputed roster quorums need not meet.
+  // A majority intersects every holder's quorum for any k, because quorum(n, k) ≥ quorum(n, 1). That is not true of a disputed
+  // roster.
   const isEnough = before.disputed
     ? missingAdopters(state, number, before, view).length === 0
     : adopters.length >= quorum(before.members.length, 1)
@@ -235,18 +243,18 @@ function activate(state: PermitState, number: number, view: PermitView): PermitS
   return { ...state, active: number, grants }
 }
 
-/** Releases an attempt that is not needed any more, and one short of the quorum while an earlier member asks. */
+/** Releases an attempt that is no longer needed, or that lacks a quorum while a member with a higher priority is asking. */
 function release(state: PermitState, view: PermitView, wish: PermitWish): PermitState {
   if (state.asking === 0 || wish.begun) return state
   const unwanted = wish.unavailable === null || (!state.holding && wish.unavailable !== state.unavailable)
   const outdated = !state.holding && state.askedUnder !== state.active
   const yields = !state.holding && !mayHold(state, view) && earlierAsker(state, view) !== undefined
-  // A peer that may not begin must not block others: the member that is down may need a permit to come up again (P8).
+  // A peer that cannot start must not block others, because the member that is down may need a permit to recover (P8).
   const hindered = permitObstacle(state, view) !== undefined
   return unwanted || outdated || yields || hindered ? endAttempt(state, view.self) : state
 }
 
-/** The holder's release of its attempt: for ever (P4). */
+/** Releases this peer's attempt permanently (P4). */
 export function endAttempt(state: PermitState, self: string): PermitState {
   const released = { ...state.released, [self]: state.attempt }
   return {
@@ -266,12 +274,12 @@ function ask(state: PermitState, view: PermitView, wish: PermitWish): PermitStat
   return { ...candidate, attempt: state.attempt + 1, asking: state.attempt + 1 }
 }
 
-/** Grants to askers in the order of a salted hash, this peer included. */
+/** Gives grants to the members that are asking, including this peer, in the order of a salted hash. */
 function grant(state: PermitState, view: PermitView): PermitState {
   const roster = view.roster(state.active)
   if (roster === undefined || roster.disputed || state.active !== state.adopted || !roster.members.includes(view.self))
     return state
-  // P5, P12: a roster that others adopted may be one that an earlier life of this peer had adopted, too.
+  // An earlier run of this peer may also have adopted a roster that other members have adopted (P5, P12).
   if (view.suspended !== undefined || state.adopted < newestKnown(view)) return state
   let { grants } = state
   for (const holder of inOrder(roster, view)) {
@@ -281,7 +289,7 @@ function grant(state: PermitState, view: PermitView): PermitState {
     if (view.excluded(holder, state.active)) continue
     if (attempt <= (state.released[holder] ?? 0)) continue
     const known = grants.find((one) => one.holder === holder)
-    // P12: an attempt that is only known from its holder's report becomes a grant of this member if there is room for it.
+    // An attempt that is known only from its holder's report becomes a real grant if there is room for it (P12).
     if (known !== undefined && (known.own || known.attempt !== attempt || known.roster !== state.active)) continue
     const others = otherHolders({ ...state, grants }, view, holder)
     const sameK = grants.every((one) => one.unavailable === unavailable)
@@ -293,12 +301,13 @@ function grant(state: PermitState, view: PermitView): PermitState {
 }
 
 /**
- * P12: whether the permit of a peer that started while its object was down with it stands: its quorum is counted again, by
- * what the members report since. An older copy may hold a permit that was given back. Undefined: not known yet.
+ * Whether the permit of a peer that restarted during its upgrade is still valid, or undefined if that is not known yet (P12).
+ * The quorum is counted again from the members' new reports, because an older copy of the disk may hold a permit that has since
+ * been released.
  */
 export function provesPermit(state: PermitState, view: PermitView): boolean | undefined {
   const roster = view.roster(state.askedUnder)
-  // Members of a later roster may have taken it over, and dropped it when it was given back.
+  // The members of a later roster may have inherited the permit, and dropped it when it was released.
   if (!state.holding || roster === undefined || roster.number < newestKnown(view)) return false
   const needed = quorum(roster.members.length, state.unavailable)
   const granters = grantsFor(
@@ -312,7 +321,7 @@ export function provesPermit(state: PermitState, view: PermitView): boolean | un
   return granters.length < needed && unreported(view).length === 0 ? false : undefined
 }
 
-/** It has the quorum, and no more than k members would be down with it. */
+/** Whether this peer has a quorum, and at most k members would be down if it stopped. */
 function mayHold(state: PermitState, view: PermitView): boolean {
   const roster = view.roster(state.askedUnder)
   return (
@@ -322,7 +331,7 @@ function mayHold(state: PermitState, view: PermitView): boolean {
   )
 }
 
-/** Of these members those that granted what this peer asks for, or holds. */
+/** Returns those of the given members that have granted this peer's current attempt. */
 function grantsFor(state: PermitState, view: PermitView, members: readonly string[]): string[] {
   return members.filter((peer) => {
     const grants = peer === view.self ? state.grants : (view.record(peer)?.grants ?? [])
@@ -341,7 +350,7 @@ const sayMissing = ({ group, number }: Roster, missing: readonly string[]): stri
 const sayUnreported = (missing: readonly string[]): string =>
   `waits for reports of ${peersInReason(...missing)}: after a start a peer does not know all that it granted`
 
-/** Why no permit can be asked for now, in one sentence; undefined if it can. */
+/** Returns a sentence that says why no permit can be requested now, or undefined if one can. */
 export function permitObstacle(state: PermitState, view: PermitView): string | undefined {
   if (view.suspended !== undefined) return view.suspended
   const newest = view.newestRoster()
@@ -368,13 +377,13 @@ export function permitObstacle(state: PermitState, view: PermitView): string | u
   const missing = down.filter((one) => one.why !== undefined)
   const silent = unreported(view)
   if (missing.length < state.unavailable) return silent.length < state.unavailable ? undefined : sayUnreported(silent)
-  // `upstart doctor` finds ⟨peer⟩ ⟨why⟩ in this text, of every release.
+  // `upstart doctor` parses "⟨peer⟩ ⟨why⟩" out of this sentence from peers of every release, so keep that form.
   const causes = missing.map((one) => `${peersInReason(one.peer)} ${one.why}`).join(', ')
   const members = state.unavailable === 1 ? '1 member' : `${state.unavailable} members`
   return `waits since ${causes}: at most ${members} of group ${view.group} may be down`
 }
 
-/** One sentence for operators: where the permit stands. */
+/** Describes the state of the permit in one sentence for operators. */
 export function explainPermit(state: PermitState, view: PermitView, unavailable: number): string {
   const candidate = state.asking > 0 ? state : { ...state, askedUnder: state.active, unavailable }
   const obstacle = permitObstacle(candidate, view)
@@ -389,11 +398,11 @@ export function explainPermit(state: PermitState, view: PermitView, unavailable:
   return `has ${grantsFor(state, view, roster.members).length} of the ${quorum(roster.members.length, state.unavailable)} grants that a permit of group ${view.group} needs`
 }
 
-/** The members that keep this one from its permit: those down, the next one in order, or the holders of missing grants. */
+/** Returns the members that block this peer's permit: those that are down or silent, the next in line, or the holders of grants. */
 export function permitBlockers(state: PermitState, view: PermitView, unavailable: number): string[] {
   const candidate = state.asking > 0 ? state : { ...state, askedUnder: state.active, unavailable }
   const roster = view.roster(candidate.askedUnder)
-  // No member can help a peer that the roster does not name.
+  // If this peer is not in the roster, no member is to blame.
   if (roster?.members.includes(view.self) !== true) return []
   const others = roster.members.filter((peer) => peer !== view.self && !view.excluded(peer, roster.number))
   const down = others.filter((peer) => view.down(peer) !== undefined)
@@ -406,7 +415,7 @@ export function permitBlockers(state: PermitState, view: PermitView, unavailable
   return [...new Set(given.map((one) => one.holder))].filter((peer) => peer !== view.self)
 }
 
-/** An earlier member in salted order that asks, has not its quorum yet, and can be reached. */
+/** Returns a reachable member that precedes this peer in the salted order, and is asking but has no quorum yet. */
 function earlierAsker(state: PermitState, view: PermitView): string | undefined {
   const roster = view.roster(state.askedUnder)
   if (roster === undefined) return undefined
@@ -420,7 +429,7 @@ function earlierAsker(state: PermitState, view: PermitView): string | undefined 
   return undefined
 }
 
-/** Members by salted hash. Rosters are shared, and never change. */
+/** A cache of each roster's members in salted order. Rosters are shared and immutable. */
 const ORDERS = new WeakMap<Roster, readonly string[]>()
 
 function inOrder(roster: Roster, view: Pick<PermitView, 'hash53'>): readonly string[] {

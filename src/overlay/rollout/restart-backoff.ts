@@ -1,25 +1,28 @@
-/** The deaths of one object: how long its restart waits, and whether its future SOs are held to be the cause (SPEC L4, L14, L16, L20, D28). */
+/**
+ * Counts the crashes of one object, to decide how long its restart is delayed and whether its future simulation objects are
+ * presumed to be the cause (SPEC L4, L14, L16, L20, D28).
+ */
 
 const FIRST_RESTART_MS = 200
 const LAST_RESTART_MS = 30_000
-/** Deaths of its own in a row after which future SOs are held to be the cause. */
+/** After this many consecutive crashes, the future simulation objects are presumed to be the cause. */
 const DEATHS_WITH_FUTURES = 3
-/** The same, kills from outside included. */
+/** The same limit when external kills are counted as well. */
 const KILLS_WITH_FUTURES = 10
-/** An object that has served for this long is started again at once. */
+/** An object that has served for this long is restarted without a delay. */
 const PROMPT_MS = 5_000
-/** Deaths of its own in a row from which on it counts as unsteady. */
+/** After this many consecutive crashes, the object counts as unstable. */
 const UNSTEADY = 2
-/** An object that has served for this long is forgiven its earlier deaths. */
+/** After an object has served for this long, its earlier crashes are forgotten. */
 const STEADY_MS = 60_000
 
-/** Its own fault, a kill from outside, or a full disk. */
+/** Why a process exited: it crashed, another program killed it, or the disk was full. */
 export type Cause = 'own' | 'kill' | 'space'
 
 export class RestartBackoff {
-  /** In a row. */
+  /** The number of consecutive crashes and kills. */
   count = 0
-  /** In a row, each soon after the start. */
+  /** The number of consecutive exits that happened soon after a start. */
   #promptEnds = 0
   #kills = 0
   #servingSince = 0
@@ -28,10 +31,7 @@ export class RestartBackoff {
     this.#servingSince = now
   }
 
-  /**
-   * Counts one more; one for want of space is only waited for.
-   * @returns how long the restart waits, ms
-   */
+  /** Records an exit, and returns the delay before the restart. An exit for lack of disk space adds to the delay but is not counted. */
   add(wasServing: boolean, cause: Cause, now: number): number {
     const servedMs = wasServing ? now - this.#servingSince : 0
     if (servedMs > STEADY_MS) this.count = this.#kills = 0
@@ -45,13 +45,13 @@ export class RestartBackoff {
     return waitMs
   }
 
-  /** L16: deaths of its own in a row, where it is not steady; 0 otherwise. */
+  /** The number of consecutive crashes if the object is unstable, and 0 otherwise (L16). */
   get crashes(): number {
     const own = this.count - this.#kills
     return own >= UNSTEADY ? own : 0
   }
 
-  /** Whether a served object is steady by now, and forgiven. @returns when it will be, where that is to come */
+  /** Forgets the crashes of an object that has served long enough. Returns the time at which an unstable object becomes stable. */
   tick(serves: boolean, now: number): number {
     if (this.count === 0 || !serves) return Number.POSITIVE_INFINITY
     const steadyAt = this.#servingSince + STEADY_MS
@@ -60,7 +60,7 @@ export class RestartBackoff {
     return Number.POSITIVE_INFINITY
   }
 
-  /** Whether it is to be started without its future SOs. */
+  /** Whether the object should be started without its future simulation objects. */
   get blameFutures(): boolean {
     return this.count - this.#kills >= DEATHS_WITH_FUTURES || this.count >= KILLS_WITH_FUTURES
   }

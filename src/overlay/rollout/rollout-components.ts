@@ -1,4 +1,7 @@
-/** What the objects of one peer see of it, their schedules included (SPEC L, S): the components of this folder that they share. */
+/**
+ * The facade through which hosted objects and their schedules use the rest of the peer (SPEC L, S). It also owns the components
+ * that all objects share, such as the permit and the guards.
+ */
 import type { ConstraintFacts } from '../../schedule/constraints.ts'
 import type { Reason } from '../../schedule/verdict.ts'
 import type { StatementSet } from '../../statements/statement-set.ts'
@@ -29,7 +32,7 @@ import type { TrafficHistory } from './traffic-history.ts'
 /** Another member of the cluster that a server of this peer belongs to. */
 export interface FellowMember {
   readonly peer: string
-  /** Undefined if it has sent none. */
+  /** This is undefined if the member's record is not known. */
   readonly record: PeerRecord | undefined
   readonly annex: AnnexFields
   readonly isConnected: boolean
@@ -47,12 +50,12 @@ export class ObjectHost {
   readonly #context: PeerContext
   readonly #gossip: Gossip
   readonly #membership: Membership
-  /** A schedule has read records or clocks of other peers since this was reset: it has to run again when they change. */
+  /** Whether a schedule has read the records or clocks of other peers since this was reset. If so, it must run again when they change. */
   observesPeers = false
   #customSchedules: CustomSchedules | undefined
   readonly #histories: ReadonlyMap<string, TrafficHistory> | undefined
 
-  /** @param snapshot what earlier steps persisted: key → plain value */
+  /** @param snapshot the key-value pairs that earlier steps persisted */
   constructor(
     context: PeerContext,
     gossip: Gossip,
@@ -81,7 +84,7 @@ export class ObjectHost {
   get self(): string {
     return this.#context.self
   }
-  /** What the operator allows to confined code; undefined: it is not confined. */
+  /** The permissions that the operator grants to confined code, or undefined if code is not confined. */
   get allowed(): readonly string[] | undefined {
     return this.#context.allowed
   }
@@ -103,7 +106,7 @@ export class ObjectHost {
   get duplicates(): readonly string[] | undefined {
     return this.#context.duplicates
   }
-  /** Few schedules have code to ask. */
+  /** This is created on demand, because few schedules have custom code. */
   get customSchedules(): CustomSchedules {
     this.#customSchedules ??= new CustomSchedules(this.#context, this.#gossip, this.pieces)
     return this.#customSchedules
@@ -112,23 +115,23 @@ export class ObjectHost {
   createTraffic(owner: { readonly state: ObjectState }): ObjectTraffic {
     return new ObjectTraffic(owner, this.#context, this.#gossip.view.judged, this.#histories?.get(owner.state.object))
   }
-  /** Undefined if earlier processes have stored nothing about the object's calls. */
+  /** Returns undefined if earlier processes have stored nothing about the object's calls. */
   restoreTraffic(owner: { readonly state: ObjectState }): ObjectTraffic | undefined {
     const { before, object } = owner.state
     return before != null || this.#histories?.has(object) === true ? this.createTraffic(owner) : undefined
   }
 
-  /** The time of day by which pauses end (S27). */
+  /** Returns the wall-clock time against which pauses expire (S27). */
   fleetTime(now: number): number {
     return this.#clock.fleetTime(now)
   }
-  /** Another object of this peer is between warming and serving again. */
+  /** Whether another object of this peer is in the middle of an upgrade. */
   isOtherBusy(name: string): boolean {
     for (const object of this.#context.hosted) if (object.state.object !== name && object.busy) return true
     return false
   }
 
-  /** Where clocks are apart it matters who the neighbours are. */
+  /** If the clocks disagree, the result depends on the neighbours, so a schedule that reads the clock observes other peers. */
   get #clock(): ClockSkew {
     const { clock } = this.#gossip
     if (clock.areApart) this.observesPeers = true
@@ -140,7 +143,7 @@ export class ObjectHost {
     return this
   }
 
-  /** Whether an upgrade needs no permit though its schedule names one: there is no member to ask. */
+  /** Whether a rolling upgrade needs no permit, because there is no member to ask. */
   get isPermitNeedless(): boolean {
     return this.#observing().permit.isNeedless
   }
@@ -150,13 +153,16 @@ export class ObjectHost {
     return this.#context.group === null && !this.#observing().#membership.isAlone
   }
 
-  /** Whether this peer belongs to a group and knows other peers, but has no roster. It cannot tell then who the members are. */
+  /** Whether this peer belongs to a group and knows other peers, but has no roster. In that case it cannot tell who the members are. */
   get lacksRoster(): boolean {
     const { group, statements } = this.#context
     return group !== null && statements.newestRoster(group) === 0 && !this.isPermitNeedless
   }
 
-  /** The other members of the newest roster that are not excluded. Without a roster: the known peers of the same group that host the object. */
+  /**
+   * Returns the other members of the newest roster that are not excluded. Without a roster, it returns the known peers of the
+   * same group that host the object.
+   */
   fellowMembers(object: string): FellowMember[] {
     const { self, group, statements } = this.#context
     const { view } = this.#observing().#gossip
@@ -176,19 +182,19 @@ export class ObjectHost {
       }))
   }
 
-  /** Says in this peer's annex that an object has taken a rollback, and did not merely join the cluster at that version. */
+  /** Publishes in this peer's annex that an object has applied a rollback, and did not merely join the cluster at that version. */
   publishRollback(object: string, version: number): void {
     const { annex } = this.#context
     this.#context.annex = changedFields(annex, { rolledBack: { ...annex.rolledBack, [object]: version } })
   }
 
-  /** Says in this peer's annex how far a server is with `upstart finish`. */
+  /** Publishes a server's progress with `upstart finish` in this peer's annex. */
   publishFinish(object: string, step: FinishStep): void {
     const { annex } = this.#context
     this.#context.annex = changedFields(annex, { finish: { ...annex.finish, [object]: step } })
   }
 
-  /** Why an object does not begin a version before another class has upgraded (S49); undefined: it need not wait. */
+  /** Returns why an object must wait for another class to upgrade first, or undefined if it need not wait (S49). */
   awaitedCallee(target: LineageVersion, object: string): Reason | undefined {
     const reason = this.#callees.awaited(target, object)
     if (reason !== undefined) this.observesPeers = true
@@ -196,8 +202,8 @@ export class ObjectHost {
   }
 
   /**
-   * The inputs of the schedule of an upgrade. They are made for each evaluation, so what costs more than a look-up is a
-   * function, called only where a condition names it.
+   * Returns the inputs of an upgrade's schedule. They are built for every evaluation, so expensive inputs are functions, which
+   * are called only by the conditions that need them.
    */
   facts(entry: Entry, object: string): ConstraintFacts {
     const { log, statements, generator, time, init } = this.#context

@@ -13,12 +13,12 @@ import type { ObjectState } from '../protocol/lifecycle.ts'
 import type { FutureSosOwner } from './future-sos.ts'
 import type { FellowMember } from './rollout-components.ts'
 
-/** Bounds the stored list. A rollback reaches back over a few versions at most. */
+/** The maximum length of the stored list. A rollback reaches back over a few versions at most. */
 const MAX_RESTRICTED = 32
 
 type Owner = Pick<FutureSosOwner, 'state' | 'host'>
 
-/** The versions that restrict downgrades once `committed` runs on the data, as hashes of their entries. */
+/** Returns the entry hashes of the versions that restrict downgrades once `committed` has run on the data. */
 export function listRestricted({ state, host }: Owner, committed: LineageVersion): ObjectState['restricted'] {
   const older = findDowngrade(committed.upgrade) ?? committed.version
   const kept = (state.restricted ?? []).filter((hash) => (host.log.get(hash)?.version ?? 0) <= older)
@@ -27,7 +27,7 @@ export function listRestricted({ state, host }: Owner, committed: LineageVersion
   return (isRestricted ? [...kept, committed.entry.hash] : kept).slice(-MAX_RESTRICTED)
 }
 
-/** Why this member must not take `target`, as a clause; undefined if it may, or if `target` is not a rollback. */
+/** Returns a clause that says why this member must not install `target`, or undefined if it may or `target` is not a rollback. */
 export function forbidDowngrade(owner: Owner, target: LineageVersion): string | undefined {
   const older = findDowngrade(target.upgrade)
   if (older === undefined) return undefined

@@ -14,7 +14,7 @@ import type { Event } from '../protocol/events.ts'
 import type { FutureSosOwner } from './future-sos.ts'
 import type { FellowMember } from './rollout-components.ts'
 
-/** Delays before `finish` runs again after it has answered "not yet", and after it has failed, ms. */
+/** The delays before `finish` runs again after it has responded with "not yet", and after it has failed. */
 const [NOT_YET_MS, BROKEN_MS] = [1_000, 30_000]
 
 /** One version of a server on this member. A new instance is made for each version that the member commits. */
@@ -46,7 +46,7 @@ export class ServerFinish {
     return this.#owner.state.finished === this.#current.entry.hash
   }
 
-  /** Why this member must not leave its version yet; undefined if it may. */
+  /** Returns why this member must not leave its version yet, or undefined if it may. */
   obstacle(): Reason | undefined {
     const { version, entry, upgrade } = this.#current
     const isPending = this.#server.finish === true && upgrade.from !== null && !this.#isFinished
@@ -56,8 +56,9 @@ export class ServerFinish {
   }
 
   /**
-   * Publishes that this member has given up the rollback, and runs the hook when all members have. Returns when to run again, ms.
-   * @param isStaying false while the member is on its way to another version
+   * Publishes that this member has given up the rollback, and runs the hook once all members have. Returns the time of the next
+   * run.
+   * @param isStaying false while the member is upgrading to another version
    */
   advance(isReady: boolean, isStaying: boolean, now: number): number {
     const never = Number.POSITIVE_INFINITY
@@ -92,7 +93,8 @@ export class ServerFinish {
     if (state === undefined || (state.version === 0 && state.target === 0)) return true
     const said: FinishStep | undefined = annex.finish?.[object]
     if (state.version <= version) return state.serving && said?.version === version
-    // A member leaves a version that is not replaced only after it has finished it. A version that is not known here may be a rollback.
+    // A member only moves past a version after finishing it, unless that version was replaced. An unknown later version may be
+    // a rollback.
     return state.serving && !isReplaced && state.version <= this.#owner.host.log.head.version
   }
 

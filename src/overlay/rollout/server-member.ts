@@ -50,7 +50,7 @@ export class ServerMember {
           }
   }
 
-  /** Adds what the rules of servers have to remember to the state that a commit is about to store. */
+  /** Adds the fields that servers need to the state that a commit is about to store. */
   withCommit(state: ObjectState): ObjectState {
     const { version, entry } = state.current!
     const committed = this.#owner.host.log.schemaOf(entry).at(state.object, version)!
@@ -68,7 +68,7 @@ export class ServerMember {
     return this.#owner.isServing && (this.#running?.readiness.isReady ?? true)
   }
 
-  /** Why a server is not ready, or has not finished; undefined if there is nothing to say. */
+  /** The reason why a server is not ready or has not finished, or undefined if there is none. */
   get reason(): string | Reason | undefined {
     return this.isReady ? this.#running?.finish.reason : this.#running?.readiness.reason
   }
@@ -77,12 +77,12 @@ export class ServerMember {
     if (event.version === this.#owner.state.current?.version) this.#running?.readiness.onProbed(event, now)
   }
 
-  /** @param fault why the server exited by itself; empty if the peer stopped it */
+  /** @param fault why the server exited, or an empty string if the peer stopped it */
   onStopped(fault: string, now: number): void {
     this.#running?.readiness.onStopped(fault, now)
   }
 
-  /** Gives up the permit once the member is ready, and takes the steps of `finish`. Returns when to run again, ms. */
+  /** Releases the permit once the member is ready, and advances `finish`. Returns the time of the next run. */
   advance(now: number): number {
     const { awaitsReady, isUnproven: _, ...state } = this.#owner.state
     const isStaying = !BEGUN.has(state.phase.name)
@@ -94,15 +94,15 @@ export class ServerMember {
   }
 
   /**
-   * Whether the member takes this version without a new permit, the leader rule and `beforeStop` (X5). A version that has cost the quorum
-   * leaves no member ready, so it could otherwise never be replaced.
+   * Whether the member installs this version without a new permit, the leader rule and `beforeStop` (X5). A version that has
+   * cost the cluster its quorum leaves no member ready, so it could otherwise never be replaced.
    */
   isStranded(target: LineageVersion, now: number): boolean {
     if (this.#running === undefined || this.isReady || target.entry.manifest.replaces === undefined) return false
     return this.#owner.state.awaitsReady === true || this.#running.readiness.strandedAt <= now
   }
 
-  /** Why the member must not stop for this version, whatever the schedule says; undefined if it may. */
+  /** Returns why the member must not stop for this version regardless of the schedule, or undefined if it may. */
   obstacle(target: LineageVersion, now: number): Reason | undefined {
     const { host, state } = this.#owner
     if (state.current === null) return undefined
@@ -110,7 +110,8 @@ export class ServerMember {
     if (forbidden !== undefined) return { kind: 'downgrade', sentence: `refuses the rollback: ${forbidden}` }
     const unfinished = this.#running?.finish.obstacle()
     if (unfinished !== undefined || this.isStranded(target, now)) return unfinished
-    // After an attempt that did not commit, the next one may use the same permit: the old version may be one that never gets ready.
+    // After an attempt that did not commit, the next attempt may reuse the permit, because the old version may never become
+    // ready.
     if (state.awaitsReady === true && (state.isUnproven === true || host.permit.mayGoOn(now) !== true))
       return { kind: 'ready', sentence: 'waits until its last upgrade is complete' }
     const peers = this.#findMembersBehind()
@@ -133,18 +134,18 @@ export class ServerMember {
     if (this.#running === undefined || host.log.schema.replaced.has(entry)) return []
     const isBehind = ({ record }: FellowMember): boolean => {
       const { version: runs = 0, why } = record?.objects[state.object] ?? {}
-      // The schedule of the version is for other peers.
+      // A member that waits with `where` or `never` is not meant to get this version.
       return runs > 0 && runs < version && why?.kind !== 'where' && why?.kind !== 'never'
     }
     return host.fellowMembers(state.object).flatMap((member) => (isBehind(member) ? [member.peer] : []))
   }
 
-  /** Why a member whose attempt is prepared does not ask for a permit yet; undefined if it may. */
+  /** Returns why a prepared member must not request a permit yet, or undefined if it may. */
   awaitTurn(target: LineageVersion, attempt: number, now: number): Wait | undefined {
     return this.#turnFor(target, now)?.consider(attempt, now)
   }
 
-  /** The member is about to stop. Returns whether hooks have to agree first; `onHook` then has their result. */
+  /** Called when the member is about to stop. Returns whether hooks have to agree first; `onHook` then reports their result. */
   askHooks(target: LineageVersion, attempt: number, now: number): boolean {
     return this.#turnFor(target, now)?.begin(attempt, now) ?? false
   }
@@ -156,7 +157,7 @@ export class ServerMember {
     return 'pending'
   }
 
-  /** Undefined where no hook is asked: a server that does not run has nothing to hand over. */
+  /** Returns undefined if no hook applies. A server that is not running has nothing to hand over. */
   #turnFor(target: LineageVersion, now: number): ServerTurn | undefined {
     const server = findServer(target.upgrade)
     const owner = this.#owner

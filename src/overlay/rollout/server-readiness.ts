@@ -6,8 +6,8 @@ import type { Reason } from '../../schedule/verdict.ts'
 import type { Event } from '../protocol/events.ts'
 
 /**
- * A member counts as down at its first failed probe. It takes a rollback without a permit only after this long, ms, because an election
- * that another member's restart causes also makes probes fail for a moment.
+ * A member counts as down after its first failed probe, but it installs a rollback without a permit only after this long. The
+ * delay is needed because an election after another member's restart also makes probes fail briefly.
  */
 const STRANDED_MS = 10_000
 
@@ -16,7 +16,7 @@ export type ReadinessEvent = Extract<Event, { type: 'readiness' }>
 export class ServerReadiness {
   #isReady = false
   #unreadySince: number
-  /** Why the server is not ready, if that is a fault. It stays through restarts of the server, until the server is ready. */
+  /** The reason why the server is not ready, if that is a fault. It is kept across restarts of the server until the server is ready. */
   #fault = ''
   /** The last output of the `ready` hook. */
   #output = ''
@@ -29,7 +29,7 @@ export class ServerReadiness {
     return this.#isReady
   }
 
-  /** When the server will have been not ready for so long that waiting for a permit protects nothing, ms. */
+  /** The time at which the server will have been unready for so long that waiting for a permit protects nothing. */
   get strandedAt(): number {
     return this.#isReady ? Number.POSITIVE_INFINITY : this.#unreadySince + STRANDED_MS
   }
@@ -49,7 +49,7 @@ export class ServerReadiness {
     else if (overdue) this.#fault = `its server is not ready: ${reason}`
   }
 
-  /** @param fault why the server exited by itself; empty if the peer stopped it */
+  /** @param fault why the server exited, or an empty string if the peer stopped it */
   onStopped(fault: string, now: number): void {
     if (this.#isReady) this.#unreadySince = now
     this.#isReady = false

@@ -10,16 +10,16 @@ import { type Wait, wait } from '../../schedule/verdict.ts'
 import type { Event, HostCommand } from '../protocol/events.ts'
 import type { FellowMember, ObjectHost } from './rollout-components.ts'
 
-/** How often a leader that waits asks whether it still leads, ms. */
+/** How often a waiting leader checks whether it is still the leader. */
 const LEADER_POLL_MS = 1_000
-/** Delays before `beforeStop` runs again after it has answered "not yet", and after it has failed, ms. */
+/** The delays before `beforeStop` runs again after it has responded with "not yet", and after it has failed. */
 const [NOT_YET_MS, BROKEN_MS] = [1_000, 30_000]
-/** How long a member waits for others whose own wait may depend on it or may never end, ms. */
+/** How long a member waits for other members that may in turn be waiting for it, or may wait forever. */
 const PATIENCE_MS = 60_000
 
-/** Kinds of reasons with which a member does not upgrade until an operator acts. */
+/** The kinds of reason that keep a member from upgrading until an operator acts. */
 const HELD: ReadonlySet<string> = new Set(['pause', 'where', 'never', 'adoption', 'downgrade'])
-/** Kinds of reasons with which a member may be waiting for the leader, such as a canary, or for a hook that is broken. */
+/** The kinds of reason that may mean that a member is waiting for the leader, for example as a canary, or for a broken hook. */
 const UNCERTAIN: ReadonlySet<string> = new Set([
   ...['canary', 'waves', 'domains', 'afterClass', 'signalled', 'label'],
   ...['any', 'not', 'custom', 'hook']
@@ -31,7 +31,7 @@ type HookCommand = Extract<HostCommand, { command: 'leader' | 'hand-over' }>
 export interface ServerTurnInit {
   host: ObjectHost
   object: string
-  /** The version that the member is about to take, and its entry's hash. */
+  /** The version that the member is about to install, and its entry's hash. */
   version: number
   entry: string
   server: ServerConstraint
@@ -42,7 +42,7 @@ export interface ServerTurnInit {
 export class ServerTurn {
   readonly entry: string
   readonly #init: ServerTurnInit
-  /** The last result of the `leader` hook. A hook that gives no answer counts as "leads", which only delays this member. */
+  /** The last result of the `leader` hook. If the hook fails, the member is assumed to be the leader, which only delays this member. */
   #leads: { is: boolean; at: number; failure: string } | undefined
   /** The attempt in which the `leader` hook is running. */
   #asking: number | undefined
@@ -57,7 +57,7 @@ export class ServerTurn {
     this.#init = init
   }
 
-  /** Why a member whose attempt is prepared does not ask for a permit yet; undefined if it may. Runs the `leader` hook when that is due. */
+  /** Returns why a prepared member must not request a permit yet, or undefined if it may. Runs the `leader` hook when that is due. */
   consider(attempt: number, now: number): Wait | undefined {
     const refusal = this.#refusal
     if (refusal !== undefined && now < refusal.until)
@@ -76,8 +76,8 @@ export class ServerTurn {
   }
 
   /**
-   * The first member stops only when the others have fetched and checked the version. That keeps the time short in which the cluster is
-   * mixed, and a check that fails on any host halts the roll-out before a member has stopped.
+   * The first member stops only after the others have fetched and checked the version. That shortens the time with mixed
+   * versions, and a check that fails on any host halts the rollout before a member has stopped.
    */
   #awaitPreparations(now: number): Wait | undefined {
     const { host, object, version, isReady } = this.#init
@@ -98,7 +98,7 @@ export class ServerTurn {
     return { ...waits, reason: { ...waits.reason, peers } }
   }
 
-  /** The member holds its permit. Runs the first hook that has to agree to the stop, and returns false if there is none. */
+  /** Called once the member holds its permit. Runs the first hook that has to agree to the stop, and returns false if there is none. */
   begin(attempt: number, now: number): boolean {
     // Leadership may have moved here while this member waited for its permit.
     if (this.#findEarlierMembers(now).length > 0) {
@@ -145,7 +145,7 @@ export class ServerTurn {
     return server.beforeStop === true
   }
 
-  /** The members that go before this one if it is the leader. */
+  /** Returns the members that upgrade before this member if it is the leader. */
   #findEarlierMembers(now: number): string[] {
     const { host, object, server, isReady } = this.#init
     // The others get no permit while this member is down, so it must not wait for them.
@@ -157,11 +157,11 @@ export class ServerTurn {
   #goesEarlier({ peer, record, isConnected }: FellowMember, isPatient: boolean): boolean {
     const { host, object, version } = this.#init
     const state = record?.objects[object]
-    // The permit protocol counts members that cannot be reached.
+    // Unreachable members are not waited for here, because the permit protocol already counts them as down.
     if (record === undefined || state === undefined || !isConnected) return false
     if (state.version === 0 || state.version >= version) return false
     if (record.head.version < version) return true
-    // The version has failed there.
+    // The version has failed on that member.
     if (state.target === 0) return false
     const kind = state.why?.kind ?? ''
     if (kind === 'leader') return peer < host.self

@@ -1,6 +1,7 @@
 /**
- * The time that a condition counts while the peer is up (SPEC S3). It is persisted at its start and then every 15 minutes, so a
- * crash costs a soak no more than that. More writes would be a wake and a disk sync at every waiting peer.
+ * Measures the time that a schedule's condition accumulates while the peer is running (SPEC S3). The progress is persisted at
+ * the start and then every 15 minutes, so a crash loses at most that much of a soak. More frequent writes would wake every
+ * waiting peer for a disk sync.
  */
 import type { Progress, Verdict } from '../../schedule/verdict.ts'
 
@@ -19,24 +20,24 @@ function hasMoved(known: Progress, progress: Progress): boolean {
 }
 
 export class SoakTimer {
-  /** Undefined before the first evaluation of this process: time while the peer was off does not count. */
+  /** The time of the last evaluation. It is undefined at first, because time while the peer was down does not count. */
   #lookedAt: number | undefined
   #keptAt = 0
   /**
-   * Whether the last evaluation counted time. If not, the condition need not be evaluated only to persist its progress.
-   * After a start that is not known before the second evaluation.
+   * Whether the last evaluation accumulated time. If it did not, there is no need to evaluate again just to persist the
+   * progress. After a restart, this is not known until the second evaluation.
    */
   #counts = true
-  /** The last progress is in memory only. */
+  /** Whether the latest progress has not been persisted yet. */
   #isUnkept = false
 
-  /** The time begins now. */
+  /** Starts counting from now. */
   begin(now: number): void {
     this.#lookedAt = now
     this.#isUnkept = false
   }
 
-  /** @param keep stores changed progress; in memory only unless `durable` */
+  /** @param keep stores the changed progress, and writes it to disk if `durable` is true */
   evaluate(
     known: Progress,
     now: number,
@@ -59,7 +60,7 @@ export class SoakTimer {
     return verdict
   }
 
-  /** When to evaluate again, ms: in time to persist what is counted; else at the time that the verdict names. */
+  /** Returns the delay until the next evaluation. It is the verdict's delay, unless the progress has to be persisted sooner. */
   nextEvaluation({ inMs }: Extract<Verdict, { go: false }>, now: number): number | undefined {
     if (inMs === undefined || !(this.#counts || this.#isUnkept)) return inMs
     return Math.min(inMs, Math.max(0, this.#keptAt + KEEP_MS - now))

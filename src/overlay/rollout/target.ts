@@ -1,6 +1,7 @@
 /**
- * Which version an object is on its way to (SPEC L1, L5, L11): strictly the next one; without state, the newest that its
- * schedule permits now (S10). None while the log disputes it, after it failed here, or when it or what it stands on is aborted.
+ * Chooses the version that an object upgrades to (SPEC L1, L5, L11). An installed object always takes the next version. A new
+ * object takes the newest version that its schedule allows now (S10). There is no target if the version is in a disputed fork,
+ * has failed on this peer, or is aborted or builds on an aborted version.
  */
 
 import { evaluate } from '../../schedule/conditions.ts'
@@ -13,10 +14,10 @@ import type { LineageVersion } from '../../upgrade/version-schema.ts'
 import type { Failure, ObjectState } from '../protocol/lifecycle.ts'
 import { type AdoptedClasses, adoptedVersion } from './adoptions.ts'
 
-/** `inMs`: another version may be the right one after this time, though nothing else changes. */
+/** `inMs` is the delay after which another version may become the right choice, even if nothing else changes. */
 export type Choice = { target: LineageVersion; inMs?: number } | { target: undefined; reason: string }
 
-/** Least time between two choices that only time calls for, ms: conditions that count time begin at 0 in each, so none would be the last. */
+/** The minimum delay before the choice is made again. Time conditions restart at 0 for each choice, so the retries would never stop. */
 const LEAST_WAIT_MS = 60_000
 
 interface Knowledge {
@@ -28,13 +29,13 @@ interface Knowledge {
 interface ScheduleContext extends Knowledge {
   readonly labels: Readonly<Record<string, string>>
   readonly adopted: Pick<AdoptedClasses, 'all'>
-  /** Now, or what the clocks around show where the own one is far ahead of them (S27). */
+  /** Returns the wall-clock time, or the neighbours' time if this peer's clock is far ahead of theirs (S27). */
   fleetTime(now: number): number
-  /** The inputs of the schedule of an upgrade. */
+  /** Returns the inputs of an upgrade's schedule. */
   facts(entry: Entry, object: string): ConstraintFacts
 }
 
-/** The abort that covers an entry: its own, or that of an entry which it was chained on and does not replace (L11, R1). */
+/** Returns the abort that applies to an entry: its own, or that of an ancestor that has not been replaced since (L11, R1). */
 export function abortOf(
   { log, statements }: Pick<Knowledge, 'log' | 'statements'>,
   entry: Entry
@@ -49,7 +50,7 @@ export function abortOf(
   return undefined
 }
 
-/** Why an object that is on its way to `entry` must not get there: in words, or undefined. */
+/** Returns why an upgrade to `entry` must not continue, or undefined if it may. */
 export function forbidden(knowledge: Knowledge, entry: string): string | undefined {
   const { log } = knowledge
   const known = log.get(entry)
@@ -60,7 +61,7 @@ export function forbidden(knowledge: Knowledge, entry: string): string | undefin
   return abort === undefined ? undefined : `aborted by statement ${abort.hash.slice(0, 12)}`
 }
 
-/** A failure of this entry that no retry has lifted since. */
+/** Returns the failure of this entry, unless a retry has cleared it since. */
 export function failureOf({ statements, self }: Knowledge, state: ObjectState, entry: string): Failure | undefined {
   const failure = state.failures.find((one) => one.entry === entry)
   return failure === undefined || failure.retries < statements.retries(entry, self) ? undefined : failure
@@ -71,7 +72,10 @@ export function chooseTarget(state: ObjectState, knowledge: ScheduleContext, now
   return knowledge.adopted.all.has(state.object) ? adoptionTarget(state, knowledge) : firstTarget(state, knowledge, now)
 }
 
-/** Z2. A failure here does not count, since each adoption is ordered by an operator, and the service goes on meanwhile. */
+/**
+ * Chooses the version for an adoption (Z2). Earlier failures are ignored, because an operator starts each adoption and the
+ * service keeps running in the meantime.
+ */
 function adoptionTarget({ object }: ObjectState, { log, statements }: Knowledge): Choice {
   const target = adoptedVersion(log, object)
   const abort = target === undefined ? undefined : abortOf({ log, statements }, target.entry)
@@ -79,7 +83,7 @@ function adoptionTarget({ object }: ObjectState, { log, statements }: Knowledge)
   return { target: undefined, reason: `no version of ${object} reads the data of the service; replace version 1` }
 }
 
-/** L1, S10: without state the newest version that its schedule permits now, else the newest; never a forbidden one. */
+/** Chooses the newest version that its schedule allows now, or else the newest version that is not aborted or failed (L1, S10). */
 function firstTarget(state: ObjectState, knowledge: ScheduleContext, now: number): Choice {
   const { schema } = knowledge.log
   let reason = ''
@@ -94,14 +98,14 @@ function firstTarget(state: ObjectState, knowledge: ScheduleContext, now: number
     }
     const waitMs = waitFor(one, state.object, knowledge, now)
     if (waitMs === 0) return { target: one }
-    // The object itself waits for the newest.
+    // Only older versions need a timer here, because the object evaluates the newest version's schedule itself.
     if (newest !== undefined) inMs = Math.min(inMs, Math.max(LEAST_WAIT_MS, waitMs))
     newest ??= one
   }
   return newest === undefined ? { target: undefined, reason } : { target: newest, inMs }
 }
 
-/** The pause that keeps this object of this peer from an upgrade, if there is one. */
+/** Returns the pause that keeps this object on this peer from an upgrade, if there is one. */
 export function pauseOf(
   { upgrade, entry }: LineageVersion,
   context: Pick<ScheduleContext, 'statements' | 'self' | 'labels' | 'fleetTime'>,
@@ -116,7 +120,7 @@ export function pauseOf(
   })[0]
 }
 
-/** For how long pauses and its schedule hold a version back, ms; 0: it may be installed now; Infinity: until something changes. */
+/** Returns how long pauses and the schedule delay a version. 0 means that it may be installed now, and Infinity that no end is known. */
 function waitFor(one: LineageVersion, object: string, context: ScheduleContext, now: number): number {
   const pause = pauseOf(one, context, now)
   if (pause !== undefined) return pause.expires - context.fleetTime(now)
@@ -132,7 +136,7 @@ function nextTarget(state: ObjectState, held: { version: number; entry: string }
   if (step === undefined) return { target: undefined, reason: '' }
   const { target, way } = step
   if (way === undefined) {
-    // It runs a fork that the fleet left or disputes (T6). The entry that ended the fork may not have known of it.
+    // The object runs an abandoned or disputed branch of a fork (T6). The entry that ended the fork may not cover that branch.
     const isOnChain = knowledge.log.at(held.version)?.hash === held.entry
     const reason = `version ${target.version} brings no way from version ${held.version} (${held.entry.slice(0, 12)}) that runs here; replace it with one that does`
     return { target: undefined, reason: isOnChain || knowledge.log.fork.length === 0 ? reason : '' }

@@ -1,9 +1,9 @@
 /**
- * How the calls of one object have gone at one version (SPEC S24). The history is plain data, which the peer stores. It answers two
- * questions: how the object does now (`recentOf`), and how it usually does (`usualOf`), which becomes the baseline of the next version.
+ * The history of one object's calls at one version, as plain data that the peer stores (SPEC S24). It describes how the object
+ * is doing now (`recentOf`), and how it usually does (`usualOf`). The usual figures become the baseline of the next version.
  *
- * - The recent calls start again whenever new calls differ from them by more than chance, so hours of good calls never hide a fault.
- * - The usual calls leave out an incident while it lasts, so that a peer can tell that its errors rose.
+ * - The recent calls are reset whenever new calls differ from them significantly, so hours of good calls never hide a fault.
+ * - The usual calls exclude an ongoing incident, so that a peer can tell that its error rate has risen.
  */
 import {
   deviation,
@@ -20,9 +20,9 @@ import { addSamples, type CallSample, figuresOf, NO_CALLS, scaleSample, tailOf }
 import type { Baseline } from '../protocol/traffic-report.ts'
 
 const MINUTE_MS = 60_000
-/** New calls stay apart from the earlier ones until they are this many, so that a change shows in them undiluted. */
+/** New calls are kept separate until there are this many, so that earlier calls do not dilute a change. */
 const CHUNK_CALLS = 128
-/** Two rates are the same unless they differ by more than both of these. Each window is a test, so the second is strict. */
+/** Two rates differ only if they exceed both of these thresholds. The second is strict, because the test is repeated for every window. */
 const CHANGE_DIFFERENCE = 0.01
 const CHANGE_DEVIATIONS = 5
 /** Older calls lose weight beyond these times, provided that MOST_WEIGHT calls remain. */
@@ -36,16 +36,19 @@ interface Period extends CallSample {
 }
 
 export interface TrafficHistory {
-  /** The hash of the entry whose version answered the calls. */
+  /** The hash of the entry whose version served the calls. */
   readonly entry: string
   readonly served: number
-  /** How the last failed call failed. */
+  /** A description of the last failure. */
   readonly fault: string
   /** The newest calls, which none of the other periods contains yet. */
   readonly chunk: Period
   /** The calls since the last change. */
   readonly level: Period
-  /** The level is the chunk in which the change was seen. It may contain calls from before the change, so the next chunk replaces it. */
+  /**
+   * Whether `level` is the chunk in which a change was detected. It may contain calls from before the change, so the next chunk
+   * replaces it.
+   */
   readonly isMixed: boolean
   readonly usual: Period
   /** The calls since the object began to do worse than usual. */
@@ -83,13 +86,14 @@ export function addWindow(history: TrafficHistory, window: CallSample, ms: numbe
   const next = { ...counted, chunk: NONE, isMixed: isChange }
   const level = isChange || history.isMixed ? chunk : fade(add(history.level, chunk), RECENT_MS)
   const { usual, rise } = history
-  // The first calls after a change are too few to compare latencies. As usual calls they would raise the p99 and hide the rest.
+  // The first calls after a change are too few to compare latencies. Adding them to `usual` could raise its p99 and hide an
+  // incident.
   if (!isChange && !isWorse(level, usual)) {
     const noise = rise.ms <= BURST_MS ? add(rise, chunk) : chunk
     return { ...next, level, usual: fade(add(usual, noise), USUAL_MS), rise: NONE }
   }
   const risen = add(rise, chunk)
-  // What lasts for an hour is how the service does now. Otherwise it would halt every later roll-out.
+  // A rise that lasts for an hour becomes the new normal. Otherwise it would halt every later rollout.
   return { ...next, level, ...(risen.ms > USUAL_MS ? { usual: risen, rise: NONE } : { rise: risen }) }
 }
 

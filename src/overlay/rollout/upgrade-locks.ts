@@ -1,4 +1,4 @@
-/** Locks by which local programs delay upgrades of this node (SPEC S26). Each has a name and expires. */
+/** The locks with which local programs delay upgrades of this node (SPEC S26). Each lock has a name and an expiry. */
 import { Refusal } from '../../errors.ts'
 import type { Outbox } from '../protocol/outbox.ts'
 
@@ -12,7 +12,7 @@ const NONE: readonly Lock[] = []
 export interface Lock {
   readonly name: string
   readonly reason: string
-  /** Unix ms. */
+  /** The expiry in Unix milliseconds. */
   readonly until: number
 }
 
@@ -20,31 +20,31 @@ export class UpgradeLocks {
   readonly #outbox: Outbox
   #locks: readonly Lock[]
 
-  /** @param kept what an earlier life persisted as `locks` */
+  /** @param kept the value that an earlier run stored under the key `locks` */
   constructor(outbox: Outbox, kept: unknown) {
     this.#outbox = outbox
     this.#locks = (kept as Lock[] | undefined) ?? NONE
   }
 
-  /** The clock by which they end was set. */
+  /** Shifts all expiries after the wall clock was set. */
   move(byMs: number): void {
     if (this.#locks.length > 0) this.#persist(this.#locks.map((one) => ({ ...one, until: one.until + byMs })))
   }
 
-  /** @param time Unix ms, as in all that follows */
+  /** Returns the locks that have not expired. Here and below, `time` is in Unix milliseconds. */
   held(time: number): readonly Lock[] {
     if (this.#locks.some(({ until }) => until <= time)) this.#locks = this.#locks.filter(({ until }) => until > time)
     return this.#locks
   }
 
-  /** When the next one ends. */
+  /** Returns the time at which the next lock expires. */
   nextLapse(time: number): number {
     let next = Number.POSITIVE_INFINITY
     for (const { until } of this.held(time)) next = Math.min(next, until)
     return next
   }
 
-  /** Acquires a lock, or renews the one of that name. It is durable before the answer is sent. */
+  /** Acquires a lock, or renews the lock with that name. The lock is durable before the response is sent. */
   acquire(name: string, reason: string, forMs: number, time: number): string | Refusal {
     const others = this.held(time).filter((one) => one.name !== name)
     if (others.length >= MAX_LOCKS) {
