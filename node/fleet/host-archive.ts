@@ -26,6 +26,7 @@ export type Architecture = (typeof ARCHITECTURES)[number]
 /** npm never packs package-lock.json, so the build keeps a copy under another name. */
 const LOCK_FILE = join(PACKAGE_DIRECTORY, IS_CLONE ? 'package-lock.json' : 'dist/lock.json')
 const INSTALLED = 'lib/node_modules/upstart-peer'
+const CHUNK_BYTES = 1024 * 1024
 const FIXED_TIME = new Date('2020-01-01T00:00:00Z')
 
 interface PackageManifest {
@@ -163,11 +164,18 @@ async function writeArchive(directory: string, out: string): Promise<void> {
       const header = { name, mtime: FIXED_TIME, mode: status.mode & 0o100 ? 0o755 : 0o644 }
       if (status.isDirectory()) archive.entry({ ...header, type: 'directory' })
       else if (status.isSymbolicLink()) archive.entry({ ...header, type: 'symlink', linkname: await readlink(path) })
-      else await pipeline(createReadStream(path), archive.entry({ ...header, size: status.size }))
+      else
+        await pipeline(
+          createReadStream(path, { highWaterMark: CHUNK_BYTES }),
+          archive.entry({ ...header, size: status.size })
+        )
     }
     archive.finalize()
   }
-  await Promise.all([pipeline(archive, createGzip({ level: 4 }), createWriteStream(out)), add()])
+  await Promise.all([
+    pipeline(archive, createGzip({ level: 2, chunkSize: CHUNK_BYTES }), createWriteStream(out)),
+    add()
+  ])
 }
 
 export async function checksumOf(path: string): Promise<string> {

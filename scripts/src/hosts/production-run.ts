@@ -22,7 +22,7 @@ const section = (title: string, values: Record<string, string> = {}): string[] =
   commandsUnder(title, values, 'production')
 /** The pages show no output, and `upstart status` exits with 0 whatever it says. */
 const prints = (command: string, text: string): string =>
-  `said=$(${command}); echo "$said"; grep -qF '${text}' <<<"$said"`
+  `said=$(${command}) || { echo "$said"; exit 1; }; echo "$said"; grep -qF '${text}' <<<"$said"`
 const refuses = (command: string, name: string): string => prints(`! ${command} --json`, `"name":"${name}"`)
 
 /** What happens while the client writes, after version 2. */

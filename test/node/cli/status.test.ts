@@ -473,7 +473,7 @@ describe('status and explain', () => {
     const nothing = await upstart('release', 'region=eu', '--sign', join(directory, 'key'))
     assert.match(
       nothing.error,
-      /^upstart: Usage: nothing holds just region=eu; .*: "upstart resume b{16}" for every upgrade \(lunch, by key c{8}\)/
+      /^fleet \w{16} of \S+\nupstart: Usage: nothing holds just region=eu; .*: "upstart resume b{16}" for every upgrade \(lunch, by key c{8}\)/
     )
     const [pause] = fleet.status.pauses
     fleet.status.pauses.push({ ...pause!, hash: 'd'.repeat(64), of: { labels: { region: 'eu' } } })
@@ -584,6 +584,6 @@ describe('status and explain', () => {
     assert.equal((await signed('retry', '1', '--node', `…${SECOND.slice(-8)}`)).statement.peer, SECOND)
     assert.deepEqual((await signed('pause', '--node', SECOND.slice(-8))).statement.of, { peer: SECOND })
     const unknown = await upstart('retry', '1', '--node', 'nobody1234', '--sign', join(directory, 'key'))
-    assert.match(unknown.error, /^upstart: Usage: \S+ knows no peer nobody1234; .*whole id/)
+    assert.match(unknown.error, /^fleet \w{16} of \S+\nupstart: Usage: \S+ knows no peer nobody1234; .*whole id/)
   })
 })
