@@ -1,4 +1,4 @@
-/** What `upstart adopt` does with its options (SPEC Z): the plan, and where an earlier run has left off. */
+/** Implements `upstart adopt` (SPEC Z). It builds a plan from the options, or resumes an earlier run from its journal. */
 
 import { existsSync, realpathSync, statSync } from 'node:fs'
 import { relative, sep } from 'node:path'
@@ -46,10 +46,10 @@ export interface AdoptOptions extends Partial<Commands> {
   json?: boolean
 }
 
-/** Bound on what an upgrade needs to be installed, once it is known. */
+/** How long to wait for an upgrade that the peer already knows to become installable. */
 const READY_MS = 15_000
 const READY_POLL_MS = 250
-/** Linux gives a connection up after two minutes without an answer, and programs earlier. */
+/** The upper limit for `--hold`. Linux abandons a connection attempt after two minutes, and most clients time out sooner. */
 const MAX_HOLD_MS = 30_000
 
 const COMMANDS = ['stop', 'disable', 'enable', 'start'] as const
@@ -57,8 +57,9 @@ const COMMANDS = ['stop', 'disable', 'enable', 'start'] as const
 type ServicePlan = Pick<Journal, 'commands' | 'unit'> & { notes: string[] }
 
 /**
- * @param last what the journal has, which options replace
- * @param isUnderWay the unit may have been stopped, and the journal knows what was active before
+ * Determines the commands that stop, disable, enable and start the service.
+ * @param last The journal of an earlier run. The options override its commands.
+ * @param isUnderWay Whether the unit may already be stopped, in which case only the journal knows what was active before.
  */
 async function readCommands(options: AdoptOptions, last?: Journal, isUnderWay = false): Promise<ServicePlan> {
   const named = options.unit === undefined ? undefined : await planUnit(options.unit)
@@ -72,13 +73,13 @@ async function readCommands(options: AdoptOptions, last?: Journal, isUnderWay = 
         fix: 'give it, or --unit NAME for a service of systemd'
       })
   }
-  // Earlier commits disabled a unit, which removes the links that start it.
+  // Earlier builds ran `systemctl disable`, which removes the symlinks that start the unit, so they have to be recreated.
   if (named !== undefined && last?.commands.disable === `systemctl disable ${options.unit}`)
     all.enable = `systemctl enable ${named.unit} && ${all.enable}`
   return { commands: all as Commands, notes, ...(unit === undefined ? {} : { unit }) }
 }
 
-/** DIR, or PATH=NAME where the data lies in several places. */
+/** Parses the `--from` options: either a single DIR, or several PATH=NAME pairs if the data is stored in several places. */
 function readSources(data: string, texts: readonly string[] | undefined): Source[] {
   if (texts === undefined)
     throw new Refusal('Usage', '--from DIR is missing', { fix: 'name the directory with the data of the service' })
@@ -106,13 +107,17 @@ function readSources(data: string, texts: readonly string[] | undefined): Source
   return sources
 }
 
-/** Where a place lies in another one; undefined if it does not. */
+/** Returns the path of `place` relative to `other`, or undefined if `place` is not inside `other`. */
 function within(place: string, other: string): string | undefined {
   const way = relative(`/${other}`, `/${place}`)
   return way === '..' || way.startsWith('../') ? undefined : way
 }
 
-/** Of two copies of one file, and of two places with one copy, one would replace the other. @throws Refusal */
+/**
+ * Rejects sources that would copy one file to two destinations, or two files to one destination. In both cases one copy would
+ * overwrite the other.
+ * @throws Refusal
+ */
 function checkSeparate(sources: readonly Source[]): void {
   for (const one of sources)
     for (const other of sources) {
@@ -124,7 +129,7 @@ function checkSeparate(sources: readonly Source[]): void {
     }
 }
 
-/** The port that clients use: that of the `--proxy` listener which takes over from the service. */
+/** Returns the port that clients use: the port of the server, or of the `--proxy` listener that takes over from the service. */
 function readPort(name: string, given: number | undefined, { listeners, server, isHttp }: View): number | null {
   if (server !== undefined) return given ?? server.ports[0]?.[0] ?? null
   const ports = listeners.flatMap(({ value }) => {
@@ -132,14 +137,17 @@ function readPort(name: string, given: number | undefined, { listeners, server, 
     return 'port' in place ? [place.port] : []
   })
   if (given === undefined) return ports[0] ?? null
-  // The peer takes the addresses over from the service, which has to run for that.
+  // Without a listener, the peer copies the listen addresses from the service, so the service has to be running.
   if (ports.includes(given) || (isHttp === true && addressesOn(given).length > 0)) return given
   throw new Refusal('Usage', `the peer has no listener for port ${given}`, {
     fix: `restart it with --proxy ${name}@1=HOST:${given}`
   })
 }
 
-/** The port of a service for which neither the options nor the peer name one. @throws Refusal if it has several */
+/**
+ * Detects the port of the service if neither the options nor the peer specify it.
+ * @throws Refusal if the service listens on several ports.
+ */
 function findPort(
   { isHttp, listeners, version }: View,
   sources: readonly Source[],
@@ -154,11 +162,14 @@ function findPort(
   })
 }
 
-/** The upgrade may have been injected a moment ago. @throws Refusal if more is missing than the data */
+/**
+ * Waits until the peer lacks only the data to install the class. The upgrade may have been injected only a moment ago.
+ * @throws Refusal if the peer is not ready in time, or if another peer unexpectedly has data for the class.
+ */
 async function untilReady(name: string, look: () => Promise<View>, eachHost: boolean): Promise<void> {
   for (const end = performance.now() + READY_MS; ; await pause(READY_POLL_MS)) {
     const { ready, reason, others, server } = await look()
-    // Every member of a cluster has data of its own.
+    // Servers are exempt from this check, because every member of a cluster has its own data.
     if (others.length > 0 && !eachHost && server === undefined)
       throw new Refusal('Usage', `${others.map(shortPeer).join(', ')} has data of ${name} already`, {
         fix: 'if each host has a service of its own, add --each-host; else restart that peer with --class for what it is to host'
@@ -209,11 +220,11 @@ function outcomeText(done: string, { pauseMs, bytes, changedBytes, notes, server
   return [text, ...notes.map((note) => `note: ${note}`)].join('\n')
 }
 
-/** One run of the command. What earlier ones have begun decides what it does. */
+/** The context of one run of the command. */
 interface Run {
   name: string
   options: AdoptOptions
-  /** The class as its peer sees it. */
+  /** The state of the class, as reported by the peer. */
   view: View
   begin(plan: Plan): ServiceAdoption
   say(text: string): void
@@ -252,7 +263,7 @@ export async function adopt(name: string, options: AdoptOptions, terminal: Termi
   }
 }
 
-/** Whether the class is a server is known only from its upgrade, which may have been injected a moment ago. */
+/** Waits until the peer has received the upgrade that defines the class. Only the upgrade says whether the class is a server. */
 async function untilKnown(data: string, name: string, first: View, options: AdoptOptions): Promise<View> {
   if (first.isKnown !== false || options.empty === true || options.undo === true || options.dryRun === true)
     return first
@@ -261,7 +272,10 @@ async function untilKnown(data: string, name: string, first: View, options: Adop
   return await look()
 }
 
-/** @throws Refusal if clients cannot be held, before anything has changed */
+/**
+ * Prepares `--hold`, which makes clients wait during the handover.
+ * @throws Refusal if clients cannot be held. Nothing has been changed at that point.
+ */
 async function prepareHold(
   name: string,
   { hold: ms, port: given, empty, atMost }: AdoptOptions,
@@ -287,8 +301,9 @@ async function prepareHold(
 }
 
 /**
- * Releases before this one answer while they start, before they know which data they have. An object that has released its data is
- * `awaited`, so the other steps without a version are such answers.
+ * Asks the peer for the state of the class. Peers of earlier releases respond during startup, before they know which data they
+ * have, so such responses are retried. They show no version and the step `returned` or `given`, whereas an object that has
+ * really released its data shows `awaited`.
  */
 async function lookAt(data: string, name: string, journal: Journal | undefined): Promise<View> {
   const mayHaveData = journal?.step === 'adopted' || journal?.step === 'returning'
@@ -312,12 +327,12 @@ async function beginEmpty(run: Run, isUnderWay: boolean): Promise<Answer> {
   if (isUnderWay)
     throw new Refusal('Usage', `${name} has, or gets, the data of a service`, { fix: 'give that up with --undo' })
   await askPeer(options.data, name, { order: 'begin-empty' })
-  // The peer answers no more requests for the class.
+  // The peer no longer handles adoption requests for this class, so the directory can be removed.
   asPeer(options.data, (at) => removeTreeSync(directoryOf(at, name)))
   return answerOf(run, 'empty', `${name} begins without data on this peer`)
 }
 
-/** @param last of a try that ended before the service was stopped */
+/** Starts a new adoption. @param last The journal of an earlier attempt that ended before it stopped the service. */
 async function beginAdoption(run: Run, last: Journal | undefined): Promise<Answer> {
   const { name, options, view, begin, say } = run
   if (options.undo === true) throw new Refusal('Usage', `${name} is not adopted here: the service has its data`)
@@ -341,19 +356,23 @@ async function beginAdoption(run: Run, last: Journal | undefined): Promise<Answe
   for (const note of notes) say(`note: ${note}`)
   const outcome = await begin(plan).adopt(false)
   const answer = adoptedAnswer(run, outcome)
-  // The text has shown these notes before anything changed.
+  // The text output already printed these notes before anything was changed, so only the JSON needs them.
   return view.server === undefined
     ? answer
     : { ...answer, json: { ...answer.json, notes: [...notes, ...outcome.notes] } }
 }
 
-/** The journal of what is under way. A command that was wrong can be corrected; where the data lies is settled. */
+/**
+ * Returns the journal of the adoption in progress, updated from the options. The options may correct a wrong command, but the
+ * location of the data is fixed.
+ */
 async function settled({ name, options, view }: Run, { journal, isForeign }: KnownJournal): Promise<Journal> {
   if (!isForeign) {
     const sources = options.undo === true ? sourcesToReturn(journal, options) : journal.sources
     return { ...journal, sources, ...(await readCommands(options, journal, true)) }
   }
-  // The options are what root confirms, and the journal is what the user of the peer says.
+  // The peer's user can modify the journal, so root must not trust it. Root has to confirm its contents by passing them as
+  // options.
   const missing = [
     ...(options.from === undefined ? journal.sources.map(fromFlag) : []),
     ...(options.unit === undefined ? COMMANDS : []).flatMap((one) =>
@@ -369,7 +388,10 @@ async function settled({ name, options, view }: Run, { journal, isForeign }: Kno
   return { ...journal, owner: undefined, ...(await readPlan(name, options, view, undefined, journal)) }
 }
 
-/** Earlier commits took places that overlap. Only one of the copies has what was written since. */
+/**
+ * Returns the places to which `--undo` copies the data back. Earlier builds accepted overlapping sources, and only one of those
+ * copies has the later writes. In that case `--from` has to select the right copy.
+ */
 function sourcesToReturn({ sources }: Journal, { data, from }: AdoptOptions): Source[] {
   try {
     checkSeparate(sources)
@@ -382,7 +404,10 @@ function sourcesToReturn({ sources }: Journal, { data, from }: AdoptOptions): So
 
 const fromFlag = ({ path, name }: Source): string => `--from ${quoted(name === '' ? path : `${path}=${name}`)}`
 
-/** The peer has the data of a service, and the journal is gone: the options say where the service was. */
+/**
+ * Handles a peer that has adopted the data but whose journal is missing. For `--undo`, the options have to describe the
+ * original service.
+ */
 async function goOnWithout(run: Run): Promise<Answer> {
   const { name, options, view } = run
   if (options.undo !== true) return keptAnswer(run)
@@ -394,7 +419,7 @@ async function goOnWithout(run: Run): Promise<Answer> {
   return await goOn(run, { format: 1, step: 'adopted', since, ...(await readPlan(name, options, view)) })
 }
 
-/** After a crash, or to give the data back. */
+/** Resumes an adoption after a crash, or returns the data to the service. */
 async function goOn(run: Run, journal: Journal): Promise<Answer> {
   const { name, options, view, begin, say } = run
   const { step, since } = journal
@@ -413,7 +438,7 @@ async function goOn(run: Run, journal: Journal): Promise<Answer> {
     await adoption.keep()
     return keptAnswer(run)
   } else if (options.undo === true || step === 'returning') await adoption.cancel()
-  // The peer may be installing it at this moment, and must not find other files.
+  // If the data was already handed over, the peer may be installing it right now, so the files must not be copied again.
   else return adoptedAnswer(run, view.step === 'given' ? await adoption.complete() : await adoption.adopt(true))
   return answerOf(run, 'returned', returned)
 }
@@ -439,7 +464,7 @@ function probeLines({ addresses = [], server }: Outcome): string[] {
   ]
 }
 
-/** An earlier run has completed the adoption. */
+/** Builds the result for an adoption that an earlier run has already completed. */
 function keptAnswer(run: Run): Answer {
   const { isReady, reason = '' } = run.view.server ?? {}
   const server = isReady === undefined ? undefined : { ready: isReady, reason: isReady ? '' : reason }
@@ -457,9 +482,8 @@ function readinessLines({ name, options }: Run, server: Outcome['server']): stri
 }
 
 /**
- * By the options; what they lack is as in the last try.
- *
- * @param begun the journal of an adoption that is under way, whose service may have stopped
+ * Builds the plan from the options, and takes missing values from the previous attempt.
+ * @param begun The journal of an adoption in progress, whose service may already be stopped.
  */
 async function readPlan(
   name: string,
@@ -473,7 +497,7 @@ async function readPlan(
   const commands = await readCommands(options, begun)
   const port = options.port ?? last?.port ?? findPort(view, sources, commands.unit)
   const plan = { sources, port: readPort(name, port, view), ...commands, bytes: 0 }
-  // Once the peer has the data, the processes on the ports are its own.
+  // Once the peer has the data, the processes listening on the ports belong to the peer and not to the old service.
   if (view.version > 0) return plan
   if (view.server === undefined) {
     const { addresses, notes } = plan.port === null ? { addresses: [], notes: [] } : readAddresses(plan.port)

@@ -1,4 +1,7 @@
-/** `upstart adopt` (SPEC Z): brings a service that runs on this host, with its data, under the peer of the host, and back. */
+/**
+ * Defines `upstart adopt` (SPEC Z), which moves an existing service on this host and its data under the local peer. `--undo`
+ * moves it back.
+ */
 import { type Command, Option } from 'commander'
 import type { AdoptOptions } from './adopt-service.ts'
 import { type Terminal, withAction } from './command-output.ts'
@@ -50,7 +53,7 @@ export function adoptCommands(program: Command, terminal: Terminal): void {
       .option('--empty', 'start the class without data, since there is no such service'),
     terminal,
     async (options, [name]) => {
-      // All other commands start without it.
+      // This is loaded on demand so that other commands start faster.
       const { adopt } = await import('./adopt-service.ts')
       return await adopt(name!, options, terminal)
     }

@@ -1,4 +1,7 @@
-/** `backup` and `restore` (SPEC D34, D35): the data of a peer, copied while it runs, and put in the place of lost or damaged data. */
+/**
+ * Implements `backup`, which copies the data of a running peer, and `restore`, which replaces lost or damaged data with such a
+ * copy (SPEC D34, D35).
+ */
 
 import { execFile } from 'node:child_process'
 import { existsSync } from 'node:fs'
@@ -22,7 +25,7 @@ export interface BackupOptions {
   atMost: number
 }
 
-/** The peer restarts an object that does not answer for half a minute. */
+/** The upper limit for `--at-most`. The peer restarts any object that is unresponsive for 30 seconds. */
 const LONGEST_PAUSE_MS = 20_000
 
 export async function backupCommand(to: string, { data, atMost }: BackupOptions, terminal: Terminal): Promise<Answer> {
@@ -129,7 +132,10 @@ export async function restoreCommand(
   }
 }
 
-/** @param written the files of the configuration that were restored */
+/**
+ * Returns notes about configuration files that are missing on this host or were restored to a different path.
+ * @param written The paths of the configuration files that were restored.
+ */
 function adviseOnConfiguration(
   { configuration = {} }: About,
   options: RestoreOptions,
@@ -151,7 +157,7 @@ function adviseOnConfiguration(
 
 const run = promisify(execFile)
 
-/** Users may be known to a directory service only, so the system's command is asked. */
+/** Looks up a user with `id`, because the user may exist only in a directory service such as LDAP. */
 async function userOf(name: string): Promise<Owner> {
   const ask = (flag: string): Promise<number> => run('id', [flag, '--', name]).then(({ stdout }) => Number(stdout))
   try {
@@ -169,7 +175,7 @@ async function nameOf(uid: number): Promise<string> {
     const { stdout } = await run('id', ['-un', '--', String(uid)])
     return `user ${stdout.trim()}`
   } catch {
-    // A user of a container need not have a name on its host.
+    // A user ID from a container may have no name on the host.
     return `user ${uid}`
   }
 }
@@ -179,7 +185,10 @@ const objectText = ({ object, version, groups }: RestoredObject): string =>
     ? `${object} runs version ${version}; what it wrote since is lost`
     : `${object} runs version ${version}; the other members of ${groups.join(', ')} fill it before it votes`
 
-/** Two processes with one identity are a conflict of which one stops serving (SPEC I). */
+/**
+ * Refuses the restore if the peer is still running elsewhere, and returns a warning if that cannot be checked. When two
+ * processes share an identity, one of them stops serving (SPEC I).
+ */
 async function runsElsewhere(connect: Connect, { peer: id }: About, { root, peer }: RestoreOptions): Promise<string[]> {
   const warning =
     'if the peer still runs elsewhere, stop it before you start this one: of two with one identity only one serves'

@@ -1,4 +1,4 @@
-/** `call` (SPEC C9): one call of a method, as a program outside of the fleet makes it. */
+/** Implements `call` (SPEC C9), which calls one method in the same way as a client outside the fleet. */
 
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import { findPhrase } from '../../src/earlier-releases.ts'
@@ -20,16 +20,16 @@ interface CallOptions extends ConnectionOptions {
   timeout: number
 }
 
-/** A commit like 25921e05 is a number to JSON. 1e3 is taken for one. */
+/** Matches commit hashes such as 25921e05, which JSON would parse as a number. A plain exponent such as 1e3 does not match. */
 const LIKE_A_HASH = /^(\d{2,}e\d+|\d+e0\d+)$/i
 
-/** What to say of a number like 1.10, which reads like a text that would lose its last digit. */
+/** Returns a warning for an argument such as 1.10. It is sent as the number 1.1, although the user may have meant a string. */
 export function changedNumeral(text: string): string | undefined {
   if (!/^-?\d+\.\d*0$/.test(text)) return undefined
   return `argument ${text} is sent as the number ${Number(text)}; for a text write '"${text}"'`
 }
 
-/** JSON where the text is JSON, else the text itself: `call KV put name '{"a":1}'`. */
+/** Parses an argument as JSON if possible, and otherwise treats it as a string: `call KV put name '{"a":1}'`. */
 export function argumentOf(text: string): Value {
   if (LIKE_A_HASH.test(text)) {
     const choice = `for a text write '"${text}"', for the number ${Number(text)}`
@@ -50,13 +50,13 @@ export function argumentOf(text: string): Value {
   }
 }
 
-/** The value as JSON: bytes as `{ base64 }`, bigints as text. */
+/** Converts a value to JSON. Bytes become `{ base64 }`, and bigints become strings. */
 function jsonOf(value: Value): unknown {
   if (value === undefined) return null
   return JSON.parse(readableJson(value, String))
 }
 
-/** What was answered, for files and other programs: text and bytes as they are, everything else as JSON. */
+/** Formats a result for a file or a pipe. Strings and bytes are written unchanged, and everything else is written as JSON. */
 function contentOf(value: Value): string | Uint8Array {
   if (value === undefined) return ''
   if (typeof value === 'string' || value instanceof Uint8Array) return value
@@ -76,7 +76,10 @@ function targetOf({ to, group, key, roster }: CallOptions): CallTarget['to'] {
   return 'any'
 }
 
-/** The last attempt may have ended by its time alone, which would hide that no peer can serve such a version. */
+/**
+ * Returns a more specific error if the requested version does not exist. The last attempt may simply have timed out, which
+ * would hide the real cause.
+ */
 function missingVersion(error: unknown, { class: name, version }: CallRequest, newest: number): CallError | undefined {
   if (!(error instanceof CallError) || error.name !== 'Unavailable') return undefined
   if (version <= newest || findPhrase(error.message, 'noSuchVersion')) return undefined
@@ -101,7 +104,7 @@ async function call(
     ...(options.id === undefined ? {} : { id: options.id })
   }
   const result = await connected(connect, await readRoot(options.root), options.peer, async (connection) => {
-    // Fails at once for a peer that is down or of another fleet, where a call would retry until its timeout.
+    // This request fails immediately if the peer is down or belongs to another fleet. A call would retry until its timeout.
     const status = await connection.status()
     const named = options.to === undefined ? to : { peer: await findPeer(options.to, async () => status) }
     return await connection.call({ ...request, to: named }).catch((error: unknown) => {

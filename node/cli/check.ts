@@ -1,4 +1,7 @@
-/** `upstart check` (SPEC Q11, Q39) tests the code of an upgrade, and `upstart dev` (SPEC C34) runs it. */
+/**
+ * Implements `upstart check` (SPEC Q11, Q39), which tests the code of an upgrade, and `upstart dev` (SPEC C34), which runs that
+ * code locally.
+ */
 import { dirname } from 'node:path'
 import type { Command } from 'commander'
 import { Refusal } from '../../src/errors.ts'
@@ -30,7 +33,7 @@ export const RETIRED_OPTION = [
   'the fleet has retired this version and all older ones, so they are not called'
 ] as const
 
-/** Histories of the check that needs no specification. Each is played on three or four peers. */
+/** The number of histories per effort level for the check that needs no specification. Each history runs on three or four peers. */
 const CHAIN_HISTORIES: Readonly<Record<string, number>> = { short: 50, normal: 500, long: 10_000 }
 
 export const chainEffort = (effort: string, seed: number): ChainEffort => ({
@@ -39,8 +42,9 @@ export const chainEffort = (effort: string, seed: number): ChainEffort => ({
 })
 
 /**
- * Calls in exhaustive histories, random histories and the steps of the longest of them, and random histories in processes that are
- * killed (docs/check.md).
+ * The limits per effort level (see docs/check.md). `calls` limits the exhaustive search. `histories` is the number of random
+ * histories, and `steps` is their maximum length. `killed` is the number of random histories during which the process is
+ * killed.
  */
 const EFFORTS: Readonly<Record<string, Omit<Effort, 'seed'>>> = {
   short: { calls: 16_000, histories: 1_000, steps: 60, killed: 0 },
@@ -51,7 +55,7 @@ const EFFORTS: Readonly<Record<string, Omit<Effort, 'seed'>>> = {
 export interface Checked {
   plan: CheckPlan
   reports: ClassReport[]
-  /** Class → id of the history by which it failed. */
+  /** Maps each class that failed to the ID of the failing history. */
   kept: ReadonlyMap<string, string>
 }
 
@@ -87,7 +91,7 @@ export async function checkSource(
 
 const MAX_STEPS = 100_000
 
-/** Loads the host of objects, which other commands do without. */
+/** Loads the checker on demand. It imports the object runtime, which other commands do not need. */
 async function loadChecks() {
   const [{ withPlan }, { runChecks, replay }, { KeptHistories }, { findUpgrade }] = await Promise.all([
     import('../authoring/check/check-input.ts'),
@@ -99,14 +103,14 @@ async function loadChecks() {
   return { withPlan, runChecks, replay, keptBeside }
 }
 
-/** Whether something fails that callers would see: a history, or a method that an SO lacks. */
+/** Returns whether callers would see a failure: either a history violates the specification, or a simulation object lacks a method. */
 export const isFailing = ({ matrix, check }: ClassReport): boolean =>
   check?.passes.some((pass) => pass.violation !== null) === true ||
   matrix.some((row) => row.before === 'missing' || row.after === 'missing')
 
 const isWrong = (report: ClassReport): boolean => report.check?.ok === false || isFailing(report)
 
-/** Checks the way back of an upgrade like any other one, as the step after it (SPEC U12). Without one there is no report. */
+/** Checks the rollback of an upgrade by treating it as the next upgrade (SPEC U12). Returns no reports if the upgrade has no rollback. */
 export async function checkRollback(
   source: string,
   options: CheckOptions,
@@ -126,7 +130,10 @@ export async function checkRollback(
   return reports ?? []
 }
 
-/** Packs the upgrade with its rollback in a temporary directory, and tests that it is invisible. @returns why `pack` refuses it, if it does */
+/**
+ * Packs the upgrade and its rollback in a temporary directory, and tests that callers cannot notice either of them.
+ * @returns The reports, or the refusal if `pack` rejects the upgrade.
+ */
 async function checkPacked(
   source: string,
   { parent = [], retired, effort, seed }: CheckOptions,
@@ -139,7 +146,7 @@ async function checkPacked(
   )
 }
 
-/** What `check` says about the packed upgrade. `verdict` is undefined if the specifications have the last word. */
+/** Summarizes the check of the packed upgrade. `verdict` is undefined if the checks against the specifications decide the result. */
 async function chainOutcome(packed: ChainReport[] | Refusal, there: readonly ClassReport[], isStrict: boolean) {
   const { chainLines, failuresOf, verdictText } = await import('../authoring/check/chain-text.ts')
   const specified = (name: string) => there.some((one) => one.becomes === name && one.check !== null)
@@ -166,7 +173,7 @@ async function checkCommand(source: string, options: CheckOptions, terminal: Ter
   const retired = options.retired === undefined ? '' : ` --retired ${options.retired}`
   const parents = (options.parent ?? []).map((path) => ` --parent ${path}`).join('') + retired
   const again = `upstart check ${source}${parents} --effort ${options.effort} --seed ${options.seed}`
-  // Of the way back a history can be played only beside the upgrade file that it leads back from.
+  // A rollback history gets no `--replay` option, because replaying it would require the packed upgrade that it rolls back.
   const replayOf = (one: ClassReport) =>
     there.includes(one) && kept.has(one.becomes) ? `${again} --replay ${kept.get(one.becomes)}` : again
   const packed = await chainOutcome(await checkPacked(source, options, progress), there, options.strict === true)
@@ -219,7 +226,7 @@ async function replayCommand(source: string, { parent = [], retired }: CheckOpti
   )
 }
 
-/** Arguments may be values that JSON does not have: these become texts. */
+/** Converts values that JSON cannot represent, such as bigints and NaN in arguments, to strings. */
 const withJsonOnly = (answer: object): Record<string, unknown> => jsonOnly(answer) as Record<string, unknown>
 
 function jsonOnly(value: unknown): unknown {
@@ -242,7 +249,7 @@ async function devCommand(
   { json, ...options }: DevOptions & { json?: boolean },
   terminal: Terminal
 ): Promise<never> {
-  // Loads the host of objects, which other commands do without.
+  // This is loaded on demand. It imports the object runtime, which other commands do not need.
   const { dev } = await import('../authoring/dev/dev.ts')
   const say = (line: string) => terminal.error(printable(terminal, `${line}\n`))
   await dev({
@@ -273,7 +280,7 @@ async function devCommand(
       )
     }
   })
-  // With --json there was an answer for each class.
+  // With `--json`, one line per class has already been printed, so there is no final result.
   throw new Exit(0)
 }
 

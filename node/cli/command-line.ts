@@ -1,4 +1,4 @@
-/** The program `upstart` (SPEC C): its commands, and the errors of the command line. */
+/** Assembles the `upstart` program from its commands (SPEC C), runs it, and reports command-line errors. */
 import { Command, CommanderError, Option } from 'commander'
 import { Refusal } from '../../src/errors.ts'
 import type { Credentials } from '../client.ts'
@@ -33,7 +33,10 @@ export interface ProgramInit {
   terminal?: Terminal
 }
 
-/** @param imposed the options of a command that runs as a step of another command */
+/**
+ * Builds the program with all its commands.
+ * @param imposed The fleet options to enforce when the command runs as a step of another command.
+ */
 function createProgram(init: ProgramInit, terminal: Terminal, args: readonly string[], imposed?: StepOptions): Command {
   const { release } = init
   const program = new Command('upstart')
@@ -55,7 +58,7 @@ function createProgram(init: ProgramInit, terminal: Terminal, args: readonly str
     .helpCommand('help [command]', 'show the options and examples of a command')
     .showSuggestionAfterError()
     .exitOverride()
-    // `run` prints the errors of commander in the form of all others.
+    // Commander's error output is suppressed, because `run` prints all errors in one format.
     .configureOutput({ writeOut: (text) => terminal.out(text), writeErr: () => undefined })
   const selection = new FleetSelection(program, terminal)
   const reach: Connect = async (...where) => selection.followRoots(await init.connect(...where))
@@ -94,16 +97,16 @@ function createProgram(init: ProgramInit, terminal: Terminal, args: readonly str
   return program
 }
 
-/** Options that name private keys, whatever the command. */
+/** The options that name private key files, across all commands. */
 interface KeyOptions {
   sign?: string[]
-  /** Of `sign`; that of `call` is a text. */
+  /** For `sign`, this is a list of key files. For `call`, it is a routing key and not a file. */
   key?: string[] | string
   identity?: string
   strictKeys?: boolean
 }
 
-/** Names private keys that others can read, or refuses them (SPEC C2). */
+/** Warns about private keys that other users can read, or refuses them with `--strict-keys` (SPEC C2). */
 async function checkKeys({ sign = [], key = [], identity, strictKeys }: KeyOptions, terminal: Terminal): Promise<void> {
   const paths = [...sign, ...(Array.isArray(key) ? key : []), ...(identity === undefined ? [] : [identity])]
   if (paths.length === 0) return
@@ -116,7 +119,7 @@ async function checkKeys({ sign = [], key = [], identity, strictKeys }: KeyOptio
   }
 }
 
-/** The definitions of all commands, for documentation. They cannot be run. */
+/** Returns the definitions of all commands for generating documentation. The commands cannot connect to a fleet. */
 export function programOf(): Command {
   const connect: Connect = async () => {
     throw new Error('a description has no connection')
@@ -124,14 +127,14 @@ export function programOf(): Command {
   return createProgram({ connect, release: '' }, processTerminal, [])
 }
 
-/** The credentials for a private fleet (SPEC C20). */
+/** Returns the credentials for a private fleet (SPEC C20), or undefined if none were given. */
 function credentialsOf({ ticket, identity }: { ticket?: string; identity?: string }): Credentials | undefined {
   if (ticket === undefined && identity === undefined) return undefined
   if (ticket !== undefined && identity !== undefined) return { ticket, key: identity }
   throw new Refusal('Usage', '--ticket FILE and --identity KEYFILE belong together: give both')
 }
 
-/** The command in the arguments, like `pack` or `root new`. Options may stand before it. */
+/** Finds the command in the arguments, such as `pack` or `root new`. Options may precede it. */
 function findCommand(args: readonly string[], program: Command): { name: string; command: Command } | undefined {
   let [command, name] = [program, '']
   for (const word of args.filter((one) => !one.startsWith('-'))) {
@@ -146,7 +149,7 @@ function findCommand(args: readonly string[], program: Command): { name: string;
 const hasOption = (command: Command | undefined, long: string): boolean =>
   command?.options.some((one) => one.long === long) === true
 
-/** The command that has the option, and stands after it. */
+/** For an option that was written before its command, returns the name of that command. */
 function commandOfOption(program: Command, args: readonly string[], long: string | undefined): string | undefined {
   const at = args.findIndex((one) => one === long || one.startsWith(`${long}=`))
   const after = at === -1 ? [] : args.slice(at + 1)
@@ -156,17 +159,17 @@ function commandOfOption(program: Command, args: readonly string[], long: string
     : program.commands.find((one) => after.includes(one.name()) && hasOption(one, long!))?.name()
 }
 
-/** Turns an error of commander into a refusal that names the fix. */
+/** Converts a Commander error to a refusal that suggests a fix. */
 function usageError(error: unknown, program: Command, args: readonly string[]): unknown {
   if (!(error instanceof CommanderError)) return error
   const named = findCommand(args, program)
-  // Without a command commander raises its help as an error, with a placeholder as the message.
+  // If no command is given, Commander throws its help as an error whose message is only a placeholder.
   const text =
     error.code === 'commander.help' ? 'no command given' : error.message.replace(/^error: /, '').replace(/\.?$/, '')
-  // The help lists the variable, but commander's message does not.
+  // Commander's message does not mention the environment variable that can replace the missing option.
   const missing = /^required option '([^']+)'/.exec(text)?.[1]
   const variable = named?.command.options.find(({ flags }) => flags === missing)?.envVar
-  // `upstart-peer` and other programs name the peer to connect to so.
+  // `upstart-peer` and other programs use these flags for the peer to connect to, so users may try them here.
   const isPeer = /^unknown option '--(bootstrap|join|address)\b/.test(text) && hasOption(named?.command, '--peer')
   const early = commandOfOption(program, args, /^unknown option '(--[\w-]+)'/.exec(text)?.[1])
   if (early !== undefined)
@@ -181,14 +184,17 @@ function usageError(error: unknown, program: Command, args: readonly string[]): 
   })
 }
 
-/** For `help UNKNOWN` commander prints the general help. Without the word `help` it refuses the unknown command. */
+/** Rewrites `help UNKNOWN` to `UNKNOWN`, so that Commander reports the unknown command instead of printing the general help. */
 function withoutHelp(program: Command, args: readonly string[]): readonly string[] {
   const [first, name] = args
   const isKnown = program.commands.some((command) => command.name() === name)
   return first !== 'help' || name === undefined || name.startsWith('-') || name === 'help' || isKnown ? args : [name]
 }
 
-/** `pack --version 2` is an attempt to set the version of an upgrade. Commander would print the release of upstart. */
+/**
+ * Rejects `pack --version 2` and similar attempts to set the version of an upgrade. Commander would print the release of
+ * upstart instead.
+ */
 function refuseVersion(program: Command, args: readonly string[]): void {
   const names = new Set(program.commands.map((command) => command.name()))
   const at = args.findIndex((one) => names.has(one))
@@ -199,9 +205,8 @@ function refuseVersion(program: Command, args: readonly string[]): void {
 }
 
 /**
- * Runs one command line and returns its exit code; never throws and never ends the process.
- *
- * @param args without the program's name
+ * Runs one command line and returns its exit code. It never throws and never exits the process.
+ * @param args The arguments, without the program name.
  */
 export async function run(args: readonly string[], init: ProgramInit): Promise<number> {
   const terminal = init.terminal ?? processTerminal

@@ -1,6 +1,9 @@
 /**
- * How every command of `upstart` answers (SPEC C1): text, or with `--json` one JSON object on one line. A failure is one line
- * with its cause and fix, or `{ "error": { name, message } }`, of a failed call also `executed`, and an exit code other than 0.
+ * Defines the output format that all `upstart` commands share (SPEC C1). A command prints text, or a single line of JSON with
+ * `--json`.
+ *
+ * A failure prints one line with the cause and the fix, and exits with a non-zero code. With `--json`, a failure prints `{
+ * "error": { name, message } }`, and the error of a failed call also has the field `executed`.
  */
 
 import type { Command } from 'commander'
@@ -11,17 +14,17 @@ import { bar, coloured, cut, oneLine } from '../os/text-layout.ts'
 
 export interface Answer {
   json: Record<string, unknown>
-  /** One or more lines. */
+  /** The human-readable result, which may span several lines. */
   text: string
-  /** Written unchanged in place of `text` where the output is no terminal. If it is empty, `text` is a message. */
+  /** Raw output that replaces `text` when stdout is not a terminal. If it is empty, `text` is written to stderr instead. */
   content?: string | Uint8Array
-  /** The command found something wrong: the exit code is 1. */
+  /** Whether the command found a problem, in which case it exits with 1. */
   failed?: boolean
-  /** Exit code of a command whose answer has several. @default 0, or 1 if it has failed */
+  /** The exit code, for commands that have more than two outcomes. @default 0, or 1 if `failed` is set */
   code?: number
 }
 
-/** Ends the program with this code. Its output is complete: nothing more is printed. */
+/** Thrown to exit with the given code after all output has been written. No error message is printed. */
 export class Exit extends Error {
   readonly code: number
   constructor(code: number) {
@@ -34,21 +37,21 @@ export class Exit extends Error {
 export interface Terminal {
   out(text: string | Uint8Array): void
   error(text: string): void
-  /** Width in characters; undefined in a pipe. */
+  /** Returns the terminal width in characters, or undefined if the output is a pipe. */
   columns?(): number | undefined
   rows?(): number | undefined
-  /** Shows a task and the share of it that is done (0…1) on one line, which the next call overwrites. Does nothing in a pipe. */
+  /** Shows a task and its completed fraction (0 to 1) on one line, which the next call overwrites. Does nothing in a pipe. */
   progress?(text: string, share?: number): void
-  /** The user's answer, or `otherwise` if it is empty; undefined without an interactive terminal. */
+  /** Prompts the user. Returns the input, `otherwise` if the input is empty, or undefined if the terminal is not interactive. */
   ask?(question: string, otherwise: string): Promise<string | undefined>
   colours?(): boolean
-  /** Aborts when the reader of the output has gone. Commands that repeat their output without end then do. */
+  /** Aborted when the reader closes the output. Commands that would otherwise print forever stop on this signal. */
   closed?: AbortSignal
   /** Receives the result of a command that runs as a step of another command. */
   onAnswer?(answer: Answer): void
 }
 
-/** The two outputs of the running process. */
+/** The terminal of the current process, which writes to stdout and stderr. */
 export const processTerminal: Terminal = {
   out: (text) => process.stdout.write(text),
   error: (text) => process.stderr.write(text),
@@ -72,17 +75,17 @@ export const processTerminal: Terminal = {
   colours: () => process.stdout.isTTY === true && process.stdout.hasColors()
 }
 
-/** Replaces what controls a terminal: text that other peers wrote must not. */
+/** Replaces control characters, so that text from other peers cannot manipulate the terminal. */
 const sanitized = (text: string): string => text.replace(CONTROLLING, '\u{fffd}')
 
-/** Text that is safe to print, in colours if the terminal has them. */
+/** Makes text safe to print, and adds colours if the terminal supports them. */
 export const printable = (terminal: Terminal, text: string): string =>
   terminal.colours?.() === true ? coloured(sanitized(text)) : sanitized(text)
 
-/** Only lines end in a line end. */
+/** Serializes a value as exactly one line of JSON. Characters that could be read as line breaks are escaped. */
 export const jsonLine = (value: unknown): string => `${escaped(JSON.stringify(value))}\n`
 
-/** Errors of the file system and the network are named by their code, ours by their name. */
+/** Describes an error for output. File system and network errors are identified by their code, and our own errors by their name. */
 export function failureOf(thrown: unknown): { name: string; message: string; executed?: Executed } {
   const error = blamingDisk(thrown)
   if (error instanceof CallError) return { name: error.name, message: oneLine(error.message), executed: error.executed }
@@ -91,7 +94,7 @@ export function failureOf(thrown: unknown): { name: string; message: string; exe
   return { name: code ?? name ?? 'Error', message: oneLine(message ?? String(error)) }
 }
 
-/** 2 for a wrong command line, 1 for every other failure. */
+/** Returns 2 for a usage error, and 1 for any other failure. */
 export function exitCodeOf(thrown: unknown): number {
   const error = blamingDisk(thrown)
   return error instanceof Refusal && error.code === 'Usage' ? 2 : 1
@@ -103,7 +106,7 @@ export function writeFailure(terminal: Terminal, json: boolean, error: unknown):
   else terminal.error(printable(terminal, `upstart: ${failure.name}: ${failure.message}\n`))
 }
 
-/** Has `command` call `run` with its options and arguments, and print the answer in the form that `--json` chooses. */
+/** Registers `run` as the action of `command`, and prints its result as text, or as JSON with `--json`. */
 export function withAction<Options extends object>(
   command: Command,
   terminal: Terminal,

@@ -1,12 +1,12 @@
-/** `upstart completion` (SPEC C25): completion scripts for shells, made from the defined commands and options. */
+/** Implements `upstart completion` (SPEC C25), which generates shell completion scripts from the command definitions. */
 import { type Command, InvalidArgumentError, type Option } from 'commander'
 import { type Terminal, withAction } from './command-output.ts'
 import { commandsOf } from './help.ts'
 
 interface Words {
-  /** First words: `pack`, `root`. */
+  /** Maps each top-level command, such as `pack` or `root`, to its description. */
   commands: Map<string, string>
-  /** Second words: root → new, rotate … */
+  /** Maps a command such as `root` to its subcommands, such as `new` and `rotate`. */
   subcommands: Map<string, string[]>
   options: Map<string, readonly Option[]>
   global: readonly Option[]
@@ -31,10 +31,10 @@ function wordsOf(program: Command): Words {
   }
 }
 
-/** In single quotes of a shell. */
+/** Wraps a string in single quotes for the shell. */
 const quoted = (text: string): string => `'${text.replaceAll("'", `'\\''`)}'`
 
-/** Shell code for bash and zsh: finds the command before the cursor, and the words that may follow. */
+/** Generates the code shared by bash and zsh, which finds the command before the cursor and the words that may follow it. */
 function cases({ commands, subcommands, options, global }: Words): string {
   const always = [...flagsOf(global), '--help'].join(' ')
   const all = [...options.values(), global].flat()

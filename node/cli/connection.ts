@@ -1,4 +1,4 @@
-/** Connections of commands to a fleet (SPEC C6). `node/client.ts` makes them; tests pass their own. */
+/** Helpers that connect commands to a fleet (SPEC C6). The real connections come from `node/client.ts`, and tests supply their own. */
 import { Refusal } from '../../src/errors.ts'
 import type { Trust } from '../../src/trust/trust.ts'
 import type { Client, Credentials } from '../client.ts'
@@ -52,14 +52,17 @@ export async function connected<Result>(
   }
 }
 
-/** At most so many peers are asked at once. */
+/** The maximum number of peers that `askEach` queries. */
 const MAX_ASKED = 8
-/** Time that each peer has for its answer. */
+/** How long each peer has to respond. */
 const ANSWER_TIMEOUT_MS = 5_000
 
 type Contact = Pick<PeerStatus, 'peer' | 'addresses'>
 
-/** Results of `ask` for the first 8 of these peers, in this order, without those that fail or time out. */
+/**
+ * Runs `ask` concurrently against the first `MAX_ASKED` peers that have an address. Returns the results in the same order, and
+ * omits peers that fail or time out.
+ */
 export async function askEach<Result>(
   connect: Connect,
   root: Uint8Array,
@@ -89,11 +92,11 @@ export async function askEach<Result>(
   return results.filter((result) => result !== undefined)
 }
 
-/** The address with the peer's id, which a connection needs to authenticate the peer. */
+/** Appends the peer ID to an address that lacks it. A connection needs the ID to authenticate the peer. */
 export const withPeer = (address: string, peer: string): string =>
   address.includes('/p2p/') ? address : `${address}/p2p/${peer}`
 
-/** Refuses, before anything is sent, what every peer would refuse: a document that only an earlier root covers (SPEC T14). */
+/** Refuses a document that is valid only under an earlier root (SPEC T14). Every peer would reject it, so it is not sent at all. */
 export function refuseLapsed(trust: Trust, kind: 'entry' | 'statement', bytes: Uint8Array): void {
   if (trust.covers(kind, bytes)) return
   throw new Refusal(

@@ -1,6 +1,9 @@
 /**
- * `deploy` (SPEC C63): checks, packs, signs and injects the next version of a service, and waits for the outcome. It keeps no state of
- * its own. A repeated command compares the sources with the upgrade file and with the fleet, and continues from there.
+ * Implements `deploy` (SPEC C63), which checks, packs, signs and injects the next version of a service and waits for the
+ * outcome.
+ *
+ * The command keeps no state. When it is run again, it compares the sources with the upgrade file and the fleet to find out
+ * which steps remain.
  */
 import { existsSync } from 'node:fs'
 import { readdir } from 'node:fs/promises'
@@ -31,19 +34,19 @@ export interface DeployOptions extends FleetOptions {
   undoOnFailure?: boolean
 }
 
-/** The exit codes are those of `wait`. */
+/** These exit codes have the same meaning as in `wait`. */
 const [ROLLED_BACK, WAITS_FOR_YOU] = [3, 5]
-/** So many other peers are asked for a bundle that the first peer has deleted. */
+/** The maximum number of other peers to ask for a bundle that the first peer has deleted. */
 const MAX_ASKED = 8
 
 interface Sources {
-  /** The directory of all versions, which also holds their upgrade files. */
+  /** The parent directory of all versions, which also holds their upgrade files. */
   service: string
   directory: string
   version: number
 }
 
-/** The sources in a version's directory, or the newest ones in a service's directory. */
+/** Finds the sources to deploy. `path` is the directory of one version, or of a service, in which case its newest version is used. */
 async function findSources(path: string): Promise<Sources> {
   const isVersion = (directory: string) => ['ts', 'js'].some((type) => existsSync(join(directory, `upgrade.${type}`)))
   const describe = async (service: string, directory: string): Promise<Sources> => {
@@ -59,7 +62,7 @@ async function findSources(path: string): Promise<Sources> {
   return await describe(path, join(path, newest))
 }
 
-/** Undefined if the file is missing or damaged. */
+/** Reads the signed manifest of an upgrade file. Returns undefined if the file is missing or damaged. */
 async function readEntry(path: string): Promise<Envelope<Manifest> | undefined> {
   if (!existsSync(path)) return undefined
   try {
@@ -72,13 +75,16 @@ async function readEntry(path: string): Promise<Envelope<Manifest> | undefined> 
   }
 }
 
-/** Whether two manifests come from the same sources. The results of checks and rehearsals only inform those who sign. */
+/**
+ * Returns whether two manifests come from the same sources. Check and rehearsal results are ignored, because they only inform
+ * the signers.
+ */
 function isSameUpgrade(a: Manifest, b: Manifest): boolean {
   const hashOf = ({ checked: _, rehearsed: __, ...content }: Manifest) => canonicalHash(content)
   return hashOf(a) === hashOf(b)
 }
 
-/** The advice of `pack` names its own flags, which `deploy` does not have. */
+/** Adds the flags of `deploy` to a failed check. The original advice mentions flags of `pack`, which `deploy` does not have. */
 function adviseDeployFlags(error: unknown): never {
   if (!(error instanceof Refusal) || error.code !== 'CheckFailed') throw error
   const fix =
@@ -86,6 +92,10 @@ function adviseDeployFlags(error: unknown): never {
   throw new Refusal('CheckFailed', error.message.replace(/\.$/, ''), { fix, cause: error })
 }
 
+/**
+ * One run of `deploy`. It skips the steps that are already done, and it never reports success for sources that differ from the
+ * version in the fleet.
+ */
 class Deployment {
   readonly #steps: Steps
   readonly #options: DeployOptions
@@ -139,7 +149,7 @@ class Deployment {
       )
   }
 
-  /** Fetches the earlier versions that are not here yet. @returns the flags that give them to `pack` */
+  /** Fetches the upgrade files of earlier versions that are missing locally. @returns The flags that pass those files to `pack`. */
   async #fetchParents(): Promise<string[]> {
     const parents = this.#status.log.filter(({ version }) => version < this.#sources.version)
     const flags: string[] = []
@@ -153,7 +163,7 @@ class Deployment {
     return retired === undefined ? flags : [...flags, '--retired', String(retired.version)]
   }
 
-  /** @returns the refusal if no peer has the version */
+  /** Fetches one upgrade file unless it already exists. @returns A refusal if no peer can provide it. */
   async #fetch({ version, hash }: LoggedUpgrade): Promise<Refusal | undefined> {
     const path = this.#fileOf(version)
     if ((await readEntry(path))?.hash === hash) return undefined
@@ -185,7 +195,10 @@ class Deployment {
     })
   }
 
-  /** Success must never be reported for sources that the fleet does not run. */
+  /**
+   * Throws unless the injected version was built from the local sources. Otherwise the command could report success for code
+   * that the fleet does not run.
+   */
   async #compareWithFleet({ hash }: LoggedUpgrade): Promise<void> {
     const { service, directory, version } = this.#sources
     const { envelope } = await this.#steps.connected(this.#options.peer, (connection) => connection.upgrade(hash))
@@ -204,7 +217,7 @@ class Deployment {
     })
   }
 
-  /** The sources are always checked again. An existing file with the same contents is kept, because others may have signed it. */
+  /** Packs and checks the sources on every run. An existing file with the same contents is kept, because others may have signed it. */
   async #pack(): Promise<void> {
     const { directory } = this.#sources
     const { strict, undo } = this.#options
@@ -236,7 +249,7 @@ class Deployment {
     return !(count instanceof Refusal) && entry.expires > Date.now()
   }
 
-  /** @returns the result of the command if signatures are still missing */
+  /** Signs the upgrade file with the available keys. @returns The final result of the command if signatures are still missing. */
   async #sign(): Promise<Answer | undefined> {
     const count = async () => this.#trust.signatures('targets', (await readEntry(this.#file))!)
     const { sign, signWith } = this.#options

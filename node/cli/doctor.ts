@@ -1,4 +1,4 @@
-/** `doctor` (SPEC J4): what is wrong with a peer or its host, each finding with the fix. */
+/** Implements `doctor` (SPEC J4), which finds problems with a peer or its host and suggests a fix for each. */
 import type { Command } from 'commander'
 import { Refusal } from '../../src/errors.ts'
 import type { Clock } from '../operator/doctor/clocks.ts'
@@ -11,9 +11,9 @@ import { type Answer, failureOf, type Terminal, withAction } from './command-out
 import { askEach, type Connect, type Connection, type ConnectionOptions, connected } from './connection.ts'
 import { dataOption, peerOption, readRoot, rootOption } from './options.ts'
 
-/** Neighbours whose clocks are compared with that of the peer. */
+/** The maximum number of neighbours whose clocks are compared with the peer's clock. */
 const MAX_NEIGHBOURS = 5
-/** Unreachable members that are tried from this host. */
+/** The maximum number of unreachable members that the command tries to contact from this host. */
 const MAX_UNREACHED = 3
 const SILENT = 'run "upstart doctor --data DIR" on its host; if it runs, open its port in the firewall'
 const MARKS = { good: 'ok  ', poor: 'look', bad: 'BAD ' } as const
@@ -22,7 +22,7 @@ interface DoctorOptions extends Partial<ConnectionOptions> {
   data?: string
 }
 
-/** The status, and how far the clock of the peer is ahead: half of the round trip is taken for the age of the answer. */
+/** Fetches the status and estimates how far the peer's clock is ahead. It assumes that the response is half a round trip old. */
 async function timedStatus(connection: Pick<Connection, 'status'>): Promise<Clock> {
   // The first request also opens the connection, so its time is not measured.
   await connection.status()
@@ -39,7 +39,7 @@ async function ask(connect: Connect, root: Uint8Array, peer: readonly string[], 
   const unreached = others.filter((one) => !one.connected && one.missed)
   const [neighbours, found] = await Promise.all([
     askEach(connect, root, near.slice(0, MAX_NEIGHBOURS), timedStatus),
-    // A member that answers this host is running, so only the path to it is broken.
+    // If a member responds to this host, it is running, and only the network path from the peer is broken.
     askEach(connect, root, unreached.slice(0, MAX_UNREACHED), (connection) => connection.status())
   ])
   return { own, neighbours, found, release }
@@ -48,7 +48,7 @@ async function ask(connect: Connect, root: Uint8Array, peer: readonly string[], 
 const findingsOfHost = async (data: string, asked: string | undefined): Promise<Finding[]> =>
   (await import('../operator/doctor/host-checks.ts')).hostFindings(data, asked)
 
-/** @returns the findings, and the id of the peer if it answered */
+/** Examines a running peer. @returns The findings, and the ID of the peer if it responded. */
 async function findingsOfPeer(
   connect: Connect,
   { root, peer }: DoctorOptions,
@@ -63,7 +63,7 @@ async function findingsOfPeer(
     asked = await ask(connect, rootBytes, peer!, release)
   } catch (error) {
     const { name, message } = failureOf(error)
-    // A mistake in this command says nothing of the peer.
+    // A usage error is not a finding about the peer.
     if (name === 'Usage') throw error
     if (error instanceof Refusal && name !== 'Unreachable' && error.fix !== undefined)
       return { findings: [{ about: 'answer', grade: 'bad', text: `${name}: ${error.problem}`, mend: error.fix }] }
@@ -107,7 +107,7 @@ export function doctorCommands(program: Command, terminal: Terminal, connect: Co
       const ofPeer = peer === undefined ? undefined : await findingsOfPeer(connect, options, release)
       const ofHost = data === undefined ? [] : await findingsOfHost(data, ofPeer?.peer)
       const found = [...ofHost, ...(ofPeer?.findings ?? [])]
-      // The peer and its directory report the same settings.
+      // The peer and its data directory report the same settings, so duplicate findings are removed.
       const findings = [...new Map(found.map((one) => [`${one.about} ${one.text}`, one])).values()]
       const columns = terminal.columns?.() ?? Number.POSITIVE_INFINITY
       return {

@@ -1,4 +1,7 @@
-/** `explain` (SPEC C14): why a peer waits or failed, since when, for which peers, and what an operator can do. */
+/**
+ * Implements `explain` (SPEC C14). It shows why a peer is waiting or has failed, since when, which peers it waits for, and what
+ * an operator can do.
+ */
 
 import { Refusal } from '../../src/errors.ts'
 import { type KeyNames, keyNamesFor } from '../keys/key-names.ts'
@@ -14,10 +17,10 @@ import { findNamed, LEAST_END, refuseFormer, similarPeer } from './named-peer.ts
 import { readRoot } from './options.ts'
 import { pausedText } from './status-text.ts'
 
-/** Neighbours that are asked about a peer that the peer of --peer does not know. */
+/** The maximum number of neighbours to ask when the `--peer` peer does not know the requested peer. */
 const MAX_ASKED = 8
 
-/** The status of the first peer that knows the named one: the peer of --peer, or one of its neighbours. */
+/** Finds the named peer in the status of the `--peer` peer or of one of its neighbours. Returns that status and the peer's entry. */
 async function findStatus(
   connect: Connect,
   options: ConnectionOptions,
@@ -34,7 +37,7 @@ async function findStatus(
     const addresses = first.peers.find((one) => one.peer === neighbour)?.addresses ?? []
     const [address] = addresses
     if (address === undefined) continue
-    // The refusal below lists the peers that answered.
+    // A neighbour that fails is skipped. The refusal below lists only the peers that responded.
     const status = await ask([withPeer(address, neighbour)]).catch((error: unknown) => {
       if (error instanceof Refusal) return undefined
       throw error
@@ -69,16 +72,16 @@ interface Explained {
   target: number
   phase: string
   serving: boolean
-  /** One sentence. */
+  /** Why the object is in this phase, in one sentence. */
   reason: string
   kind: string | null
   since: string | null
   waitsFor: { peer: string; doing: string }[]
   statement: PauseStatus | null
   failed: { version: number; reason: string }[]
-  /** What is known against it at its version, as a clause. */
+  /** A clause that describes why the object is unhealthy at its current version, or null if no problem is known. */
   unwell: string | null
-  /** What an operator can do, each with its command. */
+  /** The actions that an operator can take, each with its command. */
   mends: string[]
 }
 
@@ -114,7 +117,7 @@ function explainObjects(status: Status, peer: PeerStatus, unreachable: readonly 
   })
 }
 
-/** What a peer that another one waits for is doing. */
+/** Describes the current activity of a peer that another peer is waiting for. */
 function activityOf({ peers }: Status, peer: string, object: string): string {
   const known = peers.find((one) => one.peer === peer)
   if (known === undefined) return 'not known here'
@@ -166,7 +169,10 @@ function explanationText(
   return lines.map((line) => wrapped(line, columns)).join('\n')
 }
 
-/** Members that the peer waits for, or the peer itself, if no other peer reaches them. Needs the statuses of several peers (SPEC J12). */
+/**
+ * Finds members that no other peer can reach, which may explain why `peer` is waiting or missing. This compares the statuses of
+ * several peers (SPEC J12).
+ */
 async function findUnreachable(
   connect: Connect,
   { root }: ConnectionOptions,
@@ -180,7 +186,10 @@ async function findUnreachable(
   return unreachedMembers([status, ...statuses])
 }
 
-/** Peers that may reach what `about` does not: itself, the members it waits for, its group, then neighbours of the peer asked. */
+/**
+ * Returns the peers to ask about reachability, most relevant first: `about` itself, the members it waits for, the rest of its
+ * group, and the neighbours of the queried peer.
+ */
 function witnesses(asked: Status, about: PeerStatus): PeerStatus[] {
   const awaited = new Set(Object.values(about.objects).flatMap((one) => one.why?.peers ?? []))
   const rank = ({ peer, group, connected }: PeerStatus): number => {

@@ -1,4 +1,4 @@
-/** The options of `finish` (SPEC X12). Its code is loaded only when it runs. */
+/** Defines the options of `finish` (SPEC X12). The implementation in `finish.ts` is loaded only when the command runs. */
 import { type Command, Option } from 'commander'
 import { type Terminal, withAction } from './command-output.ts'
 import type { Connect } from './connection.ts'

@@ -1,4 +1,7 @@
-/** `finish` (SPEC X12): gives up the rollback of a server's version, so that every member runs its `finish` hook. */
+/**
+ * Implements `finish` (SPEC X12). It gives up the ability to roll back a version of a server, after which every member runs its
+ * `finish` hook.
+ */
 import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal } from '../../src/errors.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
@@ -18,15 +21,15 @@ export interface FinishOptions extends StatementOptions {
   interval: number
 }
 
-/** One server on one peer. */
+/** A server object together with the peer that runs it. */
 interface Member {
   peer: PeerStatus
   object: string
 }
 
-/** The most peers that a message names. */
+/** The maximum number of peers that a message lists by name. */
 const MAX_NAMED = 3
-/** The exit codes of `upstart wait`. */
+/** These exit codes have the same meaning as in `upstart wait`. */
 const CODES = { done: 0, 'waits for you': 5, 'time is over': 6 } as const
 
 const listObjects = ({ servers = [] }: LoggedUpgrade): string[] =>
@@ -43,7 +46,10 @@ function namePeers(peers: readonly Pick<PeerStatus, 'peer' | 'name'>[]): string 
   return `${names.slice(0, MAX_NAMED).join(', ')}${more}`
 }
 
-/** Without a name, this is the version that members run, because they do not leave a version before it is finished. */
+/**
+ * Selects the upgrade to finish. The default is the oldest unfinished version, because members do not upgrade past a version
+ * until it is finished.
+ */
 async function chooseUpgrade(name: string | undefined, ask: AskStatus): Promise<LoggedUpgrade> {
   const status = await ask()
   const { log } = status
@@ -67,7 +73,7 @@ async function chooseUpgrade(name: string | undefined, ask: AskStatus): Promise<
   return chosen
 }
 
-/** @throws Refusal unless the version has a `finish` hook, is in force, and runs on all members */
+/** @throws Refusal unless the version has a `finish` hook, has not been replaced, and runs on all members. */
 function checkFinishable(status: Status, upgrade: LoggedUpgrade): void {
   const { version, hash } = upgrade
   if (listObjects(upgrade).length === 0)
@@ -105,14 +111,17 @@ function checkFinishable(status: Status, upgrade: LoggedUpgrade): void {
 }
 
 interface Reading {
-  /** Undefined while members go on by themselves. */
+  /** The outcome, or undefined while the members are still making progress on their own. */
   outcome: 'done' | 'waits for you' | undefined
   text: string
   done: number
   of: number
 }
 
-/** How far the members are with `finish`. A member leaves a version that is not replaced only after it has finished it. */
+/**
+ * Reports how many members have run the `finish` hook. A member on a later version counts as finished unless this version was
+ * replaced, because it could not have upgraded otherwise.
+ */
 export function readFinish(status: Status, upgrade: LoggedUpgrade): Reading {
   const { version, hash } = upgrade
   const members = listMembers(status, upgrade)

@@ -1,4 +1,7 @@
-/** The commands that consist of other commands (SPEC C61): `fleet`, `host`, `deploy` and `renew`. Each loads its code when it runs. */
+/**
+ * Defines the commands that are built from other commands (SPEC C61): `fleet`, `host`, `deploy` and `renew`. Each
+ * implementation is loaded only when its command runs.
+ */
 import { type Command, Option } from 'commander'
 import { Refusal } from '../../src/errors.ts'
 import type { Architecture } from '../fleet/host-archive.ts'

@@ -1,4 +1,4 @@
-/** The manual entries of the commands in `fleet-commands.ts`. */
+/** The help entries for the commands in `fleet-commands.ts`. */
 export const FLEET_ENTRIES = {
   'fleet new': {
     summary: 'create a fleet in this directory',

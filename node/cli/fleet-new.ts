@@ -1,6 +1,6 @@
 /**
- * `fleet new` and `fleet stop` (SPEC C62). Every step of `fleet new` is skipped if its result exists, so the command never replaces a
- * key or a root, and a repeated command continues where the last one stopped.
+ * Implements `fleet new` and `fleet stop` (SPEC C62). `fleet new` skips every step whose result already exists. It therefore
+ * never replaces a key or a root, and running it again resumes where it stopped.
  */
 import { createPublicKey } from 'node:crypto'
 import { existsSync } from 'node:fs'
@@ -70,7 +70,10 @@ export async function createFleet(invocation: Invocation, name: string, options:
   }
 }
 
-/** The context file is written last, because its existence means that all of this is complete. */
+/**
+ * Creates the keys, the root and the operator's ticket. The context file is written last, because its existence marks the setup
+ * as complete.
+ */
 async function writeFleet(invocation: Invocation, name: string, file: string): Promise<FleetContext> {
   const directory = join(dirname(file), FLEET_DIRECTORY)
   const pathOf = (one: string): string => join(directory, one)
@@ -100,7 +103,7 @@ async function writeFleet(invocation: Invocation, name: string, file: string): P
   })
 }
 
-/** `keygen` writes the private key first, and may have been interrupted before the public key. */
+/** Recreates a missing public key file. `keygen` writes the private key first, and may have been interrupted after that. */
 async function writePublicKey(key: string): Promise<void> {
   const text = createPublicKey(await readFile(key, 'utf8')).export({ format: 'pem', type: 'spki' })
   await writeWhole(`${key}.pub`, Buffer.from(text))
@@ -119,7 +122,7 @@ async function startPracticeFleet(invocation: Invocation, context: FleetContext,
   const steps = new Steps({ ...invocation, context: () => context }, { root, ...context.credentials })
   const names = Array.from({ length: count }, (_, index) => `${group}-${index + 1}`)
   const peers = new Map(names.map((name) => [name, new LocalPeer(context.pathOf(name))]))
-  // Ports change with every start, so a peer can only join through those that are running now.
+  // Ports change on every start, so a peer can join only through peers that are currently running.
   const addresses = new Map<string, string>()
   for (const [name, peer] of peers) if (await peer.isRunning()) addresses.set(name, await peer.readAddress())
   for (const [name, peer] of peers) {
@@ -147,7 +150,7 @@ async function startPracticeFleet(invocation: Invocation, context: FleetContext,
 }
 
 export async function stopPracticeFleet(context: FleetContext): Promise<Answer> {
-  // A peer is recorded before the context file lists it, so the records are what counts.
+  // A peer's process file is written before the context file lists the peer, so the process files are the complete list.
   const records = (await readdir(context.pathOf(''))).filter((name) => name.endsWith('.process'))
   const names = records.map((name) => name.replace(/\.process$/, '')).sort()
   if (names.length === 0 && context.hosts.some(({ ssh }) => ssh !== undefined))

@@ -1,6 +1,7 @@
 /**
- * Decides which fleet a command acts on (SPEC C60). A flag wins over a variable, and a variable wins over the context file. If a flag or
- * a variable names the root of another fleet, nothing is taken from the context file, so that its keys never sign for that fleet.
+ * Decides which fleet a command acts on (SPEC C60). Flags take precedence over environment variables, which take precedence
+ * over the context file. If a flag or a variable selects the root of a different fleet, the context file is ignored entirely,
+ * so that its keys never sign for that fleet.
  */
 import { existsSync, statSync } from 'node:fs'
 import { dirname, join, relative, resolve } from 'node:path'
@@ -16,7 +17,7 @@ import { readTrust, type SigningOptions } from './options.ts'
 
 export const CONTEXT_FILE = 'upstart-fleet.yaml'
 
-/** The options that say which fleet is meant, and who acts on it. */
+/** The options that select the fleet and identify the operator. */
 export interface FleetOptions extends SigningOptions {
   root: string
   peer?: string[] | undefined
@@ -26,7 +27,7 @@ export interface FleetOptions extends SigningOptions {
 
 export type StepOptions = { [Name in keyof FleetOptions]?: FleetOptions[Name] | undefined }
 
-/** Commands that sign with keys of the context file, in addition to all those that make a statement with the operator's keys. */
+/** The role whose keys each command takes from the context file. All other commands that sign a statement use the operator role. */
 const ROLES: Readonly<Record<string, SigningRole>> = {
   deploy: 'release',
   undo: 'release',
@@ -36,7 +37,10 @@ const ROLES: Readonly<Record<string, SigningRole>> = {
 }
 
 const hasOption = (command: Command, long: string): boolean => command.options.some((option) => option.long === long)
-/** The `--root` of `root new` lists key holders. It differs from the others in having no variable. */
+/**
+ * Returns whether the command takes a root file. The `--root` option of `root new` lists keys instead, and is recognized by
+ * having no environment variable.
+ */
 const takesRoot = (command: Command): boolean =>
   command.options.some(({ long, envVar }) => long === '--root' && envVar !== undefined)
 const roleOf = (command: Command): SigningRole | undefined =>
@@ -46,7 +50,7 @@ const changesFleet = (command: Command): boolean =>
   ['inject', 'lock', 'unlock', 'rotate'].includes(command.name()) ||
   command.parent?.name() === 'host'
 
-/** The nearest context file in the working directory or above it. */
+/** Finds the nearest context file in the working directory or one of its parents. */
 function findContextFile(): string | undefined {
   for (let directory = resolve('.'); ; directory = dirname(directory)) {
     const file = join(directory, CONTEXT_FILE)
@@ -55,7 +59,10 @@ function findContextFile(): string | undefined {
   }
 }
 
-/** Anyone can put a file into a shared directory such as /tmp, and the file decides which hosts receive signed commands. */
+/**
+ * Refuses a context file that belongs to another user, unless that user is root. Anyone can create a file in a shared directory
+ * such as /tmp, and the file decides which hosts receive signed commands.
+ */
 function checkOwner(file: string): string {
   const { uid } = statSync(file)
   if (uid === 0 || uid === process.getuid?.()) return file
@@ -69,7 +76,7 @@ export const contextOption = (): Option =>
     'UPSTART_CONTEXT'
   )
 
-/** Fills in the options of a command from the context file, and names the fleet that the command changes. */
+/** Fills in a command's missing options from the context file, and prints which fleet the command is about to change. */
 export class FleetSelection {
   readonly #program: Command
   readonly #terminal: Terminal
@@ -94,7 +101,7 @@ export class FleetSelection {
     const named = this.#program.getOptionValue('context') as string | undefined
     const file = named === 'none' ? undefined : named || findContextFile()
     if (file === undefined) return
-    // The YAML parser is loaded only where there is a file to read.
+    // The YAML parser is loaded only if there is a file to read.
     const { FleetContext } = await import('../fleet/context-file.ts')
     this.#found = await FleetContext.read(file)
     for (const command of takers) command.setOptionValueWithSource('root', this.#found.root, 'config')
@@ -104,7 +111,7 @@ export class FleetSelection {
     const root = command.getOptionValue('root') as string | undefined
     if (!takesRoot(command) || root === undefined) return
     const found = this.#found
-    // Without a context file the fleet is named on terminals only, so that existing scripts see the output that they know.
+    // Without a context file, the fleet is printed only on a terminal, so that the output stays the same for existing scripts.
     const isNamed = changesFleet(command) && (found !== undefined || this.#terminal.columns?.() !== undefined)
     if (found === undefined && !isNamed) return
     const { fleet } = await readTrust(root)
@@ -121,8 +128,8 @@ export class FleetSelection {
   }
 
   /**
-   * Keeps the context's root file current, so that commands without a connection, such as `sign`, know the keys of a newer root.
-   * The client verifies each root against the one before it.
+   * Keeps the context's root file up to date, so that offline commands such as `sign` know the keys of a newer root. The client
+   * verifies each root against its predecessor.
    */
   followRoots(connection: Connection): Connection {
     const file = this.context?.root
@@ -132,7 +139,7 @@ export class FleetSelection {
       const trust = await readRoots()
       const stored = await readTrust(file)
       const isNewer = trust.fleet === stored.fleet && trust.root.version > stored.root.version
-      // A read-only checkout is no reason to fail, because this command already has the newer root.
+      // A failed write, for example in a read-only checkout, is not fatal, because this command already has the newer root.
       const refusal = isNewer ? await writeWhole(file, encodeRoots(trust)).catch(toRefusal) : undefined
       if (refusal !== undefined) this.#terminal.error(printable(this.#terminal, `note: ${refusal.problem}\n`))
       return trust
@@ -155,7 +162,7 @@ export class FleetSelection {
     }
     fill(this.#program, 'ticket', context.credentials.ticket)
     fill(this.#program, 'identity', context.credentials.identity)
-    // A command with a data directory is about the peer of that directory, which need not be the first host.
+    // A command with `--data` acts on the peer in that directory, which may not be the first host in the context file.
     if (given.data !== undefined) return
     if (command.name() === 'leave' && command.args.length === 0 && given.peer === undefined)
       throw new Refusal('Usage', 'no peer is named that should leave', { fix: 'give its name: upstart leave NAME' })
@@ -165,7 +172,7 @@ export class FleetSelection {
   }
 }
 
-/** For a command that another command runs as a step: it gets exactly these options, whatever the variables say. */
+/** Forces the fleet options of a command that runs as a step of another command. Environment variables cannot override them. */
 export function imposeFleet(program: Command, options: StepOptions): void {
   program.hook('preSubcommand', (_, command) => {
     for (const one of [command, ...command.commands].filter(takesRoot))

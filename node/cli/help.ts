@@ -1,22 +1,22 @@
 /**
- * The manual of `upstart` (SPEC C23, C24): the order of the commands, their examples, and the fields of their answers to
- * `--json`. `upstart help` and docs/commands.md are made from it and from the definitions of the commands.
+ * The help content of `upstart` (SPEC C23, C24): the order of the commands, their examples, and the fields of their `--json`
+ * output. `upstart help` and docs/commands.md are generated from this file and from the command definitions.
  */
 import type { Command, HelpConfiguration } from 'commander'
 import { FLEET_ENTRIES } from './fleet-help.ts'
 
 export interface Entry {
-  /** A few words, for the list of all commands. */
+  /** A short description for the list of all commands. */
   summary: string
-  /** Command line without `upstart` → what it does. */
+  /** Maps an example command line, without the leading `upstart`, to its description. */
   examples: Readonly<Record<string, string>>
-  /** Field of the answer to `--json` → its meaning. A field with `?` may be missing. */
+  /** Maps each field of the `--json` output to its meaning. A name that ends in `?` marks an optional field. */
   answer: Readonly<Record<string, string>>
-  /** A command that has the same options, beside those of its own, for docs/commands.md. */
+  /** Another command whose options this command also accepts. docs/commands.md refers to it instead of repeating them. */
   like?: string
 }
 
-/** Fields that many answers have. */
+/** The fields that appear in the output of many commands. */
 export const COMMON_ANSWER = {
   hash: 'SHA-256 of the signed document; other commands accept it as a name',
   path: 'the file or directory that the command wrote, signed or checked',
@@ -31,7 +31,7 @@ export const COMMON_ANSWER = {
 }
 const { hash, path, version, fleet, peer, data, answer, signatures, threshold, notes } = COMMON_ANSWER
 
-/** Fields of every command that makes a statement. */
+/** The output fields of every command that signs a statement. */
 export const STATEMENT_ANSWER: Entry['answer'] = {
   what: 'kind of the statement',
   'hash?': hash,
@@ -552,7 +552,7 @@ const COMMAND_LINE: Record<string, Entry> = {
   }
 }
 
-/** Has `help`, too. */
+/** The title of the last chapter, which also lists the `help` command. */
 export const LAST_CHAPTER = 'The command line itself'
 
 export const CHAPTERS: Readonly<Record<string, Readonly<Record<string, Entry>>>> = {
@@ -567,7 +567,7 @@ export const CHAPTERS: Readonly<Record<string, Readonly<Record<string, Entry>>>>
 
 export const ENTRIES: Readonly<Record<string, Entry>> = Object.assign({}, ...Object.values(CHAPTERS))
 
-/** The list of all commands shows their arguments, but not whether they have options. */
+/** Configures the command list to show the arguments of each command, but no `[options]` placeholder. */
 export const HELP: HelpConfiguration = {
   subcommandTerm: (command) =>
     [
@@ -577,7 +577,7 @@ export const HELP: HelpConfiguration = {
   showGlobalOptions: true
 }
 
-/** Commands without subcommands, by their whole names: `pack`, `root new`. */
+/** Returns all commands that have no subcommands, keyed by their full names, such as `pack` and `root new`. */
 export function commandsOf(program: Command, before = ''): Map<string, Command> {
   return new Map(
     program.commands.flatMap((one) => {

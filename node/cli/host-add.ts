@@ -18,7 +18,7 @@ export interface AddOptions extends HostOptions {
   force?: boolean
 }
 
-/** The exit code of `wait` for the same situation. */
+/** This exit code has the same meaning as in `wait`. */
 const WAITS_FOR_YOU = 5
 export const NEXT_ROSTER = 'the log of every member has "the next roster may come" (upstart logs CLASS --data DIR)'
 
@@ -27,7 +27,7 @@ interface Candidate {
   state: HostState
   name: string
   group: string
-  /** Its entry in the context file, if it was added before. */
+  /** The host's entry in the context file, if it was added before. */
   listed: FleetHost | undefined
 }
 
@@ -45,7 +45,7 @@ export async function addHosts(
   if (destinations.length > 1 && (options.address !== undefined || options.set?.some((one) => one.startsWith('name='))))
     throw new Refusal('Usage', '--address and --set name=… describe one host', { fix: 'add the hosts one by one' })
   steps.signingFor('operator')
-  // All hosts are examined first, so that a typing error in the last one changes nothing on the first one.
+  // All hosts are examined before any is changed, so that a typo in the last destination leaves the first host untouched.
   const candidates: Candidate[] = []
   for (const destination of new Set(destinations))
     candidates.push(await examine(setup, new RemoteHost(destination), options.group))
@@ -55,7 +55,7 @@ export async function addHosts(
 
   const hosts: FleetHost[] = []
   for (const candidate of candidates) hosts.push(await prepare(setup, candidate))
-  // The ids of all new peers are known now, so each of them can name the others as its bootstrap peers.
+  // The IDs of all new peers are known now, so each peer can list the others as its bootstrap peers.
   for (const [index, candidate] of candidates.entries())
     await start(setup, candidate, hosts[index]!, options.force === true)
   for (const host of hosts) await setup.awaitPeer(host, false)
@@ -104,16 +104,16 @@ async function examine(setup: HostSetup, remote: RemoteHost, wantedGroup: string
   return { remote, state, name, group: present ?? wantedGroup ?? listed?.group ?? setup.context.name, listed }
 }
 
-/** Whether the listed destination is another machine than the examined one, and still has the peer. */
+/** Returns whether the peer still exists at its listed destination, and that destination is a different machine from the examined one. */
 async function isElsewhere(listed: FleetHost, { peer, bootId }: HostState): Promise<boolean> {
   const there = await new RemoteHost(listed.ssh!).inspect().catch(toRefusal)
   return !(there instanceof Refusal) && there.peer === peer && there.bootId !== bootId
 }
 
-/** Installs and admits a host, and records it. */
+/** Installs upstart-peer on a host, issues its ticket, and records the host in the context file. */
 async function prepare(setup: HostSetup, candidate: Candidate): Promise<FleetHost> {
   const { remote, name, group, listed } = candidate
-  // A peer that has run keeps its release, because a new release needs the precautions of `host update`.
+  // A peer that has already run keeps its release, because changing the release needs the precautions of `host update`.
   const isInstalled = candidate.state.hasStore ? false : await setup.install({ name }, remote, candidate.state)
   if (isInstalled) candidate.state = await setup.inspect(remote)
   const { state } = candidate
@@ -133,7 +133,10 @@ async function prepare(setup: HostSetup, candidate: Candidate): Promise<FleetHos
   return host
 }
 
-/** A ticket that was revoked is replaced only after `host remove`, so that a repeated command never admits a compromised host again. */
+/**
+ * Issues a ticket unless the host has a valid one. A revoked ticket is replaced only after `host remove`, so that rerunning the
+ * command never readmits a compromised host.
+ */
 async function admit(setup: HostSetup, { remote, state, name }: Candidate, wasRemoved: boolean): Promise<void> {
   const { steps } = setup
   const known = await readTrust(setup.options.root)
@@ -168,7 +171,7 @@ async function admit(setup: HostSetup, { remote, state, name }: Candidate, wasRe
       ...(ticket?.classes ?? []).flatMap((one) => ['--class', one]),
       ...Object.entries(ticket?.labels ?? {}).flatMap(([label, value]) => ['--label', `${label}=${value}`])
     ]
-    // A peer that has never run has no revocation that the number of its ticket would have to exceed.
+    // A peer that has never run cannot have a revoked ticket, so there is no need to ask the fleet for the next ticket number.
     const asked = { peer: state.hasStore ? peer : [], ...steps.signingFor('admission') }
     const { json } = await steps.runSilently(['admit', state.peer!, ...limits, '-o', out], asked)
     const { signatures, threshold } = json as { signatures: number; threshold: number }
@@ -198,12 +201,15 @@ async function start(
     setup.say(host, restarts ? 'restarting the peer' : 'starting the peer')
     await remote.start()
   }
-  // A new peer is not waited for here, because its servers may need the hosts after it for a quorum.
+  // Only restarted peers are awaited here. The servers of a new peer may need the remaining hosts to form a quorum.
   if (restarts) await setup.awaitPeer(host, !isForced)
   await remote.enableBackups()
 }
 
-/** @returns the hosts that have to wait for a later roster */
+/**
+ * Adds the hosts to the roster of their group. A group with a replicated class accepts only one new member at a time.
+ * @returns The hosts that have to wait for a later roster.
+ */
 async function signRoster(setup: HostSetup, hosts: readonly FleetHost[]): Promise<FleetHost[]> {
   const { steps, context } = setup
   const { group } = hosts[0]!

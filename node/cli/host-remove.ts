@@ -1,4 +1,7 @@
-/** `host remove` (SPEC C66): takes a peer out of its group and its fleet, revokes its ticket, and disables it. Its data stays. */
+/**
+ * Implements `host remove` (SPEC C66), which removes a peer from its group and fleet, revokes its ticket, and disables it. Its
+ * data is kept.
+ */
 import { Refusal, toRefusal } from '../../src/errors.ts'
 import { type FleetHost, peerOfHost } from '../fleet/context-file.ts'
 import { isGone } from '../operator/peer-status.ts'
@@ -80,7 +83,10 @@ async function letLeave(setup: HostSetup, host: FleetHost, { peers }: Status, is
     throw new Refusal('StillNeeded', obstacle, { fix: 'run this command again, or give --failed' })
 }
 
-/** An exclusion ends the member's permit, which is safe only if the member will not serve again. Only the operator knows that. */
+/**
+ * Removes a peer that cannot leave by itself. Excluding a member cancels its permit, which is safe only if the member never
+ * serves again. The operator has to confirm that with `--failed`.
+ */
 async function exclude(
   setup: HostSetup,
   host: FleetHost,
@@ -92,14 +98,14 @@ async function exclude(
   const record = peers.find((one) => one.peer === id)
   const roster = rosters.find(({ members }) => members.includes(id))
   const others = roster?.members.filter((member) => member !== id) ?? []
-  // An earlier run of this command, or `upstart leave`, has already taken it out.
+  // An earlier run of this command, or `upstart leave`, has already removed the peer.
   if (others.length === 0 && (record === undefined || record.left || (isGone(record) && record.excluded))) return
   if (!hasFailed && record?.left !== true)
     throw new Refusal('Unreachable', `${host.name} does not respond, so it cannot leave by itself`, {
       fix: 'start it, or give --failed if it will never serve again'
     })
   const options = { peer: setup.addressesWithout(id), ...steps.signingFor('operator') }
-  // After an interrupted attempt the newest roster no longer names the peer, but an earlier one did.
+  // After an interrupted attempt, the newest roster may no longer list the peer, so the group is taken from the context file.
   const { group, number } = roster ?? rosters.find((one) => one.group === host.group) ?? {}
   if (hasFailed && group !== undefined)
     await steps.runBriefly(['exclude', id, '--group', group, '--roster', String(number)], options)

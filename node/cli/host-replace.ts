@@ -1,7 +1,9 @@
 /**
- * `host replace` (SPEC C67): moves a peer to another host, or restores it on a host that has lost its disk. The peer keeps its id, so
- * no roster changes. The old copy is stopped before the backup is made and loses its key before the new copy starts, so two copies
- * never serve, and a planned move loses no acknowledged write.
+ * Implements `host replace` (SPEC C67), which moves a peer to another host, or restores it on a host that has lost its disk.
+ * The peer keeps its ID, so no roster changes.
+ *
+ * The old copy is stopped before the backup is taken, so a planned move loses no acknowledged write. Its key is removed before
+ * the new copy starts, so two copies never serve at the same time.
  */
 import { spawn } from 'node:child_process'
 import { Refusal, toRefusal } from '../../src/errors.ts'
@@ -52,7 +54,7 @@ export async function replaceHost(
       fix: `stop that peer, and move ${state.configuration!.data} away there`
     })
 
-  // Once the peer may have served on the new host, its data there is the newest, and must never be restored over.
+  // If the peer may already have served on the new host, the data there is the newest and must not be overwritten by a restore.
   const hasMoved = state.hasStore && (isSameHost || state.isEnabled || state.isActive)
   if (!hasMoved) {
     await setup.install({ name: newName }, remote, state)
@@ -86,7 +88,7 @@ interface Target {
   state: HostState
 }
 
-/** Brings the peer's data to the new host, and makes sure that the old host does not serve it again. */
+/** Transfers the peer's data to the new host, and ensures that the old host never serves it again. */
 async function transfer(
   setup: HostSetup,
   old: FleetHost,
@@ -102,7 +104,7 @@ async function transfer(
       fix: `write ${old.ssh} for both`
     })
   const data = state?.peer === id && state.hasStore ? state.configuration!.data : undefined
-  // An interrupted attempt has restored the data and retired the old key.
+  // An earlier, interrupted attempt has already restored the data and retired the old key.
   if (state?.hasStore === true && state.peer === undefined && target.state.hasStore) return
   if (data === undefined) await checkLost(setup, old, backup, found)
   else if (backup !== undefined && state!.isActive)
@@ -119,7 +121,7 @@ async function transfer(
     await source.backUp(data!)
   }
   if (data !== undefined) {
-    // The backups of earlier releases contain neither of these.
+    // Backups from earlier releases contain neither the ticket nor the configuration, so both are copied separately.
     const ticket = await setup.findTicket(state!)
     await target.remote.copyConfiguration(source)
     if (ticket !== undefined) await target.remote.writeFile(state!.ticketFile, ticket.text)
@@ -136,14 +138,14 @@ async function transfer(
   // On a host that has only lost its disk, systemd keeps trying to start the peer.
   if (target.state.isEnabled) await target.remote.disable()
   const report = await target.remote.restore()
-  // The report says what is lost, which is nothing after a final backup.
+  // The report lists lost writes. It is not shown after a final backup, which loses nothing.
   if (backup !== undefined) setup.steps.say(report.replaceAll(/^/gm, '  '))
   if (data !== undefined) await source.retireKey(data)
   else if (found instanceof Refusal)
     setup.notes.push(`${old.ssh} could not be reached; make sure that its peer never starts again`)
 }
 
-/** @throws Refusal unless there is a backup, and the old peer is down as far as this machine and the fleet can tell */
+/** @throws Refusal unless a backup was given and neither this machine nor the fleet can reach the old peer. */
 async function checkLost(
   setup: HostSetup,
   old: FleetHost,
@@ -170,7 +172,7 @@ async function checkLost(
     })
 }
 
-/** @param backup a directory on this machine, or `DESTINATION:DIRECTORY` on another host */
+/** Streams a backup as a tar archive. @param backup A directory on this machine, or `DESTINATION:DIRECTORY` on another host. */
 function openBackup(backup: string): Source {
   const [, destination, path] = /^([^/]+):(\/.*)$/.exec(backup) ?? []
   if (destination !== undefined) return new RemoteHost(destination).readDirectory(path!)
@@ -183,7 +185,7 @@ function openBackup(backup: string): Source {
   )
 }
 
-/** The restored configuration was written for the old host. */
+/** Checks the restored configuration for addresses and paths that were specific to the old host. */
 function checkSettings(setup: HostSetup, host: FleetHost, state: HostState, isSameHost: boolean): void {
   const { announce, listen, allow } = state.configuration!
   const { address, set = [] } = setup.options

@@ -20,7 +20,7 @@ export interface HostOptions extends FleetOptions {
   archive?: string
   address?: string
   set?: string[]
-  /** The bound of each wait, in ms. */
+  /** The timeout for each wait, in milliseconds. */
   for: number
 }
 
@@ -28,17 +28,21 @@ const PORT = 4001
 /** A peer joins through any one of its bootstrap addresses, so a few are enough. */
 const BOOTSTRAP_PEERS = 3
 const MACHINES: Readonly<Record<string, Architecture>> = { x86_64: 'x64', aarch64: 'arm64' }
-/** Phases in which an object is not on its way to another version. */
+/** The phases in which an object is not actively switching to another version. */
 const SETTLED_PHASES = new Set(['idle', 'waiting', 'fetching'])
 
 const withoutPeer = (address: string): string => address.replace(/\/p2p\/.*/, '')
 
+/**
+ * The shared state of one `host` command: the fleet's context, the options, and the notes for the final report. Its methods
+ * compare the host with the desired state where they can, so that an interrupted command can be run again.
+ */
 export class HostSetup {
   readonly steps: Steps
   readonly context: FleetContext
   readonly options: HostOptions
   readonly notes: string[] = []
-  /** Archive → its checksum, for the archives that this command has used. */
+  /** Caches the checksum of each archive that this command has used, keyed by path. */
   readonly #checksums = new Map<string, string>()
 
   constructor(invocation: Invocation, options: HostOptions) {
@@ -60,7 +64,7 @@ export class HostSetup {
     this.steps.say(`> ${host.name}: ${step}`)
   }
 
-  /** The host that has this name or this ssh destination, among the current hosts first. */
+  /** Finds a host by name or ssh destination. Current hosts take precedence over removed hosts. */
   findHost(text: string): FleetHost {
     const { hosts, removedHosts, name } = this.context
     const found = [...hosts, ...removedHosts].find((host) => host.name === text || host.ssh === text)
@@ -78,20 +82,20 @@ export class HostSetup {
     return found
   }
 
-  /** The addresses of the fleet's peers, except for those of one peer. */
+  /** Returns the addresses of all peers of the fleet except the given peer. */
   addressesWithout(peer?: string): string[] {
     const all = new Set([...(this.options.peer ?? []), ...this.context.addresses])
     return [...all].filter((address) => peerOfHost({ address }) !== peer)
   }
 
-  /** The name for the peer on a new host: that of `--set name=…`, or else the host's name in the ssh destination. */
+  /** Returns the name for the peer on a new host: the value of `--set name=…`, or else the host name in the ssh destination. */
   nameFor(remote: RemoteHost): string {
     const name = this.#setting('name') ?? remote.ssh.alias.replaceAll(':', '-').replace(/^-+/, '')
     if (peerNameSchema.safeParse(name).success) return name
     throw new Refusal('Usage', `${name} cannot be the name of a peer`, { fix: 'give another one with --set name=NAME' })
   }
 
-  /** The address at which other peers and the commands reach a host, without the id of its peer. */
+  /** Returns the address at which other peers and commands reach a host, without the peer ID. */
   async addressFor(remote: RemoteHost, state: HostState): Promise<string> {
     const { address } = this.options
     if (address !== undefined && !/^\/(ip4|ip6|dns|dns4|dns6)\/[^/\s]+\/tcp\/\d+$/.test(address))
@@ -105,7 +109,7 @@ export class HostSetup {
     return `/${isIP(host) === 0 ? 'dns4' : `ip${isIP(host)}`}/${host}/tcp/${port}`
   }
 
-  /** @throws Refusal unless a peer of this fleet can run on the host */
+  /** Reads the state of a host. @throws Refusal if a peer of this fleet cannot run there. */
   async inspect(remote: RemoteHost): Promise<HostState> {
     const state = await remote.inspect()
     const { destination } = remote.ssh
@@ -127,9 +131,10 @@ export class HostSetup {
   }
 
   /**
-   * Installs the fleet's archive unless the host has it. Hosts that are added later get the archive that the first hosts got.
-   * @param isRebuilt whether the archive is built again from this release of upstart
-   * @returns whether anything was installed
+   * Installs the fleet's archive unless the host already has it. The archive is cached, so hosts that are added later get the
+   * same release as the first hosts.
+   * @param isRebuilt Whether to rebuild the archive from the running release of upstart.
+   * @returns Whether anything was installed.
    */
   async install(
     host: Pick<FleetHost, 'name'>,
@@ -176,7 +181,7 @@ export class HostSetup {
       await remote.writeFile(configuration!.root, bytes)
   }
 
-  /** The newest ticket on a host that is for its peer and for this fleet. */
+  /** Returns the newest ticket on a host that matches both its peer and this fleet. */
   async findTicket({ tickets, peer }: HostState) {
     const { fleet } = await readTrust(this.options.root)
     const own = tickets.flatMap((text) => {
@@ -188,13 +193,13 @@ export class HostSetup {
   }
 
   /**
-   * Writes the configuration. The name, the group and the ticket's path are written only for a peer that is new on its host.
-   * @returns whether the configuration changed
+   * Writes the peer's configuration. The name, group and ticket path are written only if the peer is new on its host.
+   * @returns Whether the configuration changed.
    */
   async configure(host: FleetHost, remote: RemoteHost, state: HostState, isNew: boolean): Promise<boolean> {
     const { addresses, removedHosts } = this.context
     const { bootstrap = [], listen } = state.configuration ?? {}
-    // Addresses that the user has added by hand are not known here, and are never stale.
+    // Only addresses from the context file can be stale. An address that the user added by hand never triggers a rewrite.
     const known = new Set([...addresses, ...removedHosts.map(({ address }) => address)].map(withoutPeer))
     const isStale = bootstrap.some((address) => known.has(withoutPeer(address)) && !addresses.includes(address))
     const others = addresses.filter((address) => address !== host.address).slice(0, BOOTSTRAP_PEERS)
@@ -222,12 +227,15 @@ export class HostSetup {
     return this.options.set?.find((setting) => setting.startsWith(`${name}=`))?.slice(name.length + 1)
   }
 
-  /** The status of exactly this host's peer, or the reason why it does not respond. */
+  /** Returns the status of this host's own peer, or a refusal that explains why it does not respond. */
   statusOf(host: FleetHost): Promise<Status | Refusal> {
     return this.steps.statusAt([host.address])
   }
 
-  /** Waits until a peer has joined its fleet and, if `isServing`, until its objects serve. A server serves when it is ready. */
+  /**
+   * Waits until a peer has joined its fleet and, if `isServing` is set, until its objects are serving. A server counts as
+   * serving when it is ready.
+   */
   async awaitPeer(host: FleetHost, isServing: boolean): Promise<Status> {
     let status: Status | Refusal | undefined
     this.say(host, `waiting until the peer ${isServing ? 'serves' : 'has joined'}`)
@@ -248,8 +256,9 @@ export class HostSetup {
   }
 
   /**
-   * Stopping a peer takes no permit from its group. So it first waits until all other members serve and none of them is upgrading.
-   * A peer that does not respond is already down, and stopping it takes nothing from its group.
+   * Waits until it is safe to stop a peer: all other members of its group are serving and no member is upgrading. This check is
+   * needed because stopping a peer bypasses the group's permits. If the peer does not respond, it is already down and there is
+   * nothing to wait for.
    */
   async awaitGroup(host: FleetHost): Promise<void> {
     const obstacle = await this.steps.waitUntilClear(this.options.for, async () => {
@@ -267,7 +276,7 @@ export class HostSetup {
   }
 }
 
-/** Why the peer of this status must not stop now, or undefined if it may. */
+/** Returns the reason why the peer that reported this status must not stop now, or undefined if it may stop. */
 export function findUnsettledMember({ peer: own, peers, rosters }: Status, group: string): string | undefined {
   const { members = [], excluded = [] } = rosters.find((roster) => roster.group === group) ?? {}
   for (const id of new Set([own, ...members.filter((member) => !excluded.includes(member))])) {

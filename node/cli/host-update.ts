@@ -1,4 +1,4 @@
-/** `host update` (SPEC C68): installs a release of upstart-peer on one host after the other, and stops at the first host that fails. */
+/** Implements `host update` (SPEC C68), which installs a release of upstart-peer on one host at a time and stops at the first failure. */
 import { Refusal } from '../../src/errors.ts'
 import { type FleetHost, peerOfHost } from '../fleet/context-file.ts'
 import { INSTALLER } from '../fleet/remote-host.ts'
@@ -53,7 +53,8 @@ async function updateHost(setup: HostSetup, host: FleetHost, isForced: boolean):
   const isInstalled = await setup.install(host, remote, state, true)
   const restarted = isInstalled || state.needsRestart
   if (restarted) {
-    // Earlier releases do not read a delivered ticket, and the new release may be one of them.
+    // The newest ticket is written to the ticket file, because this may be a downgrade to a release that cannot read tickets
+    // delivered through the fleet.
     const ticket = await setup.findTicket(state)
     if (ticket !== undefined && ticket.text !== state.tickets[0]) await remote.writeFile(state.ticketFile, ticket.text)
     await setup.configure(host, remote, state, false)
@@ -64,7 +65,7 @@ async function updateHost(setup: HostSetup, host: FleetHost, isForced: boolean):
       setup.say(host, 'restarting the peer')
       await remote.start()
     }
-    // This also runs if nothing has changed, so that a repeated command does not pass the host at which the last one stopped.
+    // This also runs if nothing changed, so that rerunning the command does not skip the host on which the last run failed.
     const { release } = await setup.awaitPeer(host, !isForced)
     return { name: host.name, release, restarted }
   } catch (error) {

@@ -1,4 +1,4 @@
-/** Where a context file describes the fleet, `init` advises one `deploy` in place of the commands that `deploy` consists of. */
+/** The commands that `deploy` runs. If the fleet has a context file, `init` suggests a single `deploy` instead of these commands. */
 import type { Answer } from './command-output.ts'
 
 const DEPLOYED = ['check', 'pack', 'inject'].map((name) => `upstart ${name} `)
@@ -8,7 +8,8 @@ export function adviseDeploy(answer: Answer): Answer {
   const isReplaced = (command: string): boolean => DEPLOYED.some((prefix) => command.startsWith(prefix))
   const last = next?.findLastIndex(isReplaced) ?? -1
   if (next === undefined || last < 0) return answer
-  // Commands that prepare the hosts stand between `pack` and `inject`, and have to come before the deployment.
+  // Commands that prepare the hosts come between `pack` and `inject`. `deploy` takes the position of `inject`, so that they
+  // still run first.
   const advised = next.with(last, `upstart deploy ${directory}`).filter((command) => !isReplaced(command))
   const asLines = (commands: readonly string[]): string => commands.map((command) => `next: ${command}`).join('\n')
   return {

@@ -1,4 +1,7 @@
-/** `upstart init --again 2` (SPEC C45): after a rollback the corrected version begins with the sources of the one that was rolled back. */
+/**
+ * Implements `upstart init --again N` (SPEC C45). After a rollback, it copies the sources of the rolled-back version into a new
+ * version, where the author can fix them.
+ */
 import { existsSync } from 'node:fs'
 import { cp, readdir, readFile, writeFile } from 'node:fs/promises'
 import { join, relative } from 'node:path'
@@ -15,7 +18,11 @@ export interface BegunAgain {
   notes: string[]
 }
 
-/** @param service directory of all versions @param upgrades all of them, ascending */
+/**
+ * Writes the new version.
+ * @param service The parent directory of all versions.
+ * @param upgrades All upgrades of the fleet, in ascending order.
+ */
 export async function beginAgain(
   service: string,
   upgrades: readonly Envelope<Manifest>[],
@@ -36,7 +43,7 @@ export async function beginAgain(
       fix: 'copy the sources there'
     })
   const undo = join(source, 'undo')
-  // It names versions, and copies of their files.
+  // A complete hand-written rollback is not copied, because it refers to specific versions and contains copies of their files.
   const isWritten = ['upgrade.ts', 'upgrade.js'].some((name) => existsSync(join(undo, name)))
   const filter = (path: string): boolean => !isWritten || (path !== undo && !path.startsWith(`${undo}/`))
   await cp(source, directory, { recursive: true, verbatimSymlinks: true, filter }).catch(unwritable(directory))
@@ -71,16 +78,16 @@ function undoneVersion(upgrades: readonly Envelope<Manifest>[], again: number): 
   })
 }
 
-/** Classes that a version after the rollback has changed. */
+/** Returns the classes of the rolled-back version that a later version has changed since the rollback. */
 function changedSince(upgrades: readonly Envelope<Manifest>[], { hash, content }: Envelope<Manifest>): string[] {
   const rollback = upgrades.findIndex((one) => one.content.replaces?.includes(hash) === true)
   const later = upgrades.slice(rollback + 1).flatMap((one) => one.content.classes.map(({ to }) => to))
   return [...new Set(later)].filter((name) => content.classes.some(({ from }) => from === name))
 }
 
-/** `upgrade.ts` of the next version. */
+/** Rewrites the text of `upgrade.ts` for the new version. */
 function corrected(text: string, again: number, version: number): { text: string; notes: string[] } {
-  // It may have brought a version again itself.
+  // The copied version may itself have been created with `--again`, so any existing `again` field is removed first.
   const first = text.replace(/\s*\bagain:\s*\d+,?/, '')
   const numbered = first.replace(new RegExp(`\\bversion:\\s*${again}\\b`), `version: ${version},\n  again: ${again}`)
   const notes = numbered === first ? [`write "version: ${version}, again: ${again}" into upgrade.ts`] : []

@@ -1,4 +1,7 @@
-/** The fleet that `upstart init` adds a running service to (SPEC C31): its versions so far, and the peer that is installed on this host. */
+/**
+ * Inspects the fleet to which `upstart init` adds an existing service (SPEC C31): its versions so far, and the peer installed
+ * on this host.
+ */
 import { existsSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
 import { attempt, Refusal } from '../../src/errors.ts'
@@ -13,14 +16,14 @@ import { readRoot } from './options.ts'
 const INSTALLED = '/etc/upstart-peer/peer.yaml'
 
 export interface InstalledPeer {
-  /** The path of its configuration file. */
+  /** The path of the peer's configuration file. */
   file: string
   root: string
   data: string
   values: Readonly<Record<string, unknown>>
 }
 
-/** The peer that `scripts/deploy/install` has set up on this host, if it belongs to a fleet. */
+/** Returns the peer that `scripts/deploy/install` has set up on this host, or undefined if there is none or it has no root yet. */
 export function findInstalledPeer(): InstalledPeer | undefined {
   const file = resolve(process.env['UPSTART_PEER_CONFIG'] ?? INSTALLED)
   const read = existsSync(file) ? attempt(() => readFile(file)) : undefined
@@ -37,7 +40,7 @@ interface FleetOptions {
   running?: boolean
 }
 
-/** @returns no history if the service is version 1 of its fleet */
+/** Finds the existing versions of the fleet. The result has no history if the service becomes version 1. */
 export async function findHistory(
   connect: Connect,
   upgrades: string,
@@ -64,7 +67,10 @@ export async function findHistory(
   return { history: await historyOfFleet(connect, upgrades, options, terminal), notes: [] }
 }
 
-/** The commands that prepare the peer of this host before the version is injected, and the ones that hand over the data afterwards. */
+/**
+ * Returns the commands that configure the local peer before the version is injected (`peer`), and the commands that hand over
+ * the data afterwards (`adopt`).
+ */
 export function listHostCommands(setup: HostSetup, installed: InstalledPeer | undefined) {
   const flagsOf = (settings: Record<string, readonly string[]>): string[] =>
     Object.entries(settings).flatMap(([flag, values]) => values.map((value) => `--${flag} ${quoted(value)}`))
@@ -77,7 +83,7 @@ export function listHostCommands(setup: HostSetup, installed: InstalledPeer | un
   }
   const { file, values, data } = installed
   const labels = Object.entries(values['labels'] ?? {}).map((pair) => pair.join('='))
-  // A flag replaces the whole list in the file.
+  // A flag replaces the entire list in the configuration file, so the existing values have to be repeated.
   const merged = (before: unknown, added: readonly string[]): string[] =>
     added.length === 0 ? [] : [...new Set([...(Array.isArray(before) ? before.map(String) : []), ...added])]
   const flags = flagsOf({

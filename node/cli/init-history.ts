@@ -1,4 +1,4 @@
-/** The versions that the next one follows (SPEC C27): those of the fleet, or those in the given files. */
+/** Finds the versions that precede a new version (SPEC C27), either by asking the fleet or from the given upgrade files. */
 
 import { existsSync } from 'node:fs'
 import { mkdir } from 'node:fs/promises'
@@ -12,12 +12,12 @@ import { type Connect, connected } from './connection.ts'
 import { fetchUpgrade } from './inject.ts'
 import { readRoot } from './options.ts'
 
-/** What the next version replaces, and why. */
+/** The versions that the new version has to replace, and why. */
 export interface Replacement {
   hashes: ReadonlySet<string>
-  /** `failed`: it works on no known peer. */
+  /** `failed` means that the version does not work on any known peer. */
   cause: 'aborted' | 'failed'
-  /** Peers wait for the data of a service, and the version could not be installed on that. */
+  /** Whether the version failed to install on data that peers were adopting from a service. */
   isAdopted: boolean
 }
 
@@ -26,7 +26,7 @@ interface FleetOptions {
   peer?: string[]
 }
 
-/** The versions that the next one follows. */
+/** The versions that precede the new version. */
 export interface History {
   paths: readonly string[]
   replacement: Replacement
@@ -37,8 +37,9 @@ type Known = Pick<Status, 'log' | 'health' | 'peers'>
 const NONE: Replacement = { hashes: new Set(), cause: 'aborted', isAdopted: false }
 
 /**
- * The first aborted version that no later one replaces, and all its successors (SPEC R1). Else the newest one, if it works on no peer:
- * peers that failed to install it, or wait for the data of a service with it, would not get past it.
+ * Determines which versions the new version has to replace (SPEC R1). These are the first aborted version that has not been
+ * replaced yet, and all its successors. If there is no such version, the newest version is replaced if it works on no peer,
+ * because the peers on which it failed could never get past it.
  */
 export function replacementFor(status: Known): Replacement {
   const { log } = status
@@ -51,12 +52,15 @@ export function replacementFor(status: Known): Replacement {
   return hasFailed && !works ? { hashes: new Set([newest.hash]), cause: 'failed', isAdopted } : NONE
 }
 
-/** How a version does on all known peers. */
+/** Summarizes how a version is doing on all known peers. */
 function fateOf({ health = [], peers }: Known, version: number) {
   const known = health.flatMap(({ versions }) => versions.filter((one) => one.version === version))
   const objects = peers.flatMap((one) => Object.values(one.objects))
   const isAdopted = objects.some(({ why, reason }) => why?.kind === 'adoption' && findPhrase(reason, 'adoptionFailed'))
-  /** Peers without state begin with the newest version. The others take each one, unless a later one replaces it. */
+  /**
+   * A peer without state can skip to the newest version. A peer with state has to install every version that is not replaced,
+   * so a failure blocks it.
+   */
   const isBarred = objects.some((one) => one.version > 0 && one.failed.some((failure) => failure.version === version))
   return {
     isAdopted,
@@ -66,7 +70,7 @@ function fateOf({ health = [], peers }: Known, version: number) {
   }
 }
 
-/** Whether the newest version is at fault where it works on some peers only is for its author to say. */
+/** Warns if the newest version works on some peers but blocks others. Only its author can tell whether the version is at fault. */
 function failureNotes(status: Known): string[] {
   const { version = 0, aborted = true } = status.log.at(-1) ?? {}
   const { works, isBarred } = fateOf(status, version)
@@ -76,7 +80,7 @@ function failureNotes(status: Known): string[] {
   ]
 }
 
-/** Fetches the upgrades of the fleet into the directory of the service, unless their files exist. */
+/** Downloads the fleet's upgrade files into the service directory, and skips files that already exist. */
 export async function historyOfFleet(
   connect: Connect,
   service: string,
@@ -113,7 +117,7 @@ function forkRefusal(fork: Status['fork']): Refusal {
   )
 }
 
-/** The branches of a fork have one version number, so the upgrade that replaces them must name their hashes. */
+/** Explains how to resolve a fork. Its branches share a version number, so the replacing upgrade has to list their hashes. */
 function forkNotes(fork: Status['fork']): string[] {
   if (fork.length === 0) return []
   const names = fork.map(({ hash }) => `'${hash.slice(0, 12)}'`).join(', ')
@@ -122,7 +126,7 @@ function forkNotes(fork: Status['fork']): string[] {
   ]
 }
 
-/** The files given. Whether one of them was aborted is known only to a peer, if there is one to ask. */
+/** Builds the history from the given files. Only a peer knows whether a version was aborted, so a peer is asked if one was specified. */
 export async function historyOfFiles(
   connect: Connect,
   paths: readonly string[],

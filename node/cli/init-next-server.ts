@@ -1,4 +1,7 @@
-/** `upstart init --running` and `--parent` for servers (SPEC X14): the next version begins with the recipe and the files of the last one. */
+/**
+ * Implements `upstart init --running` and `--parent` for servers (SPEC X14). The new version starts as a copy of the previous
+ * version's recipe and files.
+ */
 import { existsSync } from 'node:fs'
 import { cp } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -14,11 +17,15 @@ import type { RunningClass } from './previous-sources.ts'
 export interface NextServers {
   sources: Sources
   notes: string[]
-  /** Copies the files of the servers to the new sources. @returns their paths */
+  /** Copies the servers' files into the new source directory, and returns their paths. */
   copyFiles(directory: string): Promise<string[]>
 }
 
-/** @param service the directory of all versions @throws Refusal unless all classes are servers whose sources are there */
+/**
+ * Prepares the sources of the next version.
+ * @param service The parent directory of all versions.
+ * @throws Refusal unless every class is a server whose sources are in that directory.
+ */
 export async function beginNextServers(
   service: string,
   version: number,
@@ -74,7 +81,7 @@ async function readServer({ upgrade, version, steps }: RunningClass, service: st
       fix: `copy the sources of version ${version} there`
     })
   const places = placesOf(upgrade.schedule.when)
-  // Members of a cluster go one at a time, although their first installation did not.
+  // Cluster members upgrade one at a time, even though their first installation had no such limit.
   const hosts = places.kind === 'where' ? { labels: places.labels, areGroups: true } : undefined
   return { upgrade, recipe, hosts, steps, source }
 }

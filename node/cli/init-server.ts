@@ -1,4 +1,7 @@
-/** `upstart init --server` (SPEC X14): describes version 1 of a server from its unit, its process, or the options. */
+/**
+ * Implements `upstart init --server` (SPEC X14), which derives the first version of a server from its systemd unit, its
+ * process, or the options.
+ */
 
 import { existsSync, readFileSync, statSync } from 'node:fs'
 import { basename, join, relative, resolve } from 'node:path'
@@ -48,7 +51,7 @@ const isDirectory = (path: string): boolean => statSync(path, { throwIfNoEntry: 
 const RETITLED =
   'the process has overwritten its command line, and perhaps its variables, too; add those that it needs with --env NAME=VALUE'
 
-/** The unit says how the server is started, and the process says what it has opened since. */
+/** Combines the facts from the unit, which says how the server is started, with those from the process, which shows what it has opened. */
 async function findFacts({ service, pid, unit }: ServiceOptions): Promise<ServiceFacts> {
   const ofUnit = unit === undefined ? NO_FACTS : await factsOfUnit(unit)
   const running = pid === undefined ? NO_FACTS : await factsOfProcess(pid, service && resolve(service))
@@ -63,7 +66,10 @@ async function findFacts({ service, pid, unit }: ServiceOptions): Promise<Servic
   }
 }
 
-/** Servers often run in the directory of their data. So that directory is packed only if the program lies in it. */
+/**
+ * Returns the directory to pack with the server, if any. Servers often run in their data directory, so the working directory is
+ * packed only if it contains the program.
+ */
 function findOwnFiles({ service }: ServiceOptions, { directory }: ServiceFacts, program: string): string | undefined {
   if (service === undefined)
     return directory !== undefined && program.includes('/') && isInside(directory, resolve(directory, program))
@@ -75,7 +81,10 @@ function findOwnFiles({ service }: ServiceOptions, { directory }: ServiceFacts, 
   })
 }
 
-/** Asks for what the options and the facts leave open. @throws Refusal that names the missing options, with the guesses */
+/**
+ * Prompts for the values that neither the options nor the detected facts provide.
+ * @throws Refusal without a terminal. It lists the missing options with suggested values.
+ */
 async function readAnswers(options: ServiceOptions, facts: ServiceFacts, terminal: Terminal) {
   const missing: string[] = []
   const ask = async (question: string, guess: string, flags: string): Promise<string> => {
@@ -107,7 +116,7 @@ async function readAnswers(options: ServiceOptions, facts: ServiceFacts, termina
   })
 }
 
-/** The sources of `version` are written to `directory`. */
+/** Generates the sources and the host setup for a server. The caller writes the sources to `directory`. */
 export async function describeServer(
   options: ServiceOptions,
   { directory, version }: { directory: string; version: number },
@@ -161,17 +170,17 @@ export async function describeServer(
 }
 
 const PLAIN = /^[\w@%+=:,./-]+( [\w@%+=:,./-]+)*$/
-/** What a shell does beyond starting one program. */
+/** Matches shell operators, which indicate that a command does more than start one program. */
 const OPERATORS = /[;|&<>()`\n]/
 
-/** The command with the paths that it has under a peer, and with the variables whose values are in the bundle. */
+/** Rewrites the command to use the paths that apply under a peer, and to export the variables whose values are stored in the bundle. */
 function placeCommand(service: RunningService): ServerCommand {
   const { command, directory, environment } = service
   const moved = placed(
     service,
     command.startsWith(`${directory}/`) ? `./${command.slice(directory.length + 1)}` : command
   )
-  // A peer chooses PORT for a program, but not for a server.
+  // A peer assigns PORT to a program but not to a server, so a server keeps its original value.
   const port = Object.entries(environment).filter(([name]) => name === 'PORT')
   const variables = [...variablesOf(service).bundled, ...port].map(
     ([name, value]) => `${name}=${quoted(placed(service, value))}`
@@ -182,7 +191,7 @@ function placeCommand(service: RunningService): ServerCommand {
   return variables.length === 0 ? start : `export ${variables.join(' ')}; ${start}`
 }
 
-/** A larger file is hardly a configuration. */
+/** Files larger than this are unlikely to be configuration files, and are not searched for data paths. */
 const MAX_SETTINGS_BYTES = 1024 * 1024
 
 function adviseOnPlaces(service: RunningService, needs: readonly string[]): string[] {

@@ -1,4 +1,4 @@
-/** `upstart init --service` (SPEC C31): writes version 1 of a service that runs already, which packs and runs it as it is. */
+/** Implements `upstart init --service` (SPEC C31), which generates a first version that packs and runs an existing service unchanged. */
 import { existsSync, statSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { dirname, join, relative, resolve } from 'node:path'
@@ -57,21 +57,21 @@ export function withServiceOptions(command: Command): Command {
   return command
 }
 
-/** Whether the options are about a running service. */
+/** Returns whether any option describes an existing service. */
 export const isOfService = (options: ServiceOptions): boolean =>
   [options.service, options.command, options.port, options.writes, options.pid, options.unit].some(
     (given) => given !== undefined
   )
 
-/** What is known, and what is guessed. */
+/** The detected facts about a service, and guesses for what could not be detected. */
 interface Known {
-  /** The directory with its code. A program that is installed on the host may have none. */
+  /** The directory that contains the service's code. It may be undefined for a program that is installed system-wide. */
   own: string | undefined
   facts: ServiceFacts
   guessed: ServiceFacts
 }
 
-/** Without a terminal there is no answer. */
+/** Prompts the user, and returns undefined if there is no terminal. */
 type Ask = NonNullable<Terminal['ask']>
 
 async function findFacts({ service, pid, unit, command }: ServiceOptions, ask: Ask | undefined): Promise<Known> {
@@ -89,7 +89,7 @@ async function findFacts({ service, pid, unit, command }: ServiceOptions, ask: A
   const facts: ServiceFacts = {
     ...ofUnit,
     ...ofProcess,
-    // A process may have overwritten its command line.
+    // The unit's command takes precedence, because a process may have overwritten its command line.
     ...(ofUnit.command === undefined ? {} : { command: ofUnit.command }),
     environment: { ...ofProcess.environment, ...ofUnit.environment },
     writes: [...ofUnit.writes, ...ofProcess.writes],
@@ -97,7 +97,7 @@ async function findFacts({ service, pid, unit, command }: ServiceOptions, ask: A
   }
   const { findSystemProgram } = await import('../authoring/scaffold/bundled-program.ts')
   const isInstalled = (pid ?? unit) !== undefined && findSystemProgram(command ?? facts.command ?? '') !== undefined
-  // A packaged service runs in the root directory, or in the directory of its data.
+  // A service from a system package runs in the root directory or in its data directory, so there is no code directory to copy.
   if (
     service === undefined &&
     isInstalled &&
@@ -118,7 +118,7 @@ async function findFacts({ service, pid, unit, command }: ServiceOptions, ask: A
   return { own: absolute, facts, guessed: await guessFacts(absolute) }
 }
 
-/** For a service that runs in the root directory, as daemons do, or whose unit names none. */
+/** Prompts for the code directory of a service that runs in the root directory, as daemons do, or whose unit sets no working directory. */
 async function askDirectory({ command = '' }: ServiceFacts, ask: Ask | undefined): Promise<string> {
   const paths = command
     .split(' ')
@@ -133,13 +133,16 @@ async function askDirectory({ command = '' }: ServiceFacts, ask: Ask | undefined
 
 export interface Described {
   service: RunningService
-  /** What its author has to know. */
+  /** Remarks to show to the user. */
   notes: readonly string[]
 }
 
 const NO_DATA_FOUND = `. No data was found, but a service may open its files only when it writes; give --writes ${NOTHING} only if it has no data`
 
-/** Asks for what the options and the facts leave open. @throws Refusal that names the missing options, with the guesses */
+/**
+ * Prompts for the values that neither the options nor the detected facts provide.
+ * @throws Refusal without a terminal. It lists the missing options with suggested values.
+ */
 async function readAnswers(options: ServiceOptions, { own, facts, guessed }: Known, terminal: Terminal) {
   const [{ guessData }, { isInside }, { quoted }, { outermost }] = await Promise.all([
     import('../authoring/scaffold/service-facts.ts'),
@@ -148,7 +151,7 @@ async function readAnswers(options: ServiceOptions, { own, facts, guessed }: Kno
     import('../authoring/scaffold/running-service.ts')
   ])
   const missing: string[] = []
-  /** Without a terminal the flags are missing, and the guess is what they should say. */
+  /** Without a terminal, this records the flags as missing and continues with the guess. */
   const ask = async (question: string, guess: string, flags: string): Promise<string> => {
     const answer = await terminal.ask?.(question, guess)
     if (answer === undefined) missing.push(flags)
@@ -181,7 +184,10 @@ async function readAnswers(options: ServiceOptions, { own, facts, guessed }: Kno
   return { command, port, writes: paths, isOne, unnamed }
 }
 
-/** @param files where the files of the service are written */
+/**
+ * Describes the service from the options, the detected facts and the user's input.
+ * @param files The directory to which the service's files will be copied.
+ */
 export async function readService(options: ServiceOptions, files: string, terminal: Terminal): Promise<Described> {
   const known = await findFacts(options, terminal.ask)
   const { own, facts } = known
@@ -216,7 +222,7 @@ export async function readService(options: ServiceOptions, files: string, termin
   return { service, notes: [...facts.notes, ...notes, ...advice] }
 }
 
-/** `--env NAME=VALUE` sets a variable that the service does not have yet. */
+/** Returns the variables that `--env NAME=VALUE` adds to the service's environment. */
 export const givenValues = ({ env = [] }: ServiceOptions): Record<string, string> =>
   Object.fromEntries(
     env
@@ -224,7 +230,10 @@ export const givenValues = ({ env = [] }: ServiceOptions): Record<string, string
       .map((one) => [one.slice(0, one.indexOf('=')), one.slice(one.indexOf('=') + 1)])
   )
 
-/** Services read this file beside their code. It does not travel, so that hosts get its variables in another way. */
+/**
+ * Reads the `.env` file next to the service's code. The file is not included in the bundle by default, so its variables have to
+ * reach the hosts in another way.
+ */
 async function dotenvOf(directory: string, { include = [] }: ServiceOptions): Promise<Record<string, string>> {
   const file = join(directory, '.env')
   if (include.includes('.env') || !existsSync(file)) return {}

@@ -1,4 +1,4 @@
-/** `upstart init --undo` (SPEC C27): the sources of the way back from a version that was packed without one. */
+/** Implements `upstart init --undo` (SPEC C27), which generates rollback sources for a version that was packed without a rollback. */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { Refusal } from '../../src/errors.ts'
@@ -14,13 +14,13 @@ import {
 import { isProgram, moduleFor, programOf, type RunningClass, runningOf } from './previous-sources.ts'
 
 export interface Undone {
-  /** Directory of the service, with the sources of its versions. */
+  /** The service directory, which contains the sources of all versions. */
   service: string
   version: number
-  /** Upgrade file of the version. */
+  /** The upgrade file of the version to roll back. */
   path: string
   classes: readonly ClassUpgrade[]
-  /** The classes in force before it, by name. */
+  /** The classes that were current before that version, keyed by name. */
   before: ReadonlyMap<string, RunningClass>
 }
 
@@ -55,7 +55,10 @@ export async function undoSources(
   return { sources: { ...formerSources(version, running, programs), ...shipped }, classes: [...running, ...programs] }
 }
 
-/** The module of a simulation object of the version. Where it has none, there is one that passes every call on, for its author to correct. */
+/**
+ * Returns the module path of one of the version's simulation objects. If the version has none, this generates a stub that
+ * forwards every call, for the author to adapt.
+ */
 async function simulationOf(
   { service, version, path }: Undone,
   upgrade: ClassUpgrade,

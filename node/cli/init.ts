@@ -1,4 +1,7 @@
-/** `upstart init` (SPEC C27): writes the sources of a first or next version, which pass `check` and `pack` as they are; `undo` (C37). */
+/**
+ * Implements `upstart init` (SPEC C27), which generates the sources of a first or next version. The generated sources pass
+ * `check` and `pack` unchanged. This file also registers `undo` (SPEC C37).
+ */
 import { existsSync, statSync } from 'node:fs'
 import { chmod, mkdir, writeFile } from 'node:fs/promises'
 import { basename, dirname, join, relative, resolve } from 'node:path'
@@ -32,7 +35,7 @@ interface InitOptions extends ServiceOptions {
   undo?: boolean
   again?: number
   repack?: boolean
-  /** A context file describes the fleet. */
+  /** Whether a context file describes the fleet. */
   hasContext?: boolean
   client?: string
   replicated?: boolean
@@ -49,7 +52,7 @@ function checkName(name: string): void {
     throw new Refusal('Usage', `--class ${name}: write a name like ShoppingCart, of letters and digits`)
 }
 
-/** Refuses to overwrite a directory. */
+/** Writes the sources to a new directory, and refuses if the directory exists. */
 async function writeSources(directory: string, sources: Sources): Promise<string[]> {
   if (existsSync(directory))
     throw new Refusal('Usage', `${directory} exists`, {
@@ -88,7 +91,7 @@ async function openAll(paths: readonly string[]): Promise<LocatedUpgrade[]> {
   return files.sort((a, b) => a.envelope.content.version - b.envelope.content.version)
 }
 
-/** The classes in force after these upgrades, by name. */
+/** Returns the classes that are current after these upgrades, keyed by name. */
 async function classesAfter(
   files: readonly LocatedUpgrade[],
   replaced: readonly LocatedUpgrade[]
@@ -107,7 +110,10 @@ async function classesAfter(
   return classes
 }
 
-/** The class that a rollback has brought back: its author's sources are those of the earlier version. */
+/**
+ * If a rollback has restored this class, returns the earlier version that it came from, because the author's sources belong to
+ * that version.
+ */
 function broughtBack(
   upgrade: ClassUpgrade,
   { replaces }: Manifest,
@@ -117,7 +123,7 @@ function broughtBack(
   const file = files.find(({ envelope }) => envelope.content.version === release)
   const found = file?.envelope.content.classes.find(({ to }) => to === upgrade.to)
   if (file === undefined || found === undefined) return undefined
-  // That version may be the rollback of a server itself.
+  // The earlier version may itself be the rollback of a server.
   const original = findDowngrade(found) === undefined ? undefined : broughtBack(found, file.envelope.content, files)
   const { object } = original?.upgrade ?? found
   return { version: release!, path: file.path, ...original, upgrade: { ...upgrade, object } }
@@ -132,7 +138,7 @@ async function stepsFrom(files: readonly LocatedUpgrade[], replaced: readonly Lo
   )
 }
 
-/** The versions that the next one must replace (SPEC R2). It needs the whole log for that. */
+/** Returns the versions that the new version must replace (SPEC R2). Replacing a version requires the upgrade files of all versions. */
 function versionsToReplace(files: readonly LocatedUpgrade[], { replacement }: History): LocatedUpgrade[] {
   const replaced = files.filter(({ envelope }) => replacement.hashes.has(envelope.hash))
   const first = files[0]!.envelope.content.version
@@ -169,7 +175,7 @@ function chooseClasses(
 }
 
 async function writeNext(service: string, history: History, options: InitOptions): Promise<Answer> {
-  // Loads the compiler, which other commands do without.
+  // These modules are loaded on demand. They import the compiler, which other commands do not need.
   const { copyFiles, isProgram, programOf, runningOf } = await import('./previous-sources.ts')
   const { canHaveForms } = await import('../authoring/scaffold/form-scaffold.ts')
   const files = await openAll(history.paths)
@@ -247,7 +253,11 @@ interface NextClasses {
   replaces: readonly number[]
 }
 
-/** @param how whether the classes only come again, describe their changes by forms, or have simulation objects of their own */
+/**
+ * Generates the sources of the next version.
+ * @param how `repacked` packs the same classes again, `formed` describes their changes with forms, and `simulated` uses
+ * hand-written simulation objects.
+ */
 async function sourcesOf(
   { version, running, programs, replaces }: NextClasses,
   how: 'repacked' | 'formed' | 'simulated'
@@ -261,7 +271,7 @@ async function sourcesOf(
   return nextVersion(version, running, programs, replaces)
 }
 
-/** The way back from the newest version, as the next one. */
+/** Writes a new version that rolls back the newest version. */
 async function writeUndo(service: string, history: History): Promise<Answer> {
   const [{ copyFiles }, { undoSources }] = await Promise.all([
     import('./previous-sources.ts'),
@@ -320,7 +330,7 @@ async function writeUndo(service: string, history: History): Promise<Answer> {
   })
 }
 
-/** The corrected version after a rollback. */
+/** Writes a copy of a rolled-back version as the next version (`--again`). */
 async function writeAgain(service: string, { paths, notes }: History, { again }: InitOptions): Promise<Answer> {
   const { beginAgain } = await import('./init-again.ts')
   const files = await openAll(paths)
@@ -334,7 +344,7 @@ async function writeAgain(service: string, { paths, notes }: History, { again }:
   return answerOf({ ...begun, next: commands, replaces: [], notes: [...notes, ...begun.notes] })
 }
 
-/** Why a version is replaced. */
+/** The phrase that explains each reason for replacing a version. */
 const CAUSES: Readonly<Record<Replacement['cause'], string>> = {
   aborted: 'was aborted',
   failed: 'does not work on any peer'
@@ -356,12 +366,12 @@ interface Written {
   version: number
   classes: readonly string[]
   files: readonly string[]
-  /** The next commands. */
+  /** The commands to run next. */
   next: readonly string[]
-  /** Versions that it replaces. */
+  /** The versions that this version replaces. */
   replaces: readonly number[]
   notes: readonly string[]
-  /** Of a service that runs already: what it writes, and the path that this has in the state. */
+  /** For an existing service, the paths that it writes to and their names in the state directory. */
   data?: readonly ServiceData[]
 }
 
@@ -409,7 +419,7 @@ async function firstSources(names: readonly string[], { replicated }: InitOption
   return (await import('../authoring/scaffold/scaffold.ts')).firstVersion(names)
 }
 
-/** The commands that pack and inject a version. A new root is proposed only where no fleet is known. */
+/** Returns the commands that pack and inject a version. They include creating a root only if no fleet is known. */
 async function firstCommands(directory: string, { root }: InitOptions, version = 1, parents: readonly string[] = []) {
   const installed = root === undefined ? (await import('./init-fleet.ts')).findInstalledPeer()?.root : undefined
   const hasFleet = root !== undefined || installed !== undefined || parents.length > 0
@@ -427,7 +437,7 @@ async function firstCommands(directory: string, { root }: InitOptions, version =
   ]
 }
 
-/** The first version of a service that runs already, or of a server. It follows the versions that the fleet has. */
+/** Writes the first version of an existing service or server. Its number follows the fleet's newest version. */
 async function writeRunning(
   connect: Connect,
   upgrades: string,
@@ -478,7 +488,10 @@ async function describeService(
   return { service, sources: await serviceSources(service, version), notes, setup }
 }
 
-/** @param commands pack the version, and the last one injects it */
+/**
+ * Writes the sources and copies the service's files.
+ * @param commands The commands that pack and inject the version. The last command must be `inject`.
+ */
 async function writeService(
   upgrades: string,
   { directory, version }: VersionPlace,
@@ -492,13 +505,13 @@ async function writeService(
     import('../authoring/scaffold/server-scaffold.ts'),
     import('./init-fleet.ts')
   ])
-  // The names of the data depend on what lies next to the code, so they are fixed before anything is written.
+  // The data names depend on the files next to the code, so they are determined before anything is written.
   const [data, { host }] = [dataOf(service), variablesOf(service)]
   const files = await writeSources(directory, sources)
   const hasFiles = service.hasFiles || service.program !== undefined
   const copying = hasFiles ? copyService(service, directory, upgrades) : Promise.resolve<string[]>([])
   const notes = await copying.catch(async (error: unknown) => {
-    // Half of the files would be taken for all of them.
+    // A partial copy could be mistaken for a complete one.
     await removeTree(directory)
     throw error
   })
@@ -523,20 +536,20 @@ async function writeService(
   })
 }
 
-/** Writes the values that this host has beside the versions. @returns the command that brings them to their place */
+/** Writes this host's variable values to a file in the service directory. @returns The command that installs the file at its final path. */
 async function writeVariables(upgrades: string, { file, text }: HostVariables, data?: string): Promise<string[]> {
   if (text === null) return []
   const draft = join(upgrades, basename(file))
   await writeFile(draft, text, { mode: 0o600 }).catch(unwritable(draft))
-  // An earlier file keeps its mode.
+  // `writeFile` does not change the mode of an existing file.
   await chmod(draft, 0o600)
-  // The user of the peer has to read the file.
+  // The peer's user has to be able to read the file, so it gets the owner of the data directory.
   const place = [data, data && dirname(data)].find((path) => path !== undefined && existsSync(path))
   const owner = place === undefined ? '' : `-o ${statSync(place).uid} `
   return [`install -D -m 600 ${owner}${relative('.', draft)} ${file}`]
 }
 
-/** @throws Refusal if options ask for different things, of which all but one would be ignored */
+/** @throws Refusal if the options conflict, because some of them would otherwise be ignored silently. */
 function checkOneTask(options: InitOptions): void {
   const tasks = (['server', 'client', 'again', 'undo', 'repack'] as const).filter((name) => options[name] !== undefined)
   const other = (['replicated', 'one'] as const).find((name) => options[name] !== undefined)

@@ -1,4 +1,7 @@
-/** `inject` (SPEC C6) and `fetch` (C26): upgrade files, statements and roots on their way to a fleet and back. */
+/**
+ * Implements `inject` (SPEC C6), which sends upgrade files, statements and roots to a fleet, and `fetch` (SPEC C26), which
+ * downloads an upgrade file.
+ */
 import type { Command } from 'commander'
 import { Refusal } from '../../src/errors.ts'
 import { namedPeers, unknownPeers } from '../../src/schedule/limits-of-schedules.ts'
@@ -19,10 +22,10 @@ import { effectOf, findFinished, settledAnswer } from './order-effect.ts'
 import { describeServers } from './server-summary.ts'
 import { findUpgrade } from './statement.ts'
 
-/** Peers that a note names, at most. */
+/** The maximum number of peers that a note lists by name. */
 const MAX_NAMED = 3
 
-/** Refuses here what every peer would refuse. */
+/** Validates an upgrade locally, so that a file that every peer would reject is never sent. */
 function openEntry(trust: Trust, path: string, { envelope: { bytes } }: UpgradeFile): Entry {
   const entry = ofFile(path, () => trust.openEntry(bytes))
   ofFile(path, () => checkKnownKinds(entry.manifest))
@@ -36,7 +39,10 @@ function openEntry(trust: Trust, path: string, { envelope: { bytes } }: UpgradeF
   throw new Refusal('Expired', `${path}: ${why}`)
 }
 
-/** Checks against the root in the file before any connection. The fleet may have a newer root, with other keys and expiry. */
+/**
+ * Runs a check against the local root file before connecting. Unknown keys and expiry are ignored here, because the fleet may
+ * have a newer root.
+ */
 function checkOffline(check: () => unknown): void {
   try {
     check()
@@ -45,7 +51,7 @@ function checkOffline(check: () => unknown): void {
   }
 }
 
-/** Peers that need a permit of their group, and have none though the fleet has groups (S20). */
+/** Warns about peers that a rolling schedule will block because they have no group, although the fleet uses groups (SPEC S20). */
 function outsideGroups({ classes }: Manifest, { peers, rosters }: Status): string[] {
   const isRolling = classes.some(({ schedule }) => schedule.constraints.some(({ kind }) => kind === 'rolling'))
   if (!isRolling || rosters.length === 0) return []
@@ -59,7 +65,10 @@ function outsideGroups({ classes }: Manifest, { peers, rosters }: Status): strin
   return [`its schedule is rolling by group, which holds ${named}${more}: start peers without a group with --group`]
 }
 
-/** A private fleet takes what its keys signed from everybody, and shows its status to those with a ticket only. */
+/**
+ * Fetches the status, or returns the refusal. A private fleet accepts signed documents from anyone, but shows its status only
+ * to ticket holders.
+ */
 async function attemptStatus(connection: Connection): Promise<Status | Refusal> {
   try {
     return await connection.status()
@@ -70,13 +79,13 @@ async function attemptStatus(connection: Connection): Promise<Status | Refusal> 
 }
 
 /**
- * Why peers will not begin the upgrade: it has ended already, peers are in no group, or its schedules name a label that no peer has,
- * which usually is a typing error (S47).
+ * Returns notes on what may prevent peers from starting the upgrade. The upgrade may already have ended, peers may have no
+ * group, or a schedule may use a label that no peer has, which is usually a typo (SPEC S47).
  */
 async function obstacleNotes({ envelope }: UpgradeFile, hash: string, connection: Connection): Promise<string[]> {
   const { classes } = envelope.content
   const status = await attemptStatus(connection)
-  // The upgrade is on its way all the same.
+  // The upgrade was injected successfully, so a missing status is only worth a note.
   if (status instanceof Refusal) return [`whether peers begin it is not known here: ${status.message}`]
   const logged = status.log.find((one) => one.hash === hash)
   const end = logged === undefined ? undefined : endText(status, logged)
@@ -152,7 +161,7 @@ async function injectDocument(connect: Connect, path: string, options: Connectio
       return { ...settled, json: { kind: 'statement', hash, answer: settled.text, ...json } }
     }
     const answer = await connection.injectStatement(bytes)
-    // In the words of all releases.
+    // Peers of all releases use this exact wording.
     const already = answer.includes(' was known here already') ? { already: true } : {}
     const finished = status instanceof Refusal ? undefined : findFinished(content, status)
     return {
@@ -162,7 +171,7 @@ async function injectDocument(connect: Connect, path: string, options: Connectio
   })
 }
 
-/** Writes one upgrade to a file, and verifies its signatures and pieces as a peer does. */
+/** Downloads one upgrade to a file, and verifies its signatures and pieces in the same way as a peer. */
 export async function fetchUpgrade(
   connection: Connection,
   hash: string,
@@ -179,7 +188,7 @@ export async function fetchUpgrade(
       yield await piece(index)
     }
   }
-  // Other commands of this file do without it.
+  // This is loaded on demand, because only downloads need it.
   const { withUnfinishedFile } = await import('../files/temporary-directories.ts')
   await withUnfinishedFile(`${path}.partial`, () => writeUpgradeFile(path, envelope.bytes, bundle(), length))
   const file = await openUpgradeFile(path)

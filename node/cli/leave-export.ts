@@ -1,6 +1,6 @@
 /**
- * `leave --export DIR`, on the host of the peer (SPEC Z12): the peer leaves, and its programs and the state of its classes are in DIR. Repeated
- * after a crash, the command continues.
+ * Implements `leave --export DIR` (SPEC Z12), which runs on the peer's host. The peer leaves the fleet, and its programs and
+ * the state of its classes are written to DIR. After a crash, running the command again resumes the export.
  */
 
 import { existsSync } from 'node:fs'
@@ -24,7 +24,7 @@ import { orderToLeave } from './leave.ts'
 import { readRoot } from './options.ts'
 import { findPeer, type StatementOptions } from './statement.ts'
 
-/** Time that an order takes to reach a peer. */
+/** How long to wait for a `leave` statement that was sent elsewhere to reach this peer. */
 const ORDER_MS = 5_000
 
 export interface LeaveOptions extends StatementOptions {
@@ -32,11 +32,11 @@ export interface LeaveOptions extends StatementOptions {
   data?: string
 }
 
-/** What the fleet knew of the peer when it left. */
+/** What the fleet knew about the peer when it left. */
 interface Known {
-  /** `--proxy` listeners of the peer. */
+  /** The peer's `--proxy` listeners. */
   proxies: readonly string[]
-  /** Class → number of other peers that host it. */
+  /** Maps each class to the number of other peers that host it. */
   others: ReadonlyMap<string, number>
 }
 
@@ -63,7 +63,7 @@ export async function leaveWithExport(
   const ports = (className: string, version: number) => portOf((known ?? held).proxies, className, version)
   const exporting = new Export({ data, to, ports, say })
   const { draft } = exporting
-  // Ctrl-C removes the draft only while the peer still serves.
+  // Ctrl-C removes the draft only during this first copy, while the peer is still serving.
   const copyAhead = () => withUnfinishedFile(draft.path, () => exporting.copyAhead())
   let order = ''
   try {
@@ -86,12 +86,12 @@ export async function leaveWithExport(
     return answerOf(await exporting.complete(), { held, to, data, known, order })
   } catch (cause) {
     const isFull = !(cause instanceof Refusal) && lacksSpace(cause)
-    // It may be a temporary file.
+    // The path in the error may be a temporary file on a different disk from the export.
     const { path = to } = cause as NodeJS.ErrnoException
     const error = isFull
       ? new Refusal('NoSpace', obstacle(cause), { fix: `free some space for ${path}`, cause })
       : cause
-    // The store is read from a temporary copy, for which a full disk may have no room. The draft is then kept.
+    // Reading the store needs a temporary copy, which can fail on a full disk. In that case the draft is kept.
     const isAway = await readHeld(data).then(
       (now) => now.isAway,
       () => undefined
@@ -101,7 +101,7 @@ export async function leaveWithExport(
   }
 }
 
-/** Nothing serves on this host now, which the operator has to know. */
+/** Wraps an error that occurred after the peer left. The operator has to know that nothing is serving on this host now. */
 function afterLeaving(error: Error, data: string, draft: string): Refusal {
   const [code, problem] = error instanceof Refusal ? [error.code, error.problem] : (['Usage', error.message] as const)
   const first = error instanceof Refusal && error.fix !== undefined ? error.fix : 'remove the cause'
@@ -111,7 +111,7 @@ function afterLeaving(error: Error, data: string, draft: string): Refusal {
   })
 }
 
-/** Only the fleet knows the names of peers. */
+/** Resolves a peer name to an ID. This needs a connection, because only the fleet knows the names. */
 async function idOf(connect: Connect, options: LeaveOptions, { peer }: HeldData, name: string): Promise<string> {
   const address = options.peer
   if (peer.endsWith(name) || address === undefined) return name
@@ -119,7 +119,7 @@ async function idOf(connect: Connect, options: LeaveOptions, { peer }: HeldData,
   return await findPeer(name, () => connected(connect, root, address, (connection) => connection.status()))
 }
 
-/** An order from elsewhere may be on its way to this peer. */
+/** Reads the peer's state, and waits briefly in case a `leave` statement from another host is still in transit. */
 async function ordered(data: string): Promise<HeldData> {
   for (const end = performance.now() + ORDER_MS; ; await pause(ORDER_MS / 10)) {
     const held = await readHeld(data)
@@ -152,7 +152,7 @@ function checkSigned({ sign, signWith, peer }: LeaveOptions, data: string): void
     })
 }
 
-/** Nothing waits for a stopped peer that has left; so the fleet is told, if it can be. */
+/** Marks a stopped peer as having left, and tries to tell the fleet so that other peers do not wait for it. */
 async function leaveStopped(
   connect: Connect,
   options: LeaveOptions,
@@ -172,7 +172,7 @@ async function leaveStopped(
   }
 }
 
-/** Undefined if no peer was named, since this one has its order already. */
+/** Asks the fleet about the peer. Returns undefined without `--peer`, which is possible if the peer has already been told to leave. */
 async function knownOf(connect: Connect, options: LeaveOptions, { peer }: HeldData): Promise<Known | undefined> {
   if (options.peer === undefined) return undefined
   const root = await readRoot(options.root)
@@ -186,7 +186,7 @@ async function knownOf(connect: Connect, options: LeaveOptions, { peer }: HeldDa
   return { proxies: own?.proxies ?? [], others }
 }
 
-/** What the peer says itself: another one may have been asked. */
+/** Returns the status that the peer itself reports. `status` may have come from a different peer. */
 async function ownStatus(
   connect: Connect,
   root: Uint8Array,
@@ -207,7 +207,7 @@ function portOf(proxies: readonly string[], className: string, version: number):
   return undefined
 }
 
-/** A program that listens on the loopback was reachable from other hosts only through its peer. */
+/** Warns about listeners that were open to other hosts. A program that binds to loopback was reachable from them only through its peer. */
 function publicListeners(proxies: readonly string[], objects: Exported['objects']): string[] {
   return proxies.flatMap((text) => {
     const { class: name, place } = pinnedOf(text)!
@@ -219,7 +219,7 @@ function publicListeners(proxies: readonly string[], objects: Exported['objects'
   })
 }
 
-/** Says why the peer has not left yet, each reason once. */
+/** Returns a function that prints why the peer has not left yet, whenever the reason changes. */
 function reporter(
   connect: Connect,
   options: LeaveOptions,
@@ -236,7 +236,7 @@ function reporter(
       if (reason !== null && reason !== last) say(`the peer ${reason}`)
       last = reason
     } catch (error) {
-      // It ends at this moment.
+      // A refusal is expected here, because the peer may be exiting right now.
       if (!(error instanceof Refusal)) throw error
     }
   }

@@ -1,4 +1,4 @@
-/** `leave` (SPEC C10): takes a peer out of its fleet. */
+/** Implements `leave` (SPEC C10), which removes a peer from its fleet. */
 import { Refusal } from '../../src/errors.ts'
 import { exclusionOf as exclusionCommand, nameOf } from '../operator/peer-status.ts'
 import type { PeerStatus, Status } from '../operator/status.ts'
@@ -7,7 +7,7 @@ import { type Connect, connected } from './connection.ts'
 import { readRoot } from './options.ts'
 import { findPeer, makeStatement, type StatementOptions } from './statement.ts'
 
-/** The peer that leaves, and the roster that has it among others. */
+/** Checks that the peer can leave. Returns the roster that lists it together with other members, if there is one. */
 function leavingIn(status: Status, peer: string): Status['rosters'][number] | undefined {
   const known = status.peers.find((one) => one.peer === peer)
   if (known === undefined)
@@ -21,11 +21,14 @@ function leavingIn(status: Status, peer: string): Status['rosters'][number] | un
   return status.rosters.find(({ members }) => members.includes(peer) && members.length > 1)
 }
 
-/** SPEC E1. */
+/** A replicated class tolerates only one membership change at a time (SPEC E1). */
 const BEFORE_THE_NEXT =
   'if the group has a replicated class, no other member may leave until the log of each remaining member has "the next roster may come"'
 
-/** @param name of the peer that leaves. @default the one that is asked */
+/**
+ * Signs a roster without the peer if necessary, and then the `leave` statement.
+ * @param name The peer that should leave. The default is the peer that the command connects to.
+ */
 export async function orderToLeave(connect: Connect, options: StatementOptions, name?: string): Promise<Answer> {
   if (options.out !== undefined) {
     if (name === undefined)
@@ -37,7 +40,7 @@ export async function orderToLeave(connect: Connect, options: StatementOptions, 
   const peer = name === undefined ? status.peer : await findPeer(name, async () => status)
   const roster = leavingIn(status, peer)
   const answers: Answer[] = []
-  // The roster goes first, since a peer that leaves waits for one without it.
+  // The roster is sent first, because a leaving peer waits for a roster that no longer lists it.
   if (roster !== undefined) {
     const { group, number, members } = roster
     const others = members.filter((one) => one !== peer)

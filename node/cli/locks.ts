@@ -1,4 +1,7 @@
-/** Commands on the host of a peer, which prove themselves by its data directory: `lock`, `unlock` (SPEC S26), `return` (C30), `logs` (C32), `backup`, `restore` (D34, D35). */
+/**
+ * Defines the commands that run on a peer's host and are authorized by access to its data directory: `lock` and `unlock` (SPEC
+ * S26), `return` (C30), `logs` (C32), `ready`, and `backup` and `restore` (D34, D35).
+ */
 import { existsSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { type Command, Option } from 'commander'
@@ -28,13 +31,13 @@ function lockMs(duration: string): number {
   return ms
 }
 
-/** Sets or releases a lock. The request carries a token that only the private key of the peer gives. */
+/** Sets or releases a lock. The request is authenticated by a token derived from the peer's private key. */
 async function changeLock(
   connect: Connect,
   { data, root, peer, reason, for: duration }: LockOptions,
   name: string
 ): Promise<Answer> {
-  // Loads libp2p, which other commands do without.
+  // This is loaded on demand. It imports libp2p, which many commands do not need.
   const { localToken, readPeerKey } = await import('../keys/peer-key.ts')
   const key = await readPeerKey(join(data, 'peer.key'))
   const own = peer?.filter((address) => address.endsWith(`/p2p/${key.peer}`)) ?? []
@@ -51,7 +54,10 @@ async function changeLock(
   })
 }
 
-/** Upgrades that the lock does not hold: those that have begun on this peer, and those on their way whose schedules ask for no lock. */
+/**
+ * Returns notes about upgrades that the lock cannot stop: upgrades that have already started on this peer, and pending upgrades
+ * whose schedules ignore locks.
+ */
 async function unheeded(connection: Connection, peer: string): Promise<string[]> {
   const { objects, log } = await connection.status()
   const notes: string[] = []
@@ -74,7 +80,10 @@ async function unheeded(connection: Connection, peer: string): Promise<string[]>
   return notes
 }
 
-/** The lock is held already: a private fleet takes it without a ticket, and shows its status only with one. */
+/**
+ * Turns a failed status request into a note, because the lock is already set. A private fleet accepts a lock without a ticket,
+ * but requires a ticket for the status.
+ */
 function asNote(error: unknown): string[] {
   if (!(error instanceof Refusal)) throw error
   return [`it is not known whether an upgrade has begun, or ignores locks: ${error.message}`]
@@ -97,7 +106,7 @@ interface ReturnOptions {
 
 async function returnToFleet({ data, from, discardChanges, sameFormat }: ReturnOptions): Promise<Answer> {
   let notes: string[] = []
-  // Loads the store, which other commands do without.
+  // These modules are loaded on demand. They import the store, which other commands do not need.
   if (from !== undefined) {
     const { takeDataBack } = await import('../relocation/export/returned-state.ts')
     notes = await takeDataBack({

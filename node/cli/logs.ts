@@ -1,4 +1,4 @@
-/** `upstart logs` (SPEC C32): what an object of the peer on this host prints, read from its data directory. */
+/** Implements `upstart logs` (SPEC C32), which reads an object's output from the data directory of the local peer. */
 import { readdir } from 'node:fs/promises'
 import { stripVTControlCharacters } from 'node:util'
 import { didYouMean } from '../../src/did-you-mean.ts'
@@ -15,7 +15,7 @@ export interface LogsOptions {
   json?: boolean
 }
 
-/** Only the first line of a text begins at the margin, so that what an object prints cannot pass for lines of the peer. */
+/** Formats one log entry. Continuation lines are indented, so that an object's output cannot imitate entries of the peer. */
 export function lineText({ at, by, text, fields = {} }: OutputLine): string {
   const { stack, stream: _, link: __, ...others } = fields
   const named = Object.entries(others).map(([name, value]) => `${name}=${String(value)}`)
@@ -24,7 +24,7 @@ export function lineText({ at, by, text, fields = {} }: OutputLine): string {
   return escaped(plain.replace(/\r+$/gm, '').trimEnd()).replaceAll('\n', '\n  ')
 }
 
-/** The name of an object is that of its first class. @returns it also for the name that its class has now */
+/** Resolves a name to an object. An object is named after its first class, but the name of a later class is accepted too. */
 async function findObject(directory: string, name: string): Promise<string> {
   const { lastLines, printingObjects } = await import('../host/output-log.ts')
   const objects = await printingObjects(directory)
@@ -54,7 +54,7 @@ export async function logs(
     const lines = await lastLines(directory, object, last)
     return { json: { object, lines }, text: lines.map(lineText).join('\n') || 'it has printed nothing' }
   }
-  // A program that waits for the end of the output would wait for ever.
+  // A script that reads to the end of the output would wait forever, so a hint is printed if stdout is not a terminal.
   if (follow === undefined && terminal.columns?.() === undefined)
     terminal.error('upstart: this continues with each new line; to end after the last one, add --no-follow\n')
   for await (const lines of followLines(directory, object, last, terminal.closed))

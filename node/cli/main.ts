@@ -1,4 +1,4 @@
-/** The program `upstart` (SPEC C). */
+/** The entry point of the `upstart` command (SPEC C). */
 
 import { plainVariables } from '../config/environment.ts'
 import { takePassphrase } from '../keys/passphrase.ts'

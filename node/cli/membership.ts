@@ -1,6 +1,6 @@
 /**
- * Who belongs to a fleet: `roster` and `exclude` for the members of a group (SPEC C7), `leave` (`leave.ts`), and the tickets of a
- * private fleet, `admit` and `revoke` (A2, A3, C20).
+ * Defines the membership commands: `roster` and `exclude` for groups (SPEC C7), `leave` (implemented in `leave.ts`), and
+ * `admit` and `revoke` for the tickets of a private fleet (SPEC A2, A3, C20).
  */
 import { statSync } from 'node:fs'
 import type { Command } from 'commander'
@@ -54,14 +54,14 @@ interface ExcludeOptions extends StatementOptions {
   roster?: number
 }
 
-/** The members given, or those that the peer knows, under the number after the newest known roster. */
+/** Builds a roster statement. By default it lists the members that the peer knows, and its number follows the newest known roster. */
 async function rosterOf({ group, members, number, peer }: RosterOptions, status: AskStatus): Promise<Content> {
   const named = members?.flatMap((one) => one.split(',').map((part) => part.trim()))
   const given = named && (await Promise.all(named.map((one) => findPeer(one, status))))
   if (given !== undefined && (number !== undefined || peer === undefined))
     return { what: 'roster', group, number: number ?? 1, members: given }
   const { peers, rosters } = await status()
-  // The group would wait for a member that is gone.
+  // Members that left or were excluded are omitted, because the group would otherwise wait for them.
   const known = peers.filter((one) => one.group === group && !isGone(one)).map((one) => one.peer)
   const listed = given ?? known.sort()
   if (listed.length === 0) {
@@ -76,7 +76,7 @@ async function rosterOf({ group, members, number, peer }: RosterOptions, status:
   return { what: 'roster', group, number: number ?? newest + 1, members: listed }
 }
 
-/** SPEC E1: a replicated class waits if more than one member comes, or goes, at once. */
+/** Signs a roster. It warns if several members join or leave at once, because that blocks a replicated class (SPEC E1). */
 async function stateRoster(connect: Connect, options: RosterOptions): Promise<Answer> {
   let before: readonly string[] = []
   let after: readonly string[] = []
@@ -97,7 +97,7 @@ async function stateRoster(connect: Connect, options: RosterOptions): Promise<An
   return { ...answer, text: `${answer.text}\n${warning}` }
 }
 
-/** A member without a record. */
+/** The default fields for a roster member about which the peer has no record. */
 const UNKNOWN = { connected: false, left: false, excluded: false }
 
 async function exclusionOf(name: string, { group, roster }: ExcludeOptions, status: AskStatus): Promise<Content> {
@@ -108,7 +108,7 @@ async function exclusionOf(name: string, { group, roster }: ExcludeOptions, stat
     throw new Refusal('Usage', `group ${group} has no roster`, {
       fix: 'correct --group, or state a roster with "upstart roster"'
     })
-  // The roster has the ids of members that no peer has a record of any more.
+  // The lookup uses the roster, which still lists members whose records no peer has any more.
   const { findNamed } = await import('./named-peer.ts')
   const members = newest.members.map((peer) => peers.find((one) => one.peer === peer) ?? { ...UNKNOWN, peer })
   const member = findNamed({ peer: '', peers: members }, name)
@@ -127,14 +127,17 @@ interface AdmitOptions extends SigningOptions {
   out: string
 }
 
-/** A peer id, or the id that belongs to a key file. */
+/** Accepts either a peer ID or the path of a key file, and returns the ID. */
 async function readPeerId(text: string): Promise<string> {
   if (/^[1-9A-HJ-NP-Za-km-z]{40,64}$/.test(text)) return text
   const { keyval } = await readPublicKey(text)
   return peerIdOf(publicKeyFromRaw(Buffer.from(keyval.public, 'hex')))
 }
 
-/** What the fleet knows of the tickets of a peer, by the peer that was asked. */
+/**
+ * Asks the fleet for the current root, the time, and the highest ticket number of a peer. Falls back to local values if no peer
+ * responds.
+ */
 async function askTickets(connect: Connect, options: AdmitOptions, peer: string, known: Trust): Promise<Issue> {
   const now = Date.now()
   if (options.peer === undefined) return { trust: known, now, above: 0, notes: [] }
@@ -154,7 +157,7 @@ async function askTickets(connect: Connect, options: AdmitOptions, peer: string,
       return { trust, now: time, above: Math.max(newestTicket(status, peer), ...revoked), notes }
     })
   } catch (error) {
-    // Tickets are also written before the first peer runs, and where no peer can be reached.
+    // This is not fatal, because tickets are also issued before the first peer runs, and on offline machines.
     if (!(error instanceof Refusal)) throw error
     const note = `no peer told which tickets were revoked, so this one counts only if the clock of this host is right: ${error.message}`
     return { trust: known, now, above: 0, notes: [note] }
@@ -162,16 +165,16 @@ async function askTickets(connect: Connect, options: AdmitOptions, peer: string,
 }
 
 interface Issue {
-  /** By the newest root that is known. */
+  /** The trust configuration according to the newest known root. */
   trust: Trust
-  /** The time of day, Unix ms. */
+  /** The current time, in milliseconds since the Unix epoch. */
   now: number
-  /** The highest number that a ticket of the peer has, or that was revoked. */
+  /** The highest ticket number that was issued to the peer or revoked. The new ticket has to exceed it. */
   above: number
   notes: string[]
 }
 
-/** The number of the newest ticket of a peer or operator that is known; 0 without one. */
+/** Returns the number of the newest known ticket of a peer or operator, or 0 if there is none. */
 const newestTicket = ({ peers, operators = [] }: Status, peer: string): number =>
   Math.max(
     0,
@@ -190,7 +193,7 @@ async function admit(connect: Connect, name: string, options: AdmitOptions): Pro
     format: 1,
     fleet: trust.fleet,
     peer,
-    // A later ticket of a peer needs a larger number.
+    // Each new ticket of a peer must have a higher number than its earlier tickets.
     number: Math.max(now, above + 1),
     as: options.operator === true ? 'operator' : 'member',
     classes: options.class ?? null,
@@ -225,11 +228,12 @@ async function admit(connect: Connect, name: string, options: AdmitOptions): Pro
 
 async function revoke(connect: Connect, name: string, options: StatementOptions): Promise<Answer> {
   const answer = await makeStatement(connect, options, async (status, { now }) => {
-    // A directory may be named after a peer, such as its data directory.
+    // Only a regular file counts as a key file. A directory, such as a data directory, may have the same name as the peer.
     const peer = statSync(name, { throwIfNoEntry: false })?.isFile()
       ? await readPeerId(name)
       : await findPeer(name, status)
-    // The clock of the host where a ticket was written may have been ahead.
+    // Ticket numbers are timestamps. The issuing host's clock may have been ahead, so the newest known number is covered
+    // explicitly.
     const newest = options.peer === undefined ? 0 : newestTicket(await status(), peer)
     return { what: 'revoke', peer, upTo: Math.max(Date.now(), now, newest) }
   })

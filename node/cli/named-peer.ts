@@ -1,4 +1,4 @@
-/** How commands are told which peer is meant (SPEC C40): by its name, by the end of its id, or by the whole id. */
+/** Resolves the ways in which a user can specify a peer (SPEC C40): by name, by a suffix of its ID, or by its full ID. */
 import { didYouMean } from '../../src/did-you-mean.ts'
 import { Refusal } from '../../src/errors.ts'
 import { isGone, nameOf } from '../operator/peer-status.ts'
@@ -7,15 +7,16 @@ import type { PeerStatus, Status } from '../operator/status.ts'
 type Identified = Pick<PeerStatus, 'peer' | 'name' | 'connected' | 'left' | 'excluded' | 'gone'>
 
 const WHOLE_ID = /^[A-Za-z0-9]{40,64}$/
-/** `status` shows so many characters of an id, after the name: 'web-1 …rQQozyQt'. */
+/** The number of trailing ID characters that `status` shows after the name, as in 'web-1 …rQQozyQt'. */
 const SHOWN = 8
-/** Characters of an id that name a peer, at least. */
+/** The minimum length of an ID suffix that selects a peer. */
 export const LEAST_END = 4
 
 /**
- * The peer that is meant; undefined if the status has none.
- * @param text the name, the end of the id, or both as `status` shows them; undefined: the peer that was asked
- * @throws Refusal Usage if it fits several
+ * Finds a peer in the status, or returns undefined if none matches.
+ * @param text A name, an ID suffix, or both in the form that `status` shows. Undefined selects the peer that reported the
+ * status.
+ * @throws Refusal `Usage` if several peers match.
  */
 export function findNamed<One extends Identified>(
   { peer: asked, peers }: { peer: string; peers: readonly One[] },
@@ -27,7 +28,7 @@ export function findNamed<One extends Identified>(
     end === undefined
       ? peers.filter((one) => one.name === name || (name!.length >= LEAST_END && one.peer.endsWith(name!)))
       : peers.filter((one) => end.length >= LEAST_END && one.peer.endsWith(end) && (name === '' || one.name === name))
-  // A host that was installed again has its old name and a new id.
+  // Peers that are still in the fleet take precedence, because a reinstalled host has its old name and a new ID.
   const present = found.filter((one) => !isGone(one))
   const [first, another] = present.length > 0 ? present : found
   if (another === undefined) return first
@@ -37,7 +38,7 @@ export function findNamed<One extends Identified>(
   })
 }
 
-/** @throws Refusal Usage if a peer had this name, and has another one now */
+/** @throws Refusal `Usage` if `text` is the former name of a peer that has been renamed. */
 export function refuseFormer(text: string, { peers }: Pick<Status, 'peers'>): void {
   const renamed = peers.find(({ formerName, name }) => formerName === text && name != null)
   if (renamed === undefined) return
@@ -46,7 +47,7 @@ export function refuseFormer(text: string, { peers }: Pick<Status, 'peers'>): vo
   })
 }
 
-/** What to add to the message that no peer is so named. */
+/** Returns a "did you mean" suggestion for an unknown peer, or an empty string. */
 export function similarPeer(text: string, { peers }: Status): string {
   const named = peers.flatMap(({ name }) => name ?? [])
   const suggested = didYouMean(text, [...new Set(named)])
@@ -57,7 +58,10 @@ export function similarPeer(text: string, { peers }: Status): string {
   )
 }
 
-/** The whole id of the peer that is meant. A statement for an unknown peer would have no effect. @throws Refusal Usage */
+/**
+ * Resolves `text` to a full peer ID.
+ * @throws Refusal `Usage` if no peer matches, because a statement for an unknown peer would have no effect.
+ */
 export async function peerIdOf(text: string, askStatus: () => Promise<Status>): Promise<string> {
   if (WHOLE_ID.test(text)) return text
   const status = await askStatus()

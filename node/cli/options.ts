@@ -1,4 +1,4 @@
-/** Options that several commands share (SPEC C3, C4, C22), and the files, keys and times that they name. */
+/** Options that several commands share (SPEC C3, C4, C22), and helpers that read the files, keys and times that they refer to. */
 
 import { spawnSync } from 'node:child_process'
 import { open, readFile } from 'node:fs/promises'
@@ -15,20 +15,23 @@ import { ofFile, unreadable } from '../os/system-errors.ts'
 
 export { writeWhole } from '../files/whole-file.ts'
 
-/** Parser of an option that may be repeated. */
+/** An argument parser that collects the values of a repeatable option. */
 export const collect = (value: string, before: string[] | undefined): string[] => [...(before ?? []), value]
 
-/** Headings in the help of a command. `docs/commands.md` describes the options below them once. */
+/** The headings of option groups in a command's help. `docs/commands.md` describes the options of each group only once. */
 const FLEET = 'Which fleet:'
 const SIGNING = 'Signing:'
 
-/** On the host of a peer the variable of `upstart-peer` may be set alone (SPEC J1). */
+/**
+ * Returns the name of the environment variable for an option. It falls back to the variable of `upstart-peer`, which may be the
+ * only one set on a peer's host (SPEC J1).
+ */
 function variable(name: 'ROOT' | 'DATA'): string {
   const [own, ofPeer] = [`UPSTART_${name}`, `UPSTART_PEER_${name}`]
   return process.env[own] === undefined && process.env[ofPeer] ? ofPeer : own
 }
 
-/** For commands that also work without a root. */
+/** An optional `--root`, for commands that also work without a root. */
 export const rootOption = (): Option => new Option('--root <file>', 'root.json of the fleet').env(variable('ROOT'))
 export const requiredRootOption = (): Option => rootOption().makeOptionMandatory().helpGroup(FLEET)
 export const peerOption = (): Option =>
@@ -65,7 +68,7 @@ export const withSigning = (command: Command, flag = '--sign'): Command =>
     )
     .addOption(new Option('--as <keyfile>', 'public key of --sign-with').helpGroup(SIGNING))
 
-/** One after another, since each encrypted key may ask for its passphrase. */
+/** Loads the signers one at a time, because each encrypted key may prompt for its passphrase. */
 export async function readSigners({ sign, signWith, as }: SigningOptions): Promise<Signer[]> {
   if ((signWith === undefined) !== (as === undefined))
     throw new Refusal('Usage', '--sign-with COMMAND needs --as KEYFILE.pub, and the reverse: give both')
@@ -76,10 +79,10 @@ export async function readSigners({ sign, signWith, as }: SigningOptions): Promi
 }
 
 const SIGNATURE_BYTES = 64
-/** Long enough to find a hardware token and touch it. */
+/** The timeout of `--sign-with`, which leaves enough time to find a hardware token and touch it. */
 const SIGNING_TIMEOUT_MS = 300_000
 
-/** Signs by a command, so that the private key can stay on a token, a key server or another host. */
+/** Returns a signer that runs an external command, so that the private key can stay on a token, a key server or another host. */
 export function commandSigner(command: string, key: PublicKey): Signer {
   const publicKey = publicKeyFromRaw(Buffer.from(key.keyval.public, 'hex'))
   return {
@@ -107,7 +110,8 @@ function outputOf(command: string, message: Uint8Array): Buffer {
     timeout: SIGNING_TIMEOUT_MS,
     maxBuffer: 64 * 1024
   })
-  // A command may end without reading all of its input (EPIPE): its exit code and its signature tell how it went.
+  // A command may exit without reading all of its input (EPIPE). Only its exit code and its signature decide whether it
+  // succeeded.
   const failure = hasCode(error, 'EPIPE') ? undefined : error
   if (failure === undefined && status === 0) return stdout
   const how = failure?.message ?? (status === null ? `ended by ${signal}` : `exit code ${status}`)
@@ -125,7 +129,7 @@ function signatureIn(output: Buffer): Uint8Array | undefined {
   return bytes?.length === SIGNATURE_BYTES ? new Uint8Array(bytes) : undefined
 }
 
-/** Refuses a file of more than `limit` bytes without reading it. */
+/** Reads a file, but refuses without reading it if it is larger than `limit` bytes. */
 export async function readBounded(path: string, limit: number, fix: string): Promise<Uint8Array> {
   await using handle = await open(path, 'r').catch(unreadable(path, fix))
   const { size } = await handle.stat()
@@ -133,7 +137,10 @@ export async function readBounded(path: string, limit: number, fix: string): Pro
   return new Uint8Array(await readFile(handle).catch(unreadable(path, fix)))
 }
 
-/** Whether the file is a statement, ticket or root: JSON begins with a brace, an upgrade file with the name `entry.json`. */
+/**
+ * Returns whether the file is a JSON document (a statement, ticket or root). JSON starts with a brace, whereas an upgrade file
+ * starts with the name `entry.json`.
+ */
 export async function isDocument(path: string): Promise<boolean> {
   const failed = unreadable(path, 'give an upgrade file, a statement or a root.json')
   await using handle = await open(path, 'r').catch(failed)
@@ -151,7 +158,10 @@ export async function readTrust(path: string): Promise<Trust> {
   return openTrust(await readRoot(path))
 }
 
-/** 'alice.pub,bob.pub' (one of them signs) or '2:alice.pub,bob.pub,carol.pub' (two of them sign). */
+/**
+ * Parses a list of key files with an optional threshold. 'alice.pub,bob.pub' requires one signature, and
+ * '2:alice.pub,bob.pub,carol.pub' requires two.
+ */
 export async function readHolders(option: string, text: string): Promise<RootInit['roles']['root']> {
   const [, threshold, files] = /^(?:(\d{1,2}):)?(.+)$/.exec(text) ?? []
   if (files === undefined)
@@ -167,7 +177,7 @@ export async function readHolders(option: string, text: string): Promise<RootIni
   return { keys, threshold: needed }
 }
 
-/** Pairs written like region=eu. */
+/** Parses labels of the form `region=eu`. */
 export function readLabels(texts: readonly string[]): Record<string, string> {
   const pairs = texts.map((text): [string, string] => {
     const at = text.indexOf('=')
@@ -188,7 +198,7 @@ export function milliseconds(text: string): number {
   return ms
 }
 
-/** @returns Unix time, ms, of a duration from now ('30d') or a time ('2030-01-31') */
+/** Converts a duration from now ('30d') or an absolute time ('2030-01-31') to milliseconds since the Unix epoch. */
 export function expiry(text: string, now: number): number {
   const ms = parseDuration(text)
   const time = ms === undefined ? parseTime(text) : now + ms

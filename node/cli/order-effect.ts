@@ -1,6 +1,7 @@
 /**
- * What an order would change, as far as the peer that was asked knows (SPEC C12): it acts, or everything is already as ordered, or it has
- * no effect. Only an order that acts is signed and sent, since statements are kept for ever.
+ * Predicts the effect of an operator command from the status of one peer (SPEC C12). The command either changes something, has
+ * already taken effect, or cannot have any effect. It is signed and sent only in the first case, because peers keep statements
+ * forever.
  */
 
 import type { z } from 'zod'
@@ -12,7 +13,7 @@ import type { LoggedUpgrade, Status } from '../operator/status.ts'
 import { endOf, endText } from '../operator/upgrade-end.ts'
 import type { Answer } from './command-output.ts'
 
-/** A statement without the fields that all statements have; the note is that of `--note`, unless it says otherwise. */
+/** A statement without the fields that all statements share. If `note` is omitted, the value of `--note` is used. */
 export type Content =
   z.input<typeof statementBodySchema> extends infer Body
     ? Body extends unknown
@@ -20,7 +21,10 @@ export type Content =
       : never
     : never
 
-/** `already`, `none`: why nothing is sent, as a sentence without its full stop. Neither: the order acts. */
+/**
+ * The reason why a command is not sent, as a clause. `already` means that it has already taken effect, and `none` means that it
+ * cannot have any effect. If neither field is set, the command changes something.
+ */
 export interface OrderEffect {
   already?: string
   none?: string
@@ -30,7 +34,7 @@ type Order<What extends Content['what']> = Extract<Content, { what: What }>
 type AboutUpgrade = Extract<Content, { target: string | null }>
 
 const ACTS: OrderEffect = {}
-/** Exit code of an order without effect. */
+/** The exit code of a command that cannot have any effect. */
 const NO_EFFECT = 3
 
 export function effectOf(order: Content, status: Status): OrderEffect {
@@ -50,11 +54,14 @@ export function effectOf(order: Content, status: Status): OrderEffect {
   }
 }
 
-/** The upgrade that a statement finishes; undefined unless it is the `approve` of `upstart finish`. */
+/**
+ * Returns the upgrade that a statement finishes, or undefined unless the statement is the special `approve` that `upstart
+ * finish` sends.
+ */
 export const findFinished = (order: Content, { log }: Pick<Status, 'log'>): LoggedUpgrade | undefined =>
   order.what === 'approve' ? log.find(({ hash }) => finishTarget(hash) === order.target) : undefined
 
-/** An abort does not keep members that run a version from finishing it. */
+/** Only a replacement makes `finish` pointless. Members that run an aborted version can still finish it. */
 function finishEffect(upgrade: LoggedUpgrade, status: Status): OrderEffect {
   const { version, ordered } = upgrade
   if (ordered?.includes('finish') === true) return { already: `"upstart finish ${version}" was given already` }
@@ -69,17 +76,18 @@ function upgradeEffect(order: AboutUpgrade, status: Status): OrderEffect {
   if (finished !== undefined) return finishEffect(finished, status)
   const { log, fork, peer } = status
   const upgrade = log.find(({ hash }) => hash === target)
-  // An emergency stop may be faster than its upgrade.
+  // An emergency abort may reach this peer before the upgrade does, so it is always sent.
   if (upgrade === undefined)
     return what === 'abort' || fork.some(({ hash }) => hash === target)
       ? ACTS
       : { none: `${nameOf({ peer })} knows no upgrade ${shortHash(target)}; "upstart history" lists those that it has` }
   const done = DONE[what]?.(order, upgrade, status)
   if (done !== undefined) return { already: done }
-  // What is stored and served of an upgrade does not end with its roll-out.
+  // `retire` and `forget` still apply after the roll-out has ended, because they affect what peers serve and store.
   if (what === 'retire' || what === 'forget') return ACTS
   const end = endOf(status, upgrade)
-  // An abort of a later version outlasts the replacement of an earlier aborted one.
+  // A version that is blocked by an earlier aborted version can still be aborted. Its own abort stays in effect when the
+  // earlier version is replaced.
   if (end !== undefined && !(what === 'abort' && end.by === 'abort')) return { none: endText(status, upgrade)! }
   return what === 'retry' ? retryEffect(order as Order<'retry'>, upgrade, status) : ACTS
 }
@@ -91,7 +99,10 @@ const wasOrdered =
   (_, { version, ordered }) =>
     ordered?.includes(what) === true ? text(version) : undefined
 
-/** What is already as ordered, by kind of order. Peers of earlier releases do not tell all of it. */
+/**
+ * For each kind of command, a function that returns a message if the command has already taken effect. Peers of earlier
+ * releases do not report all of these facts.
+ */
 const DONE: Partial<Record<AboutUpgrade['what'], Done>> = {
   approve: wasOrdered('approve', (version) => `version ${version} is approved already`),
   hasten: wasOrdered('hasten', (version) => `version ${version} is hastened already`),
@@ -110,7 +121,7 @@ const DONE: Partial<Record<AboutUpgrade['what'], Done>> = {
   }
 }
 
-/** A failure notes how many retries there were, so one that comes before it counts for nothing. */
+/** A retry applies only to failures that have already happened, because each failure records the number of retries at that time. */
 function retryEffect({ peer, discardFuture }: Order<'retry'>, { version, classes }: LoggedUpgrade, status: Status) {
   if (discardFuture === true) return ACTS
   const names = new Set(classes.map(({ object }) => object))
@@ -120,7 +131,7 @@ function retryEffect({ peer, discardFuture }: Order<'retry'>, { version, classes
       ([object, { failed }]) => names.has(object) && failed.some((one) => one.version === version)
     )
   )
-  // In a large fleet the census also counts peers whose records are not known here.
+  // In a large fleet, the census also counts failures on peers whose records this peer does not have.
   const isCounted =
     peer === null &&
     status.tally.objects.some(
@@ -141,7 +152,7 @@ function liftingOf({ lifts }: Order<'resume'>, { pauses }: Status): OrderEffect 
 
 function rosterEffect({ group, number, members }: Order<'roster'>, { rosters }: Status): OrderEffect {
   const newest = rosters.find((one) => one.group === group)
-  // A new roster ends a dispute, and admits excluded members again.
+  // Even with the same members, a new roster resolves a conflict between rosters and readmits excluded members.
   if (newest === undefined || newest.disputed !== false || (newest.excluded ?? []).length > 0) return ACTS
   const isSame = members.length === newest.members.length && members.every((one) => newest.members.includes(one))
   if (!isSame || number !== newest.number + 1) return ACTS
@@ -160,7 +171,7 @@ function departureEffect({ peer }: Order<'leave'>, { peers, peer: asked, leaving
   return { already: `${nameOf(known ?? { peer })} has the order to leave already${leaving ? `: it ${leaving}` : ''}` }
 }
 
-/** The answer in place of a statement that would change nothing; undefined if the order acts. */
+/** Returns the result to print instead of sending a statement that would change nothing, or undefined if the statement should be sent. */
 export function settledAnswer(order: Content, { already, none }: OrderEffect): Answer | undefined {
   const { what } = order
   if (already !== undefined)

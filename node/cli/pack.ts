@@ -1,4 +1,4 @@
-/** `upstart pack` (SPEC C5, C29): makes an upgrade file of the sources in a directory. */
+/** Implements `upstart pack` (SPEC C5, C29), which builds an upgrade file from the sources in a directory. */
 import { basename, dirname } from 'node:path'
 import type { Command } from 'commander'
 import { attempt, Refusal } from '../../src/errors.ts'
@@ -38,7 +38,11 @@ interface PackOptions extends SigningOptions {
   out?: string
 }
 
-/** Runs the short check (SPEC Q12). @returns what it ran, and its hints; undefined without specifications @throws Refusal CheckFailed */
+/**
+ * Runs the short check against the specifications (SPEC Q12).
+ * @returns A summary of the check and its hints, or undefined if no class has a specification.
+ * @throws Refusal `CheckFailed` if a class violates its specification.
+ */
 async function checkBeforePacking(
   source: string,
   { parent: parents = [], retired }: PackOptions,
@@ -70,7 +74,10 @@ async function checkBeforePacking(
   return { checked: { classes, histories: sum('histories'), calls: sum('calls'), seed: Number(options.seed) }, hints }
 }
 
-/** Tests that the upgrade is invisible (SPEC Q39). @throws Refusal CheckFailed with the shortest history of the worst finding */
+/**
+ * Tests that callers cannot notice the upgrade (SPEC Q39).
+ * @throws Refusal `CheckFailed`, with the shortest history for each finding that fails the check.
+ */
 async function checkChainsOf(
   finished: FinishedUpgrade,
   options: PackOptions,
@@ -91,7 +98,7 @@ async function checkChainsOf(
   throw new Refusal('CheckFailed', [`${problem}, so no file was written`, ...lines, skip].join('\n'))
 }
 
-/** The largest files of a bundle are listed, and the largest packages in each. */
+/** The report lists this many of the largest files in a bundle, and of the largest packages in each file. */
 const SHOWN_FILES = 5
 const SHOWN_PACKAGES = 5
 
@@ -108,7 +115,10 @@ function contentsText(all: readonly BuiltFile[]): string {
   return more > 0 ? `${table(rows)}\n  and ${more} smaller` : table(rows)
 }
 
-/** What the schedules do not notice, and whom they name; alike classes together. New classes stop nothing that runs. */
+/**
+ * Describes which faults each schedule does not detect, and which labels it orders peers by. Classes with the same note are
+ * grouped. New classes are skipped, because installing them interrupts nothing.
+ */
 function scheduleNotes({ classes }: Manifest): string[] {
   const texts = classes
     .filter(({ from }) => from !== null)
@@ -129,7 +139,7 @@ function scheduleNotes({ classes }: Manifest): string[] {
 
 const SHOWN_TYPE_ERRORS = 5
 
-/** The author may pack all the same: code with type errors can be right. */
+/** Type-checks the sources. Type errors are reported but do not stop packing, because the code may still be correct. */
 async function checkTypes(source: string, isAsked: boolean): Promise<TypeReport> {
   if (!isAsked) return { errors: [], unchecked: 'you gave --no-check' }
   const { findUpgrade, readDefinition } = await import('../authoring/pack/pack.ts')
@@ -142,13 +152,16 @@ async function checkTypes(source: string, isAsked: boolean): Promise<TypeReport>
   return await typeErrors(dirname(upgrade), [`./${basename(upgrade)}`, ...modules])
 }
 
-/** @returns whether the version can be undone @throws Refusal CheckFailed if it cannot, but has to; the file is then removed */
+/**
+ * Returns whether the version can be rolled back.
+ * @throws Refusal `CheckFailed` if it cannot and `--require-undo` was given. The upgrade file is removed in that case.
+ */
 async function checkRollbackIn({ path, manifest, lack }: Packed, options: PackOptions): Promise<boolean> {
   const { hasRollback } = await import('../authoring/pack/rollback-file.ts')
   const { parent: paths = [], requireUndo = false } = options
   const parents = await Promise.all(paths.map(readEntry))
   if (await hasRollback(path, paths[parents.findIndex(({ hash }) => hash === manifest.parent)])) return true
-  // A class that is new has no earlier code to return to.
+  // A new class has no earlier code to roll back to.
   if (!requireUndo || manifest.classes.every(({ from }) => from === null)) return false
   removeFile(path)
   const why = lack ?? 'it replaces another version, so its rollback has to be written in the directory "undo"'
@@ -169,7 +182,7 @@ async function packCommand(source: string, options: PackOptions, terminal: Termi
   const signers = await readSigners(options)
   const { checked, hints = [] } =
     (options.check ? await checkBeforePacking(source, options, terminal) : undefined) ?? {}
-  // Loads the compiler, which other commands do without.
+  // These modules are loaded on demand. They import the compiler, which other commands do not need.
   const { pack } = await import('../authoring/pack/pack.ts')
   const { packWithRollback } = await import('../authoring/pack/pack-rollback.ts')
   const chains: ChainReport[] = []

@@ -1,4 +1,7 @@
-/** `pause` and `resume` (SPEC C7), and `hold` and `release` (C15), which are a pause of one peer or label and its end. */
+/**
+ * Implements `pause` and `resume` (SPEC C7), and `hold` and `release` (SPEC C15). A hold is a pause that is limited to one peer
+ * or label.
+ */
 
 import type { Command } from 'commander'
 import { Refusal } from '../../src/errors.ts'
@@ -34,7 +37,7 @@ interface PauseOptions extends ForceOptions {
   class?: string
 }
 
-/** Null: every upgrade. */
+/** Resolves the upgrade that a pause applies to. Returns null for `all`, which means every upgrade. */
 const findTarget = async (name: string, status: AskStatus): Promise<string | null> =>
   name === 'all' ? null : await findUpgrade(name, status)
 
@@ -47,11 +50,14 @@ async function scopeOf({ node, label, class: className }: PauseOptions, status: 
   }
 }
 
-/** The scope of `hold` and `release`: a label, or a peer. */
+/** Parses the argument of `hold` and `release`, which is either a label or a peer. */
 const scopeNamed = async (name: string, status: AskStatus): Promise<Scope> =>
   name.includes('=') ? { labels: readLabels([name]) } : { peer: await findPeer(name, status) }
 
-/** A misspelled class or label would be accepted and pause nothing. Without a peer to ask it cannot be checked. */
+/**
+ * Rejects an unknown class or label, because peers would accept a misspelled name and pause nothing. The check is skipped if
+ * there is no peer to ask.
+ */
 async function checkScope(scope: Scope, { force, peer }: ForceOptions, status: AskStatus): Promise<void> {
   if (force === true || peer === undefined) return
   const { peers, log } = await status()
@@ -77,7 +83,7 @@ const scopeText = ({ peer, class: className, labels }: Scope): string =>
 
 type Known = Awaited<ReturnType<AskStatus>>
 
-/** What a pause is about, why, and whose it is. */
+/** Describes a pause: its target and scope, its note, and who signed it. */
 function aboutPause({ target, of, note, keys }: PauseStatus, { log, keyNames = NO_NAMES }: Known): string {
   const version = log.find((one) => one.hash === target)?.version
   const upgrade = version === undefined ? `upgrade ${shortHash(target ?? '')}` : `version ${version}`
@@ -86,10 +92,13 @@ function aboutPause({ target, of, note, keys }: PauseStatus, { log, keyNames = N
   return `${target === null ? 'every upgrade' : upgrade}${describePauseScope(of ?? undefined)} (${why})`
 }
 
-/** The same with the command that ends it. */
+/** Describes a pause together with the command that lifts it. */
 const listed = (pause: PauseStatus, known: Known): string => `"${endOfPause(pause)}" for ${aboutPause(pause, known)}`
 
-/** Hash of the one hold of this peer or label, or else of the one other pause that is limited to just that. */
+/**
+ * Returns the hash of the only hold on this peer or label. If there is no hold, it falls back to the only ordinary pause with
+ * exactly that scope.
+ */
 async function findHold(name: string, status: AskStatus): Promise<string> {
   const scope = await scopeNamed(name, status)
   const known = await status()
@@ -109,8 +118,8 @@ async function findHold(name: string, status: AskStatus): Promise<string> {
 }
 
 /**
- * Hash of the pause with this hash or beginning of it, of this version, or of the only one in force. Holds are no pauses: only
- * their hash names them here.
+ * Returns the hash of a pause, selected by its hash, a hash prefix, or the paused version. Without a name, it selects the only
+ * active pause. A hold can be selected only by its hash.
  */
 async function findPause(name: string | undefined, status: AskStatus): Promise<string> {
   if (name !== undefined && /^[0-9a-f]{64}$/.test(name)) return name
@@ -129,17 +138,20 @@ async function findPause(name: string | undefined, status: AskStatus): Promise<s
   throw new Refusal('Usage', `${what}; in force, and ended with: ${all}`)
 }
 
-/** Share of a pause by which a new one may end later, and still say nothing new. */
+/** A new pause counts as a duplicate if it would extend an existing pause by at most this fraction of its own duration. */
 const SAME_END = 0.1
 
-/** The same order by the same keys, if one is in force that ends no sooner than the new one would, or little sooner. */
+/**
+ * Detects a duplicate: an active pause with the same target, scope and signers that lasts about as long as the new pause, or
+ * longer. Returns the result to print in that case.
+ */
 async function repeated(
   { target, of, note: own }: Extract<Content, { what: 'pause' }>,
   { expires, peer, out, note: said }: StatementOptions,
   { keys, now, note }: Making,
   status: AskStatus
 ): Promise<Settled | undefined> {
-  // A file is for others to sign.
+  // A statement that is written to a file is meant for others to sign, so it is never treated as a duplicate.
   if (peer === undefined || out !== undefined || keys.length === 0) return undefined
   const known = await status()
   const { pauses } = known
@@ -147,7 +159,7 @@ async function repeated(
   const same = pauses.filter(
     (one) =>
       one.target === target &&
-      // `resume` ends a pause, and leaves a hold alone.
+      // A hold does not duplicate a pause, because `resume` lifts only the pause.
       isHold(one) === isHold({ of, note: own ?? said }) &&
       (one.of === null ? '' : scopeText(one.of)) === scope &&
       `${[...one.keys].sort()}` === `${keys}`
@@ -174,7 +186,7 @@ async function repeated(
   return undefined
 }
 
-/** Says what may go on without the pause, and what may not yet. */
+/** Adds to the output which pause was lifted, and which pauses remain active. */
 function describeLifted(lifts: string, known: Known, { note, follows }: Making): void {
   const { pauses } = known
   const lifted = pauses.find(({ hash }) => hash === lifts)

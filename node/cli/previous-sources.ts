@@ -1,6 +1,6 @@
 /**
- * The running classes as the sources of the next version use them (SPEC C27). The author's own code is used if its directory
- * exists; otherwise the code from the upgrade file is written beside the new sources.
+ * Makes the code of the running classes available to the sources of the next version (SPEC C27). The author's original sources
+ * are imported if they exist. Otherwise the code is extracted from the upgrade file and written next to the new sources.
  */
 import { existsSync } from 'node:fs'
 import { cp, readFile } from 'node:fs/promises'
@@ -30,12 +30,12 @@ import { openUpgradeFile } from '../bundles/upgrade-file.ts'
 import { withTemporaryDirectory } from '../files/temporary-directories.ts'
 import { unwritable } from '../os/system-errors.ts'
 
-/** A class in force, and the upgrade file that has its code. */
+/** A current class, and the upgrade file that contains its code. */
 export interface RunningClass {
   upgrade: ClassUpgrade
   version: number
   path: string
-  /** Upgrades from the older versions that peers may run, if this one is replaced. */
+  /** If this version is being replaced, the upgrade steps from each older version that peers may be running. */
   steps: readonly Step[]
 }
 
@@ -59,17 +59,17 @@ export async function runningOf(running: RunningClass, service: string, shipped:
   return { ...found, code: `./${module}.js` }
 }
 
-/** The peers that a class is for, if labels name them. */
+/** Returns the labels of the peers that host a class, or undefined if its schedule does not restrict them. */
 function hostsOf({ schedule }: ClassUpgrade): Running['hosts'] {
   const places = placesOf(schedule.when)
   if (places.kind !== 'where') return undefined
   return { labels: places.labels, areGroups: schedule.constraints.some(({ kind }) => kind === 'rolling') }
 }
 
-/** Whether `pack` made the object from a command in another language (SPEC Y1). */
+/** Returns whether `pack` generated the object as a wrapper around an external program (SPEC Y1). */
 export const isProgram = ({ upgrade }: RunningClass): boolean => upgrade.object.endsWith('.object.js')
 
-/** A program needs its sources: the bundle has only what was built from them. */
+/** Describes a running program. This requires its sources, because the bundle contains only the build output. */
 export async function programOf(running: RunningClass, service: string, shipped: Sources): Promise<RunningProgram> {
   const { upgrade, version } = running
   const name = upgrade.to
@@ -123,14 +123,17 @@ async function transformOf(
 interface ShippedModule {
   service: string
   version: number
-  /** Upgrade file of the version. */
+  /** The upgrade file of the version. */
   path: string
   name: string
   module: string
   interface: ClassUpgrade['interface']
 }
 
-/** A class of a version as the sources of a later one import it: the author's own, else the code that was shipped. */
+/**
+ * Returns the import path by which a later version can use a module of this version. It prefers the author's source, and
+ * otherwise extracts the packed code into `shipped`.
+ */
 export async function moduleFor(
   { service, version, path, name, module, interface: declared }: ShippedModule,
   shipped: Sources
@@ -142,7 +145,7 @@ export async function moduleFor(
   return `./former/${module}`
 }
 
-/** Copies the files that the programs name to the new sources. @returns their paths */
+/** Copies the files that the programs refer to into the new source directory, and returns their paths. */
 export async function copyFiles(
   one: Pick<Running, 'ways'> & Partial<RunningProgram>,
   from: string,
@@ -156,7 +159,7 @@ export async function copyFiles(
   return files
 }
 
-/** @param name of the class, whose types are wanted, too */
+/** Extracts a module from an upgrade file. @param name The name of the class, if its type declarations are needed too. */
 async function shippedCode(
   path: string,
   module: string,
@@ -166,7 +169,7 @@ async function shippedCode(
   return await withTemporaryDirectory(join(tmpdir(), 'upstart-init-'), async (work) => {
     await unpackBundle(file.bundle(), join(work, 'bundle'), file.envelope.content.bundle)
     const code = await readFile(join(work, 'bundle', module), 'utf8')
-    // The next bundle gets this line again, and a source map of its own.
+    // The banner and the source map comment are removed, because the next bundle adds its own.
     const { BANNER } = await import('../authoring/pack/build.ts')
     const plain = code.replace(`${BANNER}\n`, '').replace(/^\/\/# sourceMappingURL=.*\n?/m, '')
     if (name === undefined) return { code: plain, types: undefined }
@@ -175,7 +178,10 @@ async function shippedCode(
   })
 }
 
-/** `pack` wraps each class, and takes one that extends such a wrapper for the class within it. So the next version extends that class. */
+/**
+ * Rewrites the default export to the author's original class. `pack` wraps every class, and would treat a subclass of the
+ * wrapper as the wrapped class, so the next version has to extend the original.
+ */
 const asAuthored = (code: string): string =>
   code.replace(
     /^export \{\n {2}(\S+) as default\n\};$/m,

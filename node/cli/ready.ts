@@ -1,4 +1,7 @@
-/** `ready` (SPEC X18): waits until the servers of the peer on this host are ready, so that a script may go on to the next host. */
+/**
+ * Implements `ready` (SPEC X18), which waits until the servers of the local peer are ready, so that a script can continue with
+ * the next host.
+ */
 import { existsSync } from 'node:fs'
 import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal } from '../../src/errors.ts'
@@ -8,7 +11,7 @@ import { openFilesBelow } from '../os/open-files.ts'
 import { storeFile } from '../store/data-directory.ts'
 import type { Answer, Terminal } from './command-output.ts'
 
-/** The same exit code as that of `wait`. */
+/** This exit code has the same meaning as in `wait`. */
 const TIME_IS_OVER = 6
 const POLL_MS = 200
 
@@ -24,13 +27,14 @@ export async function waitUntilReady({ data, for: boundMs }: ReadyOptions, termi
     })
   for (const end = performance.now() + boundMs; ; await delay(POLL_MS)) {
     const report = await readServerReport(data)
-    // A server that is not installed here yet is no member, so the cluster does not miss it.
+    // A server that is not installed here yet is not a cluster member, so there is no need to wait for it.
     const installed = Object.entries(report?.servers ?? {}).filter(([, { version }]) => version > 0)
     const servers = installed.map(([name]) => name)
     const waits = installed.flatMap(([name, { serving, reason }]) =>
       serving ? [] : [`${name} is not ready${reason === '' ? '' : ` (${reason})`}`]
     )
-    // A peer without servers writes no report, and a restored one has none yet. Trying the store's lock could keep the peer from starting.
+    // There is no report if the peer has no servers or was just restored. In that case the peer counts as running if a process
+    // has its store open. Probing the store's lock instead could prevent the peer from starting.
     const isRunning = report?.isCurrent ?? openFilesBelow([storeFile(data)]).length > 0
     const reason = isRunning ? waits.join('; ') : `the peer of ${data} is not running`
     if (reason === '') {

@@ -1,8 +1,8 @@
-/** What `upstart rehearse` says of a server (SPEC X14). */
+/** Formats the parts of the `upstart rehearse` report that are specific to servers (SPEC X14). */
 import type { Rehearsal } from '../authoring/rehearse/rehearse.ts'
 import type { RehearsedServer } from '../authoring/rehearse/server-rehearsal.ts'
 
-/** These lines take the place of those for the transform and the start. */
+/** Returns the lines that replace the usual migration and start lines in the report. */
 export function describeServerSteps({ from, ok, transformMs }: Rehearsal, server: RehearsedServer): string[] {
   const seconds = (transformMs / 1000).toFixed(1)
   const timed = transformMs === 0 && !ok ? 'did not complete' : `${seconds} s, with the copy of the state`

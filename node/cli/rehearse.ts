@@ -1,4 +1,4 @@
-/** `upstart rehearse` (SPEC Q20): runs an upgrade on a copy of real state, before it is injected. */
+/** Implements `upstart rehearse` (SPEC Q20), which runs an upgrade on a copy of real state before the upgrade is injected. */
 import { parseEnv } from 'node:util'
 import type { Command } from 'commander'
 import { Refusal } from '../../src/errors.ts'
@@ -60,7 +60,7 @@ function requestsText({ played, refused, lacking }: NonNullable<Rehearsal['reque
 
 const entriesText = (count: number): string => `${count} ${count === 1 ? 'entry' : 'entries'}`
 
-/** One line for each rule, and one for what the form leaves alone. */
+/** Returns one line per rule of the form, and one line for the entries that match no rule. */
 function convertedLines({ rules, unmatched, files }: RehearsedForm): string[] {
   const lines = rules.map(({ prefix, entries, changed, example }) => {
     const rule = prefix === '' ? 'all keys' : `'${prefix}'`
@@ -97,7 +97,7 @@ async function rehearseCommand(upgrade: string, options: RehearseOptions, termin
   if (credentials !== undefined && requests === undefined)
     throw new Refusal('Usage', '--credentials is for recorded requests', { fix: 'name their file with --requests' })
   const sent = requests === undefined ? undefined : await readRequests(requests, credentials)
-  // Loads the host of objects, which other commands do without.
+  // This is loaded on demand. It imports the object runtime, which other commands do not need.
   const { rehearse } = await import('../authoring/rehearse/rehearse.ts')
   const results = await rehearse({
     upgrade,
@@ -121,7 +121,7 @@ async function rehearseCommand(upgrade: string, options: RehearseOptions, termin
   return { json: { ok, objects: results, recorded: hash }, text: lines.join('\n'), failed: !ok }
 }
 
-/** The recorded requests of clients, and the values of their placeholders. */
+/** Reads the recorded client requests, and the credentials that fill in their placeholders. */
 async function readRequests(path: string, credentials: string | undefined): Promise<RehearsalInit['requests']> {
   const { parseRequests } = await import('../http1/recorded-request.ts')
   const textOf = async (file: string, fix: string): Promise<string> =>
@@ -131,10 +131,10 @@ async function readRequests(path: string, credentials: string | undefined): Prom
   return { sent, credentials: parseEnv(await textOf(credentials, 'name a file with lines NAME=VALUE')) }
 }
 
-/** Peers end a record a little below it. */
+/** The maximum size of a file of recorded requests. Peers stop recording slightly below this size. */
 const MAX_RECORD_BYTES = 65 * 1024 * 1024
 
-/** A record changes the entry, which would invalidate its signatures. */
+/** Refuses `--record` for a signed file, because recording changes the entry and would invalidate its signatures. */
 async function checkUnsigned(upgrade: string): Promise<void> {
   if ((await readEntry(upgrade)).keys.length > 0)
     throw new Refusal('Usage', `${upgrade} is signed, and --record would invalidate the signatures`, {
@@ -142,7 +142,7 @@ async function checkUnsigned(upgrade: string): Promise<void> {
     })
 }
 
-/** Writes the figures into the upgrade file, so that `status` can show them (SPEC Q26). @returns the new hash of the entry */
+/** Writes the measurements into the upgrade file, so that `status` can show them (SPEC Q26). @returns The new hash of the entry. */
 async function record(upgrade: string, results: readonly Rehearsal[]): Promise<string> {
   await using file = await openUpgradeFile(upgrade)
   const { content, expires } = file.envelope

@@ -1,8 +1,9 @@
 /**
- * `renew` (SPEC A21): signs new tickets for all current members and delivers them.
+ * Implements `renew` (SPEC A21), which signs new tickets for all current members and delivers them.
  *
- * A renewed ticket has the number of the old ticket plus one. A revocation covers all numbers up to the time at which it was made, so it
- * also covers the renewed ticket. This holds even if the revocation has only reached peers that this command cannot reach.
+ * A renewed ticket has the number of the old ticket plus one. Ticket numbers start as timestamps, and a revocation covers all
+ * numbers up to the time at which it was made, so it also covers the renewed ticket. This holds even if the revocation has only
+ * reached peers that this command cannot reach.
  */
 import { Refusal, toRefusal } from '../../src/errors.ts'
 import type { Signer } from '../../src/trust/keys.ts'
@@ -30,13 +31,16 @@ export interface RenewOptions extends FleetOptions {
   dryRun?: boolean
 }
 
-/** A peer reads its ticket file every 30 s. */
+/** How long to wait for a peer to pick up a ticket that was delivered over ssh. A peer rereads its ticket file every 30 seconds. */
 const CONFIRMATION_MS = 60_000
-/** An operator whose own ticket has expired extends it by this time in memory, in order to ask the peers. */
+/** If the operator's own ticket has expired, a temporary in-memory copy is valid for this long, so that the command can query the peers. */
 const GRACE_MS = 600_000
 const MAX_FORWARDERS = 3
 
-/** The successor of a ticket, with the same holder, role, classes and labels. @throws Refusal unless the keys suffice */
+/**
+ * Signs the successor of a ticket, with the same holder, role, classes and labels.
+ * @throws Refusal if the keys do not meet the threshold.
+ */
 export function signSuccessor(trust: Trust, ticket: Ticket, expiresMs: number, signers: readonly Signer[]): Ticket {
   const { expires: _, text: __, ...body } = ticket
   const bytes = signTicket({ ...body, number: ticket.number + 1 }, expiresMs, signers)
@@ -48,7 +52,7 @@ async function readTicketFile(path: string): Promise<string> {
   return new TextDecoder().decode(bytes).trim()
 }
 
-/** The extended ticket keeps its number, so a revocation still applies to it. */
+/** Re-signs a ticket that has expired or is about to expire. The copy keeps its number, so a revocation still applies to it. */
 function extendIfExpired(path: string, text: string, signers: readonly Signer[]): string {
   const { content, expires } = ofFile(path, () => parseTicket(Buffer.from(text)))
   const end = Date.now() + GRACE_MS
@@ -60,6 +64,10 @@ interface Outcome {
   name: string | null
 }
 
+/**
+ * One run of `renew`. It signs and delivers tickets, and records each holder as renewed, skipped or failed. A member counts as
+ * renewed only after it has confirmed its new ticket, and a ticket that is known to be revoked is never renewed.
+ */
 class Renewal {
   readonly #steps: Steps
   readonly #survey: TicketSurvey
@@ -87,10 +95,10 @@ class Renewal {
     this.#expiresMs = init.expiresMs
   }
 
-  /** The current members. The others are added to `skipped`. */
+  /** Returns the current members, and adds revoked and departed peers to `skipped`. */
   async listMembers(): Promise<SurveyedPeer[]> {
     const { peers } = this.#survey
-    // Only its host knows the newest ticket of a peer that has expired or runs an earlier release.
+    // If a peer's ticket has expired or the peer runs an earlier release, its newest ticket can only be read from its host.
     await forEachConcurrently(peers, async (one) => {
       const host = this.#hosts.get(one.peer)
       const isRevoked = !one.hasRecord && this.#survey.revokedUpTo(one.peer) > 0
@@ -108,7 +116,7 @@ class Renewal {
     })
   }
 
-  /** @throws Refusal for a ticket that the fleet's keys did not sign, or that is no operator's */
+  /** Reads the operator tickets to renew. @throws Refusal if a ticket was not signed by the fleet's keys or is not an operator ticket. */
   async readOperators(paths: readonly string[]): Promise<Map<string, Ticket>> {
     const tickets = new Map<string, Ticket>()
     for (const path of paths) {
@@ -139,7 +147,7 @@ class Renewal {
     const next = this.#sign(ticket)
     await writeWhole(path, Buffer.from(next.text))
     this.renewed.push({ peer: next.peer, name: path, number: next.number, by: 'in its file' })
-    // This ends the peers' warnings about the old ticket. One peer that learns of it tells the others.
+    // Delivering the ticket stops the peers from warning about the old ticket. One peer is enough, because it tells the others.
     for (const { peer, addresses } of this.#survey.peers.filter(({ contact }) => contact === 'current')) {
       const receipt = await this.#sender.deliver(peer, [...addresses], next.text, false).catch(toRefusal)
       if (!(receipt instanceof Refusal)) break
@@ -164,7 +172,11 @@ class Renewal {
     return `${cause}; ${fix}`
   }
 
-  /** @returns how the ticket was delivered @throws Refusal unless the member has confirmed it */
+  /**
+   * Delivers a ticket directly, through a neighbour, or over ssh.
+   * @returns How the ticket was delivered.
+   * @throws Refusal unless the member has confirmed it.
+   */
   async #deliver(member: SurveyedPeer, ticket: Ticket): Promise<string> {
     const { contact, neighbours, peer } = member
     const forwarders = neighbours.map((one) => this.#survey.find(one)).filter((one) => one.contact === 'current')
@@ -214,7 +226,7 @@ class Renewal {
   }
 }
 
-/** The hosts that can be reached over ssh, by the id of their peer. */
+/** Returns the hosts that can be reached over ssh, keyed by peer ID. */
 async function findHosts(invocation: Invocation, survey: TicketSurvey, destinations: readonly string[]) {
   const hosts = new Map<string, RemoteHost>()
   for (const { name, address, ssh } of invocation.context()?.hosts ?? []) {
@@ -271,7 +283,7 @@ export async function renew(invocation: Invocation, options: RenewOptions): Prom
     for (const one of renewal.skipped) steps.say(`will not renew ${nameOf(one)}: ${one.reason}`)
     steps.say(`will renew until ${until.slice(0, 19)}Z: ${planned.join(', ')}`)
     if (options.dryRun !== true) {
-      // Operators come first, so that keys that do not suffice are refused before anything is delivered.
+      // Operators are renewed first, so that insufficient keys are detected before any ticket is delivered.
       for (const [path, old] of operators) await renewal.renewOperator(path, old)
       await forEachConcurrently(members, (member) => renewal.renewMember(member))
     }

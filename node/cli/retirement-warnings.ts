@@ -1,4 +1,7 @@
-/** Who still needs a past version (SPEC R6 to R8). A retirement is final, so `status` recommends it only when nothing speaks against it. */
+/**
+ * Finds out who still needs an old version (SPEC R6 to R8). Retirement cannot be undone, so `status` recommends it only if
+ * there is no sign that the version is in use.
+ */
 import type { ReportedListener } from '../../src/overlay/protocol/annex.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
 import { isGone, namesIn } from '../operator/peer-status.ts'
@@ -13,7 +16,10 @@ interface Need {
   fix: string
 }
 
-/** The known classes, peers and listeners that a retirement of `target` would cut off, and what to do; undefined if there are none. */
+/**
+ * Describes the known classes, peers and listeners that retiring `target` would break, with a fix for each. Returns undefined
+ * if there are none.
+ */
 export function neededBy(target: string, status: Status): string | undefined {
   const entry = status.log.find((one) => one.hash === target)
   if (entry === undefined) return undefined
@@ -23,7 +29,7 @@ export function neededBy(target: string, status: Status): string | undefined {
   return needs.length === 0 ? undefined : needs.join('. Also, ')
 }
 
-/** What an operator should know about a retirement that is not refused: what it ends, and who may still depend on that. */
+/** Returns the notes for a retirement that goes ahead: which versions it ends, and who may still depend on them. */
 export function retirementNotes(target: string, status: Status): string[] {
   const entry = status.log.find((one) => one.hash === target)
   if (entry === undefined) return []
@@ -36,10 +42,10 @@ export function retirementNotes(target: string, status: Status): string[] {
   ]
 }
 
-/** Whether the newest past version may be retired, in one line with the reason; undefined if there is no past version. */
+/** Returns one line that says whether the newest past version can be retired and why, or undefined if there is nothing to recommend. */
 export function retirementText(status: Status): string | undefined {
   const { log, at, upMs, concerns = [] } = status
-  // An old version is not given up while the current one is in question.
+  // Retirement is not suggested while the current version has problems.
   if (concerns.some(({ kind }) => kind === 'version' || kind === 'failed' || kind === 'halt')) return undefined
   const candidate = log.findLast((one) => one.evidence !== null && !one.aborted)
   if (candidate === undefined || candidate.retired) return undefined
@@ -60,7 +66,10 @@ export function retirementText(status: Status): string | undefined {
   return `version ${version} may be retired: ${unused}; ${idle}`
 }
 
-/** A retirement ends every class of its upgrade at that version and at all older ones, whatever the class was called then. */
+/**
+ * Lists the class versions that a retirement ends: every class of the upgrade at that version and all older versions, including
+ * versions under an earlier class name.
+ */
 function endedVersions({ version, classes }: LoggedUpgrade, { log }: Status): string[] {
   return classes.flatMap(({ object }) => {
     const ofObject = log.flatMap((entry) =>
@@ -72,7 +81,10 @@ function endedVersions({ version, classes }: LoggedUpgrade, { log }: Status): st
   })
 }
 
-/** @param nameOf how a peer that runs or calls the version is named. A refusal has the whole id, which scripts may read. */
+/**
+ * Lists the known users of a version.
+ * @param nameOf Formats a peer that runs or calls the version. Refusals use the full ID, because scripts may parse it.
+ */
 function needsOf(entry: LoggedUpgrade, status: Status, nameOf = (peer: string) => namesIn(status, [peer])): Need[] {
   const { callers = [] } = entry.evidence ?? {}
   const classes = callers.map((one) => {
@@ -97,7 +109,7 @@ function peersBehind({ version, evidence }: LoggedUpgrade, nameOf: (peer: string
   return [{ text: `${who} ${last.object} ${older}`, fix: 'wait until it has upgraded' }]
 }
 
-/** The listeners of known peers that name a version which the retirement ends, such as "--proxy Cart@1 of web-1 …rQQozyQt". */
+/** Lists the listeners that are pinned to a version that the retirement ends, such as "--proxy Cart@1 of web-1 …rQQozyQt". */
 function listenersOf(entry: LoggedUpgrade, status: Status, inUse: boolean): string[] {
   const ended = new Set(endedVersions(entry, status))
   const isEnded = (one: ReportedListener): boolean => ended.has(`${one.class}@${one.version}`)
@@ -111,14 +123,14 @@ function listenersOf(entry: LoggedUpgrade, status: Status, inUse: boolean): stri
   )
 }
 
-/** When a version that the retirement ends was last called, as a phrase; undefined unless that was within a day. */
+/** Describes when any of the versions to be retired was last called, or returns undefined if that was more than a day ago. */
 function recentCall({ evidence }: LoggedUpgrade, { at }: Status): string | undefined {
   const called = evidence?.lastCall ?? null
   if (called === null || Date.parse(at) - Date.parse(called) >= UNUSED_MS) return undefined
   return `in the hour from ${called.slice(0, 16).replace('T', ' ')}Z`
 }
 
-/** Reasons why the version may have clients although none is known. */
+/** Lists the reasons why the version may have clients even though none are known. */
 function doubtsOf(entry: LoggedUpgrade, status: Status): string[] {
   const missed = status.peers.filter((one) => one.missed).map(({ peer }) => peer)
   return [

@@ -1,4 +1,4 @@
-/** The part of `upstart status` that shows roll-outs (SPEC C8, W30): the steps of each schedule, and the traffic by version. */
+/** Formats the roll-out sections of `upstart status` (SPEC C8, W30): the steps of each schedule, and the traffic per version. */
 import { byUrgency, describeDue, formatFigures, formatTraffic, trafficOf } from '../operator/service-summary.ts'
 import type { RolloutSteps, Status } from '../operator/status.ts'
 import { wrappedTable } from '../os/text-layout.ts'
@@ -7,7 +7,7 @@ function stepsText({ className, version, steps }: RolloutSteps, status: Status, 
   const rows = steps.map((step) => {
     const { state, text, peers, reason } = step
     const run = peers === null ? '' : ` (${peers.run} of ${peers.known} run it)`
-    // The reason of a wait that ends at a known time only repeats that time.
+    // If the wait ends at a known time, the reason would only repeat that time, so it is omitted.
     const detail = describeDue(step, Date.parse(status.at)) ?? reason
     return [`  ${state}`, `${text}${run}${detail === '' ? '' : `: ${detail}`}`]
   })
@@ -30,7 +30,7 @@ function trafficText(status: Status, objects: readonly string[], columns: number
   return rows.length === 0 ? '' : wrappedTable([head, ...rows], columns)
 }
 
-/** The service that is in trouble or changing comes first. */
+/** Returns the roll-out sections. Services that have problems or are being upgraded come first. */
 export function rolloutSections(status: Status, columns: number): string[] {
   const objects = byUrgency(status.tally.objects, status.concerns).map(({ object }) => object)
   const rollouts = objects.flatMap((object) => status.rollouts?.find((one) => one.object === object) ?? [])

@@ -1,4 +1,4 @@
-/** `root new|rotate|show|verify` (SPEC C3, C19): shows and changes which keys may do what in a fleet. */
+/** Implements `root new`, `rotate`, `show` and `verify` (SPEC C3, C19), which manage the keys that hold each role in a fleet. */
 import { existsSync } from 'node:fs'
 import type { Command } from 'commander'
 import { Refusal } from '../../src/errors.ts'
@@ -47,7 +47,7 @@ import {
   writeWhole
 } from './options.ts'
 
-/** Options that name the holders of a role, and what these may do. */
+/** The option that sets the keys of each role, and what the role may do. */
 const ROLES: [option: Exclude<keyof RoleOptions, 'open'>, role: RoleName, may: string][] = [
   ['release', 'targets', 'release upgrades'],
   ['operator', 'operator', 'sign every kind of statement'],
@@ -77,9 +77,9 @@ async function newRoot(options: NewOptions): Promise<Answer> {
   const bytes = signRoot({ roles, expiresMs: expiry(options.expires, Date.now()) }, signers)
   signatureCounts(parseRoot(bytes))
   const signed = signers.length >= root.threshold
-  // Also checks the root before it is written.
+  // `openRoot` also validates the root before it is written.
   const fleet = signed ? openRoot(bytes).fleet : null
-  // Peers of an existing fleet would not start with another root.
+  // An existing root is never overwritten, because the peers of its fleet would not start with a different root.
   if (existsSync(options.out))
     throw new Refusal('Usage', `${options.out} exists, and may be the root of a fleet`, {
       fix: 'choose another name with --out'
@@ -94,7 +94,7 @@ async function newRoot(options: NewOptions): Promise<Answer> {
   }
 }
 
-/** Holders of the roles that options name; undefined for a role that is removed. */
+/** Reads the keys of the roles given in the options. A role that is being removed maps to undefined. */
 async function readRoles(options: RoleOptions): Promise<Partial<RootInit['roles']>> {
   const changes: Partial<Record<RoleName, Holders | undefined>> = {}
   for (const [option, role] of ROLES) {
@@ -149,7 +149,7 @@ async function rotate(connect: Connect, options: RotateOptions): Promise<Answer>
   const next = parseRoot(bytes)
   const needs = signatureCounts(next, before)
   const complete = needs.every((one) => one.present >= one.threshold)
-  // Refuses here what the first peer would refuse.
+  // This validates the root in the same way as a peer, so that an invalid root is never written.
   if (complete) trust.withRoot(bytes)
   const out = options.out ?? `${next.version}.root.json`
   await writeWhole(out, bytes)
@@ -182,7 +182,7 @@ async function rotate(connect: Connect, options: RotateOptions): Promise<Answer>
   }
 }
 
-/** Keys that lose their last role by this root. */
+/** Returns the key holders that lose their last role with the new root. */
 function newlyReplaced(roots: readonly ParsedRoot[], next: ParsedRoot): string[] {
   const known = new Set(replacedHolders(roots))
   return replacedHolders([...roots, next]).filter((id) => !known.has(id))
@@ -191,7 +191,10 @@ function newlyReplaced(roots: readonly ParsedRoot[], next: ParsedRoot): string[]
 const withoutEmpty = (roles: Record<string, Holders | undefined>): RootInit['roles'] =>
   Object.fromEntries(Object.entries(roles).filter(([, holders]) => holders !== undefined)) as RootInit['roles']
 
-/** The trust in force, and with a peer to ask the entries and statements that it holds. Without one, the trust that the file states. */
+/**
+ * Fetches the current trust configuration and the signed entries and statements from a peer. Without a peer, it returns only
+ * the trust configuration in the root file.
+ */
 async function readTrustAndSigned(
   connect: Connect,
   rootBytes: Uint8Array,
@@ -205,8 +208,11 @@ async function readTrustAndSigned(
 }
 
 /**
- * Entries and statements that no root vouches for yet and that would lapse under these roles (SPEC T14); with `--vouch` also the others.
- * And marks of those that lapse on purpose, which stay out of later roots, too, unless `--vouch` names all.
+ * Selects the entries and statements that the new root has to vouch for (SPEC T14): those that no root vouches for yet and that
+ * would become invalid under the new roles. With `--vouch`, items that would stay valid are selected too.
+ *
+ * `marks` records the items that the operator lets lapse on purpose. Later roots omit those items as well, unless `--vouch` is
+ * given.
  */
 function lapsingOf(
   items: readonly SignedItem[],
@@ -237,7 +243,10 @@ function lapsingOf(
   return { lapsing, marks: items.filter(isNamed).map(({ hash }) => lapseMarkOf(hash)) }
 }
 
-/** One root vouches for at most MAX_VOUCHED entries and statements. A fleet with more needs several roots, of which the last changes keys. */
+/**
+ * Limits the items to what fits into one root, which is `MAX_VOUCHED` entries and as many statements. A fleet with more items
+ * needs several roots, and only the last root may change keys.
+ */
 function vouchedOf(items: readonly SignedItem[], isPartial: boolean, room: number): { vouched: Vouched; left: number } {
   const { entries, statements } = split(items)
   const most = Math.max(entries.length, statements.length)
@@ -263,15 +272,16 @@ const split = (items: readonly SignedItem[]): Vouched => ({
 })
 
 export interface SignatureCount {
-  /** Version of the root whose keys count. */
+  /** The version of the root whose keys are counted. */
   root: number
   present: number
   threshold: number
 }
 
 /**
- * Signatures that a root has and needs, by the keys of the root before it and by its own. Refuses a signature by a key without
- * the role, which would make the file invalid for all later signers. That check needs the root before it.
+ * Counts the signatures that a root has and needs, under the previous root's keys and under its own. A signature from a key
+ * without the root role is refused, because it would make the file invalid whoever signs it later. After the first root, that
+ * check requires `before`.
  */
 export function signatureCounts(root: ParsedRoot, before?: ParsedRoot): SignatureCount[] {
   const judges = before === undefined ? [root] : [before, root]
@@ -372,7 +382,7 @@ async function openVerified(
 
 const holderIds = (holders: Holders | undefined): string[] => holders?.keys.map(keyIdOf) ?? []
 
-/** Adds the options that name the holders of each role. */
+/** Adds the options that set the keys of each role. */
 const withRoles = (command: Command, defaultOf: (role: RoleName) => string): Command =>
   ROLES.reduce(
     (described, [option, role, may]): Command =>

@@ -1,4 +1,4 @@
-/** What those who sign or inject an upgrade are told about its servers (SPEC X12). */
+/** Summarizes the servers in an upgrade for the people who sign or inject it (SPEC X12). */
 import type { Manifest } from '../../src/upgrade/manifest.ts'
 import { findDowngrade, findServer } from '../../src/upgrade/server.ts'
 
@@ -7,7 +7,7 @@ const UNDO_RULES = {
   'while-mixed': 'it can be undone only while some member runs the previous version'
 }
 
-/** One line for each server of an upgrade. */
+/** Returns one line for each server in an upgrade. */
 export function describeServers({ classes }: Manifest): string[] {
   return classes.flatMap((one) => {
     const server = findServer(one)

@@ -1,4 +1,4 @@
-/** `keygen` and `sign` (SPEC C2, C4). Neither needs a network. */
+/** Implements `keygen` and `sign` (SPEC C2, C4). Both commands work offline. */
 import type { Command } from 'commander'
 import { attempt, Refusal } from '../../src/errors.ts'
 import type { Signer } from '../../src/trust/keys.ts'
@@ -36,12 +36,12 @@ interface Signed {
   kind: 'root' | DocumentKind
   hash: string
   present: number
-  /** Null without a root to compare with. */
+  /** The number of signatures required, or null if no root was given. */
   threshold: number | null
-  /** Of a root: signatures by the root before it, if that is known, and by itself. */
+  /** For a root, the signature counts under the previous root (if known) and under the root itself. */
   needs?: SignatureCount[]
   isPreviousKnown?: boolean
-  /** For an upgrade with servers, what they are allowed. */
+  /** For an upgrade with servers, a summary of what the servers are allowed to do. */
   notes?: string[]
 }
 
@@ -59,7 +59,7 @@ function countSignatures(trust: Trust | null, kind: DocumentKind, bytes: Uint8Ar
   return { kind, hash: envelope.hash, present: envelope.keys.length, threshold: found?.threshold ?? null }
 }
 
-/** The document, and the roles that may sign it. */
+/** Parses a document, and returns it with the roles that may sign it. */
 function openDocument(
   kind: DocumentKind,
   bytes: Uint8Array
@@ -71,8 +71,8 @@ function openDocument(
 }
 
 /**
- * Refuses a document that has a signature by a key without the role, such as one that was rotated away: no peer would accept it,
- * whatever other signatures it has.
+ * Refuses a document that is already signed by a key without the required role, such as a key that was rotated out. No peer
+ * would accept the document, whatever other signatures it has.
  */
 function checkEarlier(trust: Trust | null, kind: DocumentKind, bytes: Uint8Array): void {
   const { envelope, roles } = openDocument(kind, bytes)
@@ -85,7 +85,7 @@ function checkEarlier(trust: Trust | null, kind: DocumentKind, bytes: Uint8Array
 
 async function signUpgradeFile(path: string, signers: readonly Signer[], trust: Trust | null): Promise<Signed> {
   await using file = await openUpgradeFile(path)
-  // The signature vouches for the bundle too, so the file must hold the one that the entry names.
+  // The signature also covers the bundle, so the bundle in the file must match the entry.
   await file.verify()
   checkEarlier(trust, 'entry', file.envelope.bytes)
   const entry = signers.reduce(addSignature, file.envelope.bytes)

@@ -1,6 +1,6 @@
 /**
- * `upstart sim` (SPEC C16): starts the simulator as a process of its own, since `node/` does not import `sim/` and a large fleet
- * needs a larger heap. Arguments, streams, signals and the exit code pass through.
+ * Implements `upstart sim` (SPEC C16). The simulator runs in a separate process, because `node/` must not import `sim/` and a
+ * large fleet needs a larger heap. Arguments, streams, signals and the exit code are passed through.
  */
 import { spawn } from 'node:child_process'
 import { existsSync, readFileSync } from 'node:fs'
@@ -14,16 +14,18 @@ import { LOADING } from '../startup/package.ts'
 import { Exit } from './command-output.ts'
 
 const MIB = 1024 * 1024
-/** Share of the machine's memory that the heap of the simulator may use. */
+/** The fraction of the machine's memory that the simulator's heap may use. */
 const HEAP_SHARE = 0.75
 
 /**
- * Short-lived objects are most of all. Their space fits into the processor's cache, and grows in huge fleets only
- * (`sim/runs/optimizing.ts`). What survives is little, and one thread is done with it before several have shared it out. The
- * heap grows to half a gigabyte before the first search through all of it. A search in one go takes half of the time of one in
- * steps between which the run goes on, and nothing here has to answer within milliseconds.
+ * V8 options that tune garbage collection for the simulator.
+ * - Most objects are short-lived. The young generation is sized to fit in the CPU cache, and grows only for very large fleets
+ *   (see `sim/runs/optimizing.ts`).
+ * - Few objects survive a scavenge, so a single thread is faster than several.
+ * - The heap may grow to 512 MiB before the first full collection.
+ * - Marking in one pass takes half as long as incremental marking, and pauses do not matter here.
  *
- * Node ends with "bad option" for what its V8 does not know, so here are only options that node 24 has, too.
+ * Node exits with "bad option" if V8 does not know an option, so only options that Node 24 supports are listed.
  */
 export const HEAP_OPTIONS: readonly string[] = [
   '--min-semi-space-size=16',
@@ -34,8 +36,9 @@ export const HEAP_OPTIONS: readonly string[] = [
 ]
 
 /**
- * The largest heap that Linux allows, MiB: V8 maps each page of 256 KiB by itself, and a process has at most `vm.max_map_count` mappings.
- * Beyond that node aborts though memory is free, where a bound would have made it collect garbage.
+ * Returns the largest heap that Linux allows, in MiB. V8 maps each 256 KiB page separately, and a process may have at most
+ * `vm.max_map_count` mappings. Beyond that, Node aborts even though memory is free, whereas a heap limit makes it collect
+ * garbage.
  */
 export function mappableMib(): number {
   const setting = '/proc/sys/vm/max_map_count'
@@ -51,13 +54,13 @@ function largestHeap(): string[] {
 }
 
 async function runSimulator(args: readonly string[]): Promise<number> {
-  // A checkout has TypeScript files, a package their builds: the extension is that of this file.
+  // A checkout has `.ts` files and a published package has `.js` files, so this file's own extension is used.
   const main = fileURLToPath(new URL(`../../sim/cli/main${extname(import.meta.url)}`, import.meta.url))
   if (!existsSync(main)) throw new Refusal('Usage', `${main} is missing`, { fix: 'install this package again' })
   const child = spawn(process.execPath, [...LOADING, ...HEAP_OPTIONS, ...largestHeap(), main, ...args], {
     stdio: 'inherit'
   })
-  // A terminal signals both processes, other programs only this one.
+  // A terminal sends signals to both processes, but other programs signal only this process, so signals are forwarded.
   const forward = (signal: NodeJS.Signals) => child.kill(signal)
   process.on('SIGTERM', forward).on('SIGINT', forward)
   try {
@@ -70,7 +73,7 @@ async function runSimulator(args: readonly string[]): Promise<number> {
   }
 }
 
-/** @param args the whole command line; everything after `sim` is passed to the simulator as it is */
+/** Registers `sim`. @param args The full command line. Everything after `sim` is passed to the simulator unchanged. */
 export function simCommands(program: Command, args: readonly string[]): void {
   program
     .command('sim')

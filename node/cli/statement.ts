@@ -1,6 +1,7 @@
 /**
- * How a command makes a statement (SPEC C7): it signs the statement with the keys of `--sign`, and sends it to a peer
- * (`--peer`) or writes it to a file (`--out`), where others can add signatures.
+ * The shared implementation of commands that produce a statement, which is a signed operator command (SPEC C7). The statement
+ * is signed with the keys of `--sign`. It is then sent to a peer (`--peer`), or written to a file (`--out`) so that others can
+ * add signatures.
  */
 
 import { randomInt } from 'node:crypto'
@@ -39,22 +40,22 @@ export interface StatementOptions extends SigningOptions {
 
 export type { Content }
 
-/** Asks the peer of `--peer`. @throws Refusal without one */
+/** Fetches the status of the `--peer` peer. @throws Refusal if no peer was given. */
 export type AskStatus = () => Promise<Status & { keyNames?: KeyNames }>
 
-/** What a command may look at, and add, beside its content. */
+/** The context that a command can use while it builds its statement. */
 export interface Making {
-  /** Ids of the keys that sign, in the order of `PauseStatus.keys`. */
+  /** The IDs of the signing keys, sorted like `PauseStatus.keys`. */
   readonly keys: readonly string[]
-  /** Unix ms. */
+  /** The current time, in milliseconds since the Unix epoch. */
   readonly now: number
-  /** Adds a line to the answer: the statement is made, and the operator should know this. */
+  /** Adds a note for the operator to the output. The statement is still made. */
   note(text: string): void
-  /** Adds to the answer what follows from the statement, as a clause. */
+  /** Adds a clause to the output that describes a consequence of the statement. */
   follows(text: string): void
 }
 
-/** The answer in place of a statement that would change nothing. */
+/** The result to print instead of making a statement that would change nothing. */
 export interface Settled {
   settled: Answer
 }
@@ -66,7 +67,7 @@ type ContentOf<Options> = (
   making: Making
 ) => Promise<Content | Settled>
 
-/** A function that adds a command for a statement. Its callers add arguments and further options to the result. */
+/** Returns a function that registers a statement command. Callers add arguments and further options to the command that it returns. */
 export function statementAdder(program: Command, terminal: Terminal, connect: Connect) {
   return <Options extends StatementOptions>(name: string, description: string, content: ContentOf<Options>) =>
     withAction<Options>(statementCommand(program, name, description), terminal, (options, args) =>
@@ -75,7 +76,7 @@ export function statementAdder(program: Command, terminal: Terminal, connect: Co
 }
 
 const STATEMENT = 'Statement:'
-/** How long pauses last. Other statements stay in force after their expiry (SPEC T7). */
+/** The default duration of pauses and holds. All other statements stay in effect after they expire (SPEC T7). */
 const PAUSE_DURATIONS: Readonly<Record<string, string>> = { pause: '7d', hold: '366d' }
 
 export function statementCommand(program: Command, name: string, description: string): Command {
@@ -95,16 +96,22 @@ export function statementCommand(program: Command, name: string, description: st
     .addOption(expires)
 }
 
-/** Statements of one key need different numbers: the time in µs, with a random part for those of one millisecond. */
+/**
+ * Returns a sequence number that is unique among the statements of one key: the time in microseconds, with the last three
+ * digits chosen at random.
+ */
 const sequenceAt = (now: number): number => now * 1000 + randomInt(1000)
 
-/** What a peer answers, without the kind and hash of the statement: "is accepted and on its way". */
+/** Replaces the statement's kind and hash at the start of a peer's response with "it", because the output shows both elsewhere. */
 const withoutHash = (answer: string): string => answer.replace(/^[a-z]+ [0-9a-f]{12} /, 'it ')
 
-/** Clocks that differ by less are not worth a word, ms. */
+/** Clock differences below this threshold are ignored. */
 const SAME_TIME_MS = 60_000
 
-/** The time of day by which a statement is signed: that of the peer, which pauses end by, where this host's clock is wrong. */
+/**
+ * Returns the time to use for signing. If this host's clock differs from the peer's, the peer's time is used, because peers
+ * expire pauses by their own clocks.
+ */
 export function timeOf({ at }: Status, notes: string[]): number {
   const [own, theirs] = [Date.now(), Date.parse(at)]
   const aheadMs = own - theirs
@@ -150,7 +157,7 @@ export async function makeStatement(
     }
     const said = await content(ask, making)
     if ('settled' in said) return said.settled
-    // A file is for others to sign, and may be sent much later.
+    // A statement that is written to a file may be sent much later, so its current effect is not checked.
     const settled =
       connection === null || options.out !== undefined ? undefined : settledAnswer(said, effectOf(said, await ask()))
     if (settled !== undefined) return settled
@@ -171,7 +178,7 @@ export async function makeStatement(
       const text = `${options.out} written: statement ${hash}, ${signers.length} signature${signers.length === 1 ? '' : 's'}`
       return { json: { ...json, path: options.out, signatures: signers.length }, text: text + noted }
     }
-    // A peer would refuse the same. Here nothing has been sent yet.
+    // These checks mirror the peer's checks, so that an invalid statement is never sent.
     const trust = await connection!.trust()
     if (body.data.what === 'revoke' && !trust.isPrivate)
       throw new Refusal('Usage', 'the fleet is open, so there is no ticket to revoke', {
@@ -189,12 +196,12 @@ export async function makeStatement(
   return options.peer === undefined ? make(null) : connected(connect, rootBytes, options.peer, make)
 }
 
-/** The whole id of a peer that is named by its name, its id or the end of it. */
+/** Resolves a peer's name, ID or ID suffix to its full ID. */
 export const findPeer = async (name: string, status: AskStatus): Promise<string> =>
   // Only commands that name a peer load this module.
   (await import('./named-peer.ts')).peerIdOf(name, status)
 
-/** Hash of the entry that is named by its version, its hash or the first 8 or more characters of the hash. */
+/** Resolves a version number, a hash, or a hash prefix of at least 8 characters to the hash of a log entry. */
 export async function findUpgrade(name: string, status: AskStatus): Promise<string> {
   if (/^[0-9a-f]{64}$/.test(name)) return name
   const { log } = await status()

@@ -1,4 +1,7 @@
-/** The text of `upstart status` (SPEC C8): the fleet first, then a line for each object of each peer, with the reason it waits. */
+/**
+ * Formats the output of `upstart status` (SPEC C8). A summary of the fleet comes first, followed by one row per object on each
+ * peer, with the reason why the object is waiting.
+ */
 
 import { formatCount, shortPeer } from '../../src/format.ts'
 import { shortHash } from '../../src/names.ts'
@@ -15,10 +18,10 @@ import { bar, inOneLine, wrapped, wrappedTable } from '../os/text-layout.ts'
 import { retirementText } from './retirement-warnings.ts'
 import { rolloutSections } from './rollout-text.ts'
 
-/** A longer table of peers is hard to scan, so its idle rows are folded. */
+/** If the peer table has more rows than this, its idle rows are collapsed to keep it readable. */
 const MAX_UNFOLDED = 8
 const MAX_FOLDED_NAMES = 6
-/** The last cell of a row whose object serves, and has nothing to do or to report. */
+/** The phase shown for an object that is serving and has nothing to do or report. */
 const IDLE = 'idle'
 const MAX_FAILED = 10
 const MAX_RELAYED = 8
@@ -29,7 +32,7 @@ function unreachedText({ missed, unreached }: PeerStatus): string {
   return unreached == null ? 'it cannot be reached' : `it cannot be reached (${unreached.text})`
 }
 
-/** Only the peer that was asked tells the progress of its transform functions. */
+/** Returns the table rows of one peer. The progress of a transform function is known only for the queried peer. */
 function rowsOf(peer: PeerStatus, { objects: own, health = [] }: Status): string[][] {
   const name = `${nameOf(peer)}${peer.self ? ' *' : ''}`
   if (isGone(peer)) {
@@ -42,7 +45,8 @@ function rowsOf(peer: PeerStatus, { objects: own, health = [] }: Status): string
     // Failures at versions that the object has passed or skipped no longer matter.
     const last = failed.filter((one) => one.version > version).at(-1)
     const state = reason !== '' ? reason : last === undefined ? '' : `failed at ${last.version}: ${last.reason}`
-    // A state is copied and converted while its object serves, in a group before it has a permit.
+    // State is copied and converted while the object is still serving. In a group, that starts while the peer is waiting for
+    // its permit.
     const isMade = phase === 'waiting' || phase === 'warming' || phase === 'transforming'
     const share = peer.self && isMade ? (own[object]?.progress ?? 0) : 0
     const done = share === 0 ? '' : `${bar(share)} ${Math.floor(100 * share)} %`
@@ -83,7 +87,7 @@ export function pausedText(
   return `paused: ${what}${describePauseScope(scope)} until ${expires.replace(/\.\d+Z$/, 'Z')}${why}${by}`
 }
 
-/** Nothing for the first root, unless it has expired. An alarm warns before that. */
+/** Describes the current root. The first root is mentioned only if there is a problem. A separate alarm warns before a root expires. */
 function rootLines({ root, at }: Status): string[] {
   const { version, hash, expires, lapsed } = root
   const lines: string[] = []
@@ -101,7 +105,7 @@ function rootLines({ root, at }: Status): string[] {
 
 const MARKS = { bad: 'BAD ', poor: 'look', asks: 'asks' } as const
 
-/** What needs an operator, the worst first, or that nothing does. Earlier releases do not tell it. */
+/** Lists the problems that need an operator, worst first, or says that there are none. Peers of earlier releases do not report this. */
 function concernLines(status: Status): string[] {
   const { headline, concerns = [] } = status
   if (headline === undefined) return []
@@ -119,7 +123,7 @@ function concernLines(status: Status): string[] {
   return [...lines, ...(more > 0 ? [`… and ${more} more; --json lists them`] : []), ...gaps]
 }
 
-/** What the canaries of the newest version of each object have shown. */
+/** Summarizes the canary results for the newest version of each object. */
 function canaryLines({ canaries = [], tally }: Status): string[] {
   return tally.objects.flatMap(({ object, className }) => {
     const newest = canaries.find((one) => one.object === object)
@@ -137,14 +141,14 @@ function headLines(status: Status, names: KeyNames): string[] {
       : `version ${head.version}: ${newest.description.split('\n')[0]} (${newest.classes.map((one) => one.name).join(', ')})${lacksRollback(status) ? '; it has no rollback' : ''}`
   ]
   lines.push(...rootLines(status))
-  // Newer releases list this among `problems`.
+  // Newer releases report an invalid ticket in `problems` instead.
   if (ticket?.isGood === false && status.problems === undefined)
     lines.push(
       `its ticket (until ${ticket.expires}) is no longer valid, so other peers refuse it; write a new one with "upstart admit ${status.peer}"`
     )
   if (status.joined === false) lines.push('it has not joined its fleet yet')
   lines.push(...unconfinedLines(status))
-  // Newer releases list them among what needs an operator.
+  // Newer releases include these problems in `concerns`, which is printed separately.
   for (const one of status.concerns === undefined ? (status.problems ?? []) : [])
     lines.push(`${one.grade === 'bad' ? 'does not work' : 'to correct'}: ${causeOf(one)}; ${one.fix}`)
   if (leaving !== null) lines.push(`it leaves the fleet: ${leaving}`)
@@ -164,7 +168,7 @@ function headLines(status: Status, names: KeyNames): string[] {
   lines.push(...relayLines(status))
   for (const { class: name, version, delegate, count } of guests)
     lines.push(`${name} ${version} was simulated here for ${count} calls at peers that serve ${delegate}`)
-  // Alarms stay until the process ends, so their age matters.
+  // Alarms remain until the process exits, so their age is shown.
   for (const alike of [...Map.groupBy(alarms, ({ name, text }) => `${name} ${text}`).values()].slice(-5)) {
     const { name, text, at } = alike.at(-1)!
     const ago = `${formatDuration(Math.max(0, Date.parse(status.at) - Date.parse(at)))} ago`
@@ -173,7 +177,7 @@ function headLines(status: Status, names: KeyNames): string[] {
   return lines
 }
 
-/** The code that this peer runs without a sandbox. */
+/** Warns if the queried peer runs code without a sandbox. */
 function unconfinedLines({ sandbox, unconfined, objects }: Status): string[] {
   const names = Object.values(objects).flatMap((one) => (one.version > 0 ? [one.className] : []))
   if (sandbox !== 'none' || names.length === 0) return []
@@ -181,7 +185,7 @@ function unconfinedLines({ sandbox, unconfined, objects }: Status): string[] {
   return [`the code of ${names.join(', ')} runs unconfined here, with all rights of the peer’s user${why}`]
 }
 
-/** Upgrades that ended, as far as that still matters to some peer; "upstart history" has all. */
+/** Lists aborted, replaced and retired upgrades that still matter to some peer. `upstart history` shows all of them. */
 function endedLines(status: Status): string[] {
   const { log, concerns = [] } = status
   const lines: string[] = []
@@ -204,7 +208,7 @@ const isPending = ({ version, classes }: LoggedUpgrade, { tally }: Status): bool
       classes.some((one) => one.object === object) && versions.some((one) => one.version < version && one.run > 0)
   )
 
-/** Peers that are reached through relays, and the relaying of the peer itself. */
+/** Lists the peers that are reached through relays, and the traffic that the queried peer relays for others. */
 function relayLines({ peers, relayed }: Status): string[] {
   const members = peers.filter(({ via }) => via != null)
   const lines = [...Map.groupBy(members, ({ via }) => via!)].map(([relay, reached]) => {
@@ -265,7 +269,7 @@ function failedLines(peers: readonly PeerStatus[]): string[] {
   return more > 0 ? [...failed.slice(0, MAX_FAILED), `… and ${more} more failed; --all lists them`] : failed
 }
 
-/** One line for all idle peers that run the same version of an object. */
+/** Collapses idle rows into one line per object and version. */
 function foldedLines(idle: readonly string[][]): string[] {
   return [...Map.groupBy(idle, ([, , , object, version]) => `${object} ${version}`)].map(([running, rows]) => {
     const names = rows.slice(0, MAX_FOLDED_NAMES).map(([name]) => name)
@@ -292,7 +296,7 @@ function peersText(status: Status, columns: number, all: boolean): string {
   ].join('\n')
 }
 
-/** Which release of upstart-peer each peer runs. */
+/** Lists which release of upstart-peer each peer runs. */
 function releaseLines({ release: own, peers }: Status, all: boolean): string[] {
   const present = peers.filter((one) => !isGone(one))
   const releaseOf = (one: PeerStatus): string => one.release ?? (one.self ? own : 'of an unknown release')
@@ -302,12 +306,12 @@ function releaseLines({ release: own, peers }: Status, all: boolean): string[] {
   })
 }
 
-/** @param all do not fold the rows of idle objects */
+/** Formats a status. @param all Whether to list idle objects individually instead of collapsing their rows. */
 export function statusText(told: Status, columns = Number.POSITIVE_INFINITY, all = false, names = NO_NAMES): string {
   const status = inOneLine(told)
   const { tally } = status
   const paragraph = (lines: string[]): string => lines.map((line) => wrapped(line, columns)).join('\n')
-  // A problem may hold the roll-out up, whatever its pace was.
+  // No time estimate is shown while there is a serious problem, because the problem may stall the roll-out.
   const isSound = status.concerns?.some(({ grade }) => grade === 'bad') !== true
   const paces = (isSound ? tally.objects : []).map(paceText).filter((line) => line !== undefined)
   const counts = [

@@ -34,8 +34,8 @@ async function status(connect: Connect, terminal: Terminal, options: StatusOptio
 }
 
 /**
- * Polls until it is interrupted. A screen is redrawn; a pipe gets each status after the last, with --json one a line.
- * After the first answer a peer may be unreachable for a while: it may only be restarting.
+ * Polls until interrupted. On a terminal it redraws the screen. In a pipe it appends each status, as one line with `--json`.
+ * After the first response, an unreachable peer is tolerated, because it may only be restarting.
  */
 async function watch(connect: Connect, terminal: Terminal, options: StatusOptions): Promise<never> {
   const rootBytes = await readRoot(options.root)
@@ -60,7 +60,7 @@ async function watch(connect: Connect, terminal: Terminal, options: StatusOption
   })
 }
 
-/** The last status, cut to the height of the screen, above a line with its time. */
+/** Renders one frame of `--watch`: the latest status, truncated to the screen height, and a footer with its time. */
 export function frameOf(
   last: Status,
   found: Status | Refusal,

@@ -9,17 +9,21 @@ import { type Connect, type Connection, connected } from './connection.ts'
 import type { FleetOptions, StepOptions } from './fleet-selection.ts'
 import { readRoot, type SigningOptions } from './options.ts'
 
-/** What the commands that consist of steps need from the program. */
+/** The services that the program provides to commands that run other commands as steps. */
 export interface Invocation {
   terminal: Terminal
   connect: Connect
-  /** Runs a command line with these options. Throws what the command throws. */
+  /** Runs a command line with the given options, and propagates its errors. */
   execute(args: readonly string[], options: StepOptions, terminal: Terminal): Promise<void>
   context(): FleetContext | undefined
 }
 
 const POLL_MS = 500
 
+/**
+ * Runs the steps of one command and reports their progress. Steps inherit the fleet options of that command. They never write
+ * to stdout, which is reserved for the final result.
+ */
 export class Steps {
   readonly #invocation: Invocation
   readonly options: FleetOptions
@@ -39,7 +43,7 @@ export class Steps {
     this.terminal.error(printable(this.terminal, `${text}\n`))
   }
 
-  /** Shows progress on one line of a terminal. In a log it prints a line whenever more than a countdown has changed. */
+  /** Shows progress on one line of a terminal. In a log, it prints a new line only if something other than a countdown has changed. */
   report(text: string, share?: number): void {
     if (this.terminal.columns?.() !== undefined) return this.terminal.progress?.(text, share)
     const state = `${text.replaceAll(/\d+/g, '')} ${share}`
@@ -54,7 +58,10 @@ export class Steps {
     return answer
   }
 
-  /** Prints the command but not its result, for commands whose advice on what to do next does not apply to a step. */
+  /**
+   * Runs a command and prints the command line but not the result. Use this if the result's advice on what to do next does not
+   * apply to a step.
+   */
   async runBriefly(args: readonly string[], options: StepOptions = {}): Promise<Answer> {
     this.say(`> upstart ${quoteWords(args)}`)
     return await this.runSilently(args, options)
@@ -78,7 +85,7 @@ export class Steps {
     return answer!
   }
 
-  /** The keys that sign for a role: those of the command line, or else those of the context file. @throws Refusal without any */
+  /** Returns the signing keys for a role, from the command line or else from the context file. @throws Refusal if there are none. */
   signingFor(role: SigningRole): SigningOptions {
     if (this.options.sign !== undefined || this.options.signWith !== undefined) return this.options
     const sign = this.#invocation.context()?.keysOf(role) ?? []
@@ -98,7 +105,7 @@ export class Steps {
     return await connected(connect, await readRoot(root), peers, use)
   }
 
-  /** The status of the first of these peers that responds, or the reason why none does. */
+  /** Returns the status of the first peer that responds, or a refusal if none of them responds. */
   async statusAt(peers: readonly string[]): Promise<Status | Refusal> {
     if (peers.length === 0) return new Refusal('Unreachable', 'no peer is known')
     try {
@@ -109,10 +116,7 @@ export class Steps {
     }
   }
 
-  /**
-   * Polls until `findObstacle` returns undefined.
-   * @returns the last obstacle if the time ran out, otherwise undefined
-   */
+  /** Polls until `findObstacle` returns undefined. @returns The last obstacle on timeout, and otherwise undefined. */
   async waitUntilClear(boundMs: number, findObstacle: () => Promise<string | undefined>): Promise<string | undefined> {
     for (const end = performance.now() + boundMs; ; await delay(POLL_MS)) {
       const obstacle = await findObstacle()

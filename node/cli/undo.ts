@@ -1,4 +1,7 @@
-/** `undo` (SPEC C37): makes the upgrade that replaces the newest version by the code before it, as its author wrote it (U12). */
+/**
+ * Implements `undo` (SPEC C37), which replaces the newest version with the previous code. It uses the rollback that was packed
+ * with that version (SPEC U12).
+ */
 import { Refusal } from '../../src/errors.ts'
 import type { Trust } from '../../src/trust/trust.ts'
 import type { Manifest } from '../../src/upgrade/manifest.ts'
@@ -17,7 +20,10 @@ export interface UndoOptions extends SigningOptions {
   out?: string
 }
 
-/** The newest version, which is the one to undo. @throws Refusal if there is nothing to go back to */
+/**
+ * Returns the newest version, which is the version to roll back.
+ * @throws Refusal if there is no earlier version, or if the upgrade log has forked.
+ */
 function newestOf({ log, fork }: Status): LoggedUpgrade {
   if (fork.length > 0)
     throw new Refusal('Fork', `two upgrades dispute version ${fork[0]!.version}, and no peer begins either`, {
@@ -43,12 +49,12 @@ async function* bundleOf(upgrade: Fetched, terminal: Terminal): AsyncGenerator<U
 const DAY_MS = 24 * 3_600_000
 
 /**
- * A whole day, so that two who undo the same version make the same upgrade. Two different ones would be a fork, and no peer would
- * begin either.
+ * The expiry is rounded up to a whole day, so that two operators who undo the same version produce identical upgrades.
+ * Different upgrades would fork the upgrade log, and no peer would start either of them.
  */
 const expiresAt = (now: number): number => (Math.ceil(now / DAY_MS) + 30) * DAY_MS
 
-/** Signatures that are missing are no failure: others add theirs to the file. */
+/** Returns a message if signatures are missing. That is not an error, because others can add their signatures to the file. */
 function lacksSignatures(trust: Trust, entry: Uint8Array): string | undefined {
   try {
     trust.openEntry(entry)
@@ -97,7 +103,10 @@ export async function undo(connect: Connect, options: UndoOptions, terminal: Ter
   })
 }
 
-/** A server has no adapters, so the calls of older versions do not reach a program that comes back after it. */
+/**
+ * Warns when a rollback turns a server back into a program. A server has no adapters, so calls at versions from before the
+ * server cannot reach the restored program.
+ */
 function describeReturningCallers({ version, classes }: Manifest): string[] {
   return classes
     .filter((one) => findDowngrade(one) !== undefined && findServer(one) === undefined)
@@ -106,7 +115,7 @@ function describeReturningCallers({ version, classes }: Manifest): string[] {
     )
 }
 
-/** The version before, if the newest one replaced it, and some peer still has its bundle. */
+/** Fetches the previous version, provided that the newest version replaced it and its bundle is still available. */
 async function replacedBefore(
   { log }: Status,
   { version, replaces }: LoggedUpgrade,
@@ -116,7 +125,7 @@ async function replacedBefore(
   if (before === undefined) return undefined
   try {
     const found = await connection.upgrade(before.hash)
-    // Peers may have deleted it.
+    // Fetching one piece tests whether peers have deleted the bundle.
     await found.piece(0)
     return found
   } catch (error) {
@@ -125,7 +134,11 @@ async function replacedBefore(
   }
 }
 
-/** @param isRollback it is what this command made: a repeated command means the same version */
+/**
+ * Builds the refusal for a version without a rollback.
+ * @param isRollback Whether the version is itself the result of `undo`, in which case the user has probably run the command
+ * twice.
+ */
 function noRollback({ version, replaces, servers = [] }: LoggedUpgrade, isRollback: boolean): Refusal {
   if (isRollback)
     return new Refusal('Usage', `version ${version} is itself a rollback and has none of its own`, {

@@ -1,4 +1,7 @@
-/** Decisions of operators about one upgrade (SPEC C7, C12): approve, hasten, abort, retry, retire, forget. */
+/**
+ * Defines the operator commands that apply to a single upgrade (SPEC C7, C12): `approve`, `hasten`, `abort`, `retry`, `retire`
+ * and `forget`.
+ */
 import type { Command } from 'commander'
 import { Refusal } from '../../src/errors.ts'
 import { isGone } from '../operator/peer-status.ts'
@@ -25,7 +28,10 @@ interface RetireOptions extends StatementOptions {
   force?: boolean
 }
 
-/** Refuses to cut off known callers (SPEC R6). Peers obey every valid statement, so the check is here. */
+/**
+ * Builds a `retire` statement, but refuses to cut off known callers (SPEC R6). The check has to happen here, because peers obey
+ * every valid statement.
+ */
 async function retirementOf(
   upgrade: string,
   options: RetireOptions,
@@ -48,7 +54,7 @@ async function deletionOf(upgrade: string, force: boolean | undefined, status: A
   const { log, peers } = await status()
   const entry = log.find((one) => one.hash === target)
   const objects = new Set(entry?.classes.map((one) => one.object))
-  // One that was excluded for good does not come back for it.
+  // Peers that left or were excluded are ignored, because they will not need the bundle.
   for (const { peer, objects: hosted } of peers.filter((one) => !isGone(one))) {
     const behind = Object.entries(hosted).find(
       ([object, { version }]) => objects.has(object) && version > 0 && version < entry!.version
@@ -63,7 +69,7 @@ async function deletionOf(upgrade: string, force: boolean | undefined, status: A
   return { what: 'forget', target }
 }
 
-/** What the known peers show of an upgrade: those that count, with their objects that it is about. */
+/** Returns the version of an upgrade, and the objects that it affects on all known peers that are still in the fleet. */
 async function objectsOf(target: string, status: AskStatus) {
   const { log, peers } = await status()
   const entry = log.find((one) => one.hash === target)
@@ -78,13 +84,16 @@ async function objectsOf(target: string, status: AskStatus) {
 
 type Shown = Awaited<ReturnType<typeof objectsOf>>
 
-/** One that waits for any of several conditions does not say which ones. */
+/** A peer that waits for `any` of several conditions does not report which conditions they are, so it is counted too. */
 const waitsForApproval =
   (version: number) =>
   ({ why, target }: Shown['objects'][number]): boolean =>
     (why?.kind === 'manual' || why?.kind === 'any') && target === version
 
-/** Why an order changes nothing for the peers that are known now, and what it is good for; undefined if it does. */
+/**
+ * For each command, a function that returns a note if the command changes nothing for the currently known peers, and otherwise
+ * undefined.
+ */
 const IDLE: Readonly<Record<string, (shown: Shown) => string | undefined>> = {
   approve: ({ version, objects }) =>
     objects.some(waitsForApproval(version))
@@ -104,7 +113,7 @@ const peersIn = (objects: readonly { peer: string }[]): number => new Set(object
 const peers = (count: number, one: string, several: string): string =>
   count === 1 ? `1 peer ${one}` : `${count} peers ${several}`
 
-/** What an order means for the peers that are known now, if it has an effect. */
+/** For each command, a function that describes its effect on the currently known peers. */
 const CONSEQUENCES: Readonly<Record<string, (shown: Shown) => string>> = {
   approve: ({ version, objects }) => {
     const count = peersIn(objects.filter(waitsForApproval(version)))
@@ -126,7 +135,7 @@ const CONSEQUENCES: Readonly<Record<string, (shown: Shown) => string>> = {
   }
 }
 
-/** Says what follows from an order, or that it has no effect now. Without a peer to ask that is not known. */
+/** Adds to the output what a command will cause, or that it currently has no effect. Does nothing if there is no peer to ask. */
 async function describeEffect(
   what: string,
   target: string,

@@ -1,4 +1,7 @@
-/** `wait --peers N` (SPEC C35): ends when a peer answers and is connected with all others, so that a script may start peers and go on. */
+/**
+ * Implements `wait --peers N` (SPEC C35). It exits once a peer responds and is connected to enough other peers, so that a
+ * script can start peers and then continue.
+ */
 import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal } from '../../src/errors.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'

@@ -1,6 +1,6 @@
 /**
- * `wait` (SPEC C35): ends when the outcome of an upgrade is certain, with one line and an exit code for each, so that
- * scripts need no loop over the status.
+ * Implements `wait` (SPEC C35), which blocks until the outcome of an upgrade is certain. Each outcome has a one-line message
+ * and its own exit code, so scripts do not have to poll the status.
  */
 
 import { setTimeout as delay } from 'node:timers/promises'
@@ -24,50 +24,51 @@ export interface WaitOptions extends ConnectionOptions {
   interval: number
 }
 
-/** Exit codes; 1 and 2 are those of every command. */
+/** The exit code of each outcome. Codes 1 and 2 are reserved for failures and usage errors, as in every command. */
 const CODES = { done: 0, 'rolled back': 3, aborted: 4, 'waits for you': 5, 'time is over': 6 } as const
 type Outcome = keyof typeof CODES
 
 interface Reading {
-  /** Undefined while the upgrade goes on by itself. */
+  /** The outcome, or undefined while the upgrade is still making progress on its own. */
   outcome: Outcome | undefined
-  /** One line. */
+  /** A one-line description. */
   text: string
   version: number | null
   hash: string | null
-  /** Known peers that run it, and that are to run it. */
+  /** `done` is the number of known peers that run the version, and `of` is the number that should run it. */
   done: number
   of: number
-  /** What the canaries of the version have served. */
+  /** The traffic that the canaries of this version have served. */
   canaries: CanaryStatus[]
-  /** Why a guard halts the version; null if none does. */
+  /** Why a guard has halted the version, or null if it is not halted. */
   halt: HaltStatus | null
 }
 
 type Progress = Omit<Reading, 'canaries' | 'halt'>
 
 /**
- * An order that was given a moment ago (a retry, an approval, a resume) takes some seconds to reach the peer that it is for,
- * and that peer's answer some more. So what such an order would change counts only after it has lasted this long.
+ * How long an outcome must persist before it is reported, if an operator command could still change it. A recent retry,
+ * approval or resume takes several seconds to reach the affected peer, and the peer's new state takes several more to come
+ * back.
  */
 const SETTLED_MS = 15_000
 
-/** What an object waits for that only a person ends. */
+/** The kinds of wait that only an operator can end. */
 const FOR_A_PERSON = new Set([
   ...['manual', 'pause', 'adoption', 'guard', 'never', 'where', 'unknown', 'label', 'allow'],
   ...['hook', 'unfinished', 'downgrade']
 ])
 
-/** An object of a peer. */
+/** An object together with the peer that hosts it. */
 interface Hosted {
   peer: PeerStatus
   object: string
   record: ObjectRecord
-  /** The version that is waited for. */
+  /** The version that the command is waiting for. */
   wanted: number
 }
 
-/** One status, read for one upgrade. */
+/** Determines the outcome of one upgrade from a single status. */
 export function readOutcome(status: Status, name: string): Reading {
   const reading = outcomeOf(status, name)
   const canaries = (status.canaries ?? []).filter(({ version }) => version === reading.version)
@@ -96,7 +97,7 @@ function outcomeOf(status: Status, name: string): Progress {
     return { ...reading, outcome: 'aborted', text }
   }
   const progress = progressOf(status, logged)
-  // Where an earlier version was aborted too late, every peer may run this one.
+  // If an earlier version was aborted too late, every peer may already run this version, which counts as done.
   if (end === undefined || (end.version !== version && progress.outcome === 'done')) return { ...reading, ...progress }
   const text = `version ${end.version} is aborted; to continue, inject a version that replaces it: upstart init --running`
   return { ...reading, outcome: 'aborted', text }
@@ -105,7 +106,7 @@ function outcomeOf(status: Status, name: string): Progress {
 function progressOf(status: Status, { version, classes }: LoggedUpgrade): Omit<Progress, 'version' | 'hash'> {
   const objects = new Set(classes.map((one) => one.object))
   const present = status.peers.filter((peer) => !isGone(peer))
-  // A peer that has not received a new class may still host it.
+  // A peer that has not received the upgrade yet may turn out to host the new class, so it is counted as pending.
   const unaware = present.filter(
     (peer) => peer.head.version < version && ![...objects].some((one) => one in peer.objects)
   )
@@ -143,7 +144,7 @@ function progressOf(status: Status, { version, classes }: LoggedUpgrade): Omit<P
       `${share}; ${nameOf(one)} rolled back from version ${failure.version}: ${failure.reason}; ${more}`
     )
   }
-  // A halt is known while the other peers still wait for the soak time, which may be hours.
+  // A halt is reported immediately, because the other peers may otherwise wait for hours until the soak time is over.
   const halt = status.halts?.find((one) => objects.has(one.object) && one.version <= version && isAboutCalls(one))
   if (halt !== undefined) {
     const concern = status.concerns?.find(
@@ -158,14 +159,14 @@ function progressOf(status: Status, { version, classes }: LoggedUpgrade): Omit<P
   const fix = isStuck ? `; see "upstart explain ${waiting.peer.peer.slice(-8)}"` : ''
   const state = `${share}; ${nameOf(waiting)} ${stateOf(waiting)}${fix}`
   if (isStuck) return answer('waits for you', state)
-  // Without a guard for this fault the roll-out would go on, but it could not end well.
+  // If no guard covers this fault, the roll-out continues, but it cannot succeed.
   const fault = status.concerns?.find((one) => one.kind === 'version' && one.version === version)
   if (fault !== undefined) return answer('waits for you', `${share}, but ${concernText(fault)}`)
   const harm = harmToClients(status, hosting)
   return answer(undefined, harm === undefined ? state : `${state}; meanwhile ${harm.text}`)
 }
 
-/** The worst problem from which clients of these objects suffer. An upgrade is not done while there is one. */
+/** Returns the worst problem that affects the clients of these objects. An upgrade does not count as done while such a problem exists. */
 function harmToClients({ concerns = [] }: Status, hosting: readonly Hosted[]): Concern | undefined {
   const isAbout = ({ object, peers }: Concern): boolean =>
     hosting.some((one) => (object === null ? peers.includes(one.peer.peer) : one.object === object))
@@ -190,14 +191,17 @@ function stateOf({ peer, record }: Hosted): string {
   return `${phase === 'idle' ? 'has yet to begin' : `is ${phase}`}${reason === '' ? '' : `: ${reason}`}`
 }
 
-/** Its schedule gives the class to other peers, by label: this one has no state of it, and never will. */
+/** Returns whether the schedule assigns the class only to peers with other labels, so that this peer will never host it. */
 const isElsewhere = ({ version, why }: ObjectRecord): boolean =>
   version === 0 && (why?.kind === 'where' || why?.kind === 'never')
 
 const isThrough = ({ version, serving, crashes }: ObjectRecord, wanted: number): boolean =>
   version >= wanted && serving && crashes === undefined
 
-/** The failure that keeps an object from the version. One that a replacement has made good, or that is tried again, does not. */
+/**
+ * Returns the failure that prevents an object from reaching the wanted version. Failures of replaced versions and failures that
+ * are being retried are ignored.
+ */
 function failureOf({ log }: Status, { record }: Hosted, wanted: number): ObjectRecord['failed'][number] | undefined {
   const replaced = new Set(log.flatMap((one) => one.replaces))
   if (record.target > 0) return undefined
@@ -210,8 +214,9 @@ function failureOf({ log }: Status, { record }: Hosted, wanted: number): ObjectR
 }
 
 /**
- * Code that dies again and again after its commit can only be replaced, as one of an older version is about to be. A permit for which
- * no member is waited for needs a group, or a roster of it.
+ * Returns whether an object needs an operator. Code that keeps crashing after its commit can only be fixed by a new version.
+ * Crashes at an older version are ignored, because that code is about to be replaced. A peer that needs a permit but is not
+ * waiting for any member lacks a group or a roster.
  */
 function isForPerson({ record, wanted }: Hosted): boolean {
   const { version, why, crashes, reason } = record
@@ -219,7 +224,7 @@ function isForPerson({ record, wanted }: Hosted): boolean {
   return FOR_A_PERSON.has(waitKindOf(record) ?? '') || (why?.kind === 'permit' && why.peers.length === 0)
 }
 
-/** Whether it waits for a person, or only for peers that do. */
+/** Returns whether an object needs an operator, either directly or because all the peers that it waits for do. */
 function needsPerson(one: Hosted, behind: readonly Hosted[], asked: ReadonlySet<Hosted> = new Set()): boolean {
   if (isForPerson(one)) return true
   const awaited = one.record.why?.peers ?? []
@@ -228,7 +233,10 @@ function needsPerson(one: Hosted, behind: readonly Hosted[], asked: ReadonlySet<
   return awaited.every((peer) => behind.some((other) => other.peer.peer === peer && needsPerson(other, behind, before)))
 }
 
-/** In a fleet larger than one peer knows: how many of the rest are behind, by the census. Undefined: none. */
+/**
+ * If the fleet is larger than one peer's view, describes how many other peers are behind according to the census. Returns
+ * undefined if none are.
+ */
 function countedBehind({ tally }: Status, objects: ReadonlySet<string>, wanted: number): string | undefined {
   if (tally.by === 'records') return undefined
   if (tally.by === 'sample') return 'the census of the whole fleet has not arrived yet'
@@ -239,12 +247,15 @@ function countedBehind({ tally }: Status, objects: ReadonlySet<string>, wanted: 
   return run === 0 ? undefined : `about ${run} others run older versions`
 }
 
-/** Holds outcomes back that an order on its way may still change. */
+/**
+ * Delays outcomes that an operator command in transit could still change. `done` and `aborted` are final immediately. Any other
+ * outcome is final once it has stayed the same for `SETTLED_MS`.
+ */
 export class Settling {
   #outcome: Outcome | undefined
   #since = 0
 
-  /** @param at time of the status, ms */
+  /** Records an observed outcome and returns whether it is final. @param at The time of the status, in milliseconds. */
   isFinal({ outcome }: Pick<Reading, 'outcome'>, at: number): boolean {
     if (outcome !== this.#outcome) this.#since = at
     this.#outcome = outcome
@@ -259,7 +270,10 @@ const answerOf = (outcome: Outcome, { text, version, hash, done, of, canaries, h
   code: CODES[outcome]
 })
 
-/** After the first answer a peer may be unreachable for a while: it may only be restarting. */
+/**
+ * Polls the status until the outcome is final or the time runs out. After the first response, an unreachable peer is tolerated,
+ * because it may only be restarting.
+ */
 export async function wait(
   connect: Connect,
   upgrade: string | undefined,
@@ -269,7 +283,7 @@ export async function wait(
   const end = performance.now() + options.for
   return await connected(connect, await readRoot(options.root), options.peer, async (connection) => {
     const first = await connection.status()
-    // A number may be that of an upgrade that is still on its way to this peer.
+    // A version number is not validated, because the upgrade may not have reached this peer yet.
     const isNumber = upgrade !== undefined && /^[1-9]\d{0,6}$/.test(upgrade)
     const name = isNumber ? upgrade : await nameOfUpgrade(upgrade, first)
     const settling = new Settling()
