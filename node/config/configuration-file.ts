@@ -1,4 +1,4 @@
-/** Reads and writes the configuration as a YAML file (SPEC J1). A JSON file is read too, since JSON is YAML. */
+/** Reads and writes the configuration as a YAML file (SPEC J1). JSON files work too, because JSON is valid YAML. */
 import { readFileSync } from 'node:fs'
 import { Document, isMap, isNode, LineCounter, type Node, type Pair, parseDocument, type Scalar, visit } from 'yaml'
 import { EMPTY_FILE, mistakenFor } from '../../src/canonical-json.ts'
@@ -9,22 +9,22 @@ import { type Configuration, FIELDS, type Kind, type Sources } from './settings.
 
 export interface ConfigurationFile {
   values: Record<string, unknown>
-  /** File, line and column of the value at this path, or of the nearest one around it. */
+  /** Returns the file, line and column of the value at this path, or of its nearest enclosing value. */
   placeOf(path: readonly PropertyKey[]): string
-  /** With its comments. */
+  /** The parsed document, including its comments. */
   document: Document
 }
 
 const TEXTS: ReadonlySet<Kind> = new Set<Kind>(['text', 'list', 'pairs'])
-/** Settings of which each part is a text. A duration may be a number, too. */
+/** The settings whose values consist only of strings. Durations are excluded, because they may be numbers. */
 const TEXT_FIELDS = new Set<string>(
   FIELDS.filter(({ name, kind }) => TEXTS.has(kind) && !name.endsWith('Ms')).map(({ name }) => name)
 )
 
-/** @throws Refusal Usage, with line and column. */
+/** Parses a configuration file. @throws Refusal `Usage`, with the line and column of the error. */
 export function readFile(path: string): ConfigurationFile {
   const lineCounter = new LineCounter()
-  // The parser takes the line ends of old Macs for no ends.
+  // Line endings are normalized, because the parser does not recognize a lone carriage return.
   const { undecoded, ...read } = textOf(path)
   const text = read.text.replaceAll(/\r\n?/g, '\n')
   const document = parseDocument(text, { lineCounter, prettyErrors: false })
@@ -37,12 +37,12 @@ export function readFile(path: string): ConfigurationFile {
   const { contents } = document
   if (contents !== null && !isMap(contents))
     throw new Refusal('Usage', `${path}: no names with values`, { fix: 'write for example "logLevel: info"' })
-  // Comments may have any encoding.
+  // Invalid UTF-8 is an error only in keys and values. Comments may use any encoding.
   if (undecoded !== undefined && JSON.stringify(document.toJS()).includes('\u{fffd}')) throw undecoded
   for (const { key, value } of contents?.items ?? [])
     if (isNode(value) && TEXT_FIELDS.has(String(key))) keepAsWritten(value)
   const placeOf = (names: readonly PropertyKey[]): string => {
-    // The position of a setting is that of its name; an element of a list has only a value.
+    // A setting is located at its key. A list element has no key, so it is located at its value.
     const parent = names.length > 1 ? document.getIn(names.slice(0, -1), true) : contents
     const pair = isMap(parent) ? parent.items.find(({ key }) => String(key) === String(names.at(-1))) : undefined
     const node = pair?.key ?? document.getIn(names, true)
@@ -52,7 +52,10 @@ export function readFile(path: string): ConfigurationFile {
   return { values: (document.toJS() ?? {}) as Record<string, unknown>, placeOf, document }
 }
 
-/** YAML takes 25921e05, 0123, 1.10 and true for no texts, and would write most of them differently. */
+/**
+ * Keeps scalars as the strings that the user wrote. YAML would parse 25921e05, 0123, 1.10 and true as numbers or booleans, and
+ * most of them would not survive a round trip.
+ */
 function keepAsWritten(node: Node): void {
   visit(node, {
     Scalar: (_, one) => {
@@ -61,7 +64,10 @@ function keepAsWritten(node: Node): void {
   })
 }
 
-/** `undecoded`: the refusal of a character that the text has a replacement for. */
+/**
+ * Reads the file as text. If it contains invalid bytes, they are replaced, and `undecoded` is the error to throw if they turn
+ * out to matter.
+ */
 function textOf(path: string): { text: string; undecoded?: Refusal } {
   let bytes: Buffer
   try {
@@ -73,7 +79,7 @@ function textOf(path: string): { text: string; undecoded?: Refusal } {
   }
   const text = attempt(() => decodeText(path, bytes))
   const mistaken = mistakenFor(typeof text === 'string' ? Buffer.from(text) : bytes)
-  // A file without any setting is one, too.
+  // An empty file is a valid configuration.
   if (mistaken !== undefined && mistaken !== EMPTY_FILE)
     throw new Refusal('Usage', `--config ${path}: ${mistaken.problem}`, { fix: mistaken.fix })
   if (typeof text === 'string') return { text }
@@ -83,11 +89,11 @@ function textOf(path: string): { text: string; undecoded?: Refusal } {
   }
 }
 
-/** The whole configuration as a file, with the source of each value in a comment. */
+/** Formats the complete configuration as YAML, with a comment that gives the source of each value. */
 export function written(configuration: Configuration, sources: Sources): string {
   const document = new Document(Object.fromEntries(FIELDS.map(({ name }) => [name, configuration[name]])))
   for (const { key, value } of (document.contents as unknown as { items: Pair<Scalar<string>, Node>[] }).items) {
-    // One line for each setting, with its comment at the end.
+    // Flow style keeps each setting on one line, with its comment at the end.
     if (value !== null && 'items' in value) value.flow = true
     value!.comment = ` ${sources.get(key.value) ?? 'default'}`
   }
@@ -95,10 +101,10 @@ export function written(configuration: Configuration, sources: Sources): string 
 }
 
 /**
- * What was given, as a file: the configuration file with its comments, and the values of flags and variables in their places. Defaults
- * are left out: other releases may have others, and refuse settings that they do not know.
- *
- * @param isJson without comments
+ * Formats only the settings that were given explicitly: the configuration file with its comments, updated with the values of
+ * flags and variables. Defaults are omitted, because other releases may have different defaults and reject settings that they
+ * do not know.
+ * @param isJson Whether to write JSON, which drops the comments.
  */
 export function givenAsFile(
   configuration: Configuration,
@@ -112,7 +118,7 @@ export function givenAsFile(
     if (source === undefined || source === file?.placeOf([name])) continue
     const before = document.get(name, true)
     const value = document.createNode(configuration[name], { flow: true }) as Node
-    // The comment beside a value is about the setting.
+    // The comment next to the old value describes the setting, so it is kept.
     if (isNode(before)) value.comment = before.comment ?? null
     document.set(name, value)
   }

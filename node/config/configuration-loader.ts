@@ -1,4 +1,7 @@
-/** Reads the configuration of `upstart-peer` from flags, environment and file, in this order of precedence; and its help (SPEC J1). */
+/**
+ * Loads the configuration of `upstart-peer` and generates its help text (SPEC J1). Flags take precedence over environment
+ * variables, which take precedence over the configuration file.
+ */
 import { parseArgs } from 'node:util'
 import type { z } from 'zod'
 import { didYouMean, nearest } from '../../src/did-you-mean.ts'
@@ -7,7 +10,7 @@ import type { ConfigurationFile } from './configuration-file.ts'
 import { plainVariables, withoutQuotes } from './environment.ts'
 import { type Configuration, configurationSchema, FIELDS, type Field, type Sources, TASKS } from './settings.ts'
 
-/** Flags that are no settings: the configuration file, and actions other than to run. */
+/** The flags that are not settings: `--config`, and the actions other than running the peer. */
 const ACTIONS = {
   config: { type: 'string' },
   'peer-id': { type: 'boolean' },
@@ -16,7 +19,7 @@ const ACTIONS = {
   version: { type: 'boolean', short: 'V' },
   help: { type: 'boolean', short: 'h' }
 } as const
-/** Flags of other programs, and what says the same here. */
+/** Maps flags that users may know from other programs to their equivalents here, for error messages. */
 const CALLED_ELSEWHERE: Readonly<Record<string, string>> = {
   port: '--listen /ip4/0.0.0.0/tcp/PORT',
   host: '--listen /ip4/HOST/tcp/PORT',
@@ -32,29 +35,29 @@ export type Invocation =
       action: 'run' | 'print' | 'write' | 'peer-id'
       configuration: Configuration
       sources: Sources
-      /** Path of the configuration file. */
+      /** The path of the configuration file. */
       file: string | undefined
-      /** What it says. */
+      /** The parsed configuration file, or null if there is none. */
       read: ConfigurationFile | null
-      /** Path of the file to write. */
+      /** The path given by `--write-config`. */
       target: string | undefined
     }
   | { action: 'help' | 'version' }
 
 interface Given {
   value: unknown
-  /** A flag, a variable, or a line of a file. */
+  /** Where the value came from: a flag, a variable, or a line of the file. */
   source: string
 }
 
-/** @throws Refusal Usage, in one line with the fix */
+/** Parses the command line and merges all configuration sources. @throws Refusal `Usage`, with a one-line message and a fix. */
 export async function readConfiguration(args: string[], variables: NodeJS.ProcessEnv = {}): Promise<Invocation> {
   const environment = plainVariables(variables)
   const values = flags(args)
   if (values['help'] === true) return { action: 'help' }
   if (values['version'] === true) return { action: 'version' }
   const path = values['config'] ?? (environment[CONFIG_VARIABLE] || undefined)
-  // The library that reads YAML is loaded only if there is a file, since a start is time without service.
+  // The YAML library is loaded only if there is a file, because startup time is downtime.
   const file = path === undefined ? null : await (await import('./configuration-file.ts')).readFile(String(path))
   const given = new Map([
     ...fromSharedVariables(environment),
@@ -107,7 +110,10 @@ function* fromFlags(values: Record<string, unknown>): Iterable<[string, Given]> 
   }
 }
 
-/** Kubernetes sets such variables in every container for each service, also for one called `upstart-peer`. */
+/**
+ * Matches the variables that Kubernetes sets in every container for each service. A service named `upstart-peer` produces
+ * variables with our prefix.
+ */
 const OF_A_SERVICE = /_SERVICE_(HOST|PORT)|_PORT(_\d|$)/
 
 function* fromEnvironment(environment: NodeJS.ProcessEnv): Iterable<[string, Given]> {
@@ -120,14 +126,14 @@ function* fromEnvironment(environment: NodeJS.ProcessEnv): Iterable<[string, Giv
   }
   for (const { name, variable, kind } of FIELDS) {
     const text = environment[variable]
-    // An empty variable counts as unset: many systems that start programs can only leave it empty.
+    // An empty variable counts as unset, because many process managers can clear a variable but not remove it.
     if (text === undefined || text === '') continue
     const given = kind === 'list' || kind === 'pairs' ? listIn(text) : text
     yield [name, { source: variable, value: ofText(kind, given, variable) }]
   }
 }
 
-/** What is set for `upstart`, which may be run on the same host. */
+/** Reads the variables that are shared with the `upstart` command, which may run on the same host. */
 function* fromSharedVariables(environment: NodeJS.ProcessEnv): Iterable<[string, Given]> {
   for (const { name, shared } of FIELDS) {
     const value = shared === undefined ? undefined : environment[shared]
@@ -135,7 +141,7 @@ function* fromSharedVariables(environment: NodeJS.ProcessEnv): Iterable<[string,
   }
 }
 
-/** Elements separated by commas, each of which may have quotes of its own. */
+/** Splits a comma-separated list, and removes the quotes around each element. */
 const listIn = (text: string): string[] =>
   text
     .split(',')
@@ -156,7 +162,7 @@ function* fromFile(file: ConfigurationFile | null): Iterable<[string, Given]> {
   }
 }
 
-/** One element may stand in a file without its list, and a number or a switch in quotes. */
+/** Accepts two shorthands in the file: a single value instead of a list, and a number or boolean in quotes. */
 function alone(name: string, value: unknown, source: string): unknown {
   const kind = FIELDS.find((one) => one.name === name)?.kind
   if (typeof value === 'string' && (kind === 'number' || kind === 'switch')) return ofText(kind, value, source)
@@ -164,7 +170,7 @@ function alone(name: string, value: unknown, source: string): unknown {
   return kind === 'list' ? [String(value)] : ofText(kind, [String(value)], source)
 }
 
-/** Malformed values stay text, which the schema refuses. */
+/** Converts a string to the type of its setting. A malformed value stays a string, so that the schema rejects it. */
 function ofText(kind: Field['kind'], given: unknown, source: string): unknown {
   if (kind === 'pairs') return Object.fromEntries((given as string[]).map((text) => pairOf(text, source)))
   if (kind === 'number' && given !== '' && !Number.isNaN(Number(given))) return Number(given)
@@ -189,13 +195,13 @@ function refusalOf(
   const isOfFile = file !== null && source === file.placeOf([String(name)])
   const where = isOfFile ? `${file.placeOf(issue.path)}: ${issue.path.join('.')}` : (source ?? `--${field?.flag}`)
   const shown = valueAt(given.get(String(name))?.value, issue.path.slice(1))
-  // The schema's library has one text for both.
+  // Zod has only one message per issue, so the problem and the fix are split apart here.
   const { problem, fix } = splitReason(issue.message)
   const help = 'see upstart-peer --help'
   return new Refusal('Usage', `${where}: ${shown}${problem}`, { fix: fix === undefined ? help : `${fix}; ${help}` })
 }
 
-/** The value that an issue is about, and a colon; empty if it is missing, or no text that fits a line. */
+/** Formats the offending value and a colon for an error message. Returns an empty string unless the value is a string or a number. */
 function valueAt(value: unknown, path: readonly PropertyKey[]): string {
   const found = path.reduce((at: any, key) => at?.[key], value)
   return typeof found !== 'string' && typeof found !== 'number' ? '' : `${oneWord(String(found)).slice(0, 140)}: `
@@ -203,7 +209,7 @@ function valueAt(value: unknown, path: readonly PropertyKey[]): string {
 
 const oneWord = (text: string): string => (text === '' || /\s/.test(text) ? JSON.stringify(text) : text)
 
-/** Widths in the help: of a line, and of its first column. */
+/** The line width of the help text, and the width of its first column. */
 const LINE = 120
 const NAMES = 25
 
@@ -225,7 +231,7 @@ function row(names: string, about: string): string {
     : [head.padEnd(NAMES) + lines[0]!.trimStart(), ...lines.slice(1)].join('\n')
 }
 
-/** What holds without the setting; null: nothing. */
+/** Describes the default of a setting, or returns null if there is nothing to show. */
 export function defaultOf({ default: value, otherwise }: Field): string | null {
   if (otherwise !== undefined) return otherwise
   const isPlain = (typeof value === 'string' && value !== '') || typeof value === 'number'
@@ -242,7 +248,7 @@ function rowOf(field: Field): string {
 
 export const fieldNamed = (name: string): Field => FIELDS.find((one) => one.name === name)!
 
-/** Options of `upstart-peer` that are no settings. */
+/** The help for the options of `upstart-peer` that are not settings. */
 export const OTHER_OPTIONS: Readonly<Record<string, string>> = {
   '--config FILE': 'read the settings in this YAML file, whose keys are those of --print-config',
   '--print-config': 'print all settings as such a file, with the source of each value, and exit',

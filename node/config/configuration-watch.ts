@@ -1,4 +1,4 @@
-/** Reads the configuration again when its file changes, for the settings that a running peer follows: its listeners for programs (SPEC J1). */
+/** Reloads the configuration when its file changes (SPEC J1). A running peer applies only the changes to its client listeners. */
 import { stat } from 'node:fs/promises'
 import { Refusal } from '../../src/errors.ts'
 import { stampOf } from '../files/copied-files.ts'
@@ -9,12 +9,16 @@ import type { Configuration } from './settings.ts'
 const POLL_MS = 2_000
 
 export interface ConfigurationSource {
-  /** Path of the file. */
+  /** The path of the configuration file. */
   file: string
-  /** Reads the file, with the flags and variables of the start. @throws Refusal */
+  /** Rereads the file, and merges it with the flags and variables from startup. @throws Refusal */
   read(): Promise<Configuration>
 }
 
+/**
+ * Polls the configuration file and calls `onChange` after each change. An invalid file never stops the peer. The previous
+ * settings stay in effect, and `problems` reports the error until a later change succeeds.
+ */
 export class ConfigurationWatch {
   readonly #source: ConfigurationSource
   readonly #onChange: (configuration: Configuration) => Promise<void>
@@ -22,7 +26,7 @@ export class ConfigurationWatch {
   #seen: string | undefined
   #refusal: Refusal | undefined
 
-  /** @param onChange may throw a Refusal, which is reported like one of the file */
+  /** @param onChange May throw a Refusal, which is reported like an error in the file. */
   constructor(source: ConfigurationSource, onChange: (configuration: Configuration) => Promise<void>) {
     this.#source = source
     this.#onChange = onChange
@@ -42,12 +46,12 @@ export class ConfigurationWatch {
   }
 
   async #poll(): Promise<void> {
-    // While an editor replaces the file there is none, which is no failure to be reported by the peer.
+    // The file may be missing briefly while an editor replaces it, so this is not reported.
     const found = await stat(this.#source.file).catch(() => undefined)
     // A file that has only just changed has no stamp yet, and is read by a later poll.
     const state = found && stampOf(found)
     if (state === undefined || state === this.#seen) return
-    // At first it is read as well: it may have changed while the peer started with what it read before.
+    // The first poll also reads the file, because it may have changed while the peer was starting.
     this.#seen = state
     try {
       await this.#onChange(await this.#source.read())

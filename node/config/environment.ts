@@ -1,16 +1,20 @@
 /**
- * Variables as they were meant (SPEC J1): files of variables, as containers and supervisors read them, may keep the quotes that a shell
- * removes, and the carriage return of a file from Windows. A data directory of such a name would be another peer.
+ * Cleans up the values of environment variables (SPEC J1). When a container runtime or supervisor reads an environment file, it
+ * may keep quotes that a shell would remove, or the carriage return of a Windows line ending. In the path of the data
+ * directory, such characters would silently create a new peer.
  */
 import { existsSync } from 'node:fs'
 
-/** Passphrases are taken as they are. */
+/** Matches our variables, except passphrases, which are used exactly as given. */
 const OURS = /^UPSTART_(?!PASSPHRASE)/
 
-/** One pair of quotes around everything. */
+/** Removes one pair of quotes that encloses the whole string. */
 export const withoutQuotes = (text: string): string => text.replace(/^(["'])((?:(?!\1).)*)\1$/s, '$2')
 
-/** A copy whose own variables are plain. One that names an existing file as it stands is left alone. */
+/**
+ * Returns a copy of the environment in which our variables have no surrounding quotes or whitespace. A value that is the path
+ * of an existing file is left unchanged.
+ */
 export function plainVariables(environment: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
   const plain = { ...environment }
   for (const [name, text = ''] of Object.entries(environment)) {

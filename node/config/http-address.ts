@@ -1,13 +1,13 @@
-/** Where a peer listens for programs: `--http` (SPEC W1), `--gateway` and `--proxy` (SPEC Y7, Y8). */
+/** Parses the addresses on which a peer listens for clients: `--http` (SPEC W1), `--gateway` and `--proxy` (SPEC Y7, Y8). */
 import { isIP } from 'node:net'
 import { nameSchema, versionSchema } from '../../src/names.ts'
 
 export type Place = { host: string; port: number } | { path: string }
 
-/** Longest path of a Unix socket that every system accepts, bytes. */
+/** The longest Unix socket path that every system accepts, in bytes. */
 const MAX_SOCKET_PATH = 103
 
-/** Parses `HOST:PORT`, `unix:PATH` or `off`. Null: off; undefined: the text is malformed. */
+/** Parses `HOST:PORT`, `unix:PATH` or `off`. Returns null for `off`, and undefined if the string is malformed. */
 export function placeOf(text: string): Place | null | undefined {
   if (text === 'off') return null
   if (text.startsWith('unix:')) {
@@ -20,14 +20,14 @@ export function placeOf(text: string): Place | null | undefined {
   return bracketed !== undefined && isIP(bracketed) !== 6 ? undefined : { host, port: Number(port) }
 }
 
-/** Why a `unix:PATH` at the end of a text cannot be a socket; undefined if its length is no obstacle. */
+/** Returns an error message if the string ends in a `unix:PATH` that is too long for a socket, and otherwise undefined. */
 export function socketProblem(text: string): string | undefined {
   const length = Buffer.byteLength(/(?:^|=)unix:(.*)$/.exec(text)?.[1] ?? '')
   if (length <= MAX_SOCKET_PATH) return undefined
   return `the path of this socket has ${length} bytes, and systems take at most ${MAX_SOCKET_PATH}; choose a shorter one`
 }
 
-/** Whether only programs on this host can connect. */
+/** Returns whether only programs on this host can connect. */
 export const isOwnHost = (place: Place): boolean =>
   'path' in place || place.host === 'localhost' || place.host === '::1' || place.host.startsWith('127.')
 

@@ -1,7 +1,7 @@
-/** Levels of logging, by area: `--log-level info,network=debug` (SPEC J2). */
+/** Log levels, which can be set per area: `--log-level info,network=debug` (SPEC J2). */
 import type { Logger } from 'pino'
 
-/** Lines without an area are about the peer itself: its start, its end, its failures. */
+/** The areas of the log. Lines without an area are about the peer itself, such as its startup, shutdown and failures. */
 export const AREAS = ['network', 'overlay', 'bundles', 'objects'] as const
 export type Area = (typeof AREAS)[number]
 export type Logs = Readonly<Record<Area, Logger>>
@@ -10,12 +10,12 @@ export const LEVELS = ['fatal', 'error', 'warn', 'info', 'debug', 'trace'] as co
 type Level = (typeof LEVELS)[number]
 
 export interface Levels {
-  /** The level of areas that have none of their own. */
+  /** The level for areas that have no level of their own. */
   rest: Level
   areas: Partial<Record<Area, Level>>
 }
 
-/** Null: the text is malformed. */
+/** Parses the value of `--log-level`. Returns null if it is malformed. */
 export function levelsOf(text: string): Levels | null {
   const levels: Levels = { rest: 'info', areas: {} }
   for (const part of text.split(',')) {
@@ -30,10 +30,10 @@ export function levelsOf(text: string): Levels | null {
 }
 
 /**
- * An area without a level of its own has that of `log`, which a program that embeds a peer sets.
- *
- * @param nameOf what operators call a peer: lines about one have it beside the id. It replaces the formatter of `log`, so a program
- * that embeds a peer gives none.
+ * Creates a child logger for each area. An area without its own level inherits the level of `log`, which an embedding program
+ * may set.
+ * @param nameOf Looks up the name of a peer, which is then logged next to its ID. This replaces the formatter of `log`, so it
+ * is omitted when the peer is embedded in another program.
  */
 export function logsOf(log: Logger, levels: Levels | null, nameOf?: (peer: string) => string | undefined): Logs {
   const withName = (fields: object): object => {

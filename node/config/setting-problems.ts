@@ -1,7 +1,9 @@
 /**
- * Settings that do not work (SPEC J9). Each check returns the present problems, so that a problem disappears when its setting
- * works. Log, status, page and `upstart doctor` show the same list. It is also written to the data directory, where doctor
- * reads it if the peer cannot be reached.
+ * Tracks settings that do not work (SPEC J9). Each check returns the current problems, so a problem disappears as soon as its
+ * setting works.
+ *
+ * The log, the status, the dashboard and `upstart doctor` all show the same list. The list is also written to the data
+ * directory, where `doctor` reads it if the peer cannot be reached.
  */
 
 import { readFileSync } from 'node:fs'
@@ -18,13 +20,13 @@ export interface SettingProblem {
   /** Where the value comes from: a flag, a variable, a line of a file, or an option of `createPeer`. */
   source: string
   value: string
-  /** `bad`: it does not work; `poor`: the peer works without it. */
+  /** `bad` means that the setting does not work. `poor` means that the peer works without it. */
   grade: 'poor' | 'bad'
   cause: string
   fix: string
   /** How the peer reports the problem to other peers (SPEC C50). @default the kind `setting`, without fields */
   fault?: Pick<Fault, 'kind' | 'fields'>
-  /** ISO 8601. */
+  /** When the problem appeared, in ISO 8601 format. */
   since: string
 }
 
@@ -35,7 +37,7 @@ export interface SettingProblemsInit {
   /** The data directory. */
   directory: string
   log: Logger
-  /** ms */
+  /** Returns the current time in milliseconds. */
   now(): number
 }
 
@@ -44,24 +46,28 @@ const MINUTE_MS = 60_000
 const HOUR_MS = 60 * MINUTE_MS
 /** A problem is logged at these ages, and then once an hour. */
 const AGAIN_MS = [0, MINUTE_MS, 10 * MINUTE_MS]
-/** A problem that returns within this time keeps its age, so that an intermittent one does not fill the log. */
+/** A problem that recurs within this time keeps its age, so that an intermittent problem does not flood the log. */
 const FORGET_MS = HOUR_MS
 
 interface Known {
   problem: SettingProblem
   foundAt: number
-  /** Number of times that it was logged. */
+  /** How many times the problem has been logged. */
   logged: number
-  /** Whether the log ends with the problem, and not with its end. */
+  /** Whether the problem has been logged, and its resolution has not been logged since. */
   isReported: boolean
   goneAt: number | null
 }
 
 const settingOf = ({ source, value }: Pick<Problem, 'source' | 'value'>): string =>
   value === '' ? source : `${source} ${value}`
-/** The setting and the cause, as a sentence. */
+/** Formats the setting and the cause as one message. */
 export const causeOf = (problem: Problem): string => `${settingOf(problem)}: ${problem.cause}`
 
+/**
+ * Runs the registered checks and keeps one entry per setting. A lasting problem is logged at growing intervals, and its
+ * resolution is logged once. The file in the data directory is rewritten only when the list changes.
+ */
 export class SettingProblems {
   readonly #init: SettingProblemsInit
   readonly #checks: Check[] = []
@@ -76,7 +82,7 @@ export class SettingProblems {
     this.#checks.push(check)
   }
 
-  /** Runs every check. @returns the present problems, the oldest first */
+  /** Runs every check. @returns The current problems, oldest first. */
   poll(): SettingProblem[] {
     const now = this.#init.now()
     const found = new Map(this.#checks.flatMap((check) => [...check()]).map((one) => [settingOf(one), one]))
@@ -117,26 +123,26 @@ export class SettingProblems {
   }
 }
 
-/** Called by the process that owns the directory. */
+/** Writes the problems file, or removes it if there are no problems. Only the process that owns the directory may call this. */
 function write(directory: string, problems: readonly SettingProblem[], log: Logger): void {
   const file = join(directory, FILE)
   try {
     if (problems.length === 0) return removeFile(file)
     writeAtomically(file, `${JSON.stringify({ problems }, null, 2)}\n`, { mode: 0o600, isDurable: false })
   } catch (error) {
-    // Only doctor reads the file, so a full disk must not end the peer.
+    // Only `doctor` reads this file, so a full disk must not stop the peer.
     log.warn({ reason: obstacle(error) }, `${file} cannot be written; "upstart doctor --data" may be outdated`)
   }
 }
 
-/** Records why a peer did not start, since its last line on stderr may be lost. */
+/** Records why a peer failed to start, because its last line on stderr may be lost. */
 export function recordRefusal(directory: string, { name, problem, fix = '' }: Refusal, log: Logger): void {
   const [, source = 'start', value = '', text = problem] = /^(--[a-z-]+) (\S+): (.*)$/s.exec(problem) ?? []
   const found: Problem = { source, value, grade: 'bad', cause: `${name}: ${text}`, fix }
   write(directory, [{ ...found, since: new Date().toISOString() }], log)
 }
 
-/** The problems that the peer of this directory wrote last. */
+/** Reads the problems that the peer in this directory last recorded. */
 export function readProblems(directory: string): SettingProblem[] {
   return unlessMissing(
     () => (JSON.parse(readFileSync(join(directory, FILE), 'utf8')) as { problems: SettingProblem[] }).problems,

@@ -1,6 +1,6 @@
 /**
- * The settings of a peer. Flags, their help, variables of the environment and names in the configuration file are derived from
- * this table (SPEC J1), so a new setting is one entry here.
+ * The settings of a peer. The flags, help text, environment variables and configuration file keys are all derived from this
+ * schema (SPEC J1), so adding a setting takes one entry here.
  */
 import { isIP } from 'node:net'
 import { homedir } from 'node:os'
@@ -16,29 +16,29 @@ import { AREAS, LEVELS, levelsOf } from './log-levels.ts'
 
 const HOURS_FORM = '22:00-06:00, or with a time zone 22:00-06:00 Europe/Berlin'
 
-/** The hours of the setting `uploadHours`. Without a time zone they are those of the host; undefined for other texts. */
+/** Parses the `uploadHours` setting, or returns undefined if it is malformed. The default time zone is that of the host. */
 export function uploadHoursOf(text: string): DailyWindow | undefined {
   const [hours = '', zone, ...more] = text.trim().split(/\s+/)
   const window = dailyWindow(hours, zone ?? new Intl.DateTimeFormat().resolvedOptions().timeZone)
   return window === undefined || more.length > 0 || windowError(window) !== undefined ? undefined : window
 }
 
-/** Documentation of a field, for the help and docs/configuration.md. */
+/** The documentation of a setting, for the help text and docs/configuration.md. */
 export interface FieldHelp {
-  /** Placeholder for the value; a switch has none. */
+  /** The placeholder for the value. Boolean flags have no placeholder. */
   value?: string
   about: string
-  /** Meaning of null, or of an empty list. */
+  /** What null or an empty list means for this setting. */
   otherwise?: string
-  /** @default the field's name without its unit, in words joined by hyphens */
+  /** The name of the flag. @default the field name in kebab case, without its unit suffix */
   flag?: string
-  /** The variable from which `upstart` reads the same value. It counts where nothing else gives the value. */
+  /** The variable from which `upstart` reads the same value. It is used only if no other source sets the value. */
   shared?: string
 }
 
 export const fieldHelp = z.registry<FieldHelp>()
 
-/** Checks the form only; the network refuses addresses that it cannot use. */
+/** This checks only the syntax. The network layer rejects addresses that it cannot use. */
 const address = z
   .string()
   .max(200)
@@ -51,7 +51,7 @@ const address = z
   })
   .refine((text) => Number(/\/tcp\/(\d+)/.exec(text)?.[1] ?? 0) < 65_536, 'a port is a number from 0 to 65535')
 
-/** Records hold addresses of at most 200 characters, and the peer's id is appended to this one. */
+/** An address in a peer's record is limited to 200 characters, including the peer ID that is appended to it. */
 const MAX_ANNOUNCED = 140
 const announced = address
   .max(MAX_ANNOUNCED, `at most ${MAX_ANNOUNCED} characters`)
@@ -63,18 +63,18 @@ const announced = address
 
 const MAX_KIB = 2 ** 30
 
-/** Where programs connect; what is malformed for its length alone is told by that. */
+/** A schema for a client listener address. A socket path that is too long gets a specific error message. */
 const connectable = (isWellFormed: (text: string) => boolean, form: string) =>
   z.string().refine(isWellFormed, { error: ({ input }) => socketProblem(String(input)) ?? `write ${form}` })
 
-/** A new schema for each field, since the help is registered by schema. */
+/** Creates a new schema for each field, because help texts are registered per schema instance. */
 const pinned = () =>
   z
     .array(connectable((text) => pinnedOf(text) !== undefined, LISTENER_FORM))
     .max(32)
     .default([])
 
-/** A duration with its unit, such as 5m; a number without a unit is in milliseconds. */
+/** Parses a duration with a unit, such as 5m. A number without a unit is in milliseconds. */
 const readDuration = (given: unknown): unknown =>
   typeof given === 'string' ? (parseDuration(given) ?? Number(given || Number.NaN)) : given
 const durationBetween = (shortestMs: number, longestMs: number) =>
@@ -85,7 +85,10 @@ const durationBetween = (shortestMs: number, longestMs: number) =>
 const duration = (shortestMs: number, longestMs: number) =>
   z.preprocess(readDuration, durationBetween(shortestMs, longestMs).nullable())
 
-/** A path of this host. Only shells replace a tilde, so a file or a variable would name a directory that is called "~". */
+/**
+ * A schema for a local path. A leading tilde is rejected, because only shells expand it. In a file or a variable it would refer
+ * to a directory named "~".
+ */
 const path = (message: string) =>
   z
     .string(message)
@@ -94,7 +97,7 @@ const path = (message: string) =>
       error: ({ input }) => `only shells replace "~"; write ${homedir()}${String(input).slice(1)}`
     })
 
-/** YAML reads 7 as a number, and 1.10 as 1.1. */
+/** A label value must be a string. The error suggests quotes, because YAML would read 7 as a number, and 1.10 as 1.1. */
 const labelValue = z
   .string({ error: ({ input }) => `a label is text, and this is a ${typeof input}; write it in quotes: "${input}"` })
   .max(64)
@@ -113,7 +116,7 @@ export const configurationSchema = z.strictObject({
     about: 'root.json of the fleet, made by: upstart root new',
     shared: 'UPSTART_ROOT'
   }),
-  /** Null: chosen by `Listening`. */
+  /** If this is null, `Listening` chooses the addresses. */
   listen: z.array(address).max(8).nullable().default(null).register(fieldHelp, {
     value: 'ADDR',
     about: 'multiaddr of this host to listen on',
@@ -169,7 +172,7 @@ export const configurationSchema = z.strictObject({
       'install this class on the data of a service that runs on this host; it waits until "upstart adopt" has copied the data',
     otherwise: 'classes begin without data'
   }),
-  /** Null in an open fleet. */
+  /** This is null in an open fleet. */
   ticket: path('give the file that "upstart admit" wrote').nullable().default(null).register(fieldHelp, {
     value: 'FILE',
     about: 'ticket that admits this peer to a private fleet, made by: upstart admit; read again when it changes'
@@ -268,7 +271,7 @@ export const configurationSchema = z.strictObject({
         'send bundles of upgrades to other peers only in these hours of the day, in the time zone of the host or in one named behind them; versions that replace a faulty one, and peers that have no version yet, do not wait',
       otherwise: 'at any time'
     }),
-  /** Null: for all members of a private fleet, and for those of the own group in an open one. */
+  /** If this is null, the peer relays for all members in a private fleet, and only for its own group in an open fleet. */
   relay: z.boolean('write true or false').nullable().default(null).register(fieldHelp, {
     about:
       'relay between members that cannot reach each other directly; switched on in an open fleet, between all peers that know its hash',
@@ -344,22 +347,22 @@ export const configurationSchema = z.strictObject({
     })
 })
 
-/** The settings of a peer; docs/configuration.md describes each. */
+/** The settings of a peer. docs/configuration.md describes each setting. */
 export type Configuration = z.infer<typeof configurationSchema>
 export type FieldName = keyof Configuration
-/** Field → the flag, variable or line of a file that its value comes from. */
+/** Maps each setting to the flag, variable or line of the file that its value came from. */
 export type Sources = ReadonlyMap<string, string>
 
-/** The form of a value in a flag or in the environment. */
+/** How a value is written in a flag or an environment variable. */
 export type Kind = 'text' | 'number' | 'switch' | 'list' | 'pairs'
 
 export interface Field extends FieldHelp {
   name: FieldName
   flag: string
-  /** Its name in the environment. */
+  /** The name of the environment variable. */
   variable: string
   kind: Kind
-  /** Undefined: it must be given. */
+  /** The default value, or undefined if the setting is required. */
   default: unknown
 }
 
@@ -386,7 +389,7 @@ export const FIELDS: readonly Field[] = Object.entries(configurationSchema.shape
   }
 })
 
-/** The settings by task: their order in the help and in docs/configuration.md. */
+/** The settings grouped by task, in the order of the help text and docs/configuration.md. */
 export const TASKS: Readonly<Record<string, readonly FieldName[]>> = {
   'Join a fleet': ['data', 'root', 'ticket', 'bootstrap', 'mdns', 'joinTimeoutMs'],
   'Name and label the peer': ['name', 'group', 'labels'],
@@ -398,6 +401,6 @@ export const TASKS: Readonly<Record<string, readonly FieldName[]>> = {
   'Monitor the peer': ['http', 'libp2pMetrics', 'logLevel', 'logArguments']
 }
 
-/** Whether other hosts may dial a listening address. */
+/** Returns whether other hosts can dial a listen address. */
 export const isBeyondLoopback = (address: string): boolean =>
   !/^\/(ip4\/127\.|ip6\/::1\/|dns[46]?\/localhost\/)/.test(address)
