@@ -1,6 +1,7 @@
 /**
- * A private key at rest under a passphrase (SPEC C21): scrypt makes a key of it, AES-256-GCM seals the 32 secret bytes, and
- * what else the file says is sealed with them. The public half can be read without the passphrase.
+ * The file format of a private key that is encrypted with a passphrase (SPEC C21). scrypt derives an encryption key from the
+ * passphrase. AES-256-GCM encrypts the 32-byte secret and authenticates the other fields of the file. The public key can be
+ * read without the passphrase.
  */
 import { createCipheriv, createDecipheriv, type KeyObject, randomBytes, scrypt } from 'node:crypto'
 import { promisify } from 'node:util'
@@ -12,7 +13,7 @@ import { privateKeyFromSeed, publicKeyOf } from '../../src/trust/keys.ts'
 const FORMAT = 'upstart-key-1'
 const CIPHER = 'aes-256-gcm'
 const TAG_BYTES = 16
-/** Each guess takes 128 MiB and some tenths of a second: OWASP's parameters for scrypt (2¹⁷, 8, 1). */
+/** These are OWASP's parameters for scrypt (N = 2¹⁷, r = 8, p = 1). Each guess takes 128 MiB and a few tenths of a second. */
 const COST = 2 ** 17
 const BLOCK = 8
 
@@ -21,7 +22,7 @@ const hex = (bytes: number) =>
 const sealedSchema = z.strictObject({
   format: z.literal(FORMAT),
   public: hex(32),
-  /** Bounded on both sides, so that a file can neither exhaust the memory nor make guesses cheap. */
+  /** The cost has an upper and a lower limit, so that a file can neither exhaust memory nor make guessing cheap. */
   cost: z.union([z.literal(2 ** 15), z.literal(2 ** 16), z.literal(COST), z.literal(2 ** 18)]),
   salt: hex(16),
   nonce: hex(12),
@@ -38,7 +39,7 @@ const keyOf = (passphrase: string, { salt, cost }: Pick<Sealed, 'salt' | 'cost'>
     maxmem: 256 * cost * BLOCK
   })
 
-/** Authenticated with the secret: a change of any of these fields makes the file invalid. */
+/** Encodes the additional authenticated data. Changing any of these fields makes decryption fail. */
 const bound = ({ sealed: _, ...rest }: Sealed): Uint8Array => encode(rest)
 
 export const isSealed = (text: string): boolean => text.trimStart().startsWith('{')
@@ -59,12 +60,15 @@ export async function sealKey(privateKey: KeyObject, passphrase: string): Promis
   return `${JSON.stringify({ ...draft, sealed: secret.toString('hex') }, null, 2)}\n`
 }
 
-/** The raw public key, unverified until the file is opened. */
+/** Returns the raw public key. It is not authenticated until the file is decrypted. */
 export function sealedPublic(text: string, path: string): Uint8Array {
   return Buffer.from(parse(text, path).public, 'hex')
 }
 
-/** @throws Refusal `WrongPassphrase`, also if the file was changed: the two cannot be distinguished */
+/**
+ * Decrypts a key file.
+ * @throws Refusal `WrongPassphrase` if the passphrase is wrong or the file was modified. The two cases cannot be distinguished.
+ */
 export async function openKey(text: string, passphrase: string, path: string): Promise<KeyObject> {
   const sealed = parse(text, path)
   const secret = Buffer.from(sealed.sealed, 'hex')

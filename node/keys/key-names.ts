@@ -1,4 +1,7 @@
-/** What operators call the keys that have signed: the names of the public key files that they have (SPEC C46). Roots have no names. */
+/**
+ * Finds readable names for signing keys (SPEC C46). A root stores no names, so they are taken from the operator's local public
+ * key files.
+ */
 
 import { readdir, stat } from 'node:fs/promises'
 import { basename, dirname, join, resolve } from 'node:path'
@@ -7,14 +10,14 @@ import { Refusal } from '../../src/errors.ts'
 import { keyIdOf } from '../../src/trust/keys.ts'
 import { readPublicKey } from './operator-keys.ts'
 
-/** So many files are read in a directory, each of at most so many bytes. */
+/** The maximum number of files to read per directory, and the maximum size of each file. */
 const [MAX_FILES, MAX_BYTES] = [256, 4096]
 
-/** Id of a key → name of its file, without `.pub`. */
+/** Maps a key ID to the name of its file, without `.pub`. */
 export type KeyNames = ReadonlyMap<string, string>
 export const NO_NAMES: KeyNames = new Map()
 
-/** Looks into the working directory, beside the root, and beside the own key. */
+/** Collects key names from the working directory and from the directories of the root file and the operator's own key. */
 export async function keyNamesFor({ root, identity }: { root?: string; identity?: string }): Promise<KeyNames> {
   const names = new Map<string, string>()
   const places = [root, identity].flatMap((file) => (file === undefined ? [] : [dirname(resolve(file))]))
@@ -28,7 +31,7 @@ export async function keyNamesFor({ root, identity }: { root?: string; identity?
   return names
 }
 
-/** Undefined for what is no key, such as one of ssh. */
+/** Returns the ID of the key in a file, or undefined if the file has another format, such as an ssh key. */
 async function keyIn(file: string): Promise<string | undefined> {
   try {
     const status = await stat(file)
@@ -39,6 +42,6 @@ async function keyIn(file: string): Promise<string | undefined> {
   }
 }
 
-/** `anna, key 18de44ac`: the beginning of an id where no file has its key. */
+/** Formats signers like `anna, key 18de44ac`. A key without a name is shown as a prefix of its ID. */
 export const signersText = (keys: readonly string[], names: KeyNames): string =>
   keys.map((key) => names.get(key) ?? `key ${key.slice(0, 8)}`).join(', ')

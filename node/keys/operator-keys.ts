@@ -1,6 +1,7 @@
 /**
- * Keys of operators and releasers (SPEC C2): Ed25519 in PEM files. A private key is never overwritten, and readable by its owner
- * only. The public key, which roots contain, is the file `NAME.pub` beside it.
+ * Reads and writes the Ed25519 keys that sign upgrades and operator commands (SPEC C2). Keys are stored as PEM files. A private
+ * key is never overwritten, and only its owner can read it. The public key, which goes into the root, is stored next to it as
+ * `NAME.pub`.
  */
 import { createPrivateKey, createPublicKey, generateKeyPairSync, type KeyObject } from 'node:crypto'
 import { existsSync } from 'node:fs'
@@ -34,7 +35,7 @@ async function writeExclusively(path: string, text: string, mode: number): Promi
   }
 }
 
-/** Makes a key pair: `path` (mode 0600), encrypted if a passphrase is given, and `path.pub`. */
+/** Generates a key pair in `path` (mode 0600) and `path.pub`. The private key is encrypted if a passphrase is given. */
 export async function generateKeyFiles(path: string, passphrase?: string): Promise<KeyPairFiles> {
   const { privateKey, publicKey } = generateKeyPairSync('ed25519')
   const plain = () => privateKey.export({ format: 'pem', type: 'pkcs8' }) as string
@@ -64,7 +65,7 @@ function parsed(path: string, text: string, parse: () => KeyObject, what: string
   }
 }
 
-/** Reads a key that this program wrote, encrypted or not, or one that OpenSSL encrypted (PKCS #8). */
+/** Reads a plain or encrypted key from `upstart keygen`, or a PKCS #8 key encrypted by OpenSSL. */
 async function readPrivateKey(path: string): Promise<KeyObject> {
   const text = await readText(path)
   if (isSealed(text)) return await openKey(text, await readPassphrase(path), path)
@@ -78,15 +79,12 @@ async function readPrivateKey(path: string): Promise<KeyObject> {
   }
 }
 
-/** Reading rights of the group and of all other users. */
+/** The read permission bits for the group and for others. */
 const OTHERS_READ = 0o044
 
-/**
- * Whether a private key without a passphrase can be read by other users of this host: in words, with the fix; undefined if it
- * cannot, or if the file is no such key.
- */
+/** Returns a warning with a fix if the file is an unencrypted private key that other users can read, and otherwise undefined. */
 export async function exposureOf(path: string): Promise<string | undefined> {
-  // Whether the command needs the key at all is for it to say.
+  // A missing file is not reported here, because the command may not need the key at all.
   if (!existsSync(path)) return undefined
   const { mode } = await stat(path).catch(unreadable(path, KEY_FIX))
   if ((mode & OTHERS_READ) === 0) return undefined
@@ -99,13 +97,13 @@ export async function readSigner(path: string): Promise<Signer> {
   return signerOf(await readPrivateKey(path))
 }
 
-/** The 32 secret bytes of a key file, by which a client proves that a ticket is its own. */
+/** Reads the 32-byte secret of a key file. A client uses it to prove that it owns a ticket. */
 export async function readSeed(path: string): Promise<Uint8Array> {
   const { d } = (await readPrivateKey(path)).export({ format: 'jwk' })
   return new Uint8Array(Buffer.from(d!, 'base64url'))
 }
 
-/** The public key, from the file of the private or of the public key. */
+/** Reads the public key from either the public or the private key file. */
 export async function readPublicKey(path: string): Promise<PublicKey> {
   const text = await readText(path)
   if (isSealed(text)) return publicKeyOf(publicKeyFromRaw(sealedPublic(text, path)))

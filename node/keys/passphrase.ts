@@ -1,6 +1,6 @@
 /**
- * Reads the passphrase of an encrypted key from a file, the environment, or the terminal (SPEC C21). The command line is no
- * source, since every user of the host can read it.
+ * Reads the passphrase of an encrypted key from a file, the environment, or the terminal (SPEC C21). It is never accepted on
+ * the command line, which every user of the host can read.
  */
 import { readFile } from 'node:fs/promises'
 import { createInterface } from 'node:readline/promises'
@@ -12,16 +12,16 @@ const MIN_LENGTH = 8
 const MAX_LENGTH = 1024
 
 let fromEnvironment: string | undefined
-/** What was typed for each key file, because a command with several steps reads a key several times. */
+/** Caches the typed passphrase of each key file, because a command with several steps reads a key several times. */
 const typed = new Map<string, string>()
 
-/** Removes the passphrase from the environment, so that programs started by this one do not inherit it. */
+/** Removes the passphrase from the environment, so that child processes do not inherit it. */
 export function takePassphrase(environment: NodeJS.ProcessEnv = process.env): void {
   fromEnvironment = environment['UPSTART_PASSPHRASE'] ?? fromEnvironment
   delete environment['UPSTART_PASSPHRASE']
 }
 
-/** @param what the key file, as the question names it */
+/** Returns the passphrase for a key. @param what The name of the key file, as shown in the prompt. */
 export async function readPassphrase(what: string, isNew = false): Promise<string> {
   takePassphrase()
   const file = process.env['UPSTART_PASSPHRASE_FILE']
@@ -51,7 +51,7 @@ function checked(passphrase: string, isNew: boolean, where: string): string {
   return passphrase
 }
 
-/** Reads a line from the terminal without showing it. */
+/** Reads a line from the terminal without echoing it. */
 async function ask(question: string): Promise<string> {
   process.stderr.write(question)
   const silent = new Writable({ write: (_chunk, _encoding, done) => done() })

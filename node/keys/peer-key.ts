@@ -15,23 +15,24 @@ const SEED_BYTES = 32
 export interface PeerKey {
   /** The peer's id in base58: `12D3Koo…`. */
   readonly peer: string
-  /** The 32 secret bytes; `authority()` signs records with them. */
+  /** The 32-byte secret, which `authority()` uses to sign records. */
   readonly seed: Uint8Array
   readonly privateKey: Ed25519PrivateKey
 }
 
-/** The key of a seed, which is random by default. */
+/** Creates a peer key from a seed, which is random by default. */
 export async function createPeerKey(seed: Uint8Array = randomBytes(SEED_BYTES)): Promise<PeerKey> {
-  // With the public key, which libp2p would otherwise compute in JavaScript: a tenth of a peer's start.
+  // The public key is computed natively here. libp2p would compute it in JavaScript, which takes a tenth of a peer's startup
+  // time.
   const halves = Buffer.concat([seed, rawPublicKey(privateKeyFromSeed(seed))])
   const privateKey = privateKeyFromRaw(halves) as Ed25519PrivateKey
   return { peer: peerIdFromPrivateKey(privateKey).toString(), seed, privateKey }
 }
 
 /**
- * Reads the key in `path`, or creates it (mode 0600, durable before it is used).
- *
- * @param known the peer to which the directory belongs: a new key would be another peer, which no roster names
+ * Reads the key in `path`, or creates it with mode 0600. A new key is synced to disk before it is used.
+ * @param known The peer that owns the directory, if any. A missing or different key is then an error, because a new key would
+ * create a different peer that is in no roster.
  * @throws Refusal
  */
 export async function loadPeerKey(path: string, known?: string): Promise<PeerKey> {
@@ -49,7 +50,7 @@ export async function loadPeerKey(path: string, known?: string): Promise<PeerKey
   return createPeerKey((await readSeed(path)) ?? seed)
 }
 
-/** The key in `path`, which must be there. @throws Refusal */
+/** Reads an existing key. @throws Refusal if the file is missing. */
 export async function readPeerKey(path: string): Promise<PeerKey> {
   const seed = await readSeed(path)
   if (seed === undefined)
@@ -57,7 +58,7 @@ export async function readPeerKey(path: string): Promise<PeerKey> {
   return createPeerKey(seed)
 }
 
-/** Proves that a program of this host can read the peer's key (SPEC N19). */
+/** Derives the token with which a local program proves that it can read the peer's key (SPEC N19). */
 export function localToken(seed: Uint8Array): string {
   return createHash('sha256').update('upstart-peer: programs of this host\n').update(seed).digest('hex')
 }
@@ -78,7 +79,7 @@ async function readSeed(path: string): Promise<Uint8Array | undefined> {
   if (!/^[0-9a-f]{64}$/.test(hex)) {
     throw new Refusal('DamagedStore', `${path} is not a peer key: 64 hex digits are expected`, { fix: RESTORE })
   }
-  // A key that other users can read is protected again instead of refused.
+  // If other users can read the key, its permissions are corrected instead of refusing to start.
   await chmod(path, 0o600)
   return Uint8Array.from(Buffer.from(hex, 'hex'))
 }
