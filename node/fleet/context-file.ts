@@ -23,9 +23,9 @@ const hostSchema = z.object({
   name: peerNameSchema,
   address,
   group: z.string().min(1),
-  /** The destination for ssh. The peers of a practice fleet have none. */
+  /** The ssh destination. The peers of a practice fleet do not have one. */
   ssh: z.string().min(1).optional(),
-  /** The host was removed or replaced. Its entry stays, so that a repeated command knows that nothing is left to do. */
+  /** Whether the host was removed or replaced. Its entry is kept, so that rerunning the command finds nothing left to do. */
   removed: z.boolean().optional()
 })
 
@@ -38,7 +38,7 @@ const contextSchema = z.strictObject({
     .strictObject({ release: z.array(path), operator: z.array(path), admission: z.array(path) })
     .partial()
     .default({}),
-  /** Addresses of peers that are not listed as hosts. */
+  /** The addresses of peers that are not listed as hosts. */
   peers: z.array(address).default([]),
   hosts: z.array(hostSchema).default([])
 })
@@ -52,6 +52,10 @@ export const peerOfHost = ({ address }: Pick<FleetHost, 'address'>): string => a
 const HEADER = ` Commands of upstart use this fleet in this directory and below it. Flags and variables override these values.
  This file contains no secrets. The private keys are in ${FLEET_DIRECTORY}, where git ignores them.`
 
+/**
+ * A parsed context file. The paths that it returns are relative to the working directory. Updates replace the file atomically
+ * and keep the user's comments.
+ */
 export class FleetContext {
   readonly file: string
   #fields: ContextFields
@@ -61,7 +65,7 @@ export class FleetContext {
     this.#fields = fields
   }
 
-  /** @throws Refusal if the file cannot be read or is not valid */
+  /** @throws Refusal if the file cannot be read or is not valid. */
   static async read(file: string): Promise<FleetContext> {
     return new FleetContext(file, (await parseFile(file)).fields)
   }
@@ -81,7 +85,7 @@ export class FleetContext {
     return this.#locate(this.#fields.root)
   }
 
-  /** Each operator has their own ticket and identity, so these files are missing in a fresh checkout. */
+  /** The operator's ticket and identity, if both files exist. Each operator has their own, so they are missing in a fresh checkout. */
   get credentials(): { ticket?: string; identity?: string } {
     const { ticket, identity } = this.#fields
     if (ticket === undefined || identity === undefined) return {}
@@ -101,17 +105,17 @@ export class FleetContext {
     return [...this.hosts.map((host) => host.address), ...this.#fields.peers]
   }
 
-  /** The private keys of a role that are on this machine. */
+  /** Returns the paths of the role's private keys that exist on this machine. */
   keysOf(role: SigningRole): string[] {
     return (this.#fields.keys[role] ?? []).map((key) => this.#locate(key)).filter((key) => existsSync(key))
   }
 
-  /** The path of a file in the fleet's directory. */
+  /** Returns the path of a file in the fleet's `.upstart` directory. */
   pathOf(name: string): string {
     return this.#locate(join(FLEET_DIRECTORY, name))
   }
 
-  /** Adds hosts, or replaces the entries that have their names, in one write. The user's comments in the file are kept. */
+  /** Adds hosts, or replaces existing entries with the same names, in a single write. */
   async saveHosts(...hosts: readonly FleetHost[]): Promise<void> {
     // The file is read again, because another command may have changed it since this one started.
     const { document, fields } = await parseFile(this.file)
@@ -126,7 +130,7 @@ export class FleetContext {
     this.#fields = fields
   }
 
-  /** Paths appear in messages, so they are relative to the working directory. */
+  /** Resolves a path from the file. The result is relative to the working directory, because it appears in messages. */
   #locate(file: string): string {
     return relative('.', resolve(dirname(this.file), file))
   }

@@ -1,6 +1,7 @@
 /**
- * Builds the archive that hosts are installed from (SPEC J20): this package, exactly the dependencies of the lock file, and the locked
- * node. npm verifies each download against the lock file. The same inputs give the same bytes, so a checksum identifies a release.
+ * Builds the archive from which hosts are installed (SPEC J20). It contains this package, exactly the dependencies in the lock
+ * file, and the locked Node.js binary. npm verifies each download against the lock file. The build is reproducible, so a
+ * checksum identifies a release.
  */
 import { spawn } from 'node:child_process'
 import { createHash } from 'node:crypto'
@@ -46,13 +47,13 @@ interface Lock {
 export interface ArchiveInit {
   out: string
   architecture: Architecture
-  /** A file that `npm pack` wrote, whose dependencies are all in the lock file. @default this package */
+  /** A tarball from `npm pack`. All its dependencies must be in the lock file. @default this package */
   packageFile?: string
   say(step: string): void
 }
 
 async function runProgram(program: string, args: readonly string[], cwd: string): Promise<void> {
-  // The scripts of the package need the node that runs this command.
+  // The package's scripts must run with the same Node.js binary as this command.
   const env = { ...process.env, PATH: `${dirname(process.execPath)}${delimiter}${process.env['PATH']}` }
   const child = spawn(program, args, { cwd, env })
   child.stdin.end()
@@ -111,7 +112,7 @@ async function copyPackage(
   await runProgram('tar', ['-xzf', file, '--no-same-owner', '--strip-components=1', '-C', target], work)
 }
 
-/** Installs the locked packages without those for development. The locked node is one of them, so npm verifies it too. */
+/** Installs the locked production dependencies. The Node.js binary is installed as a package too, so npm also verifies it. */
 async function installLocked(manifest: PackageManifest, architecture: Architecture, directory: string) {
   const node = `node-linux-${architecture}`
   const lock = await readJson<Lock>(LOCK_FILE)
@@ -137,7 +138,7 @@ async function installLocked(manifest: PackageManifest, architecture: Architectu
     directory
   )
   const modules = join(directory, 'node_modules')
-  // npm does not report an optional package that it failed to download.
+  // npm does not report a failed download of an optional package, so the result is checked here.
   const isForHost = (entry: object): boolean => {
     const { os = 'linux', cpu = architecture, libc = 'glibc' } = entry as Record<string, string | string[]>
     return [os].flat().includes('linux') && [cpu].flat().includes(architecture) && [libc].flat().includes('glibc')

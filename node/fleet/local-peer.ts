@@ -14,7 +14,7 @@ import { PACKAGE_DIRECTORY } from './package-directory.ts'
 
 const POLL_MS = 50
 const START_MS = 120_000
-/** A peer waits for its servers to stop, which their recipes may allow minutes for. */
+/** How long to wait for a peer to exit. A peer waits for its servers to stop, and their recipes may allow several minutes for that. */
 const STOP_MS = 330_000
 
 interface RecordedProcess {
@@ -31,11 +31,11 @@ export class LocalPeer {
   readonly data: string
   readonly log: string
   readonly ticket: string
-  /** The peer's stdout, whose first line has its addresses. */
+  /** The file that receives the peer's stdout. Its first line contains the peer's addresses. */
   readonly #output: string
   readonly #record: string
 
-  /** @param data its data directory. Its other files are next to that directory. */
+  /** @param data The peer's data directory. The log, the ticket and the other files are stored next to it. */
   constructor(data: string) {
     this.data = data
     this.log = `${data}.log`
@@ -52,7 +52,7 @@ export class LocalPeer {
   async start(root: string, flags: readonly string[]): Promise<void> {
     const files = ['--data', resolve(this.data), '--root', resolve(root), '--ticket', resolve(this.ticket)]
     const program = join(PACKAGE_DIRECTORY, 'node/bin/upstart-peer.js')
-    // The user's variables may configure another peer.
+    // The user's `UPSTART_` variables are removed, because they may be meant for a different peer.
     const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith('UPSTART_')))
     const outputs = [openSync(this.#output, 'w'), openSync(this.log, 'a')]
     const args = [program, ...files, '--listen', '/ip4/127.0.0.1/tcp/0', ...flags]
@@ -74,7 +74,7 @@ export class LocalPeer {
     throw new Refusal('HostFailed', `the peer of ${this.data} did not start: ${last}`, { fix: `see ${this.log}` })
   }
 
-  /** @returns whether the peer was running */
+  /** Stops the peer and waits until it has exited. @returns Whether the peer was running. */
   async stop(): Promise<boolean> {
     const pid = await this.#findProcess()
     if (pid !== undefined) signal(pid, 'SIGTERM')

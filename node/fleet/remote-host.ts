@@ -1,6 +1,6 @@
 /**
- * A host with systemd that runs a peer, as seen over ssh (SPEC C64). Every method may be interrupted and called again. All state is on
- * the host itself, in the places that `scripts/deploy/install` and the Ansible role use.
+ * Manages a peer on a systemd host over ssh (SPEC C64). Every method is safe to interrupt and call again. All state is kept on
+ * the host, in the same locations that `scripts/deploy/install` and the Ansible role use.
  */
 import { createReadStream } from 'node:fs'
 import { readFile } from 'node:fs/promises'
@@ -16,16 +16,19 @@ const ROOT_FILE = `${SETTINGS}/root.json`
 const TICKET_FILE = `${SETTINGS}/peer.ticket`
 const RELEASES = '/opt/upstart-peer'
 export const INSTALLER = `${RELEASES}/install`
-/** Created before a change that needs a restart and removed after the restart, so that an interruption cannot lose the restart. */
+/**
+ * A marker file that is created before any change that needs a restart, and removed after the restart. An interrupted command
+ * therefore cannot forget the restart.
+ */
 const RESTART_MARK = '/run/upstart-peer-needs-restart'
-/** A backup on its way from one host to another. */
+/** The directory that holds a backup while it is moved between hosts. */
 export const TRANSFER = '/var/backups/upstart-peer/transfer'
 const AS_PEER = 'runuser -u upstart-peer --'
 const PEER = `upstart-peer --config ${CONFIGURATION}`
-/** The flags of tar that keep everything that a backup keeps. */
+/** The tar flags that preserve the extended attributes, ACLs and sparse files in a backup. */
 export const TAR_FLAGS = ['--xattrs', '--xattrs-include=*', '--acls', '--sparse']
 
-/** Prints one line for each fact, because login scripts may print other lines. */
+/** A script that prints each fact about the host on a line with a fixed prefix, because login scripts may print other lines. */
 const INSPECT = `
 fact() { printf 'upstart-fact %s %s\\n' "$1" "$(base64 | tr -d '\\n')"; }
 file() { if [ -f "$2" ]; then fact "$1" <"$2"; fi; }
@@ -49,7 +52,7 @@ if [ -e ${RELEASES}/current ] && [ -e /usr/local/bin/upstart-peer ]; then
   if [ -e "$data/peer.key" ]; then ${AS_PEER} ${PEER} --peer-id | fact peer; fi
 fi`
 
-/** The node of the archive needs libatomic, and the sandbox needs bubblewrap. */
+/** A script that installs libatomic, which the bundled Node.js needs, and bubblewrap, which the sandbox needs. */
 const INSTALL_PACKAGES = `
 lacks() { ! command -v bwrap >/dev/null || ! ldconfig -p | grep -q libatomic.so.1; }
 if lacks && command -v apt-get >/dev/null; then
@@ -61,9 +64,9 @@ fi
 command -v bwrap >/dev/null || echo upstart-unconfined`
 
 export interface HostState {
-  /** What `uname -m` prints. */
+  /** The output of `uname -m`. */
   machine: string
-  /** Tells whether two destinations lead to the same running system. */
+  /** The kernel's boot ID, which shows whether two destinations are the same machine. */
   bootId: string | undefined
   hasSystemd: boolean
   isActive: boolean
@@ -74,10 +77,10 @@ export interface HostState {
   /** The checksum of the installed archive, if it is known. */
   checksum: string | undefined
   root: string | undefined
-  /** Undefined if no release is installed. */
+  /** The peer's configuration, or undefined if no release is installed. */
   configuration: Configuration | undefined
   peer: string | undefined
-  /** The configured ticket and the delivered ticket, as far as they exist. They are not verified. */
+  /** The configured ticket and the ticket delivered through the fleet, if they exist. They are not verified. */
   tickets: string[]
   ticketFile: string
 }
@@ -112,7 +115,7 @@ export class RemoteHost {
     }
   }
 
-  /** Replaces a file atomically. A connection that breaks ends the input early, so the size is checked first. */
+  /** Replaces a file atomically. The size is checked before the rename, because a broken connection looks like the end of the input. */
   async writeFile(path: string, content: Uint8Array | string): Promise<void> {
     const [target, partial] = [quoteWord(path), quoteWord(`${path}.partial`)]
     const script = [
@@ -126,7 +129,7 @@ export class RemoteHost {
     await this.ssh.run(`writing ${path}`, script.join('\n'), content)
   }
 
-  /** Installs a release next to the running one. @returns what the release calls itself, and whether the host lacks the sandbox */
+  /** Installs a release next to the running release. @returns The name of the release, and whether the host lacks the sandbox. */
   async install(archive: string, checksum: string): Promise<{ release: string; isUnconfined: boolean }> {
     await this.writeFile(INSTALLER, await readFile(join(PACKAGE_DIRECTORY, 'scripts/deploy/install')))
     const line = `${checksum}  upstart-peer.tar.gz`
@@ -144,7 +147,7 @@ export class RemoteHost {
     return { release: output.trim().split('\n').at(-1)!, isUnconfined: output.includes('upstart-unconfined') }
   }
 
-  /** The key is generated on the host and never leaves it, except in a backup. @returns the id of the peer */
+  /** Generates the peer's key on the host. The key never leaves the host, except in a backup. @returns The ID of the peer. */
   async createKey(): Promise<string> {
     return (await this.ssh.run('creating the key of the peer', `${AS_PEER} ${PEER} --peer-id`))
       .trim()
@@ -152,7 +155,7 @@ export class RemoteHost {
       .at(-1)!
   }
 
-  /** Writes flags of `upstart-peer` into its configuration file. @returns whether that changed the file */
+  /** Writes `upstart-peer` flags into the configuration file. @returns Whether the file changed. */
   async configure(flags: readonly string[]): Promise<boolean> {
     const draft = `${SETTINGS}/new.yaml`
     const script = [
@@ -166,7 +169,7 @@ export class RemoteHost {
     return (await this.ssh.run('configuring the peer', script.join('\n'))).includes('upstart-changed')
   }
 
-  /** Starts the peer now and at every boot, and restarts it if its release or configuration has changed. Enables nightly backups. */
+  /** Starts the peer and enables it at boot. A running peer is restarted if its release or configuration has changed. */
   async start(): Promise<void> {
     const script = [
       'systemctl enable --quiet upstart-peer',
@@ -181,14 +184,14 @@ export class RemoteHost {
     await this.ssh.run('enabling backups', 'systemctl enable --quiet --now upstart-peer-backup.timer')
   }
 
-  /** Stops the peer and its backups, also for later boots. */
+  /** Stops the peer and its backup timer, and disables both at boot. */
   async disable(): Promise<void> {
     const script = `for unit in upstart-peer-backup.timer upstart-peer.service; do
       [ ! -e "/etc/systemd/system/$unit" ] || systemctl disable --quiet --now "$unit"; done`
     await this.ssh.run('stopping the peer', script)
   }
 
-  /** Lets a peer that has left the fleet take part again. @returns the reason if it does not, as for a peer that never left */
+  /** Lets a peer that has left the fleet rejoin it. @returns The reason if that is refused, for example because the peer never left. */
   async returnToFleet(data: string): Promise<string | undefined> {
     const script = `${quoteWords(['upstart', 'return', '--data', data])} 2>&1 >/dev/null || [ $? -eq 2 ]`
     return (await this.ssh.run('returning the peer to the fleet', script)).trim() || undefined
@@ -210,7 +213,7 @@ export class RemoteHost {
     return this.ssh.stream(`reading ${path}`, `tar ${quoteWords(TAR_FLAGS)} -c -C ${quoteWord(path)} .`)
   }
 
-  /** Unpacks a backup into the transfer directory. @returns the text of its backup.json */
+  /** Unpacks a backup into the transfer directory. @returns The contents of its backup.json. */
   async receiveBackup(source: Source): Promise<string> {
     const script = [
       `rm -rf ${TRANSFER}`,
@@ -221,7 +224,7 @@ export class RemoteHost {
     const receiving = this.ssh.run('receiving the backup', script.join('\n'), source.output)
     let isSourceStopped = false
     const stopSource = (): void => {
-      // A source that has failed by itself is the cause of the receiver's failure, and is reported instead.
+      // If the source failed on its own, it caused the receiver's failure, so its error is reported instead.
       isSourceStopped = !source.output.readableEnded
       source.stop()
     }
@@ -231,7 +234,7 @@ export class RemoteHost {
     return received.value.slice(received.value.indexOf('upstart-about ') + 'upstart-about '.length)
   }
 
-  /** Restores the backup in the transfer directory with its configuration, if it has one. @returns what `upstart restore` prints */
+  /** Restores the backup in the transfer directory, including its configuration if it has one. @returns The output of `upstart restore`. */
   async restore(): Promise<string> {
     const saved = `${TRANSFER}/configuration/peer.yaml`
     const script = [
@@ -244,7 +247,7 @@ export class RemoteHost {
     return (await this.ssh.run('restoring the backup', script.join('\n'))).trim()
   }
 
-  /** A peer does not start without its key, so the old copy of a peer that has moved can never serve stale data. */
+  /** Renames the key of a peer that has moved. A peer does not start without its key, so the old copy can never serve stale data. */
   async retireKey(data: string): Promise<void> {
     const key = quoteWord(`${data}/peer.key`)
     await this.ssh.run('retiring the old peer', `[ ! -e ${key} ] || mv ${key} ${key}.replaced\nsync ${quoteWord(data)}`)

@@ -9,7 +9,7 @@ const SSH_FAILED = 255
 const OPTIONS = ['-T', '-o', 'ConnectTimeout=15', '-o', 'ServerAliveInterval=15']
 const MAX_OUTPUT_CHARACTERS = 1_000_000
 const SHOWN_LINES = 8
-/** Non-interactive shells and sudo may leave out the directories of `runuser` and of our own programs. */
+/** Extends PATH, because non-interactive shells and sudo may omit the directories of `runuser` and of our own programs. */
 const PREAMBLE = 'PATH=/usr/local/bin:$PATH:/usr/sbin:/sbin; cd /; umask 022'
 const AS_ROOT = 'if [ "$(id -u)" -eq 0 ]; then exec sh -ec "$0"; else exec sudo -n sh -ec "$0"; fi'
 
@@ -33,7 +33,7 @@ function collect(stream: Readable): () => string {
   return () => text
 }
 
-/** Waits for a program. @param refuse makes the error from its exit code and the last lines of its stderr */
+/** Waits for a program to exit, and throws if it fails. @param refuse Builds the error from the exit code and the last lines of stderr. */
 export async function awaitProgram(
   child: ChildProcessWithoutNullStreams,
   refuse: (code: number | null, message: string) => Refusal
@@ -50,19 +50,19 @@ export class Ssh {
 
   /** @param destination `[user@]host` or `ssh://[user@]host[:port]`. A user other than root needs sudo without a password. */
   constructor(destination: string) {
-    // A leading dash would be an option of ssh, and some of those run commands.
+    // A destination that starts with a dash would be read as an ssh option, and some options run commands.
     if (!/^[\w[][\w@.:/%[\]-]*$/.test(destination))
       throw new Refusal('Usage', `${destination} is not a destination for ssh`, { fix: 'write it like root@shop-1' })
     this.destination = destination
   }
 
-  /** The host as the destination names it, which may be an alias from the user's configuration. */
+  /** The host part of the destination, which may be an alias from the user's ssh configuration. */
   get alias(): string {
     const host = this.destination.replace(/^.*@|^ssh:\/\//, '')
     return (this.destination.startsWith('ssh://') ? host.replace(/:\d+$/, '') : host).replace(/^\[|\]$/g, '')
   }
 
-  /** The name or IP address to which ssh connects, after it has applied the user's configuration. */
+  /** Returns the host name or IP address that ssh connects to after applying the user's configuration. */
   async resolveHost(): Promise<string> {
     const child = spawn('ssh', ['-G', '--', this.destination])
     const output = collect(child.stdout)
@@ -72,15 +72,16 @@ export class Ssh {
   }
 
   /**
-   * @param step what the script does, for error messages, such as "starting the peer"
-   * @returns what the script prints to stdout
-   * @throws Refusal `Unreachable` if ssh fails, and `HostFailed` if the script fails
+   * Runs a script as root on the host.
+   * @param step What the script does, such as "starting the peer". It is used in error messages.
+   * @returns The script's stdout.
+   * @throws Refusal `Unreachable` if ssh fails, and `HostFailed` if the script fails.
    */
   async run(step: string, script: string, input: Readable | Uint8Array | string = ''): Promise<string> {
     const child = this.#spawn(script)
     const output = collect(child.stdout)
     let unreadInput: Error | undefined
-    // A script that exits early breaks this pipe. Its exit code says more than that error does.
+    // A script that exits early breaks this pipe. The error is ignored, because the exit code is more informative.
     child.stdin.on('error', () => child.stdin.destroy())
     if (typeof input === 'string' || input instanceof Uint8Array) child.stdin.end(input)
     else {
@@ -96,7 +97,7 @@ export class Ssh {
     return output()
   }
 
-  /** Starts a script whose output may be large. */
+  /** Starts a script and streams its output, which may be large. */
   stream(step: string, script: string): Source {
     const child = this.#spawn(script)
     child.stdin.end()

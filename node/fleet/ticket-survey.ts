@@ -19,18 +19,21 @@ export interface SurveyedPeer {
   readonly peer: string
   name: string | null
   readonly addresses: Set<string>
-  /** The newest of its tickets that the fleet's keys have signed. */
+  /** The peer's newest ticket that is validly signed by the fleet's keys. */
   ticket?: Ticket
-  /** `earlier`: it responded, but its release has no ticket protocol. A refusal says why it did not respond. */
+  /**
+   * The result of contacting the peer. `earlier` means that it responded, but its release lacks the ticket protocol. A refusal
+   * explains why it did not respond.
+   */
   contact?: 'current' | 'earlier' | Refusal
-  /** The peers that are connected to it, and can pass a ticket on. */
+  /** The peers that are connected to this peer and can forward a ticket to it. */
   readonly neighbours: string[]
-  /** Whether a peer has a record of it. Records are dropped when their ticket expires or is revoked. */
+  /** Whether any peer has a record of this peer. A record is dropped when its ticket expires or is revoked. */
   hasRecord: boolean
   departed?: 'it has left the fleet' | 'it was excluded from its group'
 }
 
-/** Runs `use` for each item, a few at a time. Items that are appended meanwhile are included. */
+/** Runs `use` for each item, a few at a time. Items that are appended during the run are processed too. */
 export async function forEachConcurrently<Item>(
   items: readonly Item[],
   use: (item: Item) => Promise<void>
@@ -43,13 +46,17 @@ export async function forEachConcurrently<Item>(
   }
 }
 
+/**
+ * Crawls the fleet from the given addresses and merges what the peers report. It keeps the newest root, the newest valid ticket
+ * of each member, and the highest revoked ticket number of each holder.
+ */
 export class TicketSurvey {
   readonly #wires: Wires
   readonly #credential: string
   readonly #byId = new Map<string, SurveyedPeer>()
   readonly #revoked = new Map<string, number>()
   readonly #rosters = new Map<string, RosterStatus>()
-  /** Peers that a `leave` or `exclude` statement names. They may have returned since. */
+  /** The peers named in a `leave` or `exclude` statement. They may have rejoined since. */
   readonly #dismissed = new Map<string, NonNullable<SurveyedPeer['departed']>>()
   readonly #texts = new Set<string>()
   readonly peers: SurveyedPeer[] = []
@@ -78,7 +85,10 @@ export class TicketSurvey {
     return found
   }
 
-  /** Keeps a member's ticket if the fleet's keys have signed it. A peer could otherwise have any ticket signed by inventing one. */
+  /**
+   * Records a member's ticket, but only if the fleet's keys signed it. Otherwise a malicious peer could invent a ticket and get
+   * it renewed.
+   */
   addTicket(text: string): void {
     const ticket = attempt(() => this.trust.openTicket(text))
     if (ticket instanceof Refusal || ticket.as !== 'member') return
@@ -90,7 +100,7 @@ export class TicketSurvey {
     return this.#revoked.get(peer) ?? 0
   }
 
-  /** @throws Refusal if no peer responds */
+  /** Queries all reachable peers. @throws Refusal if no peer responds. */
   async run(): Promise<void> {
     // A peer whose given address fails may be reachable at an address that another peer reports later.
     const tried = new Map<string, number>()
@@ -159,7 +169,10 @@ export class TicketSurvey {
       if (roster.number >= (this.#rosters.get(roster.group)?.number ?? 0)) this.#rosters.set(roster.group, roster)
   }
 
-  /** The history has only the newest statements, but earlier releases have no other way to report revocations. */
+  /**
+   * Collects revocations and departures from the history. The history contains only recent statements, but earlier releases
+   * have no other way to report revocations.
+   */
   #noteHistory({ items }: History): void {
     for (const item of items) {
       const statement = item.kind === 'statement' ? item.statement : undefined
@@ -173,7 +186,7 @@ export class TicketSurvey {
     for (const { peer, upTo } of revoked) this.#revoked.set(peer, Math.max(upTo, this.revokedUpTo(peer)))
   }
 
-  /** Rosters name the members whose tickets have expired, of which no peer has a record any more. */
+  /** Adds the members listed in rosters. This finds members whose tickets have expired, because no peer keeps a record of them. */
   #applyRosters(): void {
     const members = new Set<string>()
     for (const { members: listed, excluded = [] } of this.#rosters.values())
