@@ -1,7 +1,7 @@
 /**
- * The listeners that `upstart adopt` configures, so that the peer accepts clients wherever the service did (SPEC Z16). They are stored with
- * the adoption, because the peer cannot write its configuration file and may have none. They apply until the operator gives that port
- * other `--proxy` listeners than it had then.
+ * Stores the listeners that `upstart adopt` configures, so that the peer accepts clients on every address that the service used
+ * (SPEC Z16). They are stored with the adoption, because the peer cannot write its configuration file and may not have one.
+ * They stay in effect until the operator changes the `--proxy` listeners for that port.
  */
 import { isIP } from 'node:net'
 import { join } from 'node:path'
@@ -14,7 +14,7 @@ import { directoryOf, readJson, writeJson } from '../relocation/adoption/adoptio
 interface Stored {
   format: 1
   port: number
-  /** Values of `--proxy`: the listeners that are opened, and the configured ones that they replace. */
+  /** Both fields hold `--proxy` values: the listeners to open, and the configured listeners that they replace. */
   proxy: string[]
   replaces: string[]
 }
@@ -35,7 +35,7 @@ export class AdoptedListeners {
   readonly #data: string
   readonly #stored = new Map<string, Stored>()
 
-  /** @param classes that are adopted on this peer */
+  /** @param classes the classes that this peer adopts */
   constructor(data: string, classes: Iterable<string>) {
     this.#data = data
     for (const name of classes) {
@@ -44,7 +44,7 @@ export class AdoptedListeners {
     }
   }
 
-  /** The listeners that the peer opens. */
+  /** Returns the listeners to open: the configured listeners with the stored replacements applied. */
   applyTo(configured: readonly string[]): readonly string[] {
     return [...this.#stored.values()].reduce((all, { port, proxy, replaces }) => {
       const present = listenersOn(all, port)
@@ -53,7 +53,10 @@ export class AdoptedListeners {
     }, configured)
   }
 
-  /** Durably adds what the configured listeners lack. @param old undefined removes what was added for the class */
+  /**
+   * Durably stores listeners for the service's addresses that the configuration does not cover.
+   * @param old the addresses of the service, or undefined to remove the listeners that were added for the class
+   */
   set(name: string, configured: readonly string[], old: OldAddresses | undefined): void {
     const replaces = old === undefined ? [] : listenersOn(configured, old.port)
     const hosts = replaces.map((one) => placeOf(one).host!)

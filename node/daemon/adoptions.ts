@@ -1,4 +1,7 @@
-/** The peer's part of `upstart adopt` (SPEC Z1, Z3): answers its requests, and takes over or returns the ports of the service. */
+/**
+ * The daemon's side of `upstart adopt` (SPEC Z1, Z3). It responds to the command's requests, and it takes over the ports of the
+ * service or hands them back.
+ */
 
 import { createServer } from 'node:net'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -23,12 +26,12 @@ import type { PeerChanges } from './peer-changes.ts'
 import type { ReturningService } from './returning-service.ts'
 import type { TrialStart } from './trial-start.ts'
 
-/** Time between two polls of a port that the service is about to release, and of whether the command still runs. */
+/** Polling intervals: for a port that the service is about to release, and for checking that the command is still running. */
 const [PORT_POLL_MS, COMMAND_POLL_MS] = [5, 1_000]
-/** Time between two polls for a request, except within `ACTIVE_MS` after one. */
+/** The polling interval for requests when none has arrived within `ACTIVE_MS`. */
 const IDLE_POLL_MS = 250
 const ACTIVE_MS = 60_000
-/** How long an object's process waits for data that is still copied. Without one the installation takes a little longer. */
+/** How long a pre-started object process waits for the data to be copied. Without that process, installation is slightly slower. */
 const PREPARED_MS = 600_000
 
 export interface AdoptionRequestsInit {
@@ -39,7 +42,7 @@ export interface AdoptionRequestsInit {
   loop: Pick<EventLoop, 'adopt'>
   changes: Pick<PeerChanges, 'notify'>
   listeners: Pick<LocalListeners, 'keepOpen' | 'release' | 'isKeptOpen' | 'isChanging' | 'proxiesOf' | 'adopt'>
-  /** Class → the service that takes its data back. Written here, and read by the routes of its listeners. */
+  /** For each class, the service that is taking its data back. This class writes the map, and the HTTP routes read it. */
   returning: Map<string, ReturningService>
   /** How the peer confines hosted code. */
   sandbox: Sandbox
@@ -47,22 +50,26 @@ export interface AdoptionRequestsInit {
   log: Logger
 }
 
+/**
+ * Polls the data directory for requests from `upstart adopt` and executes them one at a time. Polling starts after the core has
+ * booted, and only if the peer has a class to adopt.
+ */
 export class AdoptionRequests {
   readonly #init: AdoptionRequestsInit
   #timer: NodeJS.Timeout | undefined
   #isClosed = false
   #isBooting = false
-  /** When the last request came, at first when the peer started, ms. */
+  /** When the last request arrived (initially, when polling started), in milliseconds. */
   #askedAt = 0
   readonly #trials = new Map<string, TrialStart>()
-  /** Undefined while no class waits for data. */
+  /** Loaded on demand. It stays undefined if the peer adopts no class. */
   #isInterrupted: ((data: string, name: string) => boolean) | undefined
 
   constructor(init: AdoptionRequestsInit) {
     this.#init = init
   }
 
-  /** Called when the core is about to boot. Until it has, it does not know which of its objects have data. */
+  /** Called just before the core boots. Until it has booted, the core does not know which objects have data. */
   start(): void {
     this.#isBooting = true
   }
@@ -78,7 +85,7 @@ export class AdoptionRequests {
     const { core, data } = this.#init
     if (core.adoptions.size === 0) return
     this.#askedAt = performance.now()
-    // Few peers adopt a service, so the others need not load it.
+    // Few peers adopt a service, so these modules are loaded on demand.
     const { directoryOf } = await import('../relocation/adoption/adoption-directory.ts')
     this.#isInterrupted = (await import('../relocation/adoption/journal.ts')).isInterrupted
     for (const name of core.adoptions.keys()) makeDirectories(directoryOf(data, name), 0o700)
@@ -90,7 +97,7 @@ export class AdoptionRequests {
     clearTimeout(this.#timer)
   }
 
-  /** What each class waits for, among the settings that need the operator. */
+  /** Reports each unfinished adoption as a problem that needs the operator's attention. */
   *problems(): Iterable<Problem> {
     const { core, data } = this.#init
     for (const [value, { step, failure }] of core.adoptions) {
@@ -137,7 +144,10 @@ export class AdoptionRequests {
     this.#timer = setTimeout(() => void this.#answer(), pauseMs).unref()
   }
 
-  /** A command that was killed leaves a process that waits for its data, and holds up other upgrades of this peer. */
+  /**
+   * Cancels preparations that have timed out. A killed command leaves a process waiting for data, which blocks other upgrades
+   * on this peer.
+   */
   #endPreparations(): void {
     if (performance.now() < this.#askedAt + PREPARED_MS) return
     for (const [name, { step }] of this.#init.core.adoptions) {
@@ -179,10 +189,11 @@ export class AdoptionRequests {
   async #order(name: string, order: AdoptionOrder, { discardFuture, holdsPorts = false }: Request): Promise<void> {
     const { loop, listeners, returning } = this.#init
     if (order === 'begin-empty') await listeners.adopt(name, undefined)
-    // Before the object starts: a service that is given no port takes the one that it always had, if it is free.
+    // Open the listeners before the object starts. Otherwise a program that is not given a port would bind its usual port
+    // first.
     if (order === 'install') await listeners.keepOpen(name)
     if (order === 'stop' && holdsPorts) await this.#hold(name)
-    // When the object starts again the waiting requests reach it.
+    // Keep holding requests during `start`, so that they reach the object once it is running again.
     else if (order !== 'release' && order !== 'start') this.#stopHolding(name)
     let isDone = false
     try {
@@ -195,7 +206,7 @@ export class AdoptionRequests {
     }
   }
 
-  /** The first listener loads what it is made of, which takes longer than to open it. */
+  /** Preloads the listener modules, because loading them takes longer than opening a listener. */
   async #loadListeners(): Promise<void> {
     await Promise.all([
       import('../http/gateway/proxy-server.ts'),
@@ -204,7 +215,7 @@ export class AdoptionRequests {
     ])
   }
 
-  /** The listeners stay open while the data is copied back, unless the command ends. */
+  /** Keeps the listeners open while the data is copied back to the service, unless the command exits first. */
   async #hold(name: string): Promise<void> {
     const [{ ReturningService }, { isAtWork }] = await Promise.all([
       import('./returning-service.ts'),
@@ -225,11 +236,11 @@ export class AdoptionRequests {
   #stopHolding(name: string): void {
     const { returning, changes } = this.#init
     returning.get(name)?.close()
-    // Requests that wait for the service look for another way.
+    // Wake the requests that were waiting for the service, so that they are routed again.
     if (returning.delete(name)) changes.notify()
   }
 
-  /** Closes the held listeners, whose requests then wait for the service. @param port of the service */
+  /** Closes the held listeners. Their pending requests then wait for the service to start. @param port the port of the service */
   async #vacate(name: string, port: number | null): Promise<void> {
     const { listeners, changes } = this.#init
     const returning = this.#init.returning.get(name)
@@ -246,7 +257,7 @@ export class AdoptionRequests {
       await listeners.adopt(name, { version, port, addresses })
   }
 
-  /** @throws Refusal if a listener could not be opened for another reason than that the service has its port */
+  /** Checks that every listener can be opened. A port that is in use is fine, since the service still holds it. @throws Refusal */
   async #checkListeners(name: string): Promise<void> {
     const { openPort } = await import('../http/listener.ts')
     const { ports = [], addresses = [] } = this.#serverView(name) ?? {}
@@ -277,8 +288,9 @@ export class AdoptionRequests {
   }
 
   /**
-   * Opens the listeners of a class as soon as its service has released their ports. Requests wait from then on, until the object is
-   * installed or the adoption is given up. Ends with the command, whose operator may start the service by hand.
+   * Opens the listeners of a class as soon as the service has released their ports. Requests then wait until the object is
+   * installed or the adoption is cancelled. The ports are released if the command exits, because the operator may restart the
+   * service by hand.
    */
   async #acquirePorts(name: string): Promise<void> {
     const { core, data, listeners } = this.#init
@@ -298,7 +310,7 @@ export class AdoptionRequests {
       }
       if (!isOpen && !(await areTaken())) {
         await listeners.keepOpen(name)
-        // Another program was quicker.
+        // Another program may have taken the port first.
         if (listeners.proxiesOf(name).some(({ obstacle }) => obstacle !== '')) await listeners.release(name)
       }
       await delay(isOpen ? COMMAND_POLL_MS : PORT_POLL_MS, undefined, { ref: false })
@@ -357,10 +369,10 @@ export class AdoptionRequests {
   }
 }
 
-/** Whether the system refuses a port to this user. */
+/** Returns true if the operating system denied this user permission to bind the port. */
 const isForbidden = ({ cause }: Refusal): boolean => hasCode(cause, 'EACCES')
 
-/** A capability would not do: bubblewrap refuses to start with one. */
+/** The fix suggests a sysctl rather than a capability, because bubblewrap refuses to start with capabilities. */
 const lowPort = (port: number): Refusal =>
   new Refusal('Usage', `only root may listen on port ${port}`, {
     fix: `allow it to the user of this peer: sysctl -w net.ipv4.ip_unprivileged_port_start=${port}, and the same in /etc/sysctl.d`

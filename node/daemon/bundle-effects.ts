@@ -1,6 +1,6 @@
 /**
- * Performs the core's effects on bundles: pieces are stored, reused, unpacked, removed, and sent to other peers within one
- * limit of bytes a second (SPEC B7). Each result returns to the core as an event.
+ * Performs the bundle operations that the core requests: storing, reusing and uploading pieces, and unpacking and removing
+ * bundles. All uploads share one bandwidth limit (SPEC B7). Results are posted back to the core as events.
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -20,7 +20,7 @@ export interface BundleEffectsInit {
   bundles: Bundles
   network: Pick<Network, 'sendPiece' | 'send'>
   log: Logger
-  /** Limit on all uploads together; null: none. */
+  /** The bandwidth limit for all uploads combined, or null for no limit. */
   bytesPerSecond: number | null
   entries(): Iterable<Entry>
   post(event: Event): void
@@ -43,7 +43,7 @@ export class BundleEffects {
     })
   }
 
-  /** Bytes of pieces sent to other peers since the start. */
+  /** The number of bytes uploaded to other peers since startup. */
   get sentBytes(): number {
     return this.#uploads.sentBytes
   }
@@ -64,8 +64,9 @@ export class BundleEffects {
   }
 
   /**
-   * The directory of an unpacked bundle. A damaged one that cannot be repaired from its pieces is fetched again.
-   * @throws Refusal WrongBundle until then
+   * Returns the directory of an unpacked bundle. If the bundle is damaged and cannot be repaired from its pieces, it is fetched
+   * again.
+   * @throws Refusal WrongBundle until the bundle has been fetched again
    */
   async codeOf(bundle: string): Promise<string> {
     try {
@@ -125,14 +126,14 @@ export class BundleEffects {
     }
   }
 
-  /** Only the damaged pieces are fetched again. */
+  /** Reports a damaged bundle along with its intact pieces, so that the core fetches only the damaged pieces. */
   #postWrong(bundle: string, error: unknown): void {
     const { bundles, post } = this.#init
     const event = { type: 'unpacked', bundle, ok: false, wrong: true, reason: errorMessage(error) } as const
     post({ ...event, pieces: bundles.has(bundle) })
   }
 
-  /** Files that cannot be deleted now are found, and deleted, at the next start. */
+  /** If the files cannot be deleted now, the next startup finds and deletes them. */
   async #remove(bundle: string): Promise<void> {
     const { bundles, log, alarm } = this.#init
     try {
@@ -152,11 +153,14 @@ export class BundleEffects {
 export interface UploadsInit {
   bytesPerSecond: number | null
   read(bundle: string, index: number): Promise<Uint8Array>
-  /** Resolves when the line has taken the piece. */
+  /** Resolves when the connection has accepted the piece. */
   send(peer: string, bundle: string, index: number, bytes: Uint8Array): Promise<void>
 }
 
-/** Sends pieces; under a limit each begins when the time that those before it may take has passed. Gossip and calls do not wait. */
+/**
+ * Uploads pieces. With a bandwidth limit, each upload waits until the previous upload's share of time has elapsed. The limit
+ * does not apply to gossip or calls.
+ */
 export class Uploads {
   sentBytes = 0
   readonly #init: UploadsInit
@@ -167,7 +171,7 @@ export class Uploads {
     this.#init = init
   }
 
-  /** Resolves when the next piece may be sent. Rejects if this one cannot be read. */
+  /** Resolves when the next piece may be sent. Rejects if the piece cannot be read. */
   async send(peer: string, bundle: string, index: number): Promise<void> {
     const { bytesPerSecond, read } = this.#init
     if (bytesPerSecond === null) return await this.#sendNow(peer, bundle, index, await read(bundle, index))
@@ -181,11 +185,11 @@ export class Uploads {
       const sent = this.#sendNow(peer, bundle, index, bytes)
       const { signal } = this.#closed
       const pause = sleep((1000 * bytes.byteLength) / bytesPerSecond, undefined, { signal, ref: false })
-      // It is aborted only when the peer stops, and then nothing more is sent.
+      // The pause is aborted only at shutdown, after which nothing more is sent.
       await pause.catch((error: unknown) => {
         if (!signal.aborted) throw error
       })
-      // A receiver that does not read delays no other one.
+      // Let the next upload start now, so that a stalled receiver does not delay other receivers.
       resolve()
       await sent
     } finally {

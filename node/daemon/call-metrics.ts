@@ -1,6 +1,6 @@
 /**
- * Counts the calls that objects answer, and the load while a schedule depends on it (SPEC S24, S25). The core receives the calls of each
- * object in windows of a few seconds, and the load when it crosses a threshold.
+ * Reports call statistics to the core (SPEC S24, S25). The calls of each object are reported in windows of a few seconds. The
+ * load is measured only while a schedule depends on it, and is reported when it crosses a threshold.
  */
 import { CallError } from '../../src/errors.ts'
 import { CallWindow, WINDOW_MS } from '../../src/overlay/protocol/call-sample.ts'
@@ -8,14 +8,14 @@ import type { Event } from '../../src/overlay/protocol/events.ts'
 import { staysQuiet } from '../../src/overlay/rollout/load-thresholds.ts'
 import { isFault } from './served-calls.ts'
 
-/** The load is the average of this many seconds. */
+/** The load is averaged over this many seconds. */
 const SECONDS = 10
 
 type MetricEvent = Extract<Event, { type: 'measured' | 'load' }>
 
 export interface CallMetricsInit {
   post(event: MetricEvent): void
-  /** Milliseconds, never backwards. @default performance.now */
+  /** A monotonic clock in milliseconds. @default performance.now */
   now?(): number
 }
 
@@ -24,18 +24,18 @@ interface AttemptCalls {
   window: CallWindow
   /** The error of the last failed call in the window. */
   error: unknown
-  /** It runs while the window has calls. */
+  /** The timer that flushes the window. It is set only while the window contains calls. */
   timer: NodeJS.Timeout | undefined
-  /** Until when calls that are not executed are no failures: the member of a replicated class catches up. */
+  /** Until this time, `Unavailable` errors do not count as failures, because the replica is still catching up. */
   settledAt: number
 }
 
-/** After its last refused vote a member still has to work off what has waited for it, ms. */
+/** How long a replica may need to work off its backlog after it last refused a vote, in milliseconds. */
 const SETTLING_MS = 10_000
 
 const MAX_FAULT_TEXT = 200
 
-/** Errors of hosted code begin with class, version and method. */
+/** Formats an error as one short line. Errors from hosted code already start with the class, version and method. */
 const faultText = (error: unknown): string => {
   const text = error instanceof Error ? `${error.name}: ${error.message}` : String(error)
   return text
@@ -45,13 +45,14 @@ const faultText = (error: unknown): string => {
     .slice(0, MAX_FAULT_TEXT)
 }
 
+/** Keeps one open window per object. A window never mixes the calls of two upgrade attempts. */
 export class CallMetrics {
   readonly #post: (event: MetricEvent) => void
   readonly #now: () => number
   readonly #objects = new Map<string, AttemptCalls>()
-  /** Calls in each of the last seconds, the current one last. */
+  /** The number of calls in each recent second, oldest first. */
   #seconds: number[] = []
-  /** Threshold → whether the load was below it in the last event. */
+  /** For each threshold, whether the last event reported the load as below it. */
   #watched = new Map<number, boolean | undefined>()
   #timer: NodeJS.Timeout | undefined
 
@@ -60,7 +61,7 @@ export class CallMetrics {
     this.#now = now ?? (() => performance.now())
   }
 
-  /** `error` is undefined if the call was answered. */
+  /** `error` is undefined if the call succeeded. */
   onCallEnded(object: string, attempt: number, error: unknown, durationMs?: number): void {
     if (this.#seconds.length > 0) this.#seconds[this.#seconds.length - 1]! += 1
     const name = error instanceof CallError ? error.name : undefined
@@ -75,7 +76,7 @@ export class CallMetrics {
     counted.timer ??= setTimeout(() => this.#flush(object, counted), WINDOW_MS).unref()
   }
 
-  /** The process stops for an upgrade. Its last calls still belong to the baseline of the next version. */
+  /** Flushes the window when a process stops for an upgrade. Its last calls are part of the baseline for the next version. */
   onStopped(object: string, attempt: number): void {
     this.#flush(object, this.#callsOf(object, attempt))
     this.#objects.delete(object)

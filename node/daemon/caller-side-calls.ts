@@ -1,6 +1,7 @@
 /**
- * Calls whose SOs run on this peer, since the callee does not serve the version called (SPEC G). It decides where each call is
- * placed, runs the SOs in processes of their own, and makes the one delegate call of each run.
+ * Runs simulation objects (SOs) on the caller's peer when the callee does not serve the requested version (SPEC G). This module
+ * decides where each call runs, executes the SOs in separate processes, and forwards the single call that an SO makes to its
+ * delegate on the callee.
  */
 
 import type { Logger } from 'pino'
@@ -18,13 +19,13 @@ import type { GuestCount } from '../operator/status.ts'
 import { CallerSideProcesses, type ProcessLease } from './caller-side-processes.ts'
 import type { BundlePath } from './chain-plan.ts'
 
-/** How often a callee may change its served versions during one call. */
+/** The maximum number of placements to try for one call if the callee keeps changing the versions that it serves. */
 const MAX_PLACEMENTS = 4
-/** Callees whose served versions are stored. */
+/** The maximum number of entries in the caches of served versions and of moved SOs. */
 const MAX_REMEMBERED = 1_000
-/** An object that was given SOs, and does not use them, is given them again after this time, ms. */
+/** If an object does not use the SOs that were moved into its process, they are moved again after this many milliseconds. */
 const MOVE_AGAIN_MS = 10_000
-/** Retry hint, ms: a bundle is being fetched, or the callee changes its version. */
+/** The suggested retry delay while a bundle is being fetched or the callee is changing versions, in milliseconds. */
 const RETRY_MS = 200
 
 type CallerPlacement = Extract<Placement, { where: 'caller' }>
@@ -38,21 +39,21 @@ export interface CallerSideCallsInit {
   peer: string
   host: Pick<Host, 'warmGuest'>
   calls: Pick<Calls, 'call'>
-  /** The object that a class and version stand for, and all its versions on that branch of the log. */
+  /** Returns the object that a class and version refer to, with all its versions on that branch of the upgrade log. */
   versions(className: string, version: number): KnownVersions | undefined
-  /** Whether the bundle is unpacked here. */
+  /** Returns true if the bundle is unpacked on this peer. */
   isReady(sha256: string): boolean
   bundlePath: BundlePath
-  /** Whether retirements allow callers to run the SOs of a version. */
+  /** Returns true unless a retirement forbids callers to run the SOs of this version. */
   mayHost(versions: readonly LineageVersion[], version: number): boolean
-  /** Has an object run these SOs in its own process, if it may. @default none does */
+  /** Moves these SOs into the process of the calling object, if that is allowed. @default SOs are never moved */
   place?(object: string, plan: GuestPlan, needs: readonly (Needs | undefined)[]): Promise<void>
   log: Logger
-  /** A process without a call for this long is ended, ms. @default 60000 */
+  /** A process is stopped after it has been idle for this many milliseconds. @default 60000 */
   idleMs?: number
 }
 
-/** A call that can be placed, with what all attempts share. */
+/** A call whose SOs may run on the caller's peer, with the data that all placement attempts share. */
 interface PlaceableCall {
   readonly call: Call
   readonly candidate: Candidate
@@ -61,29 +62,33 @@ interface PlaceableCall {
   readonly deadline: number
 }
 
-/** One run of an SO's method. */
+/** One execution of an SO's method. */
 interface Run {
   readonly placeable: PlaceableCall
   readonly placement: CallerPlacement
   readonly lease: ProcessLease
-  /** Aborted when the run has ended, which cancels its delegate call. */
+  /** Aborted when the run finishes, which cancels its delegate call. */
   readonly ended: AbortController
-  /** The delegate call was sent. */
+  /** Whether the delegate call has been sent. */
   sent: boolean
-  /** An error of the delegate call that ends the call. */
+  /** An error from the delegate call that fails the whole call, even if the SO catches it. */
   failure: CallError | undefined
 }
 
+/**
+ * Sends calls to other peers, and falls back to local simulation objects if the callee does not serve the version. Each run of
+ * an SO may make at most one delegate call.
+ */
 export class CallerSideCalls {
   readonly #init: CallerSideCallsInit
   readonly #processes: CallerSideProcesses
   readonly #runs = new Map<number, Run>()
   readonly #counted = new Map<string, GuestCount>()
-  /** Callee, object and version called → the versions that the callee serves instead. */
+  /** Caches the versions that a callee does serve, keyed by callee, object and requested version. */
   readonly #servedInstead = new Map<string, ServedRange>()
-  /** Entry and method of SOs that claim to be stateless and are not. */
+  /** SO methods that were declared stateless but turned out not to be, keyed by log entry and method. */
   readonly #notStateless = new Set<string>()
-  /** Objects and the SOs that they were given → when. */
+  /** When SOs were last moved into a calling object's process, keyed by that object and the SOs. */
   readonly #movedAt = new Map<string, number>()
   #lastRun = 0
 
@@ -102,7 +107,7 @@ export class CallerSideCalls {
     await this.#processes.close()
   }
 
-  /** One attempt at a peer, wherever the SOs run. Rejects with CallError; `Unavailable` only if the call was not executed. */
+  /** Makes one attempt to call a peer. Rejects with a CallError, which is `Unavailable` only if the call was not executed. */
   call(candidate: Candidate, call: Call): Promise<Encoded> {
     const known = this.#init.versions(call.class, call.version)
     if (call.simulates !== undefined) return this.#callSimulated(candidate, call, known)
@@ -112,7 +117,7 @@ export class CallerSideCalls {
     return this.#callPlaced({ call, candidate, deadline: performance.now() + call.timeoutMs, ...known })
   }
 
-  /** The delegate call of SOs in the process of an object, which goes on from a refusal itself (G11). */
+  /** Forwards a delegate call from SOs that run in the calling object's process. That process handles refusals itself (SPEC G11). */
   async #callSimulated(candidate: Candidate, call: Call, known: KnownVersions | undefined): Promise<Encoded> {
     const { class: className, version, simulates = version } = call
     const simulated = known?.versions.find((one) => one.version === simulates)
@@ -125,7 +130,7 @@ export class CallerSideCalls {
     return value
   }
 
-  /** Calls the callee directly, until it answers that it does not serve the version; then runs the SOs here. */
+  /** Calls the callee directly. If the callee responds that it does not serve the version, runs the SOs on this peer. */
   async #callPlaced(placeable: PlaceableCall): Promise<Encoded> {
     const { call, candidate, object, versions } = placeable
     const key = [candidate.peer, object, call.version].join('\n')
@@ -174,7 +179,7 @@ export class CallerSideCalls {
     }
   }
 
-  /** Makes the delegate call of a run (G5). The SO's code chooses only its method and arguments, and makes one such call. */
+  /** Makes the delegate call of a run (SPEC G5). The SO chooses only the method and the arguments, and may make only one such call. */
   async #delegate(lease: ProcessLease, { run: number, method, args, timeoutMs }: PassedDelegateCall): Promise<Encoded> {
     const run = this.#runs.get(number)
     if (run?.lease !== lease) throw new CallError('Cancelled', 'the call that made this one has ended')
@@ -202,7 +207,7 @@ export class CallerSideCalls {
     }
   }
 
-  /** The caller's error for a run without a result (G4, G7). */
+  /** Returns the error that the caller receives when a run fails (SPEC G4, G7). */
   #errorOf(run: Run, error: unknown): CallError {
     const { placeable, failure, sent } = run
     const { call, versions } = placeable
@@ -228,7 +233,7 @@ export class CallerSideCalls {
     if (this.#servedInstead.size > MAX_REMEMBERED) this.#servedInstead.delete(this.#servedInstead.keys().next().value!)
   }
 
-  /** What has run once runs in the process of the object that calls, if it may. */
+  /** After a successful run, moves the SOs into the calling object's process if that is allowed. */
   #moveToCaller({ placeable: { call }, placement, lease: { plan } }: Run): void {
     const { place, log } = this.#init
     const { by } = call
@@ -258,14 +263,14 @@ export class CallerSideCalls {
 
 const leftMs = ({ deadline }: PlaceableCall): number => Math.max(1, deadline - performance.now())
 
-/** The claim of an SO's method to be stateless. The entry identifies it, since numbers of two branches can be equal. */
+/** Returns the key of an SO method in `#notStateless`. It uses the entry hash, because two branches can share a version number. */
 const claimOf = (versions: readonly LineageVersion[], { version, method }: Call): string =>
   `${versions.find((one) => one.version === version)?.entry.hash} ${method}`
 
 const unavailable = (message: string): CallError =>
   new CallError('Unavailable', `${message}; not executed`, { retryAfterMs: RETRY_MS })
 
-/** As the callee itself would refuse the call. */
+/** Builds the same error that the callee would return for a version that it does not serve. */
 function notServed({ candidate, call }: PlaceableCall, [low, high]: ServedRange, reason: string): CallError {
   const text = `${nameOf(call)}: peer ${candidate.peer} serves versions ${low} to ${high}, and ${reason}`
   return call.version < low ? new CallError('Retired', `${text}; not executed`) : unavailable(text)

@@ -1,4 +1,7 @@
-/** Processes for SOs of callers on this peer (SPEC G8): started by the first call, shared, ended when idle, bounded in number. */
+/**
+ * A bounded pool of processes that run simulation objects for callers on this peer (SPEC G8). A process is started by the first
+ * call that needs it, shared by later calls, and stopped when it is idle.
+ */
 
 import { join } from 'node:path'
 import type { Logger } from 'pino'
@@ -21,7 +24,7 @@ import type { BundlePath } from './chain-plan.ts'
 
 const IDLE_MS = 60_000
 const MAX_PROCESSES = 4
-/** After a failed start, ms. */
+/** The delay before a process that failed to start is tried again, in milliseconds. */
 const RESTART_MS = 30_000
 
 export interface CallerSideProcessesInit {
@@ -29,12 +32,12 @@ export interface CallerSideProcessesInit {
   host: Pick<Host, 'warmGuest'>
   bundlePath: BundlePath
   log: Logger
-  /** Makes the delegate call of a run. */
+  /** Forwards a simulation object's call to its delegate. */
   delegate(lease: ProcessLease, call: PassedDelegateCall): Promise<Encoded>
   idleMs: number | undefined
 }
 
-/** A process that a call uses until it releases it. */
+/** A call's hold on a pooled process. The call must release it when done. */
 export interface ProcessLease {
   readonly process: GuestProcess
   readonly plan: GuestPlan
@@ -43,13 +46,13 @@ export interface ProcessLease {
 
 interface PooledProcess {
   readonly ready: Promise<ProcessLease>
-  /** Undefined while it starts. */
+  /** Undefined while the process is starting. */
   process: GuestProcess | undefined
   calls: number
   idleSince: number
 }
 
-/** A process that starts is not idle, though its caller may have stopped waiting. */
+/** A process that is still starting is not idle, even if its caller has stopped waiting. */
 const isIdle = ({ calls, process }: PooledProcess): boolean => calls === 0 && process !== undefined
 
 type CallerPlacement = Extract<Placement, { where: 'caller' }>
@@ -67,7 +70,7 @@ export class CallerSideProcesses {
     this.#endSweeps = repeat(idleMs / 4, () => this.#endIdle(idleMs))
   }
 
-  /** @throws CallError Unavailable or Cancelled; the call was not executed. */
+  /** Leases a process, starting it if necessary. @throws CallError Unavailable or Cancelled; the call was not executed. */
   async acquire(
     object: string,
     placement: CallerPlacement,
@@ -111,7 +114,7 @@ export class CallerSideProcesses {
     this.#processes.set(key, pooled)
     pooled.ready.catch((error: unknown) => {
       this.#processes.delete(key)
-      // The code is not at fault, so the next call starts it again.
+      // These errors are not caused by the code, so the next call may retry immediately.
       if (error instanceof Interrupted || error instanceof NotStarted) return
       const reason = `the simulation objects of ${object} did not start on their caller's peer: ${errorMessage(error)}`
       this.#failed.set(key, { retryAt: performance.now() + RESTART_MS, reason })
@@ -151,7 +154,7 @@ export class CallerSideProcesses {
     return lease
   }
 
-  /** Ends the process that was idle longest if there is no room for another one. */
+  /** If the pool is full, stops the process that has been idle the longest. */
   #makeRoom(): void {
     if (this.#processes.size < MAX_PROCESSES) return
     const idle = [...this.#processes].filter(([, pooled]) => isIdle(pooled))
@@ -179,7 +182,7 @@ async function planOf(link: PlacedLink, path: BundlePath): Promise<GuestPlan['li
   return { version, className, role, module, interface: simulation.interface, intercepts: [] }
 }
 
-/** An abort ends this wait only: other calls may need the process that starts. */
+/** Aborting cancels only this wait, not the process start, because other calls may need the process. */
 function unlessAborted<T>(promise: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
   return new Promise((resolve, reject) => {
     const abort = (): void => reject(notExecuted('Cancelled', 'cancelled before it was executed'))

@@ -1,10 +1,13 @@
-/** Builds a host's plans from the schema: which module serves which version of an object (SPEC V1). */
+/**
+ * Builds the plans that tell a hosted process which module serves each version of an object (SPEC V1). The current version is
+ * served by the object itself, and other versions by simulation objects (SOs).
+ */
 import { join } from 'node:path'
 import { findServer } from '../../src/upgrade/server.ts'
 import type { Schema } from '../../src/upgrade/version-schema.ts'
 import type { LinkPlan, TransformPlan } from '../host-protocol/host.ts'
 
-/** The directory of an unpacked bundle, verified before its code runs (D10). */
+/** Returns the directory of an unpacked bundle, which is verified before its code runs (SPEC D10). */
 export type BundlePath = (sha256: string) => Promise<string>
 
 export async function currentLink(
@@ -18,7 +21,7 @@ export async function currentLink(
   return { version, className, role: 'current', module, interface: upgrade.interface, intercepts: [] }
 }
 
-/** The past SO of a version comes with the next upgrade. */
+/** Plans the simulation object for an older version. Its code is in the bundle of the upgrade that followed that version. */
 async function pastLink(schema: Schema, object: string, version: number, path: BundlePath): Promise<LinkPlan> {
   const { className, upgrade: own } = known(schema, object, version)
   const successor = schema.next(object, version)
@@ -39,7 +42,7 @@ export async function futureLink(schema: Schema, object: string, version: number
   return { version, className, role: 'future', module, interface: future.interface, intercepts: future.intercepts }
 }
 
-/** The whole chain of an object, ascending by version. A future SO may belong to a branch that is disputed now. */
+/** Plans all versions of an object in ascending order. A future simulation object may belong to a disputed branch of the log. */
 export async function chainLinks(
   schema: Schema,
   futureSchema: (version: number) => Schema,
@@ -54,7 +57,7 @@ export async function chainLinks(
   ])
 }
 
-/** The plan of a TF, from the version that runs to the next one (SPEC H8, R5). */
+/** Plans the transform function that migrates the state from the running version to the target version (SPEC H8, R5). */
 export async function transformPlan(
   schemas: { old: Schema; new: Schema },
   object: string,
@@ -68,14 +71,16 @@ export async function transformPlan(
   if (way === undefined) throw new Error(`${object}: version ${to} brings no transform from version ${version}`)
   const { transform } = way
   const module = transform === null ? null : join(await path(target.entry.manifest.bundle.sha256), transform)
-  // The state of a past SO is kept only if its code stays the same: after a fork another upgrade may bring it (R3).
+  // A past simulation object keeps its state only if its code is unchanged. After a fork, a different upgrade may supply the
+  // code (SPEC R3).
   const isSame = (past: number) => schemas.old.next(object, past)?.entry === schemas.new.next(object, past)?.entry
   const carried = [...schemas.old.past(object, version).filter(isSame), ...future.filter((one) => one > to)]
   const skipped = schemas.new.between(object, version, to)
   const isForServer = [target, known(schemas.old, object, version)].some(
     ({ upgrade }) => findServer(upgrade) !== undefined
   )
-  // A migration may start the server on data that can still be discarded, so no client and no other member may reach it (X2).
+  // A migration may start the server on data that could still be discarded, so clients and other members must not reach it
+  // (SPEC X2).
   const { network: _, ...files } = target.upgrade.needs ?? {}
   const needs = isForServer ? files : target.upgrade.needs
   const futures = future.filter((one) => one <= to)

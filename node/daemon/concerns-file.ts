@@ -1,6 +1,7 @@
 /**
- * `concerns.json` in the data directory (SPEC J15): the part of the status that `upstart doctor --data` needs to judge the objects of the
- * peer and its fleet. The command needs neither a port nor a ticket that way. The file names its writer, because it outlives a crash.
+ * Writes and reads `concerns.json` in the data directory (SPEC J15). The file holds the part of the status that `upstart doctor
+ * --data` needs to check the peer's objects and its fleet, so the command needs neither a port nor a ticket. The file
+ * identifies the process that wrote it, because it is left behind after a crash.
  */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -19,7 +20,7 @@ export type ExaminedObject = Pick<
   'className' | 'version' | 'phase' | 'serving' | 'reason' | 'why' | 'entrance'
 >
 
-/** A `Status` has all of these fields. */
+/** A subset of `Status`. */
 export interface ConcernsReport extends Pick<Status, 'peer' | 'concerns' | 'unobserved'> {
   objects: Record<string, ExaminedObject>
 }
@@ -64,10 +65,10 @@ export class ConcernsFile {
     if (text === this.#written || this.#isClosed) return
     this.#written = ''
     try {
-      // Not synced: after a power cut the report is out of date in any case.
+      // The write is not synced, because the report is stale after a power failure anyway.
       writeAtomically(this.#file, text, { mode: 0o600, isDurable: false })
     } catch (error) {
-      // An old report could say that all is well.
+      // Remove the stale report, since it might claim that everything is healthy.
       removeFile(this.#file)
       throw error
     }
@@ -75,7 +76,7 @@ export class ConcernsFile {
   }
 }
 
-/** @returns undefined if the process that runs on the directory has written no report */
+/** Returns the report, or undefined if the currently running daemon has not written one. */
 export async function readConcerns(data: string): Promise<ConcernsReport | undefined> {
   let text: string
   try {

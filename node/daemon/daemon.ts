@@ -1,16 +1,17 @@
 /**
- * One running peer (SPEC D): how it is composed, started and stopped. `upstart-peer` starts it, and so do programs that embed a peer
- * (`createPeer` in `node/index.ts`).
+ * Assembles, starts and stops one peer (SPEC D). Both `upstart-peer` and programs that embed a peer (`createPeer` in
+ * `node/index.ts`) use this module.
  *
- * The layers, from the bottom up. Each is built from finished lower ones, and reaches higher ones by `Upcalls` only.
+ * The layers are listed from the bottom up. Each layer is built on the layers below it, and reaches higher layers only through
+ * `Upcalls`.
  *
  *     resources.ts             store, key, bundles, host, network
  *     running-core.ts          the core and its event loop
  *     monitors.ts              dials, joining, settings, identity, health
- *     objects-and-calls.ts     processes of objects, incoming calls, the router
+ *     objects-and-calls.ts     object processes, incoming calls, the router
  *     local-listeners.ts       --gateway and --proxy
- *     adoptions.ts             requests of `upstart adopt`
- *     operator-endpoints.ts    status, control protocol, page
+ *     adoptions.ts             requests from `upstart adopt`
+ *     operator-endpoints.ts    status, control protocol, dashboard
  */
 
 import { existsSync } from 'node:fs'
@@ -40,7 +41,7 @@ import { createRunningCore, networkHandlers, type RunningCore } from './running-
 export interface RunningPeer {
   readonly id: string
   addresses(): string[]
-  /** Address of its page; null: none. */
+  /** The URL of the dashboard, or null if there is none. */
   readonly http: string | null
   call(request: CallRequest): Promise<Value>
   status(): Status
@@ -49,13 +50,13 @@ export interface RunningPeer {
 }
 
 export interface StartedPeer extends RunningPeer {
-  /** Resolves when the peer has joined its fleet; rejects with NotJoined after `--join-timeout`, and then must be closed. */
+  /** Resolves when the peer has joined its fleet. Rejects with NotJoined after `--join-timeout`; the peer must then be closed. */
   readonly joined: Promise<void>
-  /** How much longer `close` may take because servers have to stop, ms. */
+  /** The extra time that `close` may need to stop servers, in milliseconds. */
   readonly stopMs: number
 }
 
-/** Starts a peer from the configuration of `upstart-peer`, which names files. @throws Refusal */
+/** Starts a peer from a configuration that refers to the trust root by file name. @throws Refusal */
 export async function startConfigured(
   configuration: Configuration,
   options: Pick<PeerOptions, 'log' | 'failed' | 'left' | 'sources' | 'source' | 'checks'>
@@ -78,7 +79,7 @@ export async function startPeer(options: PeerOptions): Promise<StartedPeer> {
     await daemon.start()
     return daemon
   } catch (error) {
-    // The open store is the lock on the directory.
+    // Record the error only if the store was opened, because the open store is the lock on the data directory.
     if (!opened.isEmpty && error instanceof Refusal) recordRefusal(data, error, options.log)
     await (daemon ?? opened).close()
     throw error
@@ -91,7 +92,7 @@ interface Parts extends Resources, RunningCore, Monitors, ObjectsAndCalls {
   readonly endpoints: OperatorEndpoints
 }
 
-/** Synchronous, so that every upcall has its subscribers before the loop runs. Nothing listens or dials yet. */
+/** Wires up the layers without listening or dialling. It is synchronous, so every upcall has its subscribers before the loop runs. */
 function compose(resources: Resources): Parts {
   const running = { ...resources, ...createRunningCore(resources) }
   const monitored = { ...running, ...createMonitors(running) }
@@ -112,7 +113,7 @@ function compose(resources: Resources): Parts {
   return { ...serving, listeners, adoptions, endpoints }
 }
 
-/** The life of a peer: the order in which its parts start and stop. */
+/** Controls the lifecycle of a peer: the order in which its parts start and stop. Closing is idempotent. */
 class Daemon implements StartedPeer {
   readonly id: string
   readonly injection: PendingSubmissions
@@ -165,7 +166,7 @@ class Daemon implements StartedPeer {
     await serveCalls()
     await conflict.serve()
     await endpoints.start()
-    // A peer that has left serves no programs: a service that has its data since may use the same ports.
+    // A peer that has left opens no listeners, because a service that has taken over its data may be using the same ports.
     if (!core.isAway) await listeners.start()
     this.#stopHints = keepPeerHints(this.#parts)
     if (source !== undefined) await settings.watchFile(source, (changed) => listeners.configure(changed))
@@ -181,7 +182,7 @@ class Daemon implements StartedPeer {
     this.#join()
   }
 
-  /** Boots the core, and takes part in the fleet. */
+  /** Boots the core and starts participating in the fleet. */
   #join(): void {
     const { options, bundles, network, core, post, joining, settings, conflict, annex, adoptions } = this.#parts
     post({ type: 'boot', bundles: bundles.held() })
@@ -194,7 +195,7 @@ class Daemon implements StartedPeer {
     this.#parts.endpoints.keepConcernsFile()
   }
 
-  /** A peer that has left exchanges nothing with its fleet until its operator returns it. */
+  /** Waits for `upstart return`. Until then, a peer that has left does not communicate with its fleet. */
   async #watchReturn(): Promise<void> {
     const { options, listeners } = this.#parts
     const { log, data } = options
@@ -207,7 +208,7 @@ class Daemon implements StartedPeer {
     })
   }
 
-  /** Another process with this identity continues. This one stops its objects, and answers operators only. */
+  /** Yields to another process with the same identity. This process stops its objects and responds only to operators. */
   #onWithdrawn(reason: string, duplicates: readonly string[]): void {
     const { options, network, core, loop, joining, settings, stopObjects } = this.#parts
     const withdraw = async (): Promise<void> => {
@@ -221,7 +222,7 @@ class Daemon implements StartedPeer {
     withdraw().catch((error: unknown) => options.log.error({ error }, 'not all that it served has ended'))
   }
 
-  /** A supervisor starts the peer from the new files. */
+  /** Shuts down, so that the service manager restarts the peer from the newly installed files. */
   #onReplaced(reason: string): void {
     this.#fail(new Refusal('Replaced', `${reason}, and an object has to start`, { fix: 'start the peer again' }))
   }
@@ -236,7 +237,7 @@ class Daemon implements StartedPeer {
     left?.()
   }
 
-  /** A core or store that has failed must not continue. */
+  /** The peer must not keep running after its core or its store has failed. */
   #onFailed(error: unknown): void {
     this.#parts.options.log.fatal({ error }, 'the core or its store failed; the peer stops')
     this.#fail(error)
@@ -258,7 +259,7 @@ class Daemon implements StartedPeer {
     return this.#closed
   }
 
-  /** Timers first, and then the layers from the top down. */
+  /** Stops the timers first, and then closes the layers from the top down. */
   async #close(): Promise<void> {
     const { loop, changes, joining, settings, conflict, annex } = this.#parts
     const { metrics, calls, stopObjects, listeners, adoptions, endpoints } = this.#parts
@@ -269,7 +270,7 @@ class Daemon implements StartedPeer {
     this.#stopWatchingReturn?.()
     this.#stopHints?.()
     await endpoints.close()
-    // Objects finish running calls while the listeners still send the answers.
+    // Close these together, so that the listeners can still send responses while objects finish their running calls.
     await Promise.all([listeners.close(STOP_MS), stopObjects(), conflict.close()])
     await calls.close()
     loop.close()

@@ -1,6 +1,6 @@
 /**
- * The `--http` listener of a peer (SPEC W1). Services matter more than their monitoring, so a daemon starts without the listener if the host
- * does not have its address yet. It reports that, and listens as soon as it can.
+ * Manages the `--http` listener of a peer (SPEC W1). Services matter more than their monitoring, so the daemon starts without
+ * the listener if the host does not have the address yet. It reports the problem and retries until the listener opens.
  */
 import { isIP } from 'node:net'
 import type { Logger } from 'pino'
@@ -28,12 +28,12 @@ export class DashboardPort {
     this.#log = log
   }
 
-  /** The result is null while the listener is closed. */
+  /** The URL of the dashboard, or null if the listener is not open. */
   get url(): string | null {
     return this.#listener?.url ?? null
   }
 
-  /** @param waits whether a missing address is retried @throws Refusal if the listener cannot be opened */
+  /** @param waits whether to keep retrying if the host does not have the address @throws Refusal if the listener cannot be opened */
   async open(waits: boolean): Promise<void> {
     await this.#listen((refusal) => waits && isAddressMissing(refusal))
   }
@@ -50,7 +50,7 @@ export class DashboardPort {
     }
   }
 
-  /** @param source and @param value of the setting */
+  /** Reports problems with the listener. `source` and `value` identify the setting in the report. */
   problems(source: string, value: string): Problem[] {
     if (this.#refusal !== undefined) return [{ ...portProblem(source, value, this.#refusal), grade: 'poor' }]
     const [place, host] = [this.#place, this.#listener?.address]

@@ -1,7 +1,7 @@
 /**
- * Where a peer listens without `--listen` (SPEC N25). In a private fleet, which serves admitted peers only, it listens on the
- * address by which its host reaches the bootstrap peers. In an open fleet any program that reaches the port may call, so the peer
- * listens on loopback until its operator decides otherwise.
+ * Chooses the listen address when `--listen` is not given (SPEC N25). A private fleet serves only admitted peers, so the peer
+ * listens on the local address that has a route to the bootstrap peers. In an open fleet, any program that reaches the port may
+ * make calls, so the peer listens on loopback by default.
  */
 
 import { createSocket } from 'node:dgram'
@@ -17,13 +17,13 @@ import { hostAddresses } from '../network/addresses.ts'
 import type { Store } from '../store/store.ts'
 
 const LOOPBACK = ['/ip4/127.0.0.1/tcp/0']
-/** The port of the documentation, so that one firewall rule fits all hosts. */
+/** The port that the documentation uses. Preferring it lets one firewall rule cover all hosts. */
 const USUAL_PORT = 4001
-/** Key of the store: the port of the first start, where other peers dial this one after a restart. */
+/** The store key for the chosen port. The port is reused after a restart, because other peers keep dialling it. */
 const PORT_KEY = 'port'
-/** Bound on looking up a name, since the network may not be up yet. */
+/** The timeout for DNS lookups, since the network may not be up yet. */
 const LOOKUP_MS = 3_000
-/** How often the addresses of this host are compared, since leases end and networks change. */
+/** How often to check whether the host's addresses have changed, for example after a DHCP lease expires. */
 const COMPARE_MS = 15_000
 const MAX_TRIES = 20
 
@@ -43,13 +43,14 @@ export interface ListeningNetwork {
   listen(addresses: string[]): Promise<void>
 }
 
+/** Holds the peer's listen addresses. If it chose them itself, it updates them when the host's addresses change. */
 export class Listening {
   readonly #init: ListeningInit
   /** Bootstrap addresses on other hosts. */
   readonly #elsewhere: readonly string[]
-  /** Whether this class chooses the address. */
+  /** Whether the addresses are chosen automatically rather than configured or defaulted to loopback. */
   readonly #isChosen: boolean
-  /** An address of this host that other hosts reach, if it listens on loopback only. */
+  /** An externally reachable address of this host, to suggest to the operator if the peer listens only on loopback. */
   #outer: string | undefined
   addresses: string[]
 
@@ -70,7 +71,7 @@ export class Listening {
     return listening
   }
 
-  /** Reports that other hosts cannot reach this peer although its fleet has peers there. */
+  /** Reports a problem if the peer listens only on loopback although its fleet has peers on other hosts. */
   problems(source: string, known: Iterable<{ addresses: readonly string[] }>): Problem[] {
     if (!this.#isInward) return []
     const isFleetFar = [...known].some(({ addresses }) => addresses.some(isBeyondLoopback))
@@ -79,7 +80,7 @@ export class Listening {
     return [{ source, value: '', grade: 'bad', cause: ONLY_INWARD, fix: `give --listen ${outer}/tcp/${USUAL_PORT}` }]
   }
 
-  /** Listens on the new addresses when those of this host have changed. @returns how to stop */
+  /** Watches the host's addresses and rebinds when they change. Returns a function that stops watching. */
   follow(listener: ListeningNetwork, everyMs = COMPARE_MS): () => void {
     if (!this.#isChosen) return () => undefined
     const { log } = this.#init
@@ -90,7 +91,7 @@ export class Listening {
     return () => clearInterval(timer)
   }
 
-  /** A configuration that all peers share names this one among the bootstrap peers, with the port where others dial it. */
+  /** The port of this peer's own entry in the bootstrap list. Such an entry exists when all peers share one configuration. */
   get #sharedPort(): number | undefined {
     const own = this.#elsewhere.find((address) => address.endsWith(`/p2p/${this.#init.peer}`))
     const port = Number(/\/tcp\/(\d+)/.exec(own ?? '')?.[1] ?? 0)
@@ -133,7 +134,7 @@ export class Listening {
   }
 }
 
-/** An address of `--announce` without the peer's id. @throws Refusal Usage if it ends in the id of another peer */
+/** Strips the peer id from an `--announce` address. @throws Refusal Usage if the address ends in the id of another peer */
 export function ownAddress(peer: string, address: string): string {
   const [plain = '', id = peer] = address.split('/p2p/')
   if (id === peer) return plain
@@ -144,10 +145,13 @@ export function ownAddress(peer: string, address: string): string {
 
 const multiaddrOf = (host: string): string => `/${host.includes(':') ? 'ip6' : 'ip4'}/${host}`
 
-/** Addresses of this host by which it reaches these multiaddrs, each once. Nothing is sent: connecting a UDP socket only looks up the route. */
+/**
+ * Returns the distinct local addresses that route to these multiaddrs. No packets are sent, because connecting a UDP socket
+ * only looks up the route.
+ */
 async function ownHosts(multiaddrs: readonly string[]): Promise<string[]> {
   const found = await Promise.allSettled(multiaddrs.map(ownHostTowards))
-  // Failures are reported with the bootstrap address itself.
+  // Failures are ignored here, because the check of the bootstrap addresses reports them.
   const hosts = found.flatMap((one) => (one.status === 'fulfilled' ? [one.value] : []))
   // Link-local addresses are useless to other hosts.
   return [...new Set(hosts.filter((host) => !/^fe80:/i.test(host)))]
@@ -172,7 +176,7 @@ async function ownHostTowards(multiaddr: string): Promise<string> {
   }
 }
 
-/** The wanted port, or else one that is free on all of these addresses. */
+/** Returns the wanted port if it is free on all of these addresses, and otherwise looks for another port that is. */
 async function freePort(hosts: readonly string[], wanted: number): Promise<number> {
   if (await isFree(hosts, wanted)) return wanted
   for (let tries = 0; tries < MAX_TRIES; tries++) {
@@ -187,7 +191,7 @@ async function isFree(hosts: readonly string[], port: number): Promise<boolean> 
   return !found.includes(null)
 }
 
-/** Binds a port for a moment. @returns the port, or null if another program uses it */
+/** Binds a port briefly to test it. Returns the port, or null if it is in use. */
 async function bound(host: string, port: number): Promise<number | null> {
   const found = await (await import('../os/listening-ports.ts')).probePort(port, host)
   return typeof found === 'number' ? found : onCode(null, 'EADDRINUSE')(found)

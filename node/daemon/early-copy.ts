@@ -1,6 +1,7 @@
 /**
- * Copies the state of an object while it serves, and has its store converted if the TF can do that in parts (SPEC L6, H15): all of it once,
- * then in rounds what has changed since, until little is left for the time when the object has stopped.
+ * Copies an object's state while the object is still serving, to shorten the downtime of an upgrade (SPEC L6, H15). If the
+ * transform function can work incrementally, the copied store is also converted. The whole state is copied once. Further rounds
+ * copy what has changed since, until little work is left for the time when the object is stopped.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { exactDuration } from '../../src/schedule/duration.ts'
@@ -9,63 +10,69 @@ import { within } from '../host-protocol/deadlines.ts'
 import type { FollowingCopy, ObjectProcess } from '../host-protocol/host.ts'
 import { repeat } from '../os/repeating.ts'
 
-/** So few changes take no time that callers would notice. */
+/** Applying this many changes is too fast for callers to notice. */
 const FEW = 200
-/** Nor does a round of files that is so short, ms. */
+/** A round of file copying that takes at most this many milliseconds is too short for callers to notice. */
 const SHORT_MS = 100
-/** A further round of files follows one that took at most this share of the round before. */
+/** Another round of file copying runs only if the last round took at most this fraction of the time of the round before. */
 const SHRINKING = 0.75
-/** Bound on the last round, ms. An abort cannot end it, while it can end the conversion of the whole state. */
+/**
+ * The timeout for the final round, in milliseconds. An abort cannot interrupt that round, but it can interrupt the fallback,
+ * which converts the whole state.
+ */
 const LAST_ROUND_MS = 60_000
-/** How often a copy that waits for its upgrade is brought up to date, ms. */
+/** How often the copy is refreshed while it waits for its upgrade, in milliseconds. */
 const FOLLOW_MS = 1_000
-/** How often the object's list of changes is drained while the store is copied and converted for the first time, ms. */
+/** How often the object's change list is drained during the initial copy and conversion, in milliseconds. */
 const DRAIN_MS = 100
-/** So many changes may stay in that list, where an entry that changes again costs nothing. */
+/** Up to this many changes are left in the object's change list, where repeated changes to one entry cost nothing extra. */
 const UNDRAINED = 5_000
-/** Files are compared more rarely, and take at most this share of the time. */
+/** Files are compared at most every `FILES_MS`, and the comparison may use at most `FILES_SHARE` of the time. */
 const FILES_MS = 30_000
 const FILES_SHARE = 0.05
 
-/** The process of an object that lists its changes. */
+/** An object process that can track its changes. */
 export type FollowedObject = ObjectProcess & Required<Pick<ObjectProcess, 'releaseFile' | 'listChanges' | 'changes'>>
 
-/** The last three are final. `refused`: the code of the TF has thrown. `ended`: by another failure, or by `end`. */
+/**
+ * The last three phases are final. `refused` means that the transform function threw an error. `ended` means that something
+ * else failed or that `end` was called.
+ */
 type Phase = 'new' | 'converting' | 'following' | 'complete' | 'refused' | 'ended'
 
-/** A call has held the store for too long, so that its file could not be completed. Only files were copied. */
+/** Thrown if a call held the store for too long for its file to be prepared for copying. Only the object's files were copied. */
 export class StoreHeld extends Error {}
 
+/** A copy of the state that tracks a running object. Any failed round ends the copy for good. */
 export class EarlyCopy {
   readonly #object: FollowedObject
   readonly #copy: FollowingCopy
   readonly #heldMs: number
   #phase: Phase = 'new'
-  /** Rounds run one after another, so that no change overtakes a later one. */
+  /** Serializes the rounds, so that changes are applied in order. */
   #rounds: Promise<unknown> = Promise.resolve()
   #endWaiting: (() => void) | undefined
 
-  /** @param heldMs how long the copy of the store waits for the end of a mutator that runs */
+  /** @param heldMs how long to wait for a running mutator to finish before copying the store */
   constructor(object: FollowedObject, copy: FollowingCopy, heldMs: number) {
     this.#heldMs = heldMs
     this.#object = object
     this.#copy = copy
   }
 
-  /** Whether it has all that the old state had when its object stopped, but for files. */
+  /** Whether the copy contains everything that the old store held when the object stopped. Files are not covered. */
   get isComplete(): boolean {
     return this.#phase === 'complete'
   }
-  /** Whether the version has failed, while the old one serves. */
+  /** Whether the transform function threw an error while the old version was still serving. */
   get isRefused(): boolean {
     return this.#phase === 'refused'
   }
 
   /**
-   * Makes the copy, or brings it up to date.
-   *
-   * @returns about how long the changes take that are left because rounds did not get shorter, ms
-   * @throws StoreHeld, the error of the TF, and others; the copy is of no use then
+   * Creates the copy, or brings it up to date.
+   * @returns the estimated milliseconds of work that remain because the rounds stopped getting shorter
+   * @throws StoreHeld, the transform function's error, or another error; the copy is then unusable
    */
   async catchUp(progress: (fraction: number) => void): Promise<number> {
     this.#endWaiting?.()
@@ -78,10 +85,9 @@ export class EarlyCopy {
   }
 
   /**
-   * Follows the object from time to time, until `catchUp` or `end` is called, or the object has ended.
-   *
-   * @param check throws if it must not go on
-   * @param lost called once, if a round fails
+   * Refreshes the copy periodically until `catchUp` or `end` is called, or the object's process exits.
+   * @param check runs before each round, and throws if the copy must stop
+   * @param lost called once if a round fails
    */
   keepUp(check: () => void, lost: (error: Error) => void): void {
     if (this.#isOver) return
@@ -105,7 +111,10 @@ export class EarlyCopy {
     })
   }
 
-  /** The object has stopped, and its process has not ended. @returns why the state has to be copied and converted as a whole */
+  /**
+   * Applies the final changes. The object must have stopped serving, and its process must still be running.
+   * @returns undefined on success, or the reason why the whole state has to be copied and converted instead
+   */
   async finish(boundMs = LAST_ROUND_MS): Promise<string | undefined> {
     this.#endWaiting?.()
     try {
@@ -123,7 +132,7 @@ export class EarlyCopy {
     }
   }
 
-  /** From now on it asks nothing of the object, whose list of changes may belong to another copy soon. */
+  /** Ends the copy. It makes no further requests to the object, whose change list may soon belong to another copy. */
   end(): void {
     this.#end('ended')
   }
@@ -146,7 +155,7 @@ export class EarlyCopy {
     this.#phase = 'following'
   }
 
-  /** Passes changes on to the copy while `run` takes its time, since the object can list only so many. */
+  /** Forwards changes to the copy while `run` is in progress, because the object's change list has a limited size. */
   async #draining(run: () => Promise<void>): Promise<void> {
     const done = new AbortController()
     const drain = async (): Promise<void> => {
@@ -156,7 +165,7 @@ export class EarlyCopy {
     await Promise.all([run().finally(() => done.abort()), drain()])
   }
 
-  /** Each round has what has changed during the last one, while rounds get shorter. @returns the time that the rest takes, ms */
+  /** Applies changes in rounds for as long as the rounds get shorter. Returns the estimated time for the rest, in milliseconds. */
   async #followStore(): Promise<number> {
     let { left } = await this.#follow()
     let msForOne = 0
@@ -174,7 +183,7 @@ export class EarlyCopy {
     return left > FEW ? left * msForOne : 0
   }
 
-  /** The same for files. Each round also syncs what was converted. */
+  /** Like `#followStore`, but for files. Each round also syncs the converted data to disk. */
   async #followFiles(): Promise<number> {
     for (let beforeMs = Number.POSITIVE_INFINITY; ; ) {
       const tookMs = await timed(() => this.#copy.copyFiles())
@@ -192,7 +201,7 @@ export class EarlyCopy {
     while ((await this.#follow()).left > 0);
   }
 
-  /** A failure ends the copy. @param lost called unless it had ended before */
+  /** Runs `run` after all earlier rounds. A failure ends the copy. @param lost called on failure, unless the copy had already ended */
   #inTurn<Result>(run: () => Promise<Result>, lost?: (error: Error) => void): Promise<Result> {
     const ended = this.#rounds.then(() => {
       this.#checkOpen()
@@ -225,7 +234,7 @@ export class EarlyCopy {
   }
 }
 
-/** @returns how long it took, ms */
+/** Returns how long `run` took, in milliseconds. */
 async function timed(run: () => Promise<void>): Promise<number> {
   const begun = performance.now()
   await run()

@@ -1,7 +1,8 @@
 /**
- * The loop around the core (SPEC D20, D21): events in, `Peer.step`, effects out in their order. Events that wait together
- * share one durable write, which is complete before any other effect of them is performed. While the disk is full the loop holds
- * that batch and retries its write (SPEC D40). Objects and listeners do not depend on the loop, and keep serving.
+ * The event loop that drives the core (SPEC D20, D21). It passes events to `Peer.step` and performs the resulting effects in
+ * order. Events that are queued together form a batch and share one durable write, which completes before any other effect of
+ * the batch is performed. If the disk is full, the loop holds the batch and retries the write (SPEC D40). Objects and listeners
+ * do not depend on the loop, so they keep serving.
  */
 
 import { errorMessage } from '../../src/error-codes.ts'
@@ -26,15 +27,15 @@ import { BundleEffects } from './bundle-effects.ts'
 import { HeldBatch } from './held-batch.ts'
 import { TurnWatch, turns } from './loop-trace.ts'
 
-/** Alarms kept for status. */
+/** The number of alarms that are kept for `status`. */
 const MAX_ALARMS = 100
-/** The host's clock is compared with each batch of events, and at least this often. */
+/** The system clock is checked for jumps with each batch of events, and at least this often. */
 const CLOCK_MS = 10_000
-/** A smaller difference between the two clocks of a host does not mean that one was set. */
+/** The system clock counts as having jumped only if it moved at least this far relative to the monotonic clock. */
 const LEAST_MOVED_MS = 1_000
 /** How often a commit is retried while the disk is full. */
 const RETRY_COMMIT_MS = 1_000
-/** What a peer that holds a batch reports about itself. */
+/** The problem that a peer reports while it holds a batch because the disk is full. */
 export const DISK_IS_FULL = 'its disk is full, so it takes no part in upgrades and does not restart objects'
 
 export interface EventLoopInit {
@@ -43,29 +44,33 @@ export interface EventLoopInit {
   network: Network
   bundles: Bundles
   run(command: HostCommand): void
-  /** Loads in calls a second; the core receives an event when one of them is crossed. */
+  /** Sets the load thresholds, in calls per second. The core receives an event whenever the load crosses a threshold. */
   watchLoad(thresholds: readonly number[]): void
   /** Runs the code of a custom schedule. Rejects if it fails. */
   ask(bundle: string, module: string, facts: ScheduleFacts): Promise<unknown>
-  /** A dial of the core has ended; `error` says why there is no session. @default ignored */
+  /** Called when a dial requested by the core finishes. `error` is set if the dial failed. @default ignored */
   dialled?(peer: string, addresses: readonly string[], error?: unknown): void
   /** Called after each batch of events, when the state of the core may have changed. */
   settled(): void
-  /** Another process signs records with this peer's key; these are the addresses in them. @default ignored */
+  /** Called when another process signs records with this peer's key, with the addresses from those records. @default ignored */
   contested?(addresses: readonly string[]): void
-  /** This peer has left the fleet. */
+  /** Called when this peer has left the fleet. */
   left(): void
-  /** The core or its store failed, and this loop has ended. */
+  /** Called when the core or its store has failed and the loop has stopped. */
   failed(error: unknown): void
   logs: Logs
-  /** Limit on pieces sent to other peers, bytes a second; null: none. @default null */
+  /** The bandwidth limit for uploading bundle pieces, in bytes per second, or null for no limit. @default null */
   uploadLimit?: number | null
 }
 
+/**
+ * Runs the core one batch at a time. No effect of a batch is performed before its write is durable, unless the write contains
+ * only expendable statistics. The core does not step while a batch is held.
+ */
 export class EventLoop {
   readonly bundles: BundleEffects
   readonly alarms: Alarm[] = []
-  /** Messages to other peers, by kind. */
+  /** The number of messages sent to other peers, by kind. */
   readonly sent: Record<string, number> = {}
   readonly #init: EventLoopInit
   readonly #queue: Event[] = []
@@ -79,9 +84,9 @@ export class EventLoop {
   #notice: Message | undefined
   /** This peer's annex after the last batch that was stored. */
   #durableAnnex: AnnexFields = {}
-  /** The host's clock at the start less the monotonic clock, ms. */
+  /** The system time minus the monotonic time at startup, in milliseconds. */
   readonly #epochMs = Date.now() - performance.now()
-  /** How far the host's clock was ahead of `now()` at the last clock event, ms. */
+  /** How far the system clock was ahead of `now()` at the last clock event, in milliseconds. */
   #aheadMs = 0
   readonly #endClock: () => void
 
@@ -102,17 +107,17 @@ export class EventLoop {
     })
   }
 
-  /** Unix ms, on a monotonic clock: it does not change when the host's clock is set. */
+  /** Returns Unix time in milliseconds from a monotonic clock, which does not jump when the system clock is set. */
   now(): number {
     return this.#epochMs + performance.now()
   }
 
-  /** The time of day by which this peer acts, Unix ms. */
+  /** Returns the wall-clock time that this peer acts on, as Unix time in milliseconds. */
   time(): number {
     return this.#init.peer.timeAt(this.now())
   }
 
-  /** Whether a commit waits for free space. */
+  /** Whether a commit is waiting for free disk space. */
   get isHeld(): boolean {
     return this.#held !== undefined
   }
@@ -133,24 +138,24 @@ export class EventLoop {
     })
   }
 
-  /** Passes an operator's entry, statement or root to the core; resolves when it is durable. @throws Refusal */
+  /** Passes an operator's log entry, statement or trust root to the core, and resolves when it is durable. @throws Refusal */
   inject(topic: Topic | 'root', bytes: Uint8Array): Promise<string> {
     return this.#ask((request) => ({ type: 'inject', request, topic, bytes }))
   }
 
-  /** Sets a lock of a program on this host, or releases it (null); resolves when that is durable. @throws Refusal */
+  /** Sets a local program's upgrade lock, or releases it if `change` is null. Resolves when the change is durable. @throws Refusal */
   lock(name: string, change: LockChange | null): Promise<string> {
     return this.#ask((request) =>
       change === null ? { type: 'unlock', request, name } : { type: 'lock', request, name, ...change }
     )
   }
 
-  /** Passes an order of `upstart adopt` to the core; resolves when it is durable. @throws Refusal */
+  /** Passes a command from `upstart adopt` to the core, and resolves when it is durable. @throws Refusal */
   async adopt(name: string, order: AdoptionOrder, discardFuture?: boolean): Promise<void> {
     await this.#ask((request) => ({ type: 'adopt', request, name, order, ...(discardFuture ? { discardFuture } : {}) }))
   }
 
-  /** Reports a problem to operators, in log and status. */
+  /** Reports a problem to operators, both in the peer's log and in `status`. */
   alarm(name: AlarmName, text: string): void {
     this.#perform({ type: 'alarm', name, text })
   }
@@ -179,7 +184,7 @@ export class EventLoop {
     this.#requests.clear()
   }
 
-  /** After a failure of the core or its store the loop ends, since further messages could contradict what is on disk. */
+  /** Runs one turn. If the core or its store fails, the loop stops, because further messages could contradict what is on disk. */
   #run(turn: () => void): void {
     if (this.#closed) return
     try {
@@ -203,12 +208,12 @@ export class EventLoop {
       turns.publish(watch.ended(peer.id, events, batch.persist?.put.map(([key]) => key) ?? [], batch.actions))
   }
 
-  /** @returns false if the batch has to wait for free space; the store is then unchanged */
+  /** Writes the batch. Returns false if it has to wait for free space, in which case the store is unchanged. */
   #commit({ persist }: Batch): boolean {
     if (persist === undefined) return true
     const failure = attempt(() => this.#init.store.commit(persist))
     if (failure instanceof Refusal && failure.code !== 'NoSpace') throw failure
-    // A full disk makes calls fail, and the peer must still be able to report that.
+    // Expendable keys may be lost. A full disk makes calls fail, and the peer must still be able to report those failures.
     return failure === undefined || [...persist.delete, ...persist.put.map(([key]) => key)].every(isExpendable)
   }
 
@@ -224,7 +229,7 @@ export class EventLoop {
     logs.overlay.error('the disk is full: objects keep serving, and everything else waits until there is free space')
     this.#held = new HeldBatch(batch)
     this.#rejectRequests(notStored('the command takes effect only if space is freed before the peer stops'))
-    // The notice repeats only what is durable, so it promises nothing that a crash could take back.
+    // Apart from the disk fault, the notice contains only durable data, so it promises nothing that a crash could undo.
     const others = this.#durableAnnex.faults?.filter(({ kind }) => kind !== 'disk').slice(0, MAX_FAULTS - 1) ?? []
     const fault = { kind: 'disk', grade: 'bad' as const, text: DISK_IS_FULL, fields: { full: true } }
     const annex = peer.signAnnex({ ...this.#durableAnnex, faults: [fault, ...others] })
@@ -238,7 +243,7 @@ export class EventLoop {
     if (this.#notice !== undefined && peer.admission.admits(to)) network.send(to, this.#notice)
   }
 
-  /** The timer of the core's next wake is free for this, because the core is woken when the batch is stored. */
+  /** Schedules a retry of the commit. Reusing the core's wake-up timer is safe, because the core is woken once the batch is stored. */
   #retryLater(held: HeldBatch): void {
     clearTimeout(this.#timer)
     const retry = (): void => (this.#commit(held.batch) ? this.#resume(held) : this.#retryLater(held))
@@ -251,11 +256,11 @@ export class EventLoop {
     this.#held = undefined
     for (const event of held.events()) this.post(event)
     this.#finish(held.batch)
-    // A new session repeats the greeting and the reports that were dropped.
+    // Force these peers to reconnect, so that they resend the greeting and the reports that were dropped.
     for (const peer of held.ignored) network.disconnect(peer, 'its messages were dropped while the disk was full')
   }
 
-  /** The host's clock was set, or the host slept. The core decides whether it adopts the new time. */
+  /** Returns a clock event if the system clock was set or the host was suspended. The core decides whether to accept the new time. */
   #clockEvent(): Event[] {
     const aheadMs = Math.round(Date.now() - this.now())
     const movedMs = aheadMs - this.#aheadMs
@@ -314,7 +319,7 @@ export class EventLoop {
     }
   }
 
-  /** The core names peers by the ends of their ids. */
+  /** Logs and stores an alarm. The core refers to peers by id suffixes, which are replaced with peer names here. */
   #onAlarm({ name, text }: Extract<Effect, { type: 'alarm' }>): void {
     const { peer, logs } = this.#init
     const known = peer.view

@@ -1,7 +1,9 @@
 /**
- * A batch of the core whose commit found the disk full, and the events that arrive until it is stored (SPEC D40). The core must not
- * step meanwhile, because its state is ahead of the disk. Memory stays bounded however long the disk is full: gossip is dropped, since
- * anti-entropy repeats it, and a report replaces the earlier report on the same subject. Completions of effects are all kept.
+ * Holds a batch that could not be committed because the disk is full, and buffers the events that arrive until it is stored
+ * (SPEC D40). The core must not step in the meantime, because its state is ahead of the disk.
+ *
+ * Memory use stays bounded however long the disk is full. Gossip is dropped, since anti-entropy resends it, and each report
+ * replaces the previous report on the same subject. Events that complete an effect are always kept.
  */
 import type { Batch } from '../../src/overlay/batch.ts'
 import type { AnnexFields } from '../../src/overlay/protocol/annex.ts'
@@ -35,7 +37,7 @@ export class HeldBatch {
     this.#events.set(key, event)
   }
 
-  /** The events for the core once the batch is stored, in their order. */
+  /** Returns the buffered events in order, to be passed to the core once the batch is stored. */
   events(): Event[] {
     return [...this.#events.values(), { type: 'annex', fields: this.#annex }, { type: 'wake' }]
   }

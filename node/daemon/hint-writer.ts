@@ -1,8 +1,8 @@
 /**
- * Keeps the hints for backups and exports up to date (SPEC D34, Z13).
+ * Maintains the hints that backups and exports read from the store, such as file paths and spare bundles (SPEC D34, Z13).
  *
- * The announcements of pieces do not show which bundles other peers hold, because a peer that has a whole bundle is told neither of new
- * holders nor of removals. So each peer lists in its annex the bundles that it keeps only for others.
+ * Piece announcements do not reveal which bundles other peers hold, because a peer that has a complete bundle is not told about
+ * new holders or removals. Each peer therefore lists in its annex the bundles that it keeps only for other peers.
  */
 import { resolve } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
@@ -22,7 +22,10 @@ const POLL_MS = 10_000
 type HintWriterInit = Pick<Resources, 'options' | 'store'> &
   Pick<RunningCore, 'core' | 'post'> & { listeners: Pick<LocalListeners, 'configured'> }
 
-/** The entries whose bundles this peer holds completely and does not need. During a fork a version does not identify a bundle. */
+/**
+ * Returns the log entries whose bundles this peer holds in full but does not need. It returns none during a fork, when a
+ * version number does not identify a bundle.
+ */
 function findKept({ log, objects, pieces }: Peer): Entry[] {
   if (log.fork.length > 0) return []
   const needed = neededBundles(log, objects.values())
@@ -41,7 +44,7 @@ function findSpareBundles(core: Peer, kept: readonly Entry[]): string[] {
   return kept.filter(({ version }) => elsewhere.has(version)).map(({ manifest }) => manifest.bundle.sha256)
 }
 
-/** @returns a function that stops it */
+/** Updates the hints periodically. Returns a function that stops the updates. */
 export function keepPeerHints({ core, post, options, store, listeners }: HintWriterInit): () => void {
   // A program that embeds a peer has no such files.
   const named = { 'peer.yaml': options.source?.file, 'root.json': options.root, 'peer.ticket': options.ticket }

@@ -1,6 +1,6 @@
 /**
- * What the supervisor needs in order to run one object as a server (SPEC X): its processes, its attempts, its hooks, and the ports that the
- * peer holds for it across all versions. Peers without servers do not load this module.
+ * Runs one object as a server, a program that clients connect to directly (SPEC X). It manages the server's processes, upgrade
+ * attempts and hooks, and the ports that the peer holds for it across versions. Peers without servers do not load this module.
  */
 import type { Event, HostCommand } from '../../src/overlay/protocol/events.ts'
 import { findServer } from '../../src/upgrade/server.ts'
@@ -32,7 +32,7 @@ export interface HostedServerInit {
 
 export type HookCommand = Extract<HostCommand, { command: 'leader' | 'hand-over' | 'finish' }>
 
-/** Each command's hook, and the exit code with which the hook answers "no". 75 is EX_TEMPFAIL of sysexits.h. */
+/** The hook for each command, and the exit code with which the hook declines. 75 is EX_TEMPFAIL from sysexits.h. */
 const HOOK_OF: Readonly<Record<HookCommand['command'], [name: HookName, no: number]>> = {
   leader: ['leader', 1],
   'hand-over': ['beforeStop', 75],
@@ -64,7 +64,7 @@ export class HostedServer {
     })
   }
 
-  /** @param state the attempt that migrates the data, or the number of the attempt whose directory is kept */
+  /** @param state the attempt that migrates the data or, if the data stays in place, the number of the attempt that owns its directory */
   beginAttempt(number: number, version: number, state: UpgradeAttempt | number): ServerAttempt {
     const { directoryOf } = this.#init
     const { ports = [], leader, beforeStop } = this.#constraint(version)
@@ -83,7 +83,7 @@ export class HostedServer {
     })
   }
 
-  /** @returns the fields of the command's `done` event */
+  /** Runs the hook for a command, and returns the fields of the command's `done` event. */
   async runHook(
     { command, attempt }: HookCommand,
     running: Running | undefined,

@@ -1,6 +1,7 @@
 /**
- * How the requests of `--proxy` listeners reach the object of their class (SPEC Y8): by connections to its program, by calls, after a wait
- * for an upgrade, or not at all. Requests on connections count like calls, for schedules, retirements and metrics.
+ * Decides how a request to a `--proxy` listener reaches its object (SPEC Y8). A request is passed over a direct connection,
+ * sent as calls, held until an upgrade finishes, or refused. For schedules, retirements and metrics, requests on direct
+ * connections count as calls.
  */
 import type { Socket } from 'node:net'
 import { CallError } from '../../src/errors.ts'
@@ -20,7 +21,7 @@ import type { ReturningService } from './returning-service.ts'
 import type { ServedCalls } from './served-calls.ts'
 import { candidates } from './service-directory.ts'
 
-/** Longest wait for a process that has ended and is started again, and for a simulation object, ms. */
+/** The longest waits for a process to restart and for a simulation object to start, in milliseconds. */
 const [RESTART_MS, SIMULATE_MS] = [5_000, 30_000]
 
 export interface HttpRoutesInit {
@@ -30,24 +31,27 @@ export interface HttpRoutesInit {
   served: Pick<ServedCalls, 'counterOf'>
   router: Pick<Router, 'count'>
   changes: PeerChanges
-  /** The service that takes back the data of an adopted object. */
+  /** Returns the service that is taking back the data of an adopted object, if any. */
   returning(object: string): ReturningService | undefined
   post(event: Event): void
-  /** Why this peer answers no calls. */
+  /** Returns the error for all calls if this peer has stopped serving. */
   refusal(): CallError | undefined
 }
 
 /**
- * What only a step of the core can change. `direct`: while the process of the object accepts connections; `isTranslated`: they lead to its
- * simulation objects, not to the program. `returning`: while a service takes the data of the object back.
+ * The part of a routing decision that stays valid until the core's next step.
+ * - `direct`: connect to the object's process if it accepts connections. `isTranslated` is true if the connections lead to
+ *   simulation objects rather than to the program.
+ * - `returning`: a service is taking the object's data back.
  */
 type Plan = Route | { by: 'direct'; object: string; isTranslated: boolean } | { by: 'returning'; object: string }
 
+/** Computes a route for each class and version, and caches the decision until the core's next step. */
 export class HttpRoutes {
   readonly #init: HttpRoutesInit
   readonly #plans = new Map<string, Plan>()
   #plannedAtStep = -1
-  /** The service of each listener, by class and version. */
+  /** The connection target for each listener, keyed by class and version. */
   readonly #services = new Map<string, ObjectService>()
 
   constructor(init: HttpRoutesInit) {
@@ -81,7 +85,7 @@ export class HttpRoutes {
     return { by: 'connection', service }
   }
 
-  /** Waits while the object changes version, at most `waitMs`. */
+  /** Returns the route, waiting up to `waitMs` if the object is changing versions or restarting. */
   async settledRoute(className: string, version: number, waitMs: number, signal: AbortSignal): Promise<SettledRoute> {
     const { peer, changes, post } = this.#init
     const object = peer.resolve(className, version)?.object
@@ -97,7 +101,7 @@ export class HttpRoutes {
     }
   }
 
-  /** Counts a request that reached no object. */
+  /** Counts a request that was refused before it reached an object. */
   countRefusal(className: string, version: number, refusal: CallError): void {
     const { peer, objects, router } = this.#init
     router.count({ class: className, version, method: HTTP_METHOD }, refusal.name)
@@ -126,7 +130,7 @@ export class HttpRoutes {
     return unavailable(`no peer is known that hosts ${className}`)
   }
 
-  /** A service may have a different state on each peer, so this peer's own object answers, and no other. */
+  /** Routes to this peer's own object. There is no fallback to other peers, because each peer may hold different state. */
   #planOwn(resolved: Resolved, hosted: HostedObject): Plan {
     const { object, version } = resolved
     const { peer } = this.#init
@@ -139,7 +143,7 @@ export class HttpRoutes {
       return unavailable(`${object} has stopped here: ${hosted.reason}`)
     if (hosted.service !== 'serving') return waiting(`${object} is being restarted`, RESTART_MS)
     if (version > hosted.record().highest) return this.#planFuture(resolved, hosted, current.version)
-    // Another upgrade to the same version has replaced the one that the clients know.
+    // The object runs a different upgrade with the same version number as the upgrade that the clients know.
     const isReplaced = version === current.version && resolved.entry.hash !== current.entry
     if (isReplaced) return { by: 'calls', peer: peer.id }
     return { by: 'direct', object, isTranslated: this.#isTranslated(resolved, current) }
@@ -157,7 +161,7 @@ export class HttpRoutes {
     }
   }
 
-  /** A later version than this peer serves: its simulation objects are started, if all versions up to it have one. */
+  /** Handles a version newer than this peer serves. The request waits if every missing version has a simulation object to start. */
   #planFuture({ object, version }: Resolved, hosted: HostedObject, running: number): Plan {
     const versions = this.#init.peer.log.schema.versions(object)
     const missing = versions.filter((one) => one.version > hosted.record().highest && one.version <= version)
@@ -166,7 +170,7 @@ export class HttpRoutes {
     return canStart ? waiting(text, SIMULATE_MS) : unavailable(`${text}: ${hosted.futureReason || hosted.reason}`)
   }
 
-  /** Whether a simulation object has code for requests between the version and the running one. */
+  /** Returns true if a simulation object translates requests between the requested version and the running version. */
   #isTranslated({ object, version }: Resolved, current: { version: number; entry: string }): boolean {
     if (version >= current.version) return version > current.version
     const versions = this.#init.peer.log.schemaOf(current.entry).versions(object)
@@ -175,10 +179,10 @@ export class HttpRoutes {
   }
 }
 
-/** The process of an object, for the clients of one version. */
+/** Connects the clients of one version to an object's process, and counts their requests. */
 class ObjectService implements Service {
   readonly running: Running
-  /** Its process closes no connection that waits, but a program may. */
+  /** Whether idle connections are known to stay open. The object's process never closes them, but a user's program may. */
   readonly leavesOpen: boolean
   readonly #version: number
   readonly #counter: CallCounter
@@ -196,14 +200,14 @@ class ObjectService implements Service {
     const served = init.served.counterOf(object, running, version)
     const call = { class: called.class, version, method: HTTP_METHOD }
     let reportedAt: number | undefined
-    // This peer both makes and serves the request.
+    // This peer is both the caller and the callee, so the request is counted on both sides.
     this.#counter = {
       failureOf: served.failureOf,
       count: (error, durationMs) => {
         const outcome = (error as CallError | undefined)?.name ?? 'ok'
         served.count(error, durationMs)
         init.router.count(call, outcome)
-        // A report depends only on the time of the core, which stands still between its steps.
+        // Report at most once per step of the core. A report depends only on the core's time, which is constant between steps.
         if (outcome === 'Retired' || reportedAt === init.peer.now) return
         reportedAt = init.peer.now
         init.calls.reportCalled(object, call)

@@ -1,6 +1,6 @@
 /**
- * Handles another process with the identity of this peer (SPEC I8, I9): neither takes part in upgrades, one of them continues to
- * serve, and both report the conflict, as do all peers that notice it.
+ * Handles a second process that runs with this peer's identity (SPEC I8, I9). Both processes stop taking part in upgrades, and
+ * only one of them keeps serving. Both report the conflict, as does every peer that notices it.
  */
 import type { Logger } from 'pino'
 import { attempt, CallError, Refusal } from '../../src/errors.ts'
@@ -15,10 +15,10 @@ import { OwnDuplicates, PeerDuplicates } from '../network/duplicate-search.ts'
 import type { Network, NetworkHandlers } from '../network/network.ts'
 import type { Store } from '../store/store.ts'
 
-/** Retry hint for refused callers: by then this process has closed the connection, and they reach the other one. */
+/** The suggested retry delay for refused callers. By then this process has disconnected, so the retry reaches the other process. */
 const RETRY_MS = 1_000
 const ALARM = 'DuplicateIdentity'
-/** Key of the store: before its last restart this peer stopped serving in favour of another process. */
+/** The store key which records that this peer yielded to another process before its last restart. */
 const HAS_YIELDED = 'gave-way'
 
 export interface IdentityConflictInit {
@@ -31,12 +31,13 @@ export interface IdentityConflictInit {
   addressesOf(peer: string): readonly string[]
   post(event: Event): void
   alarm(name: AlarmName, text: string): void
-  /** The result of `problems` has changed. */
+  /** Called when the result of `problems` has changed. */
   changed(): void
-  /** This process must stop serving in favour of the other one, which has these addresses. */
+  /** Called when this process must stop serving in favour of the other process, which has these addresses. */
   withdrawn(reason: string, duplicates: readonly string[]): void
 }
 
+/** Detects duplicates of this peer and of its neighbours. Once this process has yielded, it stays withdrawn until it restarts. */
 export class IdentityConflict {
   readonly #init: IdentityConflictInit
   readonly #duplicates: OwnDuplicates
@@ -65,7 +66,7 @@ export class IdentityConflict {
     await this.#duplicates.serve()
   }
 
-  /** Wraps the handlers of the network, to observe connections. */
+  /** Wraps the network's handlers in order to observe connections. */
   observe(handlers: NetworkHandlers): NetworkHandlers {
     const { network } = this.#init
     return {
@@ -83,7 +84,7 @@ export class IdentityConflict {
     }
   }
 
-  /** Another process signs records with this peer's key. */
+  /** Called when another process signs records with this peer's key. */
   onContested(addresses: readonly string[]): void {
     this.#duplicates.suspect(addresses)
   }
@@ -95,12 +96,12 @@ export class IdentityConflict {
     return new CallError('Unavailable', `${reason}; not executed`, { retryAfterMs: RETRY_MS })
   }
 
-  /** Why this process has stopped taking part in its fleet; undefined if it has not. */
+  /** The reason why this process has withdrawn from its fleet, or undefined if it has not. */
   get withdrawal(): string | undefined {
     return this.#isWithdrawn ? this.#reason : undefined
   }
 
-  /** Reported to operators as long as another process lives. */
+  /** Reports the conflict while the other process is alive, and for as long as this process stays withdrawn. */
   problems(): Problem[] {
     const { role, others } = this.#duplicates.status
     if (role !== 'stopped' && others.length === 0) return []
@@ -137,7 +138,7 @@ export class IdentityConflict {
     if (role !== 'stopped') return post({ type: 'annex', fields: { duplicates } })
     this.#isWithdrawn = true
     const kept = attempt(() => store.commit({ put: [[HAS_YIELDED, true]], delete: [] }))
-    // Without it the next start may take the place of the other process, and that of this one must end in any case.
+    // Without this flag, the next start may displace the other process. Withdraw even if the flag could not be stored.
     if (kept instanceof Refusal) log.warn({ reason: kept.message }, 'it is not stored that another process serves')
     withdrawn(this.#reason, duplicates)
   }
@@ -150,7 +151,7 @@ export class IdentityConflict {
   }
 }
 
-/** Addresses without the peer's id, which both processes share. */
+/** Formats addresses without the peer id, which is the same for both processes. */
 const at = (addresses: readonly string[]): string =>
   addresses.length === 0 ? '' : ` at ${addresses.map((address) => address.replace(/\/p2p\/\w+$/, '')).join(', ')}`
 

@@ -1,6 +1,6 @@
 /**
- * Answers calls at this peer's objects (SPEC D23, D24): finds the object that the caller's class and version mean, checks access,
- * and starts the future SO that a call from a later version needs.
+ * Handles calls to this peer's objects (SPEC D23, D24). It resolves the caller's class and version to an object and checks
+ * access. If the caller uses a newer version, it starts the future simulation object (SO) for that version.
  */
 import { didYouMean } from '../../src/did-you-mean.ts'
 import { attempt, CallError, notExecuted, Refusal } from '../../src/errors.ts'
@@ -17,14 +17,20 @@ import type { ObjectSupervisor } from './object-supervisor.ts'
 import type { PeerChanges } from './peer-changes.ts'
 import { absenceOf, knownClasses } from './service-directory.ts'
 
-/** The longest wait for a future SO where the caller can run it itself, ms: enough to start it if its code is here (SPEC G6). */
+/**
+ * The longest wait for a future SO if the caller could run the SO itself, in milliseconds. It is long enough to start an SO
+ * whose code is already on this peer (SPEC G6).
+ */
 const START_MS = 1_000
-/** Retry hint for a class that the settings of this peer exclude, ms: longer than calls to this peer alone go on. */
+/**
+ * The suggested retry delay for a class that this peer is not configured to host, in milliseconds. It is longer than a caller
+ * keeps retrying a single peer.
+ */
 const EXCLUDED_RETRY_MS = 60_000
 const HOUR_MS = 3_600_000
 const ADOPTION_RETRY_MS = 200
 
-/** What a class and version stand for. */
+/** The object and the upgrade that a class and version refer to. */
 type Resolved = NonNullable<ReturnType<Peer['resolve']>>
 
 export interface IncomingCallsInit {
@@ -37,12 +43,13 @@ export interface IncomingCallsInit {
   post(event: Event): void
 }
 
+/** Validates each incoming call before passing it to its object, and counts the calls from other peers. */
 export class IncomingCalls {
   readonly #init: IncomingCallsInit
   readonly #answered = new Map<string, AnsweredCount>()
-  /** Object and version → the hour of the last `called` event. */
+  /** The hour of the last `called` event, keyed by object and version. */
   readonly #reportedHours = new Map<string, number>()
-  /** Versions that are served, by class and version. Only a step of the core changes them. */
+  /** A cache of served versions, keyed by class and version. It is cleared after each step of the core. */
   readonly #served = new Map<string, Resolved>()
   #servedAtStep = -1
 
@@ -68,14 +75,14 @@ export class IncomingCalls {
     const { from, by } = call
     const callerVersion = peer.view.get(from)?.objects[object]?.version ?? null
     const timely = served === undefined ? { ...call, timeoutMs: Math.max(1, deadline - performance.now()) } : call
-    // A client whose calls fail needs the version, too.
+    // Report the use before making the call, because a client depends on the version even if its calls fail.
     this.reportCalled(object, call)
     const value = await objects.call(object, timely, from === peer.id ? by : undefined, from)
     if (from !== peer.id) this.#count(object, call.version, callerVersion)
     return value
   }
 
-  /** Undefined where the version is not served yet. */
+  /** Returns undefined if this peer does not currently serve the version. */
   #findServed({ class: className, version }: ReceivedCall): Resolved | undefined {
     const { peer, changes } = this.#init
     if (this.#servedAtStep !== changes.steps) {
@@ -93,7 +100,10 @@ export class IncomingCalls {
     return resolved
   }
 
-  /** The core learns once an hour that a version is called (R7). A call that simulates a version counts for that one, too. */
+  /**
+   * Tells the core, at most once an hour, that a version is in use (SPEC R7). A call from a simulation object also counts for
+   * the version that it simulates.
+   */
   reportCalled(object: string, { version, simulates }: Pick<ReceivedCall, 'version' | 'simulates'>): void {
     const hour = Math.floor(this.#init.peer.now / HOUR_MS)
     for (const called of simulates === undefined ? [version] : [version, simulates]) {
@@ -104,7 +114,7 @@ export class IncomingCalls {
     }
   }
 
-  /** After the answer: a call that waited for an upgrade was answered by the new version. */
+  /** Counts a call after it has returned, because a call that waited for an upgrade was served by the new version. */
   #count(object: string, version: number, caller: number | null): void {
     const running = this.#init.peer.objects.get(object)?.state.current?.version ?? 0
     const key = `${object} ${version} ${running} ${caller}`
@@ -113,12 +123,12 @@ export class IncomingCalls {
     else known.count += 1
   }
 
-  /** Waits for the entry of a version that is not known yet. */
+  /** Resolves the class and version of a call. If the version is unknown, it waits for the log entry to arrive. */
   async #resolve(call: ReceivedCall, deadline: number): Promise<Resolved> {
     const { peer, changes } = this.#init
     const { class: className, version, object, signal } = call
     const resolve = () => peer.resolve(className, version)
-    // A caller that can run the SO itself does not wait, nor does one of a class that will never come.
+    // Do not wait if the caller can run the simulation object itself, or if the class can never appear at this version.
     const isToCome = object === undefined && absenceOf(peer, className, version) === undefined
     const waitMs = isToCome ? maxWaitMs(deadline - performance.now()) : 0
     const resolved = resolve() ?? (waitMs > 0 ? await changes.until(resolve, waitMs, signal) : undefined)
@@ -135,7 +145,7 @@ export class IncomingCalls {
     return resolved
   }
 
-  /** An object whose data is at the service that had it waits for an operator, which no call's deadline outlasts. */
+  /** Refuses calls while the original service holds the object's data. Only an operator can change that, so waiting is pointless. */
   #checkAdoption(object: string): void {
     const { adoptions, objects } = this.#init.peer
     const step = adoptions.get(object)?.step
@@ -144,7 +154,7 @@ export class IncomingCalls {
     throw new CallError('Unavailable', text, { retryAfterMs: ADOPTION_RETRY_MS })
   }
 
-  /** Has the peer fetch and start the future SO of the version, and waits for it. */
+  /** Asks the core to fetch and start the future simulation object for the version, and waits until it is running. */
   async #startVersion(object: string, call: ReceivedCall, deadline: number): Promise<void> {
     const { peer, changes, post } = this.#init
     const { version, signal } = call
@@ -169,14 +179,14 @@ export class IncomingCalls {
     throw new CallError('Unavailable', `${object} ${state}; not executed`, { retryAfterMs: 200 })
   }
 
-  /** Whether the bundle of the next version is here, and has a future SO. */
+  /** Returns true if the next version has a future simulation object and its bundle is on this peer. */
   #canStartNext(object: string): boolean {
     const { peer } = this.#init
     const next = peer.log.schema.next(object, peer.objects.get(object)?.record().highest ?? 0)
     return next !== undefined && next.upgrade.future !== null && peer.pieces.isReady(next.entry.manifest.bundle.sha256)
   }
 
-  /** By the access list of the version that is called (A8). */
+  /** Checks the caller against the access list of the requested version (SPEC A8). */
   checkAccess(
     { upgrade: { access, to } }: Pick<Resolved, 'upgrade'>,
     { from, ticket, by, method }: Pick<ReceivedCall, 'from' | 'ticket' | 'by' | 'method'>
@@ -189,7 +199,7 @@ export class IncomingCalls {
     throw new CallError('Forbidden', text)
   }
 
-  /** Tells a caller that can run the SO itself which versions are served (G6). */
+  /** If the version is not served, tells a caller that can run the simulation object itself which versions are served (SPEC G6). */
   #checkMisplaced(object: string | undefined, version: number): void {
     const record = object === undefined ? undefined : this.#init.peer.objects.get(object)?.record()
     if (record === undefined || record.version === 0 || (record.lowest <= version && version <= record.highest)) return
@@ -198,7 +208,7 @@ export class IncomingCalls {
     throw new CallError('Misplaced', text, { serves: [lowest, highest] })
   }
 
-  /** A retirement counts as soon as it is known (R6), though the chain removes the SO a little later. */
+  /** Refuses a retired version as soon as the retirement is known, although its simulation object is removed slightly later (SPEC R6). */
   #checkRetired(object: string, version: number): void {
     const { log, objects } = this.#init.peer
     const hosted = objects.get(object)!
@@ -234,20 +244,20 @@ function checkMethod({ entry, upgrade }: Resolved, call: ReceivedCall): void {
     )
 }
 
-/** Operators that the status names. */
+/** The maximum number of operators that `status` lists. */
 const MAX_OPERATORS = 64
 
 /** Checks the tickets of callers and operators in a private fleet (SPEC A7, A8). In an open fleet every client is accepted. */
 export class CallerAuthorization {
   readonly #peer: Peer
-  /** Operator → the newest of its accepted tickets, the last one to ask last. */
+  /** The newest accepted ticket of each operator, ordered from the least to the most recently active operator. */
   readonly #operators = new Map<string, Ticket>()
 
   constructor(peer: Peer) {
     this.#peer = peer
   }
 
-  /** Why a peer or client may not call here; undefined if it may. */
+  /** Returns the error for a peer or client that may not call this peer, or undefined if the caller is allowed. */
   refusal(from: string, text: string | undefined): CallError | undefined {
     const ticket = this.#ticket(from, text)
     return ticket instanceof Refusal ? new CallError('Forbidden', `${ticket.message}; not executed`) : undefined
@@ -259,7 +269,7 @@ export class CallerAuthorization {
     if (ticket instanceof Refusal) throw ticket
   }
 
-  /** The identity of an accepted caller, for access lists. `by`: the object whose code calls, as its peer claims. */
+  /** Returns an accepted caller's identity for access lists. `by` is the calling object, as claimed by the caller's peer. */
   identity(from: string, text: string | undefined, by: string | undefined): CallerIdentity {
     const ticket = this.#ticket(from, text)
     if (ticket === undefined || ticket instanceof Refusal) return { peer: from, object: by, isOperator: false }
@@ -267,7 +277,7 @@ export class CallerAuthorization {
     return { peer: from, object: isOf ? by : undefined, isOperator: ticket.as === 'operator' }
   }
 
-  /** Operators that were accepted since the start. */
+  /** Returns the operators that have been accepted since startup. */
   operators(): { peer: string; ticket: number }[] {
     return [...this.#operators].map(([peer, { number }]) => ({ peer, ticket: number }))
   }
@@ -285,7 +295,7 @@ export class CallerAuthorization {
     if (this.#operators.size > MAX_OPERATORS) this.#operators.delete(this.#operators.keys().next().value!)
   }
 
-  /** Undefined in an open fleet, and for this peer itself. */
+  /** Verifies a caller's ticket. Returns undefined if none is needed: in an open fleet, or if the caller is this peer. */
   #ticket(from: string, text: string | undefined): Ticket | Refusal | undefined {
     if (!this.#peer.roots.trust.isPrivate || from === this.#peer.id) return undefined
     const fix =

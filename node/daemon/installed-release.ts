@@ -1,6 +1,7 @@
 /**
- * The files of this program from which processes of objects start (SPEC J14). An installation over a running peer replaces them; what
- * then starts is another release, and its failure is no fault of the version that it runs.
+ * Detects that the files of `upstart-peer` were replaced while the peer was running (SPEC J14). Object processes start from
+ * these files. After a reinstallation they would run a different release, and their failures must not be blamed on the user's
+ * version.
  */
 
 import { hash } from 'node:crypto'
@@ -8,7 +9,7 @@ import { existsSync, readFileSync, statSync } from 'node:fs'
 import type { Problem } from '../config/setting-problems.ts'
 import { type Host, NotStarted } from '../host-protocol/host.ts'
 
-/** Imports of a module by relative names, also those that it makes later. Types are not loaded. */
+/** Matches relative imports, both static and dynamic. Type imports are skipped, because they load nothing. */
 const IMPORTS = /^import type .*|\b(?:from|import)\s*\(?\s*['"](\.{1,2}\/[^'"\n]+)['"]/gm
 
 const isBuilt = import.meta.url.endsWith('.js')
@@ -16,7 +17,10 @@ const isBuilt = import.meta.url.endsWith('.js')
 const ROOT = new URL(isBuilt ? '../../../' : '../../', import.meta.url)
 const EXTENSION = isBuilt ? '.js' : '.ts'
 const SOURCES = isBuilt ? 'dist/node/' : 'node/'
-/** The program of objects, what loads its libraries, and the list of these, whose names have their hashes. */
+/**
+ * The entry points of an object process, the library loader, and the library index. Library file names contain content hashes,
+ * so the index covers the libraries too.
+ */
 const ENTRIES = [
   'node/bin/hosted.js',
   `${SOURCES}runtime/hosted-main${EXTENSION}`,
@@ -25,7 +29,7 @@ const ENTRIES = [
 ]
 
 interface KnownFile {
-  /** Changes with everything that replaces a file. */
+  /** A fingerprint of the file's metadata, which changes whenever the file is replaced. */
   state: string
   sum: string
 }
@@ -46,20 +50,21 @@ function isUnchanged(file: URL, known: KnownFile): boolean {
     known.state = state
     return true
   } catch {
-    // An installation may leave the user of the peer no rights: its processes cannot load the file either.
+    // A reinstallation may have made the file unreadable for the peer's user. Object processes could not load it either.
     return false
   }
 }
 
+/** A snapshot of the files that object processes load, found by following imports from the entry points. */
 export class ProgramFiles {
   readonly #files = new Map<string, KnownFile>()
 
-  /** Reads the files as they are now. @param entries modules that processes begin with, as paths in the package */
+  /** Takes the snapshot. @param entries the entry modules, as paths relative to the package */
   constructor(root = ROOT, entries: readonly string[] = ENTRIES) {
     const left = entries.map((entry) => new URL(entry, root))
     for (let file = left.pop(); file !== undefined; file = left.pop()) {
       const state = stateOf(file)
-      // Names in comments and texts lead nowhere.
+      // The pattern also matches inside comments and strings, so the file may not exist.
       if (state === undefined || this.#files.has(file.href)) continue
       const text = readFileSync(file)
       this.#files.set(file.href, { state, sum: sumOf(text) })
@@ -72,7 +77,7 @@ export class ProgramFiles {
     return this.#files.size
   }
 
-  /** What is no longer there as this program was started from it; undefined if all is. */
+  /** Returns the path of a file that has changed or disappeared since the snapshot, or undefined if there is none. */
   changed(): string | undefined {
     if (!existsSync(process.execPath)) return process.execPath
     for (const [href, known] of this.#files) {
@@ -83,20 +88,20 @@ export class ProgramFiles {
   }
 }
 
-/** As this process was started from them: all peers of a process share them. */
+/** The snapshot from startup. All peers in one process share it. */
 let files: ProgramFiles | undefined
 
 /** The release that a peer was started from. */
 export class InstalledRelease {
   readonly #startsProcesses: boolean
 
-  /** @param startsProcesses whether objects run in processes of their own */
+  /** @param startsProcesses whether objects run in separate processes */
   constructor(startsProcesses: boolean) {
     this.#startsProcesses = startsProcesses
     if (startsProcesses) files ??= new ProgramFiles()
   }
 
-  /** Why a process that starts now would run another release; undefined: it would not. */
+  /** Returns the reason why a new process would run a different release, or undefined if the files are unchanged. */
   replaced(): string | undefined {
     const file = this.#startsProcesses ? files?.changed() : undefined
     return file === undefined ? undefined : `the files of upstart-peer were replaced while it ran (${file})`
@@ -109,7 +114,10 @@ export class InstalledRelease {
     return [{ source: 'upstart-peer', value: '', grade: 'bad', cause: text, fix: 'restart the peer' }]
   }
 
-  /** A host that starts nothing once the files are replaced. For code that can wait: schedules, and SOs for callers. */
+  /**
+   * Wraps a host so that it refuses to start processes once the files have been replaced. This is used for code that can wait
+   * for a restart: custom schedules and caller-side simulation objects.
+   */
   guarded(host: Host): Pick<Host, 'ask' | 'warmGuest'> {
     const unlessReplaced = (): void => {
       const reason = this.replaced()

@@ -1,6 +1,6 @@
 /**
- * How a peer reaches its fleet: why a peer cannot be dialled (SPEC J8), which addresses of `--bootstrap` fail (J10), and whether this
- * peer has joined since its data directory was made (J11).
+ * Tracks a peer's connection to its fleet: why dials to other peers fail (SPEC J8), which `--bootstrap` addresses do not work
+ * (J10), and whether the peer has ever joined since its data directory was created (J11).
  */
 
 import type { Logger } from 'pino'
@@ -13,9 +13,10 @@ import { withoutPeer } from '../network/addresses.ts'
 import { type DialCause, type FailedAddress, failedAddresses, mostTelling } from '../network/dial-failure.ts'
 import type { Store } from '../store/store.ts'
 
-/** Peers whose last failure is remembered; the core remembers as many dials. */
+/** The maximum number of peers whose last failure is remembered. It matches the number of dials that the core remembers. */
 const MAX_FAILURES = 512
 
+/** Remembers the last dial failure of each peer. The oldest failure is evicted first. */
 export class Dials {
   readonly #self: string
   readonly #post: (event: Event) => void
@@ -26,7 +27,7 @@ export class Dials {
     this.#post = post
   }
 
-  /** Why the last dial of a peer failed; undefined if it succeeded. */
+  /** Returns the reason why the last dial to a peer failed, or undefined if it succeeded. */
   failure(peer: string): FailedAddress | undefined {
     return this.#failures.get(peer)
   }
@@ -35,7 +36,7 @@ export class Dials {
     this.#failures.delete(peer)
   }
 
-  /** @returns the failure at each address that was tried */
+  /** Records a failed dial, and returns the failure for each address that was tried. */
   onFailure(peer: string, addresses: readonly string[], error: unknown): FailedAddress[] {
     const failed = failedAddresses(error, addresses)
     this.#failures.delete(peer)
@@ -47,8 +48,8 @@ export class Dials {
   }
 
   /**
-   * A host that was reinstalled has a new key at its old address, so the core dials the peer that answered there. The handshake
-   * proves that peer's key, and a private fleet asks it for a ticket like any other.
+   * Tells the core about an unexpected peer that responded at the address, because a reinstalled host has a new key at its old
+   * address. This is safe: the handshake proves the peer's key, and a private fleet still requires a ticket.
    */
   #introduce({ answering, address }: FailedAddress): void {
     if (answering === null || answering === this.#self) return
@@ -60,21 +61,21 @@ const withPeer = (address: string, peer: string): string => `${withoutPeer(addre
 
 export interface BootstrapInit {
   core: Peer
-  /** As the operator wrote them, each ending in `/p2p/PEER`. */
+  /** The addresses as the operator wrote them, each ending in `/p2p/PEER`. */
   addresses: readonly string[]
-  /** The flag, variable or line of a file that they come from. */
+  /** The flag, environment variable or configuration line that the addresses come from. */
   source: string
   dials: Dials
-  /** Resolves when there is a session; rejects with the error of the dial. */
+  /** Resolves when a session is established, and rejects with the dial error otherwise. */
   connect(peer: string, addresses: string[]): Promise<void>
   disconnect(peer: string, reason: string): void
-  /** ms */
+  /** Returns the current time in milliseconds. */
   now(): number
 }
 
 const MINUTE_MS = 60_000
 const HOUR_MS = 60 * MINUTE_MS
-/** These causes do not end by themselves, so they are reported even while another address works. */
+/** These causes do not resolve themselves, so they are reported even while another address works. */
 const LASTING: ReadonlySet<DialCause> = new Set<DialCause>(['other-peer', 'other-fleet'])
 
 const FIXES: Readonly<Record<DialCause, string>> = {
@@ -90,22 +91,23 @@ const FIXES: Readonly<Record<DialCause, string>> = {
 }
 
 interface Attempt {
-  /** Null: it succeeded. */
+  /** Null if the dial succeeded. */
   failure: FailedAddress | null
   at: number
-  /** When the present series of successes or of failures began. */
+  /** When the current streak of successes or failures began. */
   since: number
 }
 
 export const peerIn = (address: string): string => address.slice(address.lastIndexOf('/') + 1)
 
-/** One contact for each peer, with all of its addresses. */
+/** Groups bootstrap addresses into one contact per peer. */
 export function contactsOf(bootstrap: readonly string[]): { peer: string; addresses: string[] }[] {
   return [...Map.groupBy(bootstrap, peerIn)].map(([peer, addresses]) => ({ peer, addresses }))
 }
 
+/** Tracks the outcome of the last dial to each bootstrap address, and reports the addresses that do not work. */
 export class Bootstrap {
-  /** Without those of this peer, which a configuration shared by all peers names too. */
+  /** The bootstrap addresses, excluding this peer's own. A configuration that all peers share lists this peer too. */
   readonly addresses: readonly string[]
   readonly #init: BootstrapInit
   readonly #attempts = new Map<string, Attempt>()
@@ -116,7 +118,7 @@ export class Bootstrap {
     this.addresses = init.addresses.filter((address) => peerIn(address) !== init.core.id)
   }
 
-  /** A dial of the core has ended. @param error undefined if there is a session */
+  /** Called when a dial requested by the core finishes. @param error undefined if the dial succeeded */
   onDial(peer: string, addresses: readonly string[], error?: unknown): void {
     const { dials } = this.#init
     if (error !== undefined) return this.#onFailed(peer, dials.onFailure(peer, addresses, error))
@@ -124,12 +126,12 @@ export class Bootstrap {
     for (const address of this.#ofPeer(peer)) this.#note(address, null)
   }
 
-  /** @param failed the failure at each address that a dial of the peer tried */
+  /** @param failed the failure for each address that the dial tried */
   #onFailed(peer: string, failed: readonly FailedAddress[]): void {
     for (const address of this.#ofPeer(peer)) {
       const failure = failed.find((one) => one.address === address)
       if (failure !== undefined) this.#note(address, failure)
-      // The dial used the addresses in the peer's record, not this one.
+      // The dial used the addresses from the peer's record, so the bootstrap address has to be checked separately.
       else void this.#check(address)
     }
   }
@@ -181,7 +183,7 @@ export class Bootstrap {
       // The connection was made only to check the address.
       if (!core.neighbours.has(peer) && core.neighbours.missingCount === 0) disconnect(peer, 'its address was checked')
     } catch (error) {
-      // The network shares dials of one peer, so this one may have tried other addresses.
+      // Concurrent dials to one peer are merged, so the error may be about other addresses.
       for (const failure of dials.onFailure(peer, [address], error)) this.#note(address, failure)
     } finally {
       this.#checking.delete(address)
@@ -209,32 +211,33 @@ export interface JoiningInit {
   core: Peer
   bootstrap: Bootstrap
   store: Pick<Store, 'commit'>
-  /** Whether it joined before this start. */
+  /** Whether the peer had joined its fleet before this start. */
   hasJoined: boolean
   log: Logger
-  /** ms */
+  /** Returns the current time in milliseconds. */
   now(): number
 }
 
-/** Key of the store. */
+/** The store key that records whether the peer has joined. */
 const JOINED = 'joined'
-/** Within this time a member accepts a new neighbour that has no other. */
+/** A member accepts a new peer that has no other neighbours within this time. */
 const ACCEPT_MS = 15_000
 
-/** @param snapshot the store at the start */
+/** Returns true if the store shows that the peer has joined before. @param snapshot the contents of the store at startup */
 export function hasJoinedIn(snapshot: ReadonlyMap<string, unknown>): boolean {
-  // Releases without this key store contacts from the first neighbour on. In their stores an upgrade proves it as well.
+  // Earlier releases did not write this key. For them, stored contacts or a stored upgrade prove that the peer has joined.
   if (snapshot.get(JOINED) === true || snapshot.has('contacts')) return true
   return !snapshot.has(JOINED) && [...snapshot.keys()].some((key) => key.startsWith('entry/'))
 }
 
+/** Tracks whether this peer has ever joined its fleet. Joining is recorded durably before it is reported, and is never undone. */
 export class Joining {
-  /** Resolves when the peer has joined, at once for the first peer of a fleet; rejects with NotJoined after `--join-timeout`. */
+  /** Resolves when the peer has joined, or immediately for the first peer of a fleet. Rejects with NotJoined after `--join-timeout`. */
   readonly joined: Promise<void>
   readonly #init: JoiningInit
   readonly #settle: Pick<PromiseWithResolvers<void>, 'resolve' | 'reject'>
   #hasJoined: boolean
-  /** Since when it has been connected without being accepted as a neighbour, ms; null: not at present. */
+  /** The time since which the peer has been connected but not accepted as a neighbour, in milliseconds, or null if it is not. */
   #unacceptedAt: number | null = null
   #timer: NodeJS.Timeout | undefined
 
@@ -247,7 +250,7 @@ export class Joining {
     if (this.#hasJoined) settle.resolve()
   }
 
-  /** Written at each start: once the key exists, an upgrade in the log no longer counts as proof of having joined. */
+  /** The store entry to write at each start. Once the key exists, a stored upgrade no longer counts as proof of having joined. */
   get record(): [key: string, value: boolean] {
     return [JOINED, this.#hasJoined]
   }
@@ -257,7 +260,7 @@ export class Joining {
     return this.#hasJoined || this.#init.bootstrap.addresses.length === 0
   }
 
-  /** Why this peer has not joined, as a clause after "this peer"; undefined if it has. */
+  /** The reason why this peer has not joined, worded to follow "this peer", or undefined if it has joined. */
   get obstacle(): string | undefined {
     if (this.isIn) return undefined
     const causes = this.#init.bootstrap.problems().map(({ value, cause }) => `${value}: ${cause}`)
@@ -270,7 +273,8 @@ export class Joining {
   poll(): void {
     if (this.#hasJoined) return
     const { core, store, log } = this.#init
-    // Joining takes a neighbour and the upgrades that it knows: before that this peer does not know what to host.
+    // The peer has joined once it has a neighbour and all of that neighbour's upgrades. Until then it does not know what to
+    // host.
     const isCaughtUp = (peer: string): boolean => {
       const head = core.view.get(peer)?.head
       return head !== undefined && (head.version === 0 || core.log.has(head.hash))
@@ -286,7 +290,7 @@ export class Joining {
     log.info('this peer has joined its fleet')
   }
 
-  /** A connected peer of a private fleet that does not accept this one; undefined if there is none. */
+  /** In a private fleet, returns a connected peer that does not admit this peer, or undefined if there is none. */
   refusing(): string | undefined {
     const { core, now } = this.#init
     const [peer] = core.neighbours.connected
@@ -295,7 +299,7 @@ export class Joining {
     return this.#unacceptedAt !== null && now() >= this.#unacceptedAt + ACCEPT_MS ? peer : undefined
   }
 
-  /** @param timeoutMs bound on joining; null: the peer retries without end */
+  /** @param timeoutMs the time limit for joining, or null to keep trying forever */
   start(timeoutMs: number | null): void {
     if (this.isIn) return this.#settle.resolve()
     if (timeoutMs === null) return

@@ -1,9 +1,10 @@
 /**
- * The state of a failed attempt that clients may have seen (SPEC L22). An object with network access can accept connections of its own while
- * it proves its health, and can acknowledge writes that the old version does not have. Such a state is moved aside instead of being deleted.
+ * Preserves the state of a failed upgrade attempt if clients may have seen it (SPEC L22). An object with network access can
+ * accept its own connections during its health check, and so can acknowledge writes that the old version does not have. Such a
+ * state is moved aside instead of being deleted.
  *
- * A marker next to the attempt's directory is written before the object starts, so the rule also holds after a crash. The peer keeps one
- * state for each object, the newest, until an operator deletes it.
+ * A marker file is written next to the attempt's directory before the object starts, so this also works after a crash. The peer
+ * keeps the newest such state of each object until an operator deletes it.
  */
 import { existsSync, lstatSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
@@ -16,20 +17,26 @@ import { filesOf, STORE_CHANGED } from '../sqlite/object-state.ts'
 const MARKER = '.exposed'
 /** The `source` of the problems that `status` shows for kept states. */
 export const KEPT_STATE = 'kept state'
-/** A directory is stamped by the same rename that completes an installation, but perhaps one tick of the clock later, ns. */
+/**
+ * A tolerance for directory timestamps, in nanoseconds. The rename that completes an installation also updates the directory's
+ * timestamp, possibly one clock tick later.
+ */
 const TICK_NS = 10_000_000n
 
 export class KeptStates {
   readonly #directory: string
   readonly #onKept: (object: string, text: string) => void
 
-  /** @param directory has the kept states, as `⟨object⟩/version-⟨number⟩-attempt-⟨number⟩` */
+  /** @param directory holds the kept states, as `⟨object⟩/version-⟨number⟩-attempt-⟨number⟩` */
   constructor(directory: string, onKept: (object: string, text: string) => void) {
     this.#directory = directory
     this.#onKept = onKept
   }
 
-  /** The object of this attempt is about to run with network access. The marker exists on return, and is durable when the promise resolves. */
+  /**
+   * Marks an attempt whose object is about to run with network access. The marker exists on return, and is durable once the
+   * promise resolves.
+   */
   mark(attemptDirectory: string, version: number): Promise<unknown> {
     const marker = `${attemptDirectory}${MARKER}`
     writeFileSync(marker, String(version))
@@ -37,8 +44,8 @@ export class KeptStates {
   }
 
   /**
-   * Sets the state of an attempt aside if the attempt was marked and its object has changed the state. No process of it may be running.
-   * @param isNeeded whether the caller goes on to use the files, so that they have to be copied
+   * Sets an attempt's state aside if the attempt was marked and the state has changed. All of its processes must have exited.
+   * @param isNeeded whether the caller still needs the files, in which case they are copied instead of moved
    */
   async keepIfChanged(object: string, attemptDirectory: string, attempt: number, isNeeded = false): Promise<void> {
     const marker = `${attemptDirectory}${MARKER}`
@@ -60,7 +67,7 @@ export class KeptStates {
     removeFile(marker)
   }
 
-  /** The kept states that an operator has not deleted yet. */
+  /** Reports the kept states that an operator has not deleted yet. */
   *problems(): Iterable<Problem> {
     const namesIn = (path: string): string[] =>
       lstatSync(path, { throwIfNoEntry: false })?.isDirectory() === true ? readdirSync(path) : []
@@ -83,7 +90,10 @@ function describeKept(object: string, path: string): Pick<Problem, 'cause' | 'fi
   }
 }
 
-/** Whether the object has written to its store or its files since the marker. Installing the files of its version does not count. */
+/**
+ * Returns true if the object has written to its store or files since the marker was created. Installing the version's own files
+ * does not count.
+ */
 async function hasChanged(attemptDirectory: string, markedNs: bigint): Promise<boolean> {
   if (existsSync(join(attemptDirectory, STORE_CHANGED))) return true
   const files = filesOf(attemptDirectory, 'object')
@@ -91,15 +101,15 @@ async function hasChanged(attemptDirectory: string, markedNs: bigint): Promise<b
   const { RECORD, installedLinks } = await import('../library/program/installation.ts')
   const installedNs = lstatSync(join(files, RECORD), { bigint: true, throwIfNoEntry: false })?.ctimeNs ?? 0n
   const since = installedNs > markedNs ? installedNs : markedNs
-  // Where times have whole seconds, a write in the same second cannot be told from an earlier one, and the state is kept.
+  // With one-second timestamps, a write in the same second is indistinguishable from an earlier write, so keep the state.
   const after = since % 1_000_000_000n === 0n ? since - 1n : since
-  // Every start links the packages again.
+  // The package symlinks are recreated at every start, so they do not count as changes.
   const relinked = new Set(installedLinks(files).flatMap((path) => [join(files, path), dirname(join(files, path))]))
   const isChanged = (path: string, isTop: boolean): boolean => {
     const status = lstatSync(path, { bigint: true })
     if (!status.isDirectory()) return status.ctimeNs > after && !relinked.has(path)
     const names = readdirSync(path)
-    // The peer makes the top directory of a first installation after the marker.
+    // On a first installation, the peer itself creates the top directory after the marker.
     const isNew = isTop && names.length === 0 && status.birthtimeNs >= markedNs
     if (status.ctimeNs > after + TICK_NS && !relinked.has(path) && !isNew) return true
     return names.some((name) => isChanged(join(path, name), false))
@@ -107,7 +117,7 @@ async function hasChanged(attemptDirectory: string, markedNs: bigint): Promise<b
   try {
     return isChanged(files, true)
   } catch {
-    // What cannot be read may have changed.
+    // Assume that anything unreadable has changed.
     return true
   }
 }

@@ -4,16 +4,16 @@ import { pinnedOf } from '../config/http-address.ts'
 import type { Addresses, Listed } from '../http/gateway/gateway.ts'
 
 const HOUR_MS = 3_600_000
-/** A listener is in use for this long after its last client, so that a nightly job counts too. */
+/** A listener counts as in use for this long after its last client, so that nightly jobs are noticed too. */
 const IN_USE_HOURS = 24
 
 const keyOf = ({ flag, text }: Listed): string => `${flag} ${text}`
 
 export class ListenerUse {
-  /** Listener → the last hour, counted from 1970, in which it had a client. */
+  /** For each listener, the last hour in which it had a client, counted from the Unix epoch. */
   #lastHours: Readonly<Record<string, number>>
 
-  /** @param stored `lastHours` before the restart */
+  /** @param stored the value of `lastHours` before the restart */
   constructor(stored: Readonly<Record<string, number>>) {
     this.#lastHours = stored
   }
@@ -23,8 +23,8 @@ export class ListenerUse {
   }
 
   /**
-   * @param visited the listeners that had a client since the last poll
-   * @returns the configured listeners, those in use first, because the annex may not have room for all of them
+   * @param visited the listeners that have had a client since the last poll
+   * @returns the configured listeners, with those in use first, because the annex may not have room for all of them
    */
   poll(configured: Addresses, visited: readonly Listed[], now: number): ReportedListener[] {
     const hour = Math.floor(now / HOUR_MS)

@@ -1,6 +1,6 @@
 /**
- * The `--gateway` and `--proxy` listeners of a peer (SPEC Y7, Y8). They follow the configuration. Those of a class are closed while a
- * service has its data, since the service uses the same port (SPEC Z1, Z3).
+ * Keeps a peer's `--gateway` and `--proxy` listeners in line with its configuration (SPEC Y7, Y8). The listeners of an adopted
+ * class stay closed while the original service has the data, because that service uses the same port (SPEC Z1, Z3).
  */
 
 import type { Adoption } from '../../src/overlay/rollout/adoptions.ts'
@@ -19,29 +19,29 @@ export interface LocalListenersInit
     Pick<RunningCore, 'core' | 'changes' | 'post'>,
     Pick<Monitors, 'conflict'>,
     Pick<ObjectsAndCalls, 'objects' | 'incomingCalls' | 'router' | 'served'> {
-  /** Class → the service that takes its data back. */
+  /** For each class, the service that is taking its data back. */
   returning: ReadonlyMap<string, ReturningService>
 }
 
 export interface ProxyState {
-  /** As the flag has it. */
+  /** The value of the `--proxy` flag. */
   value: string
   place: Place
-  /** Why it is closed; empty if it is open. */
+  /** The reason why the listener is closed, or an empty string if it is open. */
   obstacle: string
 }
 
 export class LocalListeners {
   readonly #init: LocalListenersInit
   #configured: Addresses
-  /** Undefined on a peer that adopts nothing. */
+  /** Undefined if the peer adopts no class. */
   #adopted: AdoptedListeners | undefined
   #isStarted = false
-  /** Undefined until there is a listener: its code is loaded only then. */
+  /** Undefined until the first listener is configured, so that the gateway code is loaded only when needed. */
   #gateway: Gateway | undefined
-  /** Classes whose listeners are open although the peer does not have their data yet, or any more. */
+  /** Classes whose listeners are held open although the peer does not currently have their data. */
   readonly #keptOpen = new Set<string>()
-  /** The names of the classes whose listeners were closed by the last update; undefined before the first. */
+  /** The names of the classes whose listeners the last update closed, or undefined before the first update. */
   #closedClasses: string | undefined
   #updated: Promise<void> = Promise.resolve()
   #pendingUpdates = 0
@@ -51,13 +51,13 @@ export class LocalListeners {
     this.#configured = { gateway: init.options.gateway, proxy: init.options.proxy }
   }
 
-  /** As the configuration has them now, with the listeners that `upstart adopt` has added. */
+  /** The currently configured listeners, including the listeners that `upstart adopt` has added. */
   get configured(): Addresses {
     const { gateway, proxy } = this.#configured
     return { gateway, proxy: this.#adopted?.applyTo(proxy) ?? proxy }
   }
 
-  /** Whether ports are about to open or to close for an adoption. */
+  /** Whether listeners are about to open or close because of an adoption. */
   get isChanging(): boolean {
     return this.#pendingUpdates > 0
   }
@@ -71,20 +71,23 @@ export class LocalListeners {
     await this.configure(this.#configured)
   }
 
-  /** Makes the listeners of a class cover the addresses of its service. @param old undefined removes the listeners that were added */
+  /**
+   * Extends a class's listeners to cover the addresses of its original service.
+   * @param old those addresses, or undefined to remove the added listeners
+   */
   async adopt(className: string, old: OldAddresses | undefined): Promise<void> {
     this.#adopted?.set(className, this.#configured.proxy, old)
     await this.configure(this.#configured)
   }
 
-  /** Opens and closes listeners until they are the given ones; before the start it only stores them. */
+  /** Opens and closes listeners to match the given addresses. Before `start`, it only stores the addresses. */
   async configure({ gateway, proxy }: Addresses): Promise<void> {
     this.#configured = { gateway, proxy }
     if (!this.#isStarted) return
     if (this.#gateway !== undefined) return await this.#gateway.update(this.#allowed())
     if (gateway.length + this.configured.proxy.length === 0) return
     this.#gateway = await this.#openGateway()
-    // An adoption may have advanced while the ports were opened.
+    // An adoption may have progressed while the ports were being opened.
     this.reconcile()
   }
 
@@ -105,14 +108,14 @@ export class LocalListeners {
       })
   }
 
-  /** Opens the listeners of a class whether or not the peer has its data. Never rejects: `proxiesOf` has the outcome. */
+  /** Opens the listeners of a class even if the peer does not have its data. Never rejects; `proxiesOf` reports the outcome. */
   keepOpen(className: string): Promise<void> {
     this.#keptOpen.add(className)
     this.reconcile()
     return this.#updated
   }
 
-  /** Ends `keepOpen`: the listeners close unless the peer has the data. Never rejects. */
+  /** Reverses `keepOpen`, so that the listeners close unless the peer has the data. Never rejects. */
   release(className: string): Promise<void> {
     this.#keptOpen.delete(className)
     this.reconcile()
@@ -123,12 +126,12 @@ export class LocalListeners {
     return this.#keptOpen.has(className)
   }
 
-  /** Listeners that wait for their port, with the reason. */
+  /** Returns the listeners that are waiting for their port, each with the reason. */
   waiting(): ReturnType<Gateway['closed']> {
     return this.#gateway?.closed() ?? []
   }
 
-  /** Listeners that have a client now, or had one since the last call of this method. */
+  /** Returns the listeners that have a client now, or have had one since this method was last called. */
   visited(): ReturnType<Gateway['visited']> {
     return this.#gateway?.visited() ?? []
   }
@@ -147,7 +150,7 @@ export class LocalListeners {
       }))
   }
 
-  /** Accepts no more requests, and waits at most `timeoutMs` for the running ones. */
+  /** Stops accepting requests, and waits up to `timeoutMs` for running requests to finish. */
   async close(timeoutMs: number): Promise<void> {
     await this.#gateway?.close(timeoutMs)
   }
@@ -175,7 +178,7 @@ export class LocalListeners {
   }
 }
 
-/** The peer as its listeners use it. */
+/** Builds the interface through which the listeners use the peer. */
 async function callingPeer(init: LocalListenersInit): Promise<CallingPeer> {
   const { core, changes, post, conflict, objects, incomingCalls, router, served, returning } = init
   const { HttpRoutes } = await import('./http-routes.ts')

@@ -1,6 +1,6 @@
 /**
- * Publishes each turn of a peer's event loop on a channel of node's `diagnostics_channel` (SPEC D30), which costs nothing without
- * subscribers.
+ * Publishes each turn of a peer's event loop through Node's `diagnostics_channel` (SPEC D30). This costs nothing when there are
+ * no subscribers.
  */
 import { channel } from 'node:diagnostics_channel'
 import type { Effect, Event } from '../../src/overlay/protocol/events.ts'
@@ -9,14 +9,14 @@ import type { Effect, Event } from '../../src/overlay/protocol/events.ts'
 export interface Turn {
   peer: string
   events: readonly Event[]
-  /** Keys made durable by the one commit of the turn. */
+  /** The store keys that the turn's commit wrote. */
   put: readonly string[]
-  /** All effects but `persist`, in their order. */
+  /** All effects except `persist`, in order. */
   effects: readonly Effect[]
-  /** On the clock of `performance.now()`, ms. */
+  /** Timestamps from `performance.now()`, in milliseconds. */
   begunAt: number
   durableAt: number
-  /** Processor time of this thread for the steps and for the commit, ms. */
+  /** The CPU time that this thread spent on the steps and on the commit, in milliseconds. */
   stepsMs: number
   commitMs: number
 }
@@ -26,7 +26,7 @@ export const TURNS = 'upstart-peer:turn'
 /** Messages are of type `Turn`. */
 export const turns = channel(TURNS)
 
-/** Processor time of this thread since its start, ms. */
+/** Returns the total CPU time of this thread, in milliseconds. */
 function processorMs(): number {
   const { user, system } = process.threadCpuUsage()
   return (user + system) / 1000

@@ -1,12 +1,15 @@
 /**
- * Lets every peer learn that a host is down (SPEC C52). A peer dials only its neighbours and its group, so most peers of a larger fleet
- * would never miss a dead host. This is the suspicion mechanism of SWIM (Das, Gupta and Motivala, 2002), carried in annexes:
+ * Lets every peer learn that a host is down (SPEC C52). A peer dials only its neighbours and its group, so in a large fleet
+ * most peers would never notice a dead host. This module implements the suspicion mechanism of SWIM (Das, Gupta and Motivala,
+ * 2002) on top of annexes:
  *
- * 1. A peer whose connection to a neighbour breaks lists that neighbour as lost, with its incarnation and its `alive` number.
- * 2. A running peer that finds itself in such a list raises its `alive` number. A restart raises its incarnation. Both refute the claim.
- * 3. A claim that stays unrefuted makes the peer count as unreachable.
+ * 1. When a connection to a neighbour breaks, the peer claims that the neighbour is lost. The claim includes the neighbour's
+ *   incarnation and `alive` counter.
+ * 2. A running peer refutes a claim about itself by incrementing its `alive` counter. A restart also refutes the claim, because
+ *   it increments the incarnation.
+ * 3. If the claim is not refuted in time, the peer counts as unreachable.
  *
- * Nothing is sent while no connection breaks.
+ * Nothing is sent as long as no connection breaks.
  */
 import type { Peer } from '../../src/overlay/peer.ts'
 import { type AnnexFields, type LostPeer, MAX_LOST } from '../../src/overlay/protocol/annex.ts'
@@ -18,15 +21,15 @@ export interface LostPeersInit {
   core: Pick<Peer, 'id' | 'neighbours' | 'view' | 'annexOf' | 'isGone'>
   /** The claims that this peer made before its restart. */
   stored: readonly LostPeer[]
-  /** ms */
+  /** Returns the current time in milliseconds. */
   now(): number
 }
 
 export class LostPeers {
   readonly #init: LostPeersInit
-  /** The claims of this peer, by the lost peer. */
+  /** This peer's claims, keyed by the lost peer. */
   readonly #claims: Map<string, LostPeer>
-  /** Lost peer → since when this peer has known an unrefuted claim about it, ms. */
+  /** For each lost peer, when this peer first saw an unrefuted claim about it, in milliseconds. */
   #claimedSince = new Map<string, number>()
   #neighbours: readonly string[] = []
   #alive = 0
@@ -46,18 +49,18 @@ export class LostPeers {
     for (const peer of before.filter((one) => !neighbours.isConnected(one))) {
       const record = view.get(peer)
       const { alive = 0, reportsAll } = this.#init.core.annexOf(peer)
-      // An earlier release cannot refute a claim.
+      // Skip peers that run an earlier release, because they cannot refute a claim.
       if (record !== undefined && reportsAll !== undefined)
         this.#claims.set(peer, { peer, incarnation: record.incarnation, alive })
     }
   }
 
-  /** Reads the claims of all known peers, and returns the fields for the own annex. */
+  /** Reads the claims of all known peers, and returns the fields for this peer's annex. */
   poll(): Pick<AnnexFields, 'lost' | 'alive'> {
     const { core, now } = this.#init
     const present = core.view.all().filter(({ record }) => record.peer !== core.id && !core.isGone(record))
     for (const claim of this.#claims.values()) {
-      // Directly after a restart the records of other peers have yet to arrive.
+      // Right after a restart, the records of other peers have not arrived yet.
       const isUnknown = core.view.get(claim.peer) === undefined && present.length === 0
       if (!isUnknown && !this.#holds(claim)) this.#claims.delete(claim.peer)
     }
@@ -73,7 +76,7 @@ export class LostPeers {
     }
   }
 
-  /** Whether this peer dials the other peer in vain, or some peer has lost it and it has not shown since that it runs. */
+  /** Returns true if this peer's dials to the other peer fail, or if a claim that the other peer is lost was not refuted in time. */
   isUnreachable(peer: string): boolean {
     const { core, now } = this.#init
     if (core.neighbours.isUnreachable(peer)) return true

@@ -1,4 +1,4 @@
-/** The daemon `upstart-peer`: reads its configuration, runs one peer, and ends cleanly on SIGTERM. */
+/** The entry point of the `upstart-peer` daemon. It reads the configuration, runs one peer, and shuts down cleanly on SIGTERM. */
 import { readFileSync, statSync } from 'node:fs'
 import { enableCompileCache, flushCompileCache } from 'node:module'
 import { join } from 'node:path'
@@ -21,17 +21,17 @@ import {
   tolerateStreamRejections
 } from './process.ts'
 
-/** Bound on a clean end; what is unfinished then is cut (SPEC D26). */
+/** The time limit for a clean shutdown. Work that is still unfinished after it is aborted (SPEC D26). */
 const END_MS = 4_500
-/** Bound on writing the last lines of the log. */
+/** The time limit for flushing the last log lines. */
 const LAST_LINES_MS = 200
 
-/** For the exit code of a start that fails. */
+/** The current startup stage, which determines the exit code if startup fails. */
 let stage: StartupStage = 'configuration'
 
 const compiledIn = (data: string): string => join(data, 'compiled')
 
-/** The data directory, found without the library that reads YAML. A wrong guess only means that more has to be compiled. */
+/** Guesses the data directory without loading the YAML library. A wrong guess only costs some compile time. */
 function likelyData(args: string[]): string | undefined {
   const options = { data: { type: 'string' }, config: { type: 'string' } } as const
   const { values } = parseArgs({ args, options, strict: false })
@@ -42,19 +42,19 @@ function likelyData(args: string[]): string | undefined {
   return /^data: *([^\s#'"]+)/m.exec(readFileSync(config, 'utf8'))?.[1] ?? shared
 }
 
-/** Whether only this user can change what is in the directory. */
+/** Returns true if this user owns the directory and nobody else can write to it. */
 function isOwn(directory: string): boolean {
   const { uid, mode } = statSync(directory)
   return uid === process.getuid?.() && (mode & 0o022) === 0
 }
 
-/** Compiled code of earlier starts is used from here on, for reading the configuration too. */
+/** Enables the compile cache from earlier starts, early enough to speed up reading the configuration too. */
 function useCompiledCode(args: string[]): void {
   try {
     const data = likelyData(args)
     if (data !== undefined && isOwn(data) && isOwn(compiledIn(data))) enableCompileCache(compiledIn(data))
   } catch {
-    // There is none, or it is another user's. Any user may print the configuration of a peer.
+    // The cache is missing or belongs to another user. That is no error, since any user may print a peer's configuration.
     return
   }
 }
@@ -79,7 +79,7 @@ async function main(args: string[]): Promise<void> {
         import('../files/whole-file.ts')
       ])
       const text = givenAsFile(configuration, sources, read, /\.json$/i.test(target))
-      // Readable for the user that runs the peer, although root writes it. The file names keys and tickets, and has none.
+      // Root may write the file, but the peer's user must be able to read it. It contains only the paths of keys and tickets.
       await writeWhole(target, Buffer.from(text), 0o644)
       return await print(`${target} written\n`)
     }
@@ -108,9 +108,9 @@ async function print(text: string): Promise<void> {
 
 async function run(configuration: Configuration, sources: Sources, source?: ConfigurationSource): Promise<void> {
   const output = LogOutput.ofProcess()
-  // By default this signal opens a debugger, and with it the peer's key, to every user of the host's loopback.
+  // By default this signal opens a debugger on loopback, which would expose the peer's key to every user of the host.
   process.on('SIGUSR1', () => output.write('upstart-peer: no debugger is opened\n'))
-  // Compiling is half of a start: what is imported from here on is compiled once per data directory.
+  // Compilation takes half of the startup time, so everything imported from here on is cached in the data directory.
   ownDirectory(configuration.data)
   enableCompileCache(compiledIn(configuration.data))
   const [{ pino }, { startConfigured }] = await Promise.all([import('pino'), import('./daemon.ts')])
@@ -120,7 +120,7 @@ async function run(configuration: Configuration, sources: Sources, source?: Conf
   let peer: StartedPeer | undefined
   let isEnding = false
   const exit = async (code: number): Promise<void> => {
-    // While a stuck reader is waited for, nothing else may keep the process going.
+    // Set the code first, because the process may run out of work and exit while the flush waits for a stuck reader.
     process.exitCode = code
     await output.flush(LAST_LINES_MS)
     process.exit(code)
@@ -152,12 +152,12 @@ async function run(configuration: Configuration, sources: Sources, source?: Conf
   process.stdout.on('error', (error) =>
     log.warn({ reason: obstacle(error) }, 'standard output, which gets the addresses of this peer, cannot be written')
   )
-  // The first line of stdout is for programs that start a peer; everything else is log, on stderr.
+  // The first line on stdout is for programs that start a peer. All other output is logged to stderr.
   process.stdout.write(`${JSON.stringify({ peer: peer.id, addresses: peer.addresses(), http: peer.http })}\n`)
   notifySystemd(process.env, `peer ${peer.id}`, log)
-  // From here on as V8 has it; `upstart-peer.js` says what a start needs.
+  // Restore V8's default. `upstart-peer.js` changes this setting to speed up startup.
   setFlagsFromString('--semi-space-growth-factor=2')
-  // Now and not at the end, which a killed daemon does not reach.
+  // Flush the cache now rather than at exit, because the daemon may be killed.
   setImmediate(flushCompileCache)
   for (const signal of ['SIGTERM', 'SIGINT'] as const) {
     process.on(signal, () => {
@@ -169,7 +169,7 @@ async function run(configuration: Configuration, sources: Sources, source?: Conf
 
 main(process.argv.slice(2)).catch((error: unknown) => {
   const { text, code } = startupErrorOf(error, stage)
-  // The process ends only when the text is written, unless its reader is stuck.
+  // Exit once the message has been written, or after a timeout if the reader is stuck.
   const exit = (): never => process.exit(code)
   process.stderr.on('error', exit)
   process.stderr.write(formatForLog(process.stderr.fd)(text), exit)

@@ -1,4 +1,4 @@
-/** The layer of the daemon that watches the peer itself: its dials, its joining, its settings, its identity and its health. */
+/** The layer of the daemon that monitors the peer itself: its connections, fleet membership, settings, identity and health. */
 
 import type { Problem } from '../config/setting-problems.ts'
 import { DISK_IS_FULL } from './event-loop.ts'

@@ -1,4 +1,7 @@
-/** The calls of one object (SPEC D23): they go to the process that serves it, and wait in a queue while it is upgraded or restarted. */
+/**
+ * Dispatches the calls of one object (SPEC D23). Calls go to the process that serves the object, and wait in a queue while the
+ * object is being upgraded or restarted.
+ */
 
 import { CallError, notExecuted } from '../../src/errors.ts'
 import { HTTP_METHOD } from '../../src/http-method.ts'
@@ -12,23 +15,23 @@ import type { PassedRequests } from './passed-requests.ts'
 import type { ServedCalls } from './served-calls.ts'
 import { type OnEnded, TunnelledRequests } from './tunnelled-requests.ts'
 
-/** Calls that may wait for one object. Beyond it the caller with the most waiting calls loses its first one. */
+/** The maximum number of queued calls per object. When the queue is full, the caller with the most queued calls loses its oldest. */
 const MAX_WAITING = 1024
-/** The longest wait for an object, an entry or a bundle. Then the caller is told to try a replica. */
+/** The longest wait for an object, a log entry or a bundle. After that, the caller is told to try a replica. */
 const MAX_WAIT_MS = 5_000
 
-/** The longest wait where another member of the group serves: its callers need not wait for this one. */
+/** The longest wait if another member of the group is serving, since callers can use that member instead. */
 const WAIT_BESIDE_OTHERS_MS = 100
 
-/** Time reserved for the answer, which must arrive before the caller's deadline. */
+/** The time reserved for the response, which must arrive before the caller's deadline. */
 const MARGIN_MS = 100
 
-/** How long a call may wait, of the time that it has left. */
+/** Returns how long a call may wait, given the time that remains until its deadline. */
 export function maxWaitMs(leftMs: number): number {
   return Math.max(1, Math.min(MAX_WAIT_MS, leftMs - Math.max(0.2 * leftMs, MARGIN_MS)))
 }
 
-/** Whether a call continues a raw HTTP request that the object has begun. Such calls go to that object also while it stops (D29). */
+/** Returns true if a call continues an HTTP request that is already in progress. A stopping object still accepts such calls (SPEC D29). */
 function isContinued({ method, args }: HostCall): boolean {
   if (method !== HTTP_METHOD) return false
   const { step, more } = ((args.value as Value[])[0] ?? {}) as { step?: string; more?: boolean }
@@ -40,6 +43,7 @@ interface Waiter {
   refuse(error: CallError): void
 }
 
+/** A bounded queue of calls that wait for an object. It can be closed and reopened until `shut` closes it permanently. */
 export class CallQueue {
   readonly #object: string
   readonly #waiting = new Set<Waiter>()
@@ -55,12 +59,12 @@ export class CallQueue {
     return this.#open
   }
 
-  /** Whether the queue is closed for good. */
+  /** Whether the queue is permanently closed. */
   get isShut(): boolean {
     return this.#shut !== undefined
   }
 
-  /** Resolves with the time left of `timeoutMs` when the object serves. @throws CallError Unavailable, Cancelled. */
+  /** Waits until the object is serving, and resolves with what remains of `timeoutMs`. @throws CallError Unavailable, Cancelled. */
   wait(timeoutMs: number, signal?: CallSignal, from = '', boundMs = MAX_WAIT_MS): Promise<number> {
     if (this.#shut !== undefined) return Promise.reject(this.#shut)
     if (signal?.aborted === true)
@@ -98,7 +102,7 @@ export class CallQueue {
   }
 
   open(): void {
-    // An object may have started while the peer stops.
+    // An object may finish starting while the peer is shutting down.
     if (this.#shut !== undefined) return
     this.#open = true
     for (const waiter of [...this.#waiting]) waiter.open()
@@ -108,7 +112,7 @@ export class CallQueue {
     this.#open = false
   }
 
-  /** Refuses all calls from now on, since the peer stops. */
+  /** Refuses all queued and future calls. Called when the peer shuts down. */
   shut(error: CallError): void {
     this.#open = false
     this.#shut = error
@@ -122,7 +126,7 @@ export class CallQueue {
   }
 }
 
-/** Bound on answering the calls that waited for an upgrade, before the core receives its end. */
+/** After an upgrade, queued calls get up to this long to complete before the core is told that the upgrade has finished. */
 const CATCH_UP_MS = 100
 
 /** A process that serves an object. */
@@ -130,15 +134,15 @@ export interface Running {
   readonly attempt: number
   readonly version: number
   readonly process: ObjectProcess
-  /** Requests whose clients are connected to its program. */
+  /** The HTTP requests that are being passed directly to the process. */
   readonly requests: PassedRequests
-  /** SOs of other objects run in it. */
+  /** Whether the process also runs simulation objects of other objects. */
   hasGuests?: boolean
 }
 
-/** `since`: when it stopped accepting calls, by `performance.now`. */
+/** `since` is the `performance.now()` time at which the object stopped accepting calls. */
 type ServiceState =
-  /** It was not started yet, or its process has died. */
+  /** The object has not started yet, or its process has died. */
   | { name: 'down' }
   | { name: 'serving'; running: Running }
   /** The process finishes running calls and accepts no new ones. */
@@ -146,21 +150,25 @@ type ServiceState =
   | { name: 'stopped'; since: number }
 
 export interface ObjectServiceInit {
-  /** Whether another member of the group serves the object. @default none does */
+  /** Returns true if another member of the group serves the object. @default false */
   isServedElsewhere?(object: string): boolean
-  /** @default calls are not counted */
+  /** Counts the calls. @default calls are not counted */
   served?: Pick<ServedCalls, 'counterOf'>
 }
 
-/** What upgrades have cost the callers of an object. */
+/** The downtime and the aborted calls that upgrades have caused for an object. */
 export interface Unavailability {
-  /** For each upgrade: how long the object did not serve, ms, and from when on, Unix ms. */
+  /** The downtime of each upgrade: its length in milliseconds, and its start as Unix time in milliseconds. */
   unavailableMs: readonly number[]
   unavailableAt: readonly number[]
-  /** Calls that ran longer than the drain allows and were cut. */
+  /** The number of calls that were aborted because they exceeded the drain timeout. */
   cutCalls: number
 }
 
+/**
+ * Tracks which process serves an object, and passes calls to it. At most one process accepts calls at a time. While none does,
+ * new calls wait in the queue.
+ */
 export class ObjectService {
   readonly #object: string
   readonly #init: ObjectServiceInit
@@ -172,7 +180,7 @@ export class ObjectService {
   readonly #unavailableMs: number[] = []
   readonly #unavailableAt: number[] = []
   #cutCalls = 0
-  /** Number of calls that waited at the gate and are not answered yet; `#caughtUp` is called when it becomes 0. */
+  /** The number of previously queued calls that are still running. `#caughtUp` is called when it drops to 0. */
   #late = 0
   #caughtUp: (() => void) | undefined
 
@@ -182,12 +190,12 @@ export class ObjectService {
     this.#gate = new CallQueue(object)
   }
 
-  /** The process that answers calls now. */
+  /** The process that is currently accepting calls, if any. */
   get running(): Running | undefined {
     return this.#state.name === 'serving' && this.#gate.isOpen ? this.#state.running : undefined
   }
 
-  /** How long its server may take to stop, ms; 0 for other objects. */
+  /** How long the server may take to stop, in milliseconds, or 0 if the object is not a server. */
   get stopMs(): number {
     return ('running' in this.#state ? this.#state.running.process.stopMs : undefined) ?? 0
   }
@@ -196,7 +204,7 @@ export class ObjectService {
     return { unavailableMs: this.#unavailableMs, unavailableAt: this.#unavailableAt, cutCalls: this.#cutCalls }
   }
 
-  /** The process accepts calls from now on, the waiting ones first. */
+  /** Starts sending calls to the process, beginning with the queued calls. */
   serve(running: Running): void {
     const before = this.#state
     this.#state = { name: 'serving', running }
@@ -209,7 +217,7 @@ export class ObjectService {
     this.#gate.open()
   }
 
-  /** A process has ended. @returns whether it served until now */
+  /** Called when a process exits. Returns true if that process was serving the object. */
   onEnded(running: Running): boolean {
     if (this.running !== running) return false
     this.#state = { name: 'down' }
@@ -218,10 +226,9 @@ export class ObjectService {
   }
 
   /**
-   * Lets calls and requests end within the bound, and ends the process. One that has died counts as stopped.
-   *
-   * @param stopped runs before the process ends
-   * @returns how many calls and requests were cut
+   * Gives running calls and requests up to `boundMs` to finish, and then stops the process. A dead process counts as stopped.
+   * @param stopped runs before the process exits
+   * @returns the number of calls and requests that were aborted
    */
   async stop(boundMs: number, stopped?: () => Promise<void>): Promise<number> {
     const [before, since] = [this.#state, performance.now()]
@@ -231,7 +238,7 @@ export class ObjectService {
     if (before.name !== 'serving') return 0
     try {
       const { requests, process } = before.running
-      // The program ends with the process, so its requests come first.
+      // Drain the HTTP requests first, because stopping the process also stops the program that serves them.
       const cutRequests = await requests.drain(boundMs)
       const { cut } = await process.stop(Math.max(0, boundMs - (performance.now() - since)), stopped)
       this.#cutCalls += cut + cutRequests
@@ -244,12 +251,12 @@ export class ObjectService {
   /** Stops the object, and refuses all calls from now on. */
   async close(boundMs: number): Promise<void> {
     this.#gate.shut(new CallError('Unavailable', 'this node is stopping', { retryAfterMs: 1000 }))
-    // A server that is already stopping for an upgrade keeps the time that its author has given it.
+    // A server that is already stopping for an upgrade gets its full stop timeout.
     if (this.#state.name === 'stopping' && this.stopMs > 0) await this.#state.running.process.ended
     await this.stop(boundMs)
   }
 
-  /** Resolves when the calls that have waited are answered. Commits and messages of the core would delay them. */
+  /** Resolves when the queued calls have completed. The core's commits and messages would otherwise delay those calls. */
   catchUp(): Promise<void> {
     return new Promise((resolve) => {
       const timer = setTimeout(resolve, CATCH_UP_MS)
@@ -258,17 +265,15 @@ export class ObjectService {
         this.#caughtUp = undefined
         resolve()
       }
-      // Waiting calls are counted in the same turn of node's event loop in which the gate opens.
+      // Queued calls are added to `#late` in the same event loop turn in which the queue opens, so the count is accurate by
+      // now.
       setImmediate(() => {
         if (this.#late === 0) this.#caughtUp?.()
       })
     })
   }
 
-  /**
-   * @param by the object whose code calls, if it is on this node
-   * @param from the peer or client that calls
-   */
+  /** @param by the calling object, if it runs on this node @param from the calling peer or client */
   call(call: HostCall, by: string | undefined, from: string | undefined): Promise<Encoded> {
     const { running } = this
     if (running === undefined) return this.#callLate(call, by, from)
@@ -291,7 +296,7 @@ export class ObjectService {
     for (let left = call.timeoutMs; ; ) {
       const isLate = !gate.isOpen
       if (isLate && isContinued(call)) return await this.#continue(call)
-      // A call by the object's own code would wait for itself: the drain ends after it, and so does the commit.
+      // Queueing a call from the object's own code would deadlock, because the drain and the commit both wait for that code.
       if (isLate && by === object)
         throw new CallError('Unavailable', `${object} does not serve now, not even its own code`, { retryAfterMs: 100 })
       const boundMs = isLate && this.#init.isServedElsewhere?.(object) ? WAIT_BESIDE_OTHERS_MS : undefined
@@ -319,7 +324,10 @@ export class ObjectService {
     }
   }
 
-  /** Throws the error of a call, unless the call was not executed because its object was stopped. Then it waits for the object. */
+  /**
+   * Returns the remaining time if the call can be retried, because its object stopped before executing it. Otherwise rethrows
+   * the error.
+   */
   #leftAfter(called: Running, error: unknown, left: number, ended: OnEnded | undefined): number {
     const isStopped = this.running !== called && !this.#gate.isShut
     const waits = isStopped && error instanceof CallError && error.name === 'Unavailable' && left > 1
@@ -328,7 +336,7 @@ export class ObjectService {
     return left
   }
 
-  /** A raw request that the object has begun goes on while it stops (SPEC D29). */
+  /** Continues an HTTP request that is in progress while the object is stopping (SPEC D29). */
   async #continue(call: HostCall): Promise<Encoded> {
     const ended = this.#last && this.#watch(this.#last, call, performance.now())
     try {
@@ -346,7 +354,7 @@ export class ObjectService {
     }
   }
 
-  /** @returns what counts the call when it has ended */
+  /** Returns a callback that counts the call when it finishes. */
   #watch(running: Running, call: HostCall, begun: number): OnEnded | undefined {
     const counter = this.#init.served?.counterOf(this.#object, running, call.version)
     if (counter === undefined) return undefined
@@ -358,7 +366,7 @@ export class ObjectService {
     }
   }
 
-  /** Counts a call that reached no process. The version is at fault only if its process has died, not if an upgrade has stopped it. */
+  /** Counts a refused call as a failure, but only if the process has died. Stopping for an upgrade is not the version's fault. */
   countRefusal(version: number, error: unknown): void {
     const last = this.#last
     if (this.#state.name !== 'down' || last === undefined || this.#gate.isShut) return
@@ -372,5 +380,5 @@ export class ObjectService {
   }
 }
 
-/** A call that waits for the next process is counted there. */
+/** Marks a call that will be retried on the next process, which counts it instead. */
 const POSTPONED = new CallError('Cancelled', 'the call waits for the next process')

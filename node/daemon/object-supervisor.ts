@@ -1,6 +1,6 @@
 /**
- * Performs the core's commands with the host's processes (SPEC D22), one after another for each object. An object has its service,
- * which answers calls, and during an upgrade an attempt, with a directory of its own.
+ * Executes the core's commands for objects by starting and stopping hosted processes (SPEC D22). Each object has an
+ * `ObjectService`, which dispatches its calls. During an upgrade it also has an attempt, which works in a separate directory.
  */
 import { existsSync } from 'node:fs'
 import { readdir } from 'node:fs/promises'
@@ -42,12 +42,12 @@ import { type Attempt, asError, isPassing, type OldState, UpgradeAttempt, type V
 export type { Running } from './object-service.ts'
 
 const HEALTH_MS = 10_000
-/** From so long a pause on, `status` says what to expect, ms. */
+/** `status` announces the expected downtime if it is at least this many milliseconds. */
 const NOTABLE_MS = 1_000
-/** Failed probes in a row after which an object is restarted. */
+/** The number of consecutive failed health checks after which an object is restarted. */
 const UNHEALTHY = 3
 
-/** Commands that start processes, or have them load code. */
+/** Commands that start processes or make them load code. */
 const STARTING: ReadonlySet<HostCommand['command']> = new Set([
   'copy',
   'warm',
@@ -60,70 +60,74 @@ const STARTING: ReadonlySet<HostCommand['command']> = new Set([
 /** Commands that may take minutes while the object serves. Later commands do not wait for them. */
 const CONCURRENT: ReadonlySet<HostCommand['command']> = new Set(['copy', 'leader', 'hand-over', 'finish'])
 
-/** How long a connection to the `ports` of a server waits by default, ms. */
+/** How long a connection to the `ports` of a server waits by default, in milliseconds. */
 const PORT_WAIT_MS = 300_000
 
 type CommandOf<N extends HostCommand['command']> = Extract<HostCommand, { command: N }>
 
-/** Fields of the event of a command that has not thrown. */
+/** The fields that a command adds to its `done` event if it does not throw. */
 type Outcome = Partial<Started & { ok: boolean; declined: boolean; reason: string }>
 
 export interface ObjectSupervisorInit extends ObjectServiceInit {
   host: Host
-  /** Directory of all objects: `<directory>/<object>/<attempt>`. */
+  /** The root directory for object state, which is laid out as `<directory>/<object>/<attempt>`. */
   directory: string
   peer: string
   group: string | null
-  /** The schema with the version that an object runs or upgrades to, on any branch of the log. */
+  /** Returns the schema that contains the version an object runs or is upgrading to, on any branch of the upgrade log. */
   schema(object: string, version: number): Schema
-  /** The schema with the version of a started future SO. */
+  /** Returns the schema that contains the version of a started future simulation object. */
   futureSchema(object: string, version: number): Schema
   bundlePath: BundlePath
-  /** How often the object that serves is probed, ms. @default 10000 */
+  /** The interval between health checks of a serving object, in milliseconds. @default 10000 */
   healthMs?: number
-  /** Free space that must remain when a transform begins, bytes. @default 64 MiB */
+  /** The free space that must remain when a transform function starts, in bytes. @default 64 MiB */
   reserveBytes?: number
   outward(object: string): Outward
-  /** Passes results of commands, and ends of processes and copies, to the core. */
+  /** Reports command results, process exits, lost copies and readiness changes to the core. */
   post(event: Extract<Event, { type: 'done' | 'died' | 'copy-lost' | 'readiness' }>): void
-  /** Where the states of failed attempts go if clients may have seen them. @default they are deleted */
+  /** Preserves the states of failed attempts that clients may have seen. @default they are deleted */
   kept?: KeptStates
   /** Whether code gets the network only if its upgrade declares that. @default true */
   isConfined?: boolean
-  /** Where and how long the peer holds connections for servers. @default on loopback, for five minutes */
+  /** Sets on which addresses, and for how long, the peer holds connections to a server. @default on loopback, for five minutes */
   ports?(object: string): Partial<HeldPortsInit>
-  /** Whether a member of the object's cluster is upgrading. @default none is */
+  /** Returns true if a member of the object's cluster is upgrading. @default false */
   isRollingOut?(object: string): boolean
   progress?(object: string, fraction: number): void
-  /** The process of an attempt stops for an upgrade. */
+  /** Called when an attempt's process stops for an upgrade. */
   stops?(object: string, attempt: number): void
-  /** Why a process that starts now would run another release of this program (SPEC J14). @default it would not */
+  /** Returns the reason why a new process would run a different release of `upstart-peer`, if it would (SPEC J14). */
   replaced?(): string | undefined
-  /** An object has to start, and cannot under this process. */
+  /** Called when an object has to start but cannot until the daemon is restarted. */
   mustEnd?(reason: string): void
-  /** Calls that ran longer than the drain allows were cut; their callers receive OutcomeUnknown. */
+  /** Called when calls were aborted because they exceeded the drain timeout. Their callers receive OutcomeUnknown. */
   cut?(object: string, calls: number): void
 }
 
 interface Hosted {
   readonly name: string
   readonly service: ObjectService
-  /** The attempt under way, until it serves or is abandoned. */
+  /** The upgrade attempt in progress. It is cleared when the attempt starts serving or is abandoned. */
   next: Attempt | undefined
   /** Undefined until a version of the object is a server. */
   server?: HostedServer
-  /** Attempts whose `abandon` is still queued, perhaps behind other commands for them. */
+  /** Attempts whose `abandon` command is still queued, possibly behind other commands for the same attempt. */
   readonly abandoned: Set<number>
-  /** Commands of one object run one after another. */
+  /** Serializes the commands of this object. */
   queue: Promise<void>
-  /** Number of commands that have not ended. */
+  /** The number of unfinished commands. */
   commands: number
-  /** Copies of the state for the next version that were lost. */
+  /** How many copies of the state were lost while preparing the next version. */
   losses: { version: number; count: number }
-  /** A version whose process died with SOs of other objects in it, which may have ended it: it gets none any more. */
+  /** A version whose process died while it hosted other objects' simulation objects. They may be the cause, so it hosts no more. */
   aloneAt?: number
 }
 
+/**
+ * Owns the processes of all objects on this peer. The commands of one object start in order, and each waits for the previous
+ * command unless that command is in `CONCURRENT`. Every command posts one `done` event, unless the peer is shutting down.
+ */
 export class ObjectSupervisor {
   readonly #init: ObjectSupervisorInit
   readonly #objects = new Map<string, Hosted>()
@@ -137,12 +141,12 @@ export class ObjectSupervisor {
     const hosted = this.#hosted(command.object)
     if (command.command === 'abandon') {
       hosted.abandoned.add(command.attempt)
-      // The queued command would wait for the end of the TF, which may never come.
+      // Interrupt now, because the queued command would wait for the transform function, which may never finish.
       if (hosted.next?.number === command.attempt) hosted.next.interrupt()
     }
     hosted.commands += 1
     hosted.queue = hosted.queue.then(async () => {
-      // The attempt that a command begins has to exist before the next command runs, so this is not part of a concurrent command.
+      // Load the server here rather than in a concurrent command, because its attempt must exist before the next command runs.
       const needsServer =
         hosted.server === undefined && 'version' in command && this.#isServer(hosted.name, command.version)
       const failure = needsServer ? await this.#loadServer(hosted).then(() => undefined, asError) : undefined
@@ -178,7 +182,7 @@ export class ObjectSupervisor {
   async #execute(hosted: Hosted, command: HostCommand, obstacle: NotStarted | undefined): Promise<void> {
     if (this.#closing) return
     let outcome: Outcome = {}
-    // To look at all files of the program takes a millisecond of the pause.
+    // Skip the check for replaced files if the code is already loaded, since it would add a millisecond of downtime.
     const refusal = (isPrepared(hosted, command) ? undefined : this.#refuseStart(hosted, command)) ?? obstacle
     const failure =
       refusal ??
@@ -186,7 +190,7 @@ export class ObjectSupervisor {
         (answer) => {
           outcome = answer
         },
-        // While it ran, the files may have been replaced.
+        // The files may have been replaced while the command was running.
         (error: unknown) => this.#refuseStart(hosted, command) ?? asError(error)
       ))
     const attempt = 'attempt' in command ? command.attempt : 0
@@ -207,7 +211,7 @@ export class ObjectSupervisor {
     })
   }
 
-  /** Another release may not run the code as this one does. So its failures are blamed on no version. */
+  /** Refuses to start code if `upstart-peer` was replaced. A different release may behave differently, so no version must be blamed. */
   #refuseStart({ service }: Hosted, { command }: HostCommand): NotStarted | undefined {
     const reason = STARTING.has(command) ? this.#init.replaced?.() : undefined
     if (reason === undefined) return undefined
@@ -215,7 +219,7 @@ export class ObjectSupervisor {
     return new NotStarted(reason)
   }
 
-  /** The core is told no more: the next process continues where this one was. */
+  /** Requests a restart of the daemon. No further events are posted, so the next daemon resumes from the current state. */
   #mustEnd(reason: string): void {
     if (this.#closing || this.#init.mustEnd === undefined) return
     this.#closing = true
@@ -223,10 +227,9 @@ export class ObjectSupervisor {
   }
 
   /**
-   * Calls an object of this node. The call waits while the object is stopped for an upgrade, or restarts.
-   *
-   * @param by the object whose code calls, if it is on this node
-   * @param from the peer or client that calls
+   * Calls an object on this node. The call waits while the object is being upgraded or restarted.
+   * @param by the calling object, if it runs on this node
+   * @param from the calling peer or client
    */
   call(object: string, call: HostCall, by?: string, from?: string): Promise<Encoded> {
     return this.#hosted(object).service.call(call, by, from)
@@ -237,12 +240,12 @@ export class ObjectSupervisor {
     this.#hosted(object).service.countRefusal(version, error)
   }
 
-  /** The process that answers calls now; undefined while the object is stopped. */
+  /** Returns the process that is accepting calls, or undefined while the object is stopped. */
   serving(object: string): Running | undefined {
     return this.#hosted(object).service.running
   }
 
-  /** Has an object run SOs of others that it calls in its process, if their code needs what its own does (SPEC G11). */
+  /** Moves the simulation objects that an object calls into its own process, if they need the same permissions (SPEC G11). */
   async place(object: string, plan: GuestPlan, needs: readonly (Needs | undefined)[]): Promise<void> {
     const running = this.serving(object)
     if (running === undefined || running.version === this.#hosted(object).aloneAt) return
@@ -257,14 +260,14 @@ export class ObjectSupervisor {
     return this.#hosted(object).service.unavailability
   }
 
-  /** How long the servers of this peer may take to stop, ms. */
+  /** How long the servers of this peer may take to stop, in milliseconds. */
   get stopMs(): number {
     return Math.max(0, ...[...this.#objects.values()].map(({ service }) => service.stopMs))
   }
 
   /**
-   * Starts a process of a version with a state of its own, whatever the object does. It cannot call other objects. For a server `start`
-   * only runs its check, because a second copy of a member must never meet the others.
+   * Starts a trial process for a version in a separate directory, independently of the live object. It cannot call other
+   * objects. For a server, `start` only runs the check, because a second copy of a member must never contact the cluster.
    */
   async warmTrial(object: string, version: number, directory: string, hasNetwork: boolean): Promise<ObjectProcess> {
     if (this.#isServer(object, version))
@@ -280,24 +283,24 @@ export class ObjectSupervisor {
     return await host.warm(plan, { ...outward(object), call, faulty: () => undefined })
   }
 
-  /** The directory with the files of an object's attempt; what a service had is there. */
+  /** Returns the directory that holds the files of an attempt, including the data of an adopted service. */
   filesOf(object: string, attempt: number): string {
     return filesOf(this.#directory(object, attempt), spaceOf('current', 0))
   }
 
-  /** Whether commands for an object are under way. */
+  /** Returns true if the object has unfinished commands. */
   isBusy(object: string): boolean {
     return (this.#objects.get(object)?.commands ?? 0) > 0
   }
 
-  /** Stops all objects cleanly, and ends running commands. */
+  /** Stops all objects cleanly and aborts running commands. */
   async close(boundMs: number): Promise<void> {
     this.#closing = true
     const objects = [...this.#objects.values()]
     const ended = objects.map(({ next }) => next?.end())
     await Promise.all(objects.map(({ service }) => service.close(boundMs)))
     await Promise.all(objects.map(({ server }) => server?.ports.close()))
-    // Running commands end with their processes, so that nothing writes to the data directory afterwards.
+    // Closing the host kills the processes of running commands, so that nothing writes to the data directory afterwards.
     await this.#init.host.close()
     await Promise.allSettled([...ended, ...objects.map(({ queue }) => queue)])
   }
@@ -346,7 +349,7 @@ export class ObjectSupervisor {
     return started
   }
 
-  /** The attempt that a command names, which begins with the first such command. */
+  /** Returns the attempt that a command refers to, creating it on first use. */
   #attempt(hosted: Hosted, { attempt, version, inPlace }: CommandOf<'copy' | 'warm' | 'transform' | 'prove'>): Attempt {
     if (hosted.abandoned.has(attempt)) throw new Error('the attempt was abandoned')
     if (hosted.next?.number === attempt) return hosted.next
@@ -376,7 +379,7 @@ export class ObjectSupervisor {
     })
   }
 
-  /** Whether clients could connect to a version directly while it proves its health (SPEC L22). A server does not run then. */
+  /** Returns true if clients could connect to a version directly during its health check (SPEC L22). Servers do not run at that stage. */
   #isExposed(object: string, version: number): boolean {
     const { schema, isConfined = true } = this.#init
     const { needs } = schema(object, version).at(object, version)?.upgrade ?? {}
@@ -387,7 +390,7 @@ export class ObjectSupervisor {
     const { version, past, future } = command
     const versions = { past, current: version, future: future.filter((one) => one > version) }
     const leftMs = await this.#attempt(hosted, command).warm(hosted.service.running, versions, future)
-    // This may have taken minutes, and the steps in the pause do not look again.
+    // Check for replaced files again. Warming may have taken minutes, and the steps during the downtime skip this check.
     const refusal = this.#refuseStart(hosted, command)
     if (refusal !== undefined) throw refusal
     if (leftMs < NOTABLE_MS) return {}
@@ -403,7 +406,7 @@ export class ObjectSupervisor {
     if (attempt !== undefined) this.#init.stops?.(name, attempt)
     const cut = await stopped
     if (cut > 0) this.#init.cut?.(name, cut)
-    // Without an attempt the object stops for good, and the service that takes its data back needs the ports.
+    // If there is no attempt, the object is stopping permanently, and the service that takes its data back needs the ports.
     if (next === undefined) await server?.ports.close()
   }
 
@@ -437,7 +440,7 @@ export class ObjectSupervisor {
     }
     if (hosted.service.running?.attempt === attempt) throw new Error(`attempt ${attempt} is the current one`)
     await this.#init.kept?.keepIfChanged(hosted.name, this.#directory(hosted.name, attempt), attempt, adopted)
-    // The next attempt begins with the same data.
+    // Move the adopted data back, so that the next attempt can use it.
     if (adopted !== undefined) {
       await hosted.server?.ports.close()
       moveDirectory(this.filesOf(hosted.name, attempt), await this.#findAdopted(hosted.name))
@@ -445,7 +448,7 @@ export class ObjectSupervisor {
     await removeTree(this.#directory(hosted.name, attempt))
   }
 
-  /** The copied data of a service becomes that of the object (SPEC Z3). */
+  /** Moves the data that was copied from a service into the object's directory (SPEC Z3). */
   async #adopt(object: string, attempt: number): Promise<void> {
     const copy = await this.#findAdopted(object)
     if (moveDirectory(copy, this.filesOf(object, attempt))) return
@@ -461,7 +464,8 @@ export class ObjectSupervisor {
   async #clean(hosted: Hosted, keep: number): Promise<void> {
     const directory = join(this.#init.directory, hosted.name)
     makeDirectories(directory)
-    // The peer may have been killed before it could abandon an attempt. An attempt that was committed has lost its marker since.
+    // The peer may have been killed before it could abandon an attempt. Committed attempts no longer have a marker, so they are
+    // skipped.
     const attempts = (await readdir(directory)).map(Number).filter(Number.isInteger)
     for (const attempt of attempts.sort((a, b) => a - b))
       if (attempt !== keep && attempt !== hosted.next?.number)
@@ -472,7 +476,7 @@ export class ObjectSupervisor {
     await Promise.all(paths.map((path) => removeTree(join(directory, path))))
   }
 
-  /** Makes a process the current one, which accepts calls from now on, the waiting ones first. */
+  /** Makes a process the current process of its object, sends it the queued calls, and starts monitoring it. */
   #activate(hosted: Hosted, running: Running): void {
     if (running.process.stopMs === undefined) void hosted.server?.ports.close()
     hosted.service.serve(running)
@@ -503,10 +507,10 @@ export class ObjectSupervisor {
             failures = 0
           },
           (error: Error) => {
-            // A check that the host could not run says nothing about the object.
+            // If the host could not run the check, the failure says nothing about the object.
             if (isPassing(error)) return
             failures += 1
-            // The end of the process passes this reason to the core.
+            // The reason reaches the core when the process exits.
             if (failures >= UNHEALTHY) void process.kill(`it was not healthy ${failures} times: ${error.message}`)
           }
         )
@@ -516,7 +520,7 @@ export class ObjectSupervisor {
     })
   }
 
-  /** @param stage `ahead`: the old object still serves */
+  /** @param stage `ahead` if the old version is still serving */
   async #warmProcess(
     { name: object, server }: Hosted,
     attempt: number,
@@ -549,7 +553,7 @@ export class ObjectSupervisor {
     return await host.warmTransform(plan, (message, fields) => outward(object).log(message, fields))
   }
 
-  /** Where the copied data of a service lies. Few peers adopt a service, so the others need not load this. */
+  /** Returns the directory of the data that was copied from a service. Few peers adopt a service, so the module is loaded on demand. */
   async #findAdopted(object: string): Promise<string> {
     const { copyOf } = await import('../relocation/adoption/adoption-directory.ts')
     return copyOf(dirname(this.#init.directory), object)
@@ -577,7 +581,7 @@ export class ObjectSupervisor {
   }
 }
 
-/** Whether the process that a step of an upgrade needs has loaded its code already. */
+/** Returns true if the process that an upgrade step needs has already loaded its code. */
 function isPrepared({ next }: Hosted, command: HostCommand): boolean {
   if (command.command !== 'transform' && command.command !== 'prove') return false
   if (next?.number !== command.attempt) return false
@@ -589,7 +593,7 @@ function running({ service }: Hosted): Running {
   return service.running
 }
 
-/** Refuses a missing state file, which would otherwise be replaced by an empty one. */
+/** Throws if the state file is missing, because starting the object would silently create an empty state. */
 function checkState(directory: string): void {
   const file = join(directory, STATE_FILE)
   if (existsSync(file)) return

@@ -1,4 +1,4 @@
-/** The layer of the daemon that runs the objects of a peer, and makes and answers calls. */
+/** The layer of the daemon that runs a peer's objects and handles outgoing and incoming calls. */
 
 import { join } from 'node:path'
 import type { Logger } from 'pino'
@@ -32,14 +32,14 @@ import {
 } from './service-directory.ts'
 import { statusOf } from './tunnelled-requests.ts'
 
-/** Bound on stopping an object when the daemon ends. */
+/** The time limit for stopping an object when the daemon shuts down. */
 export const STOP_MS = 2_500
 
 type Below = Resources & RunningCore & Monitors
 
 export interface ObjectsAndCalls {
   readonly objects: ObjectSupervisor
-  /** Object → the fraction of its state that is transformed. */
+  /** For each object, the fraction of its state that has been migrated. */
   readonly progress: ReadonlyMap<string, number>
   readonly metrics: CallMetrics
   readonly served: ServedCalls
@@ -49,9 +49,9 @@ export interface ObjectsAndCalls {
   readonly incomingCalls: IncomingCalls
   readonly callerSideCalls: CallerSideCalls
   readonly router: Router
-  /** Accepts calls of other peers and of clients. */
+  /** Starts accepting calls from other peers and from clients. */
   serveCalls(): Promise<void>
-  /** Stops the processes of objects and of caller-side SOs. Further calls wait for the same stop. */
+  /** Stops the processes of objects and of caller-side simulation objects. Calling it again returns the same promise. */
   stopObjects(): Promise<unknown>
 }
 
@@ -75,11 +75,11 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
     served,
     stops: (object, attempt) => metrics.onStopped(object, attempt),
     outward: (object) => ({
-      // The one cycle among the parts: an object calls through the router, and the router calls objects.
+      // This is the only dependency cycle: objects make calls through the router, and the router calls objects.
       call: ({ to, ...call }) => router.route({ ...call, by: object }, to),
       members: () => core.members(),
       watchMembers: (changed) => changes.watch(changed),
-      // Nested, so that hosted code cannot imitate log lines of the daemon.
+      // The fields are nested, so that hosted code cannot forge the daemon's log lines.
       log: (message, fields) => logs.objects[message === CHANGED_VALUE ? 'warn' : 'info']({ object, fields }, message),
       faulty: (version, reason) => post({ type: 'quarantined', object, version, reason }),
       counted: (...counted) => counters.add(object, ...counted)
@@ -152,19 +152,19 @@ function createSupervisor(
   })
 }
 
-/** Whether this peer or a member of its group has yet to take a version of the object, or is not ready. */
+/** Returns true if this peer or a member of its group has a pending upgrade of the object, or is not serving it. */
 function isRollingOut(core: Below['core'], object: string): boolean {
   const others = core.members().flatMap(({ peer, self }) => (self ? [] : (core.view.get(peer)?.objects[object] ?? [])))
   return [core.objectRecords[object], ...others].some((one) => one !== undefined && (one.target > 0 || !one.serving))
 }
 
-/** Every connection to a port may fail for the same reason. */
+/** Returns a throttled logger, because every connection to a port may fail for the same reason. */
 function warnRarely(log: Logger, object: string): (reason: string) => void {
   const warn = throttled((message) => log.warn({ object }, message))
   return (reason) => warn(reason, {})
 }
 
-/** @returns a function that tells the fleet that a version is in use */
+/** Returns a function that tells the fleet that a version is in use. */
 function reportCalls({ core, annex, snapshot, upcalls, post }: Below): (object: string, version: number) => void {
   const oldCalls = new OldCalls({ core, annex, snapshot, post })
   upcalls.on('settled', () => oldCalls.onSettled())
@@ -227,7 +227,7 @@ function createRouter(
   })
 }
 
-/** Few classes count, so the code for their counters is loaded with the first count. */
+/** Holds the custom counters of classes. Few classes use counters, so the code is loaded on first use. */
 export class LazyClassCounters {
   readonly #log: Logger
   #loaded: ClassCounters | undefined
@@ -236,7 +236,7 @@ export class LazyClassCounters {
     this.#log = log
   }
 
-  /** Undefined if no class has counted. */
+  /** Undefined until a class has used a counter. */
   get loaded(): ClassCounters | undefined {
     return this.#loaded
   }

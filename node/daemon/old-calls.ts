@@ -1,6 +1,7 @@
 /**
- * Publishes when this peer last served a call at a version that is too old for the census (SPEC R7). The census has a line only for the
- * newest versions of an object, and peers of earlier releases accept no others, so these hours are in the annex.
+ * Publishes when this peer last served a call to a version that is too old for the census (SPEC R7). The census covers only the
+ * newest versions of an object, and peers of earlier releases reject any other version in it. These times are therefore
+ * published in the annex.
  */
 import { HOUR_MS } from '../../src/overlay/gossip/census-line.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
@@ -8,20 +9,23 @@ import { MAX_OLD_CALLS, type OldCall } from '../../src/overlay/protocol/annex.ts
 import type { Event } from '../../src/overlay/protocol/events.ts'
 import type { OwnAnnex } from './own-annex.ts'
 
-/** The key in the store. */
+/** The store key for the recorded calls. */
 const LAST_CALLS = 'lastCalls'
 
 export interface OldCallsInit {
   core: Pick<Peer, 'census' | 'log' | 'now'>
   annex: Pick<OwnAnnex, 'remember'>
-  /** The store at the start. */
+  /** The contents of the store at startup. */
   snapshot: ReadonlyMap<string, unknown>
   post(event: Event): void
 }
 
 export class OldCalls {
   readonly #init: OldCallsInit
-  /** The last call at each version, the newest call first. A version that the census still counts becomes too old with later upgrades. */
+  /**
+   * The last call to each version, newest first. It includes versions that the census still covers, since later upgrades make
+   * them too old.
+   */
   #calls: readonly OldCall[]
   #published = '[]'
   #logSize = -1
@@ -34,7 +38,8 @@ export class OldCalls {
   /** Called at most once an hour for each version. */
   onCalled(object: string, version: number): void {
     const hour = Math.floor(this.#init.core.now / HOUR_MS)
-    // Readers ask for the last call at a version or at any older one, so this call makes those at later versions irrelevant.
+    // Readers ask for the last call to a given version or any older version, so this call supersedes earlier calls to newer
+    // versions.
     const isOwn = (one: OldCall): boolean => one.object === object
     if (this.#calls.some((one) => isOwn(one) && one.version <= version && one.hour >= hour)) return
     this.#calls = [{ object, version, hour }, ...this.#calls.filter((one) => !isOwn(one) || one.version < version)]

@@ -1,4 +1,7 @@
-/** The highest layer of the daemon: the control protocol and the page, by which operators read the status and inject (SPEC N15, W). */
+/**
+ * The top layer of the daemon: the control protocol and the dashboard, through which operators read the status and submit
+ * upgrades and commands (SPEC N15, W).
+ */
 import { timingSafeEqual } from 'node:crypto'
 import { Refusal } from '../../src/errors.ts'
 import { ROLLBACK_MANIFEST } from '../bundles/rollback.ts'
@@ -53,12 +56,12 @@ export class OperatorEndpoints {
     upcalls.on('settled', () => this.#rollout.poll(core))
   }
 
-  /** Address of the page; null: none. */
+  /** The URL of the dashboard, or null if there is none. */
   get pageUrl(): string | null {
     return this.#page?.url ?? null
   }
 
-  /** @throws Refusal if the address of the page cannot be opened */
+  /** @throws Refusal if the dashboard's address cannot be opened */
   async start(): Promise<void> {
     const { options, network, settings } = this.#below
     if (this.#below.trust.isPrivate)
@@ -73,7 +76,7 @@ export class OperatorEndpoints {
     await page.open(options.awaitsPorts === true)
   }
 
-  /** Keeps the file current by which `upstart doctor --data` judges the objects and the fleet. */
+  /** Periodically updates the file that `upstart doctor --data` reads to check the objects and the fleet. */
   keepConcernsFile(): void {
     const file = new ConcernsFile(this.#below.options.data, this.#below.options.log)
     const update = (): void => void file.update(this.status())
@@ -85,7 +88,7 @@ export class OperatorEndpoints {
     update()
   }
 
-  /** Closes the page. The control protocol ends with the network. */
+  /** Closes the dashboard. The control protocol is closed together with the network. */
   async close(): Promise<void> {
     this.#tickets?.close()
     this.#stopConcernsFile?.()
@@ -149,7 +152,7 @@ export class OperatorEndpoints {
     }
   }
 
-  /** Programs of this host prove by a token that they can read the data directory. */
+  /** Sets or releases an upgrade lock. The token proves that the caller can read this peer's data directory. */
   async #lock(token: string, name: string, change: LockChange | null): Promise<string> {
     const { key, loop } = this.#below
     const own = Buffer.from(localToken(key.seed))

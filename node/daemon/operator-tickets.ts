@@ -1,7 +1,9 @@
 /**
- * The operators' tickets that a peer has seen (SPEC A22). An operator shows its ticket only to the peer that it connects to, so peers
- * tell each other in their annexes. A peer announces a ticket while it expires soon, or while another peer announces an older ticket of
- * the same operator. That other peer then adopts the newer ticket, and both fall silent. Announcements only ever cause or end warnings.
+ * Tracks the operator tickets that a peer has seen, in order to warn before they expire (SPEC A22). An operator shows a ticket
+ * only to the peer that it connects to, so peers share what they know in their annexes.
+ *
+ * A peer announces a ticket if it expires soon, or if another peer announces an older ticket of the same operator. The other
+ * peer then adopts the newer ticket, and both stop announcing. Announcements affect only warnings, never access.
  */
 import { MAX_OPERATOR_TICKETS, type OperatorTicket } from '../../src/overlay/protocol/annex.ts'
 import { isLater, TICKET_WARNING_MS } from '../../src/trust/ticket.ts'
@@ -26,12 +28,12 @@ export class OperatorTickets {
     return [...this.#known.values()]
   }
 
-  /** The newest ticket of each operator that this peer has seen or that another peer announces. */
+  /** Returns the newest ticket of each operator, among the tickets that this peer has seen and those that other peers announce. */
   mergeWith(announced: readonly OperatorTicket[]): OperatorTicket[] {
     return new OperatorTickets([...this.all(), ...announced]).all()
   }
 
-  /** Adopts newer tickets from the announcements of other peers, and forgets invalid tickets. @returns what this peer announces */
+  /** Adopts newer tickets that other peers announce, and drops invalid tickets. Returns the tickets that this peer should announce. */
   update(
     announced: readonly OperatorTicket[],
     isValid: (ticket: OperatorTicket) => boolean,

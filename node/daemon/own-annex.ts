@@ -1,6 +1,7 @@
 /**
- * What a peer says of itself beside its record (SPEC O31): its name, how often its objects restart, and what is wrong with its host.
- * Every change travels to all peers, so figures go up in steps, and a fault is published once, in the words in which it was found.
+ * Maintains this peer's annex, the signed document that it publishes in addition to its record (SPEC O31). The annex holds the
+ * peer's name, the restart counts of its objects, and the faults of its host. Every change is sent to all peers. To limit that
+ * traffic, counts are rounded to steps, and a fault keeps the wording with which it was first published.
  */
 import { statfsSync } from 'node:fs'
 import { hostname } from 'node:os'
@@ -24,7 +25,7 @@ import { obstacle } from '../os/system-errors.ts'
 import type { Store } from '../store/store.ts'
 import { KEPT_STATE } from './kept-states.ts'
 
-/** Keys of the store. */
+/** Store keys. */
 const NAME = 'name'
 const RESTARTS = 'restarts'
 
@@ -33,22 +34,22 @@ const DAY_HOURS = 24
 const POLL_MS = 10_000
 const MIB = 2 ** 20
 const FULL_BYTES = 8 * MIB
-/** One upgrade of a small state may need this much. */
+/** Even the upgrade of a small state may need this much free space. */
 const LEAST_FREE_BYTES = 256 * MIB
 const FEW_FREE_BYTES = 2048 * MIB
-/** On a small disk, this share of it is enough. */
+/** On a small disk, this fraction of its size is enough free space. */
 const FEW_FREE_SHARE = 0.1
-/** A fault of the disk ends only when there is so much more room, so that it does not come and go. */
+/** A disk fault clears only when free space exceeds the threshold by this factor, so that the fault does not flap. */
 const MARGIN = 1.25
-/** A bootstrap address that fails for a shorter time is not published, because addresses fail while their peers restart. */
+/** A bootstrap address is reported only after failing for this long, because addresses fail briefly while their peers restart. */
 const LASTING_MS = 60_000
-/** An object has recovered from its restarts when it has run this many times longer than it did between any two of them. */
+/** An object has recovered once its uptime is this many times the longest gap between two of its restarts. */
 const RECOVERY_FACTOR = 3
 const LEAST_RECOVERY_MS = 60_000
 
 type Names = Pick<AnnexFields, 'name' | 'formerName'>
 
-/** The host's name, as far as a name of a peer can be like it. `localhost` tells nothing. */
+/** Converts the host name to a valid peer name. Returns undefined if that is impossible, or if the name is just `localhost`. */
 function hostName(): string | undefined {
   const name = hostname()
     .replaceAll(/[^A-Za-z0-9_.-]+/g, '-')
@@ -57,7 +58,11 @@ function hostName(): string | undefined {
   return name === 'localhost' || !peerNameSchema.safeParse(name).success ? undefined : name
 }
 
-/** @param configured null: the host's name @param snapshot the store at the start */
+/**
+ * Returns the peer's current and previous names.
+ * @param configured the configured name, or null to use the host name
+ * @param snapshot the contents of the store at startup
+ */
 export function namesOf(configured: string | null, snapshot: ReadonlyMap<string, unknown>): Names {
   const name = configured ?? hostName()
   const last = snapshot.get(NAME) as Names | undefined
@@ -71,14 +76,14 @@ export interface Room {
   allBytes: number
 }
 
-/** How much room a peer's disk has. @param published the grade that was published last */
+/** Measures and grades the free space on a peer's disk. @param published the grade that was last published */
 export function roomIn(directory: string, published?: Fault['grade']): Room {
   const { bavail, bsize, blocks } = statfsSync(directory)
   const [freeBytes, allBytes] = [bavail * bsize, blocks * bsize]
   return { grade: roomGrade(freeBytes, allBytes, published), freeBytes, allBytes }
 }
 
-/** A grade that was published ends only with some more room than it began with, and begins no earlier for that. */
+/** Grades free space with hysteresis: leaving a published grade takes `MARGIN` times more space than the threshold for entering it. */
 export function roomGrade(freeBytes: number, allBytes: number, published?: Fault['grade']): Room['grade'] {
   const few = Math.max(LEAST_FREE_BYTES, Math.min(FEW_FREE_BYTES, FEW_FREE_SHARE * allBytes))
   if (freeBytes < LEAST_FREE_BYTES * (published === 'bad' ? MARGIN : 1)) return 'bad'
@@ -88,15 +93,15 @@ export function roomGrade(freeBytes: number, allBytes: number, published?: Fault
 /** Restarts of one object at one version. */
 interface Restarts {
   version: number
-  /** Hour since 1970 → number. */
+  /** The number of restarts in each hour, keyed by hours since the Unix epoch. */
   hours: Record<number, number>
   reason: string
-  /** When the last restart was, Unix ms, and the longest time between two restarts. Earlier releases did not store them. */
+  /** The Unix time of the last restart and the longest gap between two restarts, in milliseconds. Earlier releases stored neither. */
   lastAt?: number
   longestGapMs?: number
 }
 
-/** 1, 2, 3, 5, 10, 20, 30, 50, 100 …: the largest that is not above the count. */
+/** Rounds a count down to the series 1, 2, 3, 5, 10, 20, 30, 50, 100 and so on. */
 export function stepOf(count: number): number {
   if (count < 1) return 0
   const unit = 10 ** Math.floor(Math.log10(count))
@@ -106,29 +111,30 @@ export function stepOf(count: number): number {
 export interface OwnAnnexInit {
   core: Peer
   store: Pick<Store, 'commit'>
-  /** The store at the start. */
+  /** The contents of the store at startup. */
   snapshot: ReadonlyMap<string, unknown>
   /** The data directory. */
   directory: string
   log: Logger
   post(event: Event): void
-  /** Settings that do not work. */
+  /** Returns the settings that do not work. */
   problems(): readonly SettingProblem[]
-  /** The time of day, ms. */
+  /** Returns the wall-clock time in milliseconds. */
   now(): number
 }
 
+/** Polls its sources for faults and other fields, and posts them to the core only when they have changed. */
 export class OwnAnnex {
   readonly #init: OwnAnnexInit
   readonly #restarts: Map<string, Restarts>
   readonly #sources: (() => readonly Fault[])[] = []
   readonly #fieldSources: (() => AnnexFields)[] = []
-  /** Key of the store → its value as JSON. */
+  /** The last stored value of each key, as JSON. */
   readonly #remembered = new Map<string, string>()
   #published: AnnexFields
   #posted = ''
   #endPolls: (() => void) | undefined
-  /** Peer → the name that it had at the last poll. */
+  /** The name that each peer had at the last poll. */
   readonly #names = new Map<string, string | undefined>()
 
   constructor(init: OwnAnnexInit) {
@@ -137,7 +143,7 @@ export class OwnAnnex {
     this.#restarts = new Map(Object.entries((init.snapshot.get(RESTARTS) ?? {}) as Record<string, Restarts>))
   }
 
-  /** Written at each start, so that the next one knows whether the peer has another name. */
+  /** The store entry to write at each start, so that the next start can tell whether the peer was renamed. */
   get record(): [key: string, value: Names] {
     const { name, formerName } = this.#published
     return [NAME, { ...(name === undefined ? {} : { name }), ...(formerName === undefined ? {} : { formerName }) }]
@@ -148,14 +154,15 @@ export class OwnAnnex {
     this.#sources.push(source)
   }
 
-  /** Adds a source of further fields, which is polled at the same times. */
+  /** Adds a source of additional annex fields, which is polled together with the faults. */
   addFields(source: () => AnnexFields): void {
     this.#fieldSources.push(source)
   }
 
   /**
-   * Stores a value that reports need after a restart, if it has changed. The peer can do without it, so a full disk is only logged.
-   * @param initial the value that an absent key stands for
+   * Stores a value that reports need after a restart, if it has changed. The value is not essential, so a failed write is only
+   * logged.
+   * @param initial the value to assume if the key is absent
    */
   remember(key: string, value: unknown, initial: unknown): void {
     const { store, snapshot, log } = this.#init
@@ -166,12 +173,15 @@ export class OwnAnnex {
     if (kept instanceof Refusal) log.warn({ key, reason: kept.message }, 'a value for the reports is not stored')
   }
 
-  /** Notes what an event for the core says of an object's health. */
+  /** Updates an object's health from an event that is posted to the core. */
   note(event: Event): void {
     if (event.type === 'died') this.#onDied(event)
   }
 
-  /** A full disk is published by itself; every other end of a process counts, for a version that leaks may be killed from outside. */
+  /**
+   * Counts a restart, unless a full disk caused it, which is reported separately. Kills from outside count too, because a
+   * memory leak may provoke them.
+   */
   #onDied({ object, attempt, again, reason }: Extract<Event, { type: 'died' }>): void {
     const current = this.#init.core.objects.get(object)?.state.current
     if (again === true || current == null || current.attempt !== attempt) return
@@ -242,7 +252,7 @@ export class OwnAnnex {
     return found.length === 0 ? undefined : Object.fromEntries(found)
   }
 
-  /** The figure that was published stays until the count has left its step, or has fallen to half of it. */
+  /** Returns the restart fields. The published count changes only when the real count reaches a higher step or falls to half of it. */
   #restartsOf(
     object: string,
     version: number,
@@ -262,7 +272,7 @@ export class OwnAnnex {
     return { restarts: stepOf(count), ...(known.reason === '' ? {} : { reason: known.reason }), ...recovery }
   }
 
-  /** The worst first, because the annex may not have room for all of them. */
+  /** Returns the faults with the most severe first, because the annex may not have room for all of them. */
   #faults(): Fault[] {
     const { core, problems, now } = this.#init
     const clock = core.clockProblem
@@ -283,7 +293,7 @@ export class OwnAnnex {
       .sort((a, b) => Number(b.grade === 'bad') - Number(a.grade === 'bad'))
   }
 
-  /** Figures in the text of a fault, such as how far a clock is off, change all the time. */
+  /** Keeps the published fault if only its numbers differ, because figures such as a clock offset change constantly. */
   #keepUnchanged(fault: Fault): Fault {
     const plain = ({ text }: Fault): string => text.replaceAll(/\d+/g, '#')
     const published = this.#published.faults?.find(({ kind, grade }) => kind === fault.kind && grade === fault.grade)
@@ -308,7 +318,7 @@ export class OwnAnnex {
     return [{ kind: 'disk', grade, text, ...(freeBytes < FULL_BYTES ? { fields: { full: true } } : {}) }]
   }
 
-  /** Operators who look for a peer under its old name find the new one in the log. */
+  /** Logs renamed peers, so that operators who search the log for the old name find the new name. */
   #noteNames(): void {
     const { core, log } = this.#init
     for (const { record } of core.view.all()) {

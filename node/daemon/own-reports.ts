@@ -1,4 +1,4 @@
-/** Connects the parts of the daemon that know of a problem to the annex, so that the problem shows at every peer (SPEC C50). */
+/** Feeds alarms, listener use and lost peers into this peer's annex, so that every peer can show them (SPEC C50). */
 import { splitReason } from '../../src/errors.ts'
 import type { LostPeer } from '../../src/overlay/protocol/annex.ts'
 import { recentAlarms } from '../operator/host-problems.ts'
@@ -9,7 +9,7 @@ import type { Monitors } from './monitors.ts'
 import type { Resources } from './resources.ts'
 import type { RunningCore } from './running-core.ts'
 
-/** Keys of the store. */
+/** Store keys. */
 const LOST_PEERS = 'lost-peers'
 const LISTENER_USE = 'listener-use'
 

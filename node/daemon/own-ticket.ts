@@ -25,10 +25,10 @@ export async function readTicket(path: string, fix = FIX): Promise<string> {
   return (await readFile(path, 'utf8').catch(unreadable(`--ticket ${path}`, fix))).trim()
 }
 
-/** Labels and classes with which this peer takes part: those of its configuration, within the bounds of its ticket. */
+/** The labels and classes that this peer uses: the configured values, within the limits of its ticket. */
 export type Entitlement = Pick<Configuration, 'labels' | 'classes'> & { ticket?: string }
 
-/** In a private fleet. @throws Refusal NotAdmitted, with the fix, unless a ticket names this peer */
+/** Returns the entitlement of a peer in a private fleet. @throws Refusal NotAdmitted if the peer has no ticket */
 export async function entitlementOf(configuration: Configuration, trust: Trust, peer: string): Promise<Entitlement> {
   const { labels, classes, ticket: path } = configuration
   const fix = `have an operator make one ("upstart admit ${peer}")`
@@ -36,7 +36,7 @@ export async function entitlementOf(configuration: Configuration, trust: Trust, 
     const why = `this fleet is private, and peer ${peer} has no ticket`
     throw new Refusal('NotAdmitted', why, { fix: `${fix} and give it with --ticket FILE` })
   }
-  // Only here does an operator learn the id of a peer that has never run.
+  // The fix includes the peer id, because an operator has no other message from which to learn the id of a new peer.
   const ticket = await chooseTicket(path, configuration.data, fix, (text) => {
     const opened = trust.openTicket(text)
     checkTicket(opened, { peer, labels, objects: classes ?? [] })
@@ -45,7 +45,7 @@ export async function entitlementOf(configuration: Configuration, trust: Trust, 
   return { labels: { ...ticket.labels, ...labels }, classes: classes ?? ticket.classes, ticket: ticket.text }
 }
 
-/** The ticket to show before the stored roots can be read, as during the repair of a store. Its signature is not verified. */
+/** Returns the ticket to present before the stored roots can be read, as during store repair. Its signature is not verified. */
 export async function readNewestTicket(path: string, data: string): Promise<string> {
   const parse = (text: string): Ticket => {
     const { content, expires } = parseTicket(Buffer.from(text))
@@ -55,8 +55,9 @@ export async function readNewestTicket(path: string, data: string): Promise<stri
 }
 
 /**
- * Of the configured and the delivered ticket, the newest one that has not expired, or else the newest one.
- * @throws Refusal that of the configured ticket, if neither is valid
+ * Chooses between the configured and the delivered ticket. It prefers the newest unexpired ticket, and otherwise takes the
+ * newest.
+ * @throws Refusal the configured ticket's error, if neither ticket is valid
  */
 async function chooseTicket(path: string, data: string, fix: string, open: (text: string) => Ticket): Promise<Ticket> {
   const paths = [path, ...[deliveredTicketFile(data)].filter((file) => existsSync(file))]
@@ -73,16 +74,16 @@ async function chooseTicket(path: string, data: string, fix: string, open: (text
   return chosen
 }
 
-/** Reads the ticket's file again while the peer runs. */
+/** Polls the ticket file for changes while the peer is running. */
 export class TicketFile {
   readonly #path: string
   readonly #renewed: (ticket: string) => void
   #last: string
   #endPolls: (() => void) | undefined
-  /** Text of the file, or why it cannot be read. */
+  /** The contents of the file, or the error from reading it. */
   content: string | Refusal
 
-  /** @param renewed called with each new content */
+  /** @param renewed called whenever the contents change */
   constructor(path: string, known: string, renewed: (ticket: string) => void) {
     this.#path = path
     this.#renewed = renewed

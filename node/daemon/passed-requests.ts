@@ -1,8 +1,8 @@
-/** HTTP requests that pass through connections to the process of an object (SPEC Y8, Y9). The process stops after they have ended. */
+/** Tracks the HTTP requests that are passed directly to an object's process, so that they can finish before it stops (SPEC Y8, Y9). */
 import { setTimeout as delay } from 'node:timers/promises'
 import type { PassedRequest } from '../http/gateway/passthrough.ts'
 
-/** Pause between two looks for clients that stand still. */
+/** The interval between checks for stalled clients during a drain. */
 const POLL_MS = 50
 
 export class PassedRequests {
@@ -18,7 +18,7 @@ export class PassedRequests {
     if (this.#running.size === 0) this.#drained?.()
   }
 
-  /** Waits until all have ended, at most `boundMs`, and cuts the others. @returns how many were cut */
+  /** Waits up to `boundMs` for all requests to finish, and aborts the rest. Returns the number of aborted requests. */
   async drain(boundMs: number): Promise<number> {
     const end = performance.now() + boundMs
     const drained = new Promise<void>((resolve) => {

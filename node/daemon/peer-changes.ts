@@ -1,6 +1,6 @@
 import type { CallSignal } from '../encoding/call.ts'
 
-/** A bounded wait for a state of the core, which is checked after each of its steps. */
+/** A pending wait for a condition on the core's state. The condition is checked after each step. */
 interface Waiter {
   poll(): boolean
   end(): void
@@ -9,6 +9,7 @@ interface Waiter {
 /** Watchers are called at most this often. */
 const WATCH_MS = 500
 
+/** Lets other components wait for, or subscribe to, changes in the core's state. */
 export class PeerChanges {
   readonly #waiters = new Set<Waiter>()
   readonly #watchers = new Set<() => void>()
@@ -45,13 +46,13 @@ export class PeerChanges {
     })
   }
 
-  /** Calls back after steps of the core, at most twice a second. Returns a function that ends it. */
+  /** Calls `changed` after steps of the core, at most twice a second. Returns a function that unsubscribes. */
   watch(changed: () => void): () => void {
     this.#watchers.add(changed)
     return () => this.#watchers.delete(changed)
   }
 
-  /** Number of steps of the core. Values read from the core are valid until it changes. */
+  /** A counter that increases with each step of the core. Values read from the core stay valid until the counter changes. */
   get steps(): number {
     return this.#steps
   }

@@ -1,6 +1,6 @@
 /**
- * `upstart-peer` as a process: what it prints when it cannot start (SPEC C1), what it reports to systemd (SPEC J5), and
- * which unhandled rejections do not end it (SPEC N6).
+ * Process-level concerns of `upstart-peer`: startup error messages (SPEC C1), systemd notifications (SPEC J5), and the
+ * unhandled rejections that it tolerates (SPEC N6).
  */
 
 import { execFile } from 'node:child_process'
@@ -10,17 +10,17 @@ import type { Problem } from '../config/setting-problems.ts'
 import { blamingDisk } from '../os/system-errors.ts'
 
 export interface StartupError {
-  /** One line with cause and fix; for a defect of this program, the stack. */
+  /** One line with the cause and the fix, or a stack trace if the error is a bug in this program. */
   text: string
   code: 1 | 2 | 3
 }
 
-/** What a start was doing when it failed. */
+/** The stage that startup had reached when it failed. */
 export type StartupStage = 'configuration' | 'host'
 
 /**
- * A supervisor starts the peer again after 1, since whatever the host lacks (an address, a disk, a port, rights) may come. It need not
- * after 2, which only an edit of the configuration changes, and 3.
+ * Exit code 1 means that a restart may help, because the host may yet get the missing address, disk, port or permission. A
+ * service manager need not restart the peer after 2 (invalid configuration) or 3 (join timeout).
  */
 function exitCodeOf(name: RefusalName, stage: StartupStage): 1 | 2 | 3 {
   if (name === 'NotJoined') return 3
@@ -45,7 +45,7 @@ export function startupErrorOf(thrown: unknown, stage: StartupStage): StartupErr
   }
 }
 
-/** @param obstacle why lines of the log cannot be written at present */
+/** @param obstacle the reason why the log cannot be written, or undefined if it can */
 export function logProblems(obstacle: string | undefined): Problem[] {
   if (obstacle === undefined) return []
   const cause = `lines of this peer's log are dropped: ${obstacle}`
@@ -56,13 +56,13 @@ const NOTIFIER = 'systemd-notify'
 const NOTIFY_TIMEOUT_MS = 10_000
 
 /**
- * Reports to systemd that the peer serves, and from then on that it is alive. Node has no datagram sockets of the kind that
- * systemd listens on, so each notice is sent by `systemd-notify`, which every host with systemd has.
+ * Tells systemd that the peer is ready, and then sends watchdog notifications. Node does not support the Unix datagram sockets
+ * that systemd uses, so each notification is sent by `systemd-notify`, which is part of systemd.
  */
 export function notifySystemd(environment: NodeJS.ProcessEnv, status: string, log: Logger): void {
   if (!environment['NOTIFY_SOCKET']) return
   notify(environment, log, '--ready', `--status=${status}`)
-  // Two notices per watchdog period, so that one may be late.
+  // Send two notifications per watchdog period, so that one late notification does no harm.
   const everyMs = Number(environment['WATCHDOG_USEC'] ?? 0) / 1000 / 2
   if (everyMs > 0) setInterval(() => notify(environment, log, 'WATCHDOG=1'), everyMs).unref()
 }
@@ -80,7 +80,7 @@ function notify({ NOTIFY_SOCKET, PATH }: NodeJS.ProcessEnv, log: Logger, ...noti
       if (error !== null) failed(error)
     })
   } catch (error) {
-    // A lack of memory is thrown; other failures to start the program are passed to the callback.
+    // `execFile` throws when memory runs out. It passes other spawn errors to the callback.
     failed(error)
   }
 }
@@ -91,8 +91,8 @@ export interface Rejections {
 }
 
 /**
- * A stream of libp2p that ends while it is being closed rejects with the event of its end. The session has received that event
- * already, so the daemon only logs it. Any other unhandled rejection is a defect, and ends the process as it does by default.
+ * If a libp2p stream ends while it is being closed, it rejects with its close event. The session has already received that
+ * event, so the daemon only logs it. Any other unhandled rejection is a bug, and crashes the process as usual.
  */
 export function tolerateStreamRejections(rejections: Rejections, report: (event: string) => void): void {
   rejections.on('unhandledRejection', (reason) => {

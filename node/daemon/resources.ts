@@ -1,4 +1,4 @@
-/** The lowest layer of the daemon: the options of a peer, and what it opens with them on its host. */
+/** The bottom layer of the daemon. It opens a peer's store, key, bundles, process host and network. */
 import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
@@ -30,26 +30,29 @@ export interface PeerOptions extends Configuration {
   /** Contents of the configuration's `root` file. */
   rootBytes: Uint8Array
   log: Logger
-  /** Where each value of the configuration comes from. @default nowhere: values are named as options */
+  /** The origin of each configuration value. @default messages refer to values by their option names */
   sources?: Sources
   /** The configuration file, which the peer reads again when it changes. @default none */
   source?: ConfigurationSource | undefined
-  /** Start although the port of a --gateway or --proxy is taken, or the address of a listener is missing, and listen there later. @default false */
+  /** Whether to start, and retry later, if a listener's address is missing or a --gateway or --proxy port is in use. @default false */
   awaitsPorts?: boolean
-  /** Another host than child processes. */
+  /** Runs objects in this host instead of in child processes. */
   host?: Host
-  /** Further checks, whose problems are reported with those of the settings. */
+  /** Additional checks, whose problems are reported together with problems in the settings. */
   checks?: readonly Check[]
-  /** The peer has failed, or cannot start an object, and is closing. @default the error is thrown, and ends the process */
+  /**
+   * Called when the peer is closing because it has failed or cannot start an object.
+   * @default the error is thrown and crashes the process
+   */
   failed?(error: unknown): void
-  /** The peer has left the fleet and is closing. */
+  /** Called when the peer is closing because it has left the fleet. */
   left?(): void
 }
 
 export interface Resources {
   readonly options: PeerOptions
   readonly store: Store
-  /** The store at the start. */
+  /** The contents of the store at startup. */
   readonly snapshot: ReadonlyMap<string, unknown>
   readonly trust: Trust
   readonly key: PeerKey
@@ -65,7 +68,7 @@ export interface Resources {
   readonly metering: Libp2pMetrics | undefined
 }
 
-/** Closes resources in the reverse order of their opening, each once. */
+/** Closes resources in the reverse order in which they were opened. Each resource is closed only once. */
 export class CloseStack {
   readonly #closers: (() => Promise<void> | void)[] = []
 
@@ -83,12 +86,13 @@ export class CloseStack {
 }
 
 /**
- * @param opened receives each resource as soon as it is open, the store first. The caller closes it, also after a failure.
+ * @param opened receives each resource as soon as it is open, starting with the store. The caller must close it, even on
+ * failure.
  * @throws Refusal
  */
 export async function openResources(options: PeerOptions, opened: CloseStack): Promise<Resources> {
   const { data, labels, classes, log } = options
-  // Runs while the rest starts. A failure is reported by the `await` below.
+  // Probe the sandbox concurrently with the rest of startup. The `await` below reports any failure.
   const probedSandbox = sandboxOf(options.sandbox)
   probedSandbox.catch(() => undefined)
 
@@ -102,7 +106,7 @@ export async function openResources(options: PeerOptions, opened: CloseStack): P
   })
   opened.push(() => bundles.close())
   await mkdir(join(data, 'objects'), { recursive: true })
-  // The key and the new directories must have durable names before other data depends on them.
+  // Make the directory entries of the key and the new directories durable before other data depends on them.
   syncNow(data)
 
   const host = options.host ?? (await openProcessHost(options))
@@ -110,7 +114,7 @@ export async function openResources(options: PeerOptions, opened: CloseStack): P
   const { network, listening, metering } = await openNetwork(options, { store, key, trust }, opened)
 
   const sandbox = await probedSandbox
-  // A sandbox that is installed and does not work is reported with the settings.
+  // A sandbox that is installed but does not work is reported as a settings problem instead.
   if (options.sandbox === 'auto' && sandbox.bwrap === null && !sandbox.isInstalled)
     log.info({ reason: sandbox.reason }, 'the code of upgrades is not confined')
   return {
@@ -133,7 +137,7 @@ export async function openResources(options: PeerOptions, opened: CloseStack): P
 
 type PeerStore = Pick<Resources, 'store' | 'key' | 'trust'>
 
-/** The store, repaired if it is damaged, with the key and the roots that belong to it. */
+/** Opens the store, repairs it if it is damaged, and loads the peer's key and trust roots. */
 async function openPeerStore(options: PeerOptions, opened: CloseStack): Promise<PeerStore> {
   const { data, rootBytes, ticket, log } = options
   const given = openTrust(rootBytes)
@@ -191,7 +195,7 @@ async function openNetwork(
     ? (await import('../network/libp2p-metrics.ts')).createLibp2pMetrics()
     : undefined
   const listening = await Listening.of({ ...options, peer: key.peer, isPrivate: trust.isPrivate, store })
-  // In an open fleet only members of one group relay for each other, unless the operator says more.
+  // By default, a peer of an open fleet relays only for members of its own group.
   const isRelay = options.relay ?? (trust.isPrivate || options.group !== null)
   const network = await createNetwork({
     key,

@@ -1,6 +1,6 @@
 /**
- * How an operator returns a peer that has left its fleet (SPEC O12, C30): in its store while it is stopped, else by a file that asks
- * the running daemon.
+ * Brings a peer that has left its fleet back into it (SPEC O12, C30). If the peer is stopped, its store is changed directly. If
+ * it is running, a request file asks the daemon to rejoin.
  */
 import { existsSync } from 'node:fs'
 import { setTimeout as pause } from 'node:timers/promises'
@@ -14,12 +14,12 @@ import { changeStopped } from '../relocation/export/stopped-peer.ts'
 import { checkPeerExists, returnRequestFile } from '../store/data-directory.ts'
 
 const POLL_MS = 500
-/** The daemon answers within one poll and one commit. */
+/** The timeout for the daemon's response, which normally takes one poll and one commit. */
 const ANSWER_MS = 15_000
 
 /**
- * Calls `join` once a return is requested. The request is removed at the next poll, when the return is durable.
- * @returns how to stop watching
+ * Calls `join` when a return is requested. The request is removed at the next poll, by which time the return is durable.
+ * @returns a function that stops watching
  */
 export function watchReturn(data: string, join: () => void): () => void {
   let hasJoined = false
@@ -36,7 +36,7 @@ export function watchReturn(data: string, join: () => void): () => void {
   return () => clearInterval(timer)
 }
 
-/** Removes a request that was carried out, or that reached a peer which had not left. */
+/** Removes a request that has been carried out, or that was sent to a peer which had not left. */
 export function dropReturnRequest(data: string): void {
   if (!existsSync(returnRequestFile(data))) return
   removeFile(returnRequestFile(data))
@@ -44,9 +44,9 @@ export function dropReturnRequest(data: string): void {
 }
 
 /**
- * Returns a peer to its fleet. A stopped peer is changed in its store. A running daemon owns the store, so it is asked by a file
- * in the data directory, which it removes when it has joined.
- * @param isChecked refuse if services may have changed its data elsewhere since it left
+ * Returns a peer to its fleet. A running daemon owns the store, so it is asked through a request file, which it removes once it
+ * has joined.
+ * @param isChecked whether to refuse if services may have changed the peer's data elsewhere since it left
  * @throws Refusal Usage if the peer has not left
  */
 export async function returnPeer(data: string, isChecked = true): Promise<'joined' | 'stopped'> {

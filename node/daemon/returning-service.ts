@@ -1,6 +1,7 @@
 /**
- * Clients of a service that takes its data back (SPEC Z7). The listeners of the class stay open until the service needs their port, and
- * requests wait there. When it listens they reach it, as if they had come a moment later.
+ * Forwards waiting requests to a service that takes its data back when an adoption is undone (SPEC Z7). The listeners of the
+ * class stay open and hold requests until the service needs the port. Once the service is listening, the held requests are
+ * passed to it.
  */
 import { connect, type Socket } from 'node:net'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -8,16 +9,17 @@ import type { Place } from '../config/http-address.ts'
 import type { Service } from '../http/gateway/passthrough.ts'
 import { isPortTaken } from '../os/listening-ports.ts'
 
-/** Bounds on the start of the service, and on the time for requests that waited for it. */
+/** Time limits for the service to start, and for the held requests to be forwarded afterwards. */
 const [START_MS, ANSWERS_MS] = [60_000, 60_000]
 const POLL_MS = 10
 const ANY_ADDRESS: ReadonlySet<string> = new Set(['0.0.0.0', '::'])
 
 /**
- * - `stopping`: the peer has the port;
- * - `starting`: the service is about to take it;
- * - `back`: the service answers;
- * - `over`: it has not started in time, or all requests have had theirs.
+ * The steps of the handover:
+ * - `stopping`: the peer still holds the port.
+ * - `starting`: the service is about to take the port.
+ * - `back`: the service is listening.
+ * - `over`: the service did not start in time, or the time for forwarding requests has passed.
  */
 type Step = 'stopping' | 'starting' | 'back' | 'over'
 
@@ -29,7 +31,10 @@ export class ReturningService implements Service {
     return this.#step
   }
 
-  /** The listeners are closed. Resolves when the service has taken the port, or will not. @param place undefined: it has none */
+  /**
+   * Called once the listeners are closed. Resolves when the service has taken the port, or the wait has timed out.
+   * @param place the service's address, or undefined if it has none
+   */
   async start(place: Place | undefined): Promise<void> {
     this.#step = place === undefined || 'path' in place ? 'over' : 'starting'
     this.#place = place
@@ -47,16 +52,16 @@ export class ReturningService implements Service {
 
   async connect(): Promise<Socket> {
     const { host, port } = this.#place as { host: string; port: number }
-    // By default node takes a pause of this process, or a connection that `adopt --hold` delays, for an address that does not answer.
+    // With Node's default timeout, a pause of this process or a connection delayed by `adopt --hold` looks like a dead address.
     const patient = { autoSelectFamilyAttemptTimeout: 10_000 }
     const socket = connect({ host: ANY_ADDRESS.has(host) ? 'localhost' : host, port, ...patient })
-    // The caller is the first to read it.
+    // Pause the socket, so that no data is consumed before the caller reads it.
     socket.pause()
     await new Promise<void>((resolve, reject) => socket.once('connect', resolve).once('error', reject))
     return socket
   }
 
-  /** Requests to it are not counted: no version of the class answers them. */
+  /** These requests are not counted, because no version of the class serves them. */
   begin(): undefined {}
   end(): void {}
 }

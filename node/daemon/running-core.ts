@@ -1,6 +1,6 @@
 /**
- * The core of a peer with the event loop that runs it. Higher layers read the core and post events to the loop. The loop knows none of
- * them: it makes upcalls, to which they subscribe.
+ * Creates a peer's core and the event loop that drives it. Higher layers read the core's state and post events to the loop. The
+ * loop does not know about those layers; it emits upcalls, to which they subscribe.
  */
 
 import { randomBytes } from 'node:crypto'
@@ -20,25 +20,25 @@ import { namesOf } from './own-annex.ts'
 import { PeerChanges } from './peer-changes.ts'
 import type { Resources } from './resources.ts'
 
-/** All that a layer of the daemon passes to a higher one. Subscribers are called at once, in the order of the layers. */
+/** The events that a layer of the daemon emits to higher layers. Subscribers are called synchronously, from the lowest layer up. */
 export interface Upcalls {
-  /** A batch of events has ended, and the state of the core may have changed. */
+  /** A batch of events has been processed, and the state of the core may have changed. */
   settled: []
   /** The core has a command for the process of an object. */
   run: [command: HostCommand]
-  /** The core needs an event when the load crosses one of these, in calls a second. */
+  /** The core wants an event whenever the load crosses one of these thresholds, in calls per second. */
   watchLoad: [thresholds: readonly number[]]
-  /** A dial of the core has ended; `error` says why there is no session. */
+  /** A dial requested by the core has finished. `error` is set if it failed. */
   dialled: [peer: string, addresses: readonly string[], error?: unknown]
-  /** Another process signs records with this peer's key; these are the addresses in them. */
+  /** Another process signs records with this peer's key. The addresses come from those records. */
   contested: [addresses: readonly string[]]
-  /** Another process with this identity, at these addresses, serves in place of this one. */
+  /** This process has yielded to another process with the same identity, which has these addresses. */
   withdrawn: [reason: string, duplicates: readonly string[]]
-  /** An object has to start, and would run another release. */
+  /** An object has to start, but the files of `upstart-peer` have been replaced by a different release. */
   replaced: [reason: string]
   /** This peer has left its fleet. */
   left: []
-  /** The core or its store failed, and the loop has ended. */
+  /** The core or its store has failed, and the loop has stopped. */
   failed: [error: unknown]
 }
 
@@ -49,7 +49,7 @@ export interface RunningCore {
   readonly changes: PeerChanges
   readonly logs: Logs
   post(event: Event): void
-  /** The time of day by which this peer acts, Unix ms. */
+  /** Returns the wall-clock time that this peer acts on, as Unix time in milliseconds. */
   now(): number
 }
 
@@ -100,10 +100,7 @@ function peerInit({ options, snapshot, network, key, entitlement, sandbox }: Res
   }
 }
 
-/**
- * Passes what happens on the network to the core.
- * @param relaysForAll else for members of the own group only
- */
+/** Forwards network events to the core. @param relaysForAll whether to relay for all admitted peers, or only for this peer's group */
 export function networkHandlers({ core, post }: RunningCore, relaysForAll: boolean): NetworkHandlers {
   const isInOwnGroup = (peer: string): boolean => {
     const members = core.members()
@@ -117,7 +114,7 @@ export function networkHandlers({ core, post }: RunningCore, relaysForAll: boole
     relaysFor: (peer) => core.admission.admits(peer) && (relaysForAll || isInOwnGroup(peer)),
     validate: (topic, bytes, from) => {
       const verdict = core.judge(topic, bytes)
-      // Gossip does not forward it, but the core must see it: the sender may have newer roots.
+      // Gossip drops an ignored message, but the core must still see it, because the sender may have newer trust roots.
       if (verdict === 'ignore') post({ type: 'published', from, topic, bytes })
       return verdict
     },

@@ -1,19 +1,19 @@
 /**
- * Counts what the objects of this peer serve (SPEC S24, Y25): calls of methods, HTTP requests on every path, and connections to the
- * `ports` of a server. Each is counted once, by the version that its client named and the version that ran. The same counts feed the
- * guards, `status` and the metrics, so these cannot disagree about what a failure is.
+ * Counts the traffic that this peer's objects serve: method calls, HTTP requests, and connections to a server's `ports` (SPEC
+ * S24, Y25). Each is counted once, under the version that the client requested and the version that was running. The guards,
+ * `status` and the metrics all use these counts, so they always agree on what is a failure.
  */
 import { CallError, type CallErrorName } from '../../src/errors.ts'
 import { type CallCounter, isCancellation } from '../calls/call-counter.ts'
 import { DURATION_BOUNDS_MS, type ServedCount } from '../operator/served-counts.ts'
 
-/** The process of an object that runs a version. */
+/** Identifies the process that serves an object. */
 interface Served {
   readonly attempt: number
   readonly version: number
 }
 
-/** Outcomes that count as failures of the object. Declared refusals and faults of callers do not. */
+/** The errors that count as failures of the object. Declared refusals and caller mistakes do not count. */
 const FAULTS: ReadonlySet<string> = new Set<CallErrorName>([
   'ApplicationError',
   'OutcomeUnknown',
@@ -21,13 +21,13 @@ const FAULTS: ReadonlySet<string> = new Set<CallErrorName>([
   'DeadlineExceeded'
 ])
 
-/** Whether an HTTP status is a failure of the version that the object runs. */
+/** Returns true if an HTTP status counts as a failure for the version that the object is running. */
 export type IsFailure = (object: string, status: number) => boolean
 
 export interface ServedCallsInit {
   metrics: { onCallEnded(object: string, attempt: number, error: unknown, durationMs?: number): void }
   isFailure: IsFailure
-  /** The time of day, ms. */
+  /** Returns the wall-clock time in milliseconds. */
   now(): number
 }
 
@@ -35,17 +35,17 @@ type Totals = Omit<ServedCount, 'lastCallAt'> & { lastCallMs: number }
 
 export class ServedCalls {
   readonly #init: ServedCallsInit
-  /** By object, called version and running version. */
+  /** Keyed by object, requested version and running version. */
   readonly #totals = new Map<string, Totals>()
   readonly #counters = new WeakMap<Served, Map<number, CallCounter>>()
-  /** The attempt that has served last, by object. */
+  /** For each object, the attempt that served most recently. */
   readonly #attempts = new Map<string, number>()
 
   constructor(init: ServedCallsInit) {
     this.#init = init
   }
 
-  /** The totals since the start of this peer. */
+  /** Returns the totals since this peer started. */
   counts(): ServedCount[] {
     return [...this.#totals.values()]
       .filter(({ lastCallMs }) => lastCallMs > 0)
@@ -75,7 +75,7 @@ export class ServedCalls {
   #createCounter(object: string, { attempt, version: running }: Served, version: number): CallCounter {
     const { metrics, isFailure, now } = this.#init
     const totals = this.#totalsOf(object, version, running)
-    // Creating an error takes longer than passing a response on.
+    // Cache the errors, because creating an error takes longer than forwarding a response.
     const failures = new Map<number, CallError>()
     return {
       count: (error, durationMs) => {

@@ -1,8 +1,9 @@
 /**
- * One attempt to upgrade to a version of a server, until its commit (SPEC X3, X7). Everything that can be found out while the old version
- * runs is found out then: whether the ports are free, and, if the data stays in place, whether `check` passes.
+ * One attempt to upgrade a server, up to the commit (SPEC X3, X7). As much as possible is verified while the old version is
+ * still running: that the ports are free and, if the data stays in place, that `check` passes.
  *
- * An attempt with a migration makes its new state like any other attempt. One without a migration has no directory of its own.
+ * An attempt with a migration builds its new state like any other attempt. An attempt without a migration reuses the existing
+ * directory.
  */
 import type { HookName } from '../../src/upgrade/server-recipe.ts'
 import { NotStarted, type ObjectProcess } from '../host-protocol/host.ts'
@@ -15,11 +16,11 @@ import type { Attempt, OldState, UpgradeAttempt, Versions } from './upgrade-atte
 
 export interface ServerAttemptInit {
   number: number
-  /** How the new state is made: by an ordinary attempt, or not at all, because the directory of an earlier attempt is kept. */
+  /** Either an ordinary attempt that builds the new state, or the number of the earlier attempt whose directory is reused. */
   state: { migration: UpgradeAttempt } | { inPlace: number; warm(): Promise<ServerProcess> }
-  /** Why the ports of the new version could not be used; undefined if they can. */
+  /** Returns the reason why the new version's ports cannot be used, or undefined if they can. */
   checkPorts(old: Running): Promise<string | undefined>
-  /** Starts the process for `leader` and `beforeStop`; undefined if the version has neither. */
+  /** Starts the process for the `leader` and `beforeStop` hooks. Undefined if the version has neither hook. */
   openHooks: ((old: Running, staged: StagedFiles | undefined) => Promise<ServerChannel>) | undefined
 }
 
@@ -73,7 +74,7 @@ export class ServerAttempt implements Attempt {
     this.#warming ??= state.warm()
     const process = await this.#warming
     if (this.#process === undefined)
-      // A process that was killed while it waited for its turn must not be committed to.
+      // Forget the process if it is killed while waiting for its turn, so that the upgrade never commits to a dead process.
       void process.ended.then(() => {
         this.#warming = this.#process = undefined
       })
@@ -93,7 +94,7 @@ export class ServerAttempt implements Attempt {
     return this.#hooks
   }
 
-  /** Runs a hook of the new version against the old one. */
+  /** Runs a hook of the new version against the running old version. */
   async runHook(old: Running, name: HookName): Promise<HookResult> {
     const channel = await this.#openHooks(old, await this.#stageInPlace())
     return await channel.run(name)
@@ -116,7 +117,7 @@ export class ServerAttempt implements Attempt {
   interrupt(): void {
     this.#isAbandoned = true
     this.#migration?.interrupt()
-    // A check may hang, and the command that waits for it has to end.
+    // Kill the process, because its check may be hanging and would block the command that waits for it.
     void this.process?.kill('the attempt was abandoned')
   }
 

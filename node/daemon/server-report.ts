@@ -1,6 +1,7 @@
 /**
- * `servers.json` in the data directory (SPEC X18): the state of each server of the peer, for `upstart ready` and `upstart doctor` on its host.
- * These commands need neither a port nor a ticket that way. The file names the process that wrote it, because it outlives a crash.
+ * Writes and reads `servers.json` in the data directory (SPEC X18). The file holds the state of each server on this peer, so
+ * `upstart ready` and `upstart doctor` need neither a port nor a ticket. It identifies the process that wrote it, because it is
+ * left behind after a crash.
  */
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -13,13 +14,13 @@ import { startTimeOf } from '../os/processes.ts'
 
 const FILE = 'servers.json'
 
-/** When a process started, without the boot id. In a system container the peer's unit sees another boot id than a shell does. */
+/** Returns the start time of a process without the boot id. In a system container, the peer's unit and a shell see different boot ids. */
 export const startOf = async (pid: number): Promise<string | null> =>
   (await startTimeOf(pid))?.split('/').at(-1) ?? null
 
 export interface ReportedServer
   extends Pick<ObjectRecord, 'version' | 'target' | 'phase' | 'serving' | 'reason' | 'why'> {
-  /** Both sides of the `ports` of its present version and of its next version. */
+  /** The outer and inner port numbers from the `ports` of the current and the next version. */
   ports: number[]
 }
 
@@ -75,13 +76,13 @@ export class ServerReportFile {
   #write(report: ServerReport): void {
     const text = `${JSON.stringify(report)}\n`
     if (text === this.#written) return
-    // Not synced: after a power cut the report is out of date in any case.
+    // The write is not synced, because the report is stale after a power failure anyway.
     writeAtomically(this.#file, text, { mode: 0o600, isDurable: false })
     this.#written = text
   }
 }
 
-/** @returns undefined if the peer has never had a server. `isCurrent` says whether the process that wrote the report still runs. */
+/** Returns the report, or undefined if the peer has never had a server. `isCurrent` is true if its writer is still running. */
 export async function readServerReport(data: string): Promise<(ServerReport & { isCurrent: boolean }) | undefined> {
   if (!existsSync(join(data, FILE))) return undefined
   const text = readFileSync(join(data, FILE), 'utf8')

@@ -1,4 +1,4 @@
-/** Which peers host a class and which versions they serve, from the records that this peer holds (SPEC N12). */
+/** Looks up which peers host a class and which versions they serve, using the records that this peer holds (SPEC N12). */
 import { Refusal } from '../../src/errors.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
 import { hasLeft, type PeerRecord } from '../../src/overlay/protocol/record.ts'
@@ -7,7 +7,7 @@ import type { CallTarget } from '../../src/versions/author-api.ts'
 import type { Candidate } from '../calls/router.ts'
 import { absence, type KnownClass } from '../calls/router.ts'
 
-/** Peers of the target that host the class, this one included. Versions that a call would start count as served. */
+/** Returns the peers that match `to` and host the class, including this peer. A version counts as served if a call would start it. */
 export function candidates(
   peer: Peer,
   className: string,
@@ -24,7 +24,7 @@ export function candidates(
     if (typeof to === 'object' && 'peer' in to && to.peer !== record.peer) continue
     if (typeof to === 'object' && 'group' in to && to.group !== record.group) continue
     if (hasLeft(record)) continue
-    // The view has the own record as it was last sent.
+    // Read this peer's live state, because the view holds its record only as last published.
     const hosted = (record.peer === peer.id ? peer.objectRecords : record.objects)[object]
     if (hosted === undefined || hosted.version === 0) continue
     const next = schema.next(object, hosted.version)
@@ -32,7 +32,7 @@ export function candidates(
     found.push({
       peer: record.peer,
       addresses: [...peer.dialAddresses(record.peer)],
-      // After the commit the object answers the calls that waited, before the core receives that it serves.
+      // After the commit, the object already serves the queued calls before the core learns that it is serving.
       serving: hosted.serving || hosted.phase === 'activating',
       serves: [hosted.lowest, highest]
     })
@@ -41,8 +41,9 @@ export function candidates(
 }
 
 /**
- * This peer, where it will host the object and has no state of it yet. Its calls wait for that: each peer may have a state of its
- * own, so what they wrote elsewhere would be missing here. It has none either while that goes back to a service.
+ * Returns this peer as the only candidate if it is going to host the object but has no state for it yet, or if the state is
+ * being returned to a service. Calls then wait here. Each peer may have its own state, so writes sent elsewhere would be
+ * missing on this peer.
  */
 function ownToCome(peer: Peer, object: string, to: NonNullable<CallTarget['to']>): Candidate | undefined {
   const isAddressed = to === 'any' || ('peer' in to && to.peer === peer.id)
@@ -53,7 +54,10 @@ function ownToCome(peer: Peer, object: string, to: NonNullable<CallTarget['to']>
   return { peer: peer.id, addresses: [], serving: false, serves: [0, 0] }
 }
 
-/** Whether another member of this peer's group serves an object, as far as is known: records of dead members stay. */
+/**
+ * Returns true if another member of this peer's group serves the object. Reachability is checked, since dead members keep their
+ * records.
+ */
 export function isServedElsewhere(peer: Peer, object: string, reachable: (peer: string) => boolean): boolean {
   const group = peer.view.get(peer.id)?.group
   if (group === undefined || group === null) return false
@@ -62,30 +66,30 @@ export function isServedElsewhere(peer: Peer, object: string, reachable: (peer: 
   return peer.view.all().some(({ record }) => serves(record) && !hasLeft(record) && reachable(record.peer))
 }
 
-/** Whether a call with an unknown outcome may be repeated: its method is an observer, or declared idempotent. */
+/** Returns true if a call with an unknown outcome may be retried, because its method is an observer or is declared idempotent. */
 export function isRepeatable(peer: Peer, className: string, version: number, method: string): boolean {
   const declared = peer.resolve(className, version)?.upgrade.interface.methods[method]
   return declared?.kind === 'observer' || declared?.idempotent === true
 }
 
-/** First 16 hex digits of the entry that brought a class's version (D24). */
+/** Returns the first 16 hex digits of the hash of the log entry that introduced this version of the class (SPEC D24). */
 export function entryOf(peer: Peer, className: string, version: number): string | undefined {
   return peer.resolve(className, version)?.entry.hash.slice(0, 16)
 }
 
-/** All versions of all classes, in the order of the log. */
+/** Returns all versions of all classes, in the order of the upgrade log. */
 export const knownClasses = ({ log }: Peer): KnownClass[] =>
   log.chain.flatMap(({ version, manifest }) =>
     manifest.classes.map(({ to }) => ({ name: to, version, object: log.schema.find(to, version)?.object ?? to }))
   )
 
-/** Why no peer has a class at this version, or ever will; undefined if one may, as on another branch of the log. */
+/** Explains why a class can never exist at this version. Returns undefined if it may exist, for example on another branch of the log. */
 export function absenceOf(peer: Peer, className: string, version: number): string | undefined {
   if (peer.log.fork.length > 0 || peer.resolve(className, version) !== undefined) return undefined
   return absence(className, version, knownClasses(peer))
 }
 
-/** The object that a class and version stand for, with all its versions on that branch of the log. */
+/** Returns the object that a class and version refer to, with all its versions on that branch of the upgrade log. */
 export function versionsOf(peer: Peer, className: string, version: number) {
   const found = peer.resolve(className, version)
   if (found === undefined) return undefined
@@ -93,13 +97,16 @@ export function versionsOf(peer: Peer, className: string, version: number) {
   return { object, versions: peer.log.schemaOf(entry.hash).versions(object) }
 }
 
-/** Whether past SOs of a version may still run at callers: no retirement of it or of a later version forbids that (G2, R6). */
+/**
+ * Returns true if callers may still run the past simulation objects of a version. Retiring that version or a later one can
+ * forbid it (SPEC G2, R6).
+ */
 export function mayHostForCaller({ statements }: Peer, versions: readonly LineageVersion[], version: number): boolean {
   const retirements = versions.filter((one) => one.version >= version).map((one) => statements.retired(one.entry.hash))
   return retirements.every((one) => one?.body.what !== 'retire' || one.body.callers)
 }
 
-/** The signed bytes of an upgrade. @throws Refusal Usage */
+/** Returns the signed bytes of an upgrade. @throws Refusal Usage */
 export function heldEntry({ log }: Peer, hash: string): Uint8Array {
   const found = log.get(hash)
   if (found !== undefined) return found.bytes

@@ -1,4 +1,4 @@
-/** Checks of single settings (SPEC J9): classes, listeners for local programs, paths, the ticket. Each returns the present problems. */
+/** Checks of individual settings, such as classes, listeners, paths and the ticket (SPEC J9). Each returns the current problems. */
 import { accessSync, constants, existsSync } from 'node:fs'
 import { nearest } from '../../src/did-you-mean.ts'
 import { attempt, Refusal } from '../../src/errors.ts'
@@ -11,7 +11,7 @@ import type { Sandbox } from '../host/sandbox.ts'
 import { findProgram } from '../os/processes.ts'
 import { addressOf } from './listener-use.ts'
 
-/** Names of all classes of this fleet, former names included. */
+/** Returns the names of all classes in this fleet, including former names. */
 const classesOf = ({ log }: Peer): string[] => [
   ...new Set([...log.schema.lineages.values()].flat().map((one) => one.className))
 ]
@@ -26,7 +26,7 @@ function unknownClass(core: Peer, name: string): Pick<Problem, 'cause' | 'fix'> 
   }
 }
 
-/** Before the first upgrade there are no classes, and nothing to report. */
+/** Reports configured classes that the fleet does not have. Nothing is reported before the first upgrade, when no classes exist. */
 export function classProblems(core: Peer, source: string, classes: readonly string[]): Problem[] {
   if (core.log.size === 0) return []
   const known = new Set(classesOf(core))
@@ -35,14 +35,14 @@ export function classProblems(core: Peer, source: string, classes: readonly stri
     .map((name) => ({ source, value: name, grade: 'bad', ...unknownClass(core, name) }))
 }
 
-/** Reported only where bubblewrap is installed, since its operator then expects confinement. */
+/** Reports a sandbox that does not work, but only if bubblewrap is installed, since the operator then expects confinement. */
 export function sandboxProblems(source: string, value: string, sandbox: Sandbox): Problem[] {
   if (sandbox.bwrap !== null || !sandbox.isInstalled) return []
   const cause = `the code of upgrades is not confined, since ${sandbox.reason}`
   return [{ source, value, grade: 'poor', cause, fix: `${sandbox.fix}, and restart the peer` }]
 }
 
-/** @param listeners as `--gateway` and `--proxy` are written */
+/** @param listeners the values of `--gateway` or `--proxy` */
 export function listenerProblems(core: Peer, source: string, listeners: readonly string[]): Problem[] {
   if (core.log.size === 0) return []
   return listeners.flatMap((value) => {
@@ -86,7 +86,10 @@ function listenerProblem(
   }
 }
 
-/** A misspelt group gets no permits, and neither does a member that no roster names: its upgrades wait without an end. */
+/**
+ * Reports a group without a roster, or a peer that is missing from the roster. Such a peer gets no permits, so its upgrades
+ * wait forever.
+ */
 export function groupProblems(core: Peer, source: string, group: string | null): Problem[] {
   const { statements } = core
   if (group === null || core.leaving !== undefined) return []
@@ -104,13 +107,13 @@ export function groupProblems(core: Peer, source: string, group: string | null):
   return [{ source, value: group, grade: 'bad', cause, fix: meant === null ? fix : `write ${meant}, or ${fix}` }]
 }
 
-/** @param refusal of the attempt to listen: `--gateway PLACE: cause; fix` */
+/** Converts a failure to listen into a problem. The refusal's message has the form `--gateway PLACE: cause; fix`. */
 export function portProblem(source: string, value: string, { problem, fix }: Refusal): Problem {
   const cause = problem.slice(problem.indexOf(': ') + 2)
   return { source, value, grade: 'bad', cause, fix: fix ?? 'give another port' }
 }
 
-/** The same for a `--gateway` or `--proxy` listener, whose clients cannot connect. */
+/** Like `portProblem`, but for a `--gateway` or `--proxy` listener. It adds a fault, because clients cannot connect. */
 export function closedListenerProblem(core: Peer, source: string, value: string, refusal: Refusal): Problem {
   const { class: name } = pinnedOf(value)!
   const object = core.log.schema.lineageOf(name) ?? name
@@ -122,10 +125,10 @@ export function closedListenerProblem(core: Peer, source: string, value: string,
 }
 
 /**
- * What the running versions need and do not get on this host (SPEC H11), and the same for versions from which the peer rolled back.
- * A peer checks permissions before it upgrades, but it may be restarted with fewer of them, and files may disappear.
- *
- * @param isConfined whether the peer withholds what `allowed` lacks
+ * Reports permissions and files that are missing on this host, both for running versions and for versions that were rolled back
+ * (SPEC H11). A peer checks permissions before it upgrades, but it may later be restarted with fewer permissions, and files may
+ * disappear.
+ * @param isConfined whether the peer enforces `allowed`
  */
 export function needProblems(core: Peer, source: string, allowed: readonly string[], isConfined: boolean): Problem[] {
   return [...core.objects].flatMap(([object, { state }]) => {
@@ -152,7 +155,7 @@ export function needProblems(core: Peer, source: string, allowed: readonly strin
           (path): Problem => ({
             source,
             value: path,
-            // A class may be written to work without the file. If it fails here, the status raises the grade.
+            // A class may be able to work without the file. If the class does fail on this host, `status` raises the severity.
             grade: allowed.includes(path) ? 'bad' : 'poor',
             cause: `${className} ${version} needs it, but ${pathObstacle(path)?.cause ?? 'it was missing'}`,
             fix: `create ${path} so that the user of the peer can read it, and restart the peer`,
@@ -164,7 +167,7 @@ export function needProblems(core: Peer, source: string, allowed: readonly strin
   })
 }
 
-/** @param allowed as `--allow` is written */
+/** @param allowed the values of `--allow` */
 export function pathProblems(source: string, allowed: readonly string[]): Problem[] {
   return allowed.flatMap((value): Problem[] => {
     const problem = value === OUTSIDE_NETWORK ? networkObstacle() : value === NETWORK ? undefined : pathObstacle(value)
@@ -192,9 +195,9 @@ const networkObstacle = (): Pick<Problem, 'cause' | 'fix'> | undefined =>
     : { cause: 'code that needs the network cannot start, since slirp4netns is not on the PATH', fix: 'install it' }
 
 /**
- * @param now ms
- * @param content text of the ticket's file, or why it cannot be read
- * @param refusing a peer that does not admit this one, although the ticket is valid here
+ * @param now the current time in milliseconds
+ * @param content the contents of the ticket file, or the error from reading it
+ * @param refusing a peer that does not admit this peer, although the ticket looks valid locally
  */
 export function ticketProblem(
   core: Peer,
@@ -217,7 +220,7 @@ export function ticketProblem(
   return { grade: 'poor', cause: `${refusal.problem}; the previous ticket remains in use`, fix }
 }
 
-/** Why a new ticket is not used; undefined if it is valid. */
+/** Returns the reason why a new ticket cannot be used, or undefined if it is valid. */
 function refusalOf(core: Peer, text: string): Refusal | undefined {
   const labels = core.view.get(core.id)?.labels ?? {}
   const objects = Object.keys(core.objectRecords)

@@ -1,4 +1,7 @@
-/** Watches the settings of a running peer: which of them do not work, and what changes in its files (SPEC J9, J10). */
+/**
+ * Monitors a running peer's settings. It reports settings that do not work, and applies changes to the configuration and ticket
+ * files (SPEC J9, J10).
+ */
 import type { Logger } from 'pino'
 import type { Peer } from '../../src/overlay/peer.ts'
 import type { Event } from '../../src/overlay/protocol/events.ts'
@@ -25,7 +28,7 @@ import {
 } from './setting-checks.ts'
 
 export interface SettingsMonitorInit {
-  /** `sources`: where each value comes from; undefined in a program that embeds a peer. */
+  /** `sources` holds the origin of each value. It is undefined in a program that embeds a peer. */
   options: Configuration & { sources?: Sources; log: Logger }
   core: Peer
   bootstrap: Pick<Bootstrap, 'tick' | 'problems'>
@@ -36,15 +39,16 @@ export interface SettingsMonitorInit {
   /** Undefined in an open fleet. */
   TicketFile: typeof TicketFile | undefined
   post(event: Event): void
-  /** ms */
+  /** Returns the current time in milliseconds. */
   now(): number
 }
 
 const POLL_MS = 10_000
 
-/** What a user calls a setting: its flag, variable, line of a file, or option of `createPeer`. */
+/** Returns the name by which the user knows a setting: a flag, an environment variable, a line in a file, or a `createPeer` option. */
 export function sourceOf(sources: Sources | undefined, field: FieldName): string {
-  // `upstart-peer` has the source of its root at least. A program that embeds a peer has none, and knows the names of options.
+  // The daemon always has a source for its root. Without any sources the peer is embedded, so the option name is the right
+  // name.
   if (sources === undefined || sources.size === 0) return field
   return sources.get(field) ?? `--${FIELDS.find(({ name }) => name === field)!.flag}`
 }
@@ -55,7 +59,7 @@ export class SettingsMonitor {
   readonly #ticket: TicketFile | null
   #endTicks: (() => void) | undefined
   #file: ConfigurationWatch | undefined
-  /** As the configuration file has them now. */
+  /** The current values of the settings that can be reloaded from the configuration file. */
   #followed: Pick<Configuration, 'gateway' | 'proxy' | 'allow'>
 
   constructor(init: SettingsMonitorInit) {
@@ -81,7 +85,7 @@ export class SettingsMonitor {
     })
   }
 
-  /** Reports listeners for local programs whose port another program has. */
+  /** Reports `--gateway` and `--proxy` listeners that are waiting for their port. */
   watchPorts(waiting: Gateway['closed']): void {
     this.#problems.add(() =>
       waiting().map(({ flag, text, refusal }) =>
@@ -90,7 +94,7 @@ export class SettingsMonitor {
     )
   }
 
-  /** Follows the configuration file. @param onChange applies the settings that a running peer can change */
+  /** Watches the configuration file. @param onChange applies the settings that can change while the peer is running */
   async watchFile(
     source: ConfigurationSource,
     onChange: (configuration: Configuration) => Promise<void>
@@ -98,7 +102,7 @@ export class SettingsMonitor {
     const { ConfigurationWatch } = await import('../config/configuration-watch.ts')
     this.#file = new ConfigurationWatch(source, async (configuration) => {
       this.#followed = configuration
-      // Before the core begins what it waited to be allowed.
+      // Update the host first, because the core may immediately start work that was waiting for this permission.
       this.#init.host.allow?.(configuration.allow)
       this.#init.post({ type: 'allow', allowed: configuration.allow })
       await onChange(configuration)
@@ -107,7 +111,7 @@ export class SettingsMonitor {
     this.#problems.add(() => this.#file?.problems() ?? [])
   }
 
-  /** Adds a check of another component, whose problems are reported in the same places. */
+  /** Adds a check from another component. Its problems are reported together with the settings problems. */
   add(check: Check): void {
     this.#problems.add(check)
   }
@@ -131,7 +135,7 @@ export class SettingsMonitor {
     this.#problems.add(() => bootstrap.problems().map((one) => ({ ...one, fault: { kind: 'bootstrap' } })))
     this.#problems.add(() => this.#ticketProblems())
     this.#problems.add(() => pathProblems(this.#sourceOf('allow'), this.#followed.allow))
-    // A later problem of the same path replaces the earlier one, and this check knows which class needs the path.
+    // This check comes second because a later problem for the same path wins, and this check knows which class needs the path.
     this.#problems.add(() => needProblems(core, this.#sourceOf('allow'), this.#followed.allow, sandbox.bwrap !== null))
     this.#problems.add(() => classProblems(core, this.#sourceOf('classes'), options.classes ?? []))
     this.#problems.add(() => groupProblems(core, this.#sourceOf('group'), options.group))

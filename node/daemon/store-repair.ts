@@ -1,6 +1,6 @@
 /**
- * Replaces damaged entries, statements and roots in the store with those of other peers (SPEC D32), before the core starts, whose
- * decisions depend on them. They are signed, so any peer may send them.
+ * Replaces damaged log entries, statements and trust roots in the store with copies from other peers (SPEC D32). This runs
+ * before the core starts, because the core's decisions depend on these items. They are signed, so any peer may supply them.
  */
 import { dirname } from 'node:path'
 import type { Logger } from 'pino'
@@ -17,16 +17,16 @@ import type { Store } from '../store/store.ts'
 import { readNewestTicket } from './own-ticket.ts'
 import { PeerChanges } from './peer-changes.ts'
 
-/** Bound on the answer of one peer. A peer without the item does not answer. */
+/** The timeout for one peer's response. A peer that does not have the item does not respond at all. */
 const ANSWER_MS = 3_000
-/** Bound on the whole repair. */
+/** The time limit for the whole repair. */
 const MOST_MS = 60_000
-/** Heads in one digest. */
+/** The maximum number of log heads in one digest. */
 const MAX_TIPS = 16
 
 export interface StoreRepairInit {
   store: Store
-  /** The trust of this start's root file. */
+  /** The trust root from the file that the peer was started with. */
   trust: Trust
   key: PeerKey
   bootstrap: readonly Contact[]
@@ -51,7 +51,7 @@ export async function repairStore(init: StoreRepairInit): Promise<void> {
   const repair = new Repair(init, network, ticket)
   try {
     const asked = Promise.all([...bootstrap, ...kept].map((contact) => repair.ask(contact)))
-    // Ends as soon as everything is replaced, without waiting for peers that do not answer.
+    // Stop as soon as everything is replaced, without waiting for unresponsive peers.
     await Promise.race([asked, repair.whole()])
   } finally {
     repair.close()
@@ -62,6 +62,7 @@ export async function repairStore(init: StoreRepairInit): Promise<void> {
   throw new Refusal('DamagedStore', `${file} is damaged (the values of ${[...store.damaged].join(', ')})`, { fix })
 }
 
+/** One repair run. It requests the damaged items from other peers, and stores only items whose signatures are valid. */
 class Repair {
   readonly #init: StoreRepairInit
   readonly #network: Network
@@ -123,7 +124,7 @@ class Repair {
     return version === 1 ? {} : { root: { version, hash } }
   }
 
-  /** A digest that makes a peer answer with this item, what follows it, and little else. */
+  /** Builds a digest that makes a peer respond with this item, the items that follow it, and little else. */
   #question(key: string): Message {
     const { store } = this.#init
     const heads = [...store.read().keys(), ...store.damaged].filter((one) => one.startsWith('entry/')).map(headOf)
@@ -156,7 +157,7 @@ class Repair {
     this.#changes.notify()
   }
 
-  /** Applies roots up to the first one that does not follow. */
+  /** Applies trust roots in order, and stops at the first root that is not a valid successor. */
   #rotate(roots: readonly Uint8Array[]): void {
     for (const bytes of roots) {
       const next = attempt(() => this.#trust.withRoot(bytes))
@@ -166,14 +167,14 @@ class Repair {
   }
 }
 
-/** The valid items. The core handles peers that send invalid ones, once it runs. */
+/** Returns the valid items and ignores the rest. Once the core is running, it deals with peers that send invalid items. */
 function opened<Item>(all: readonly Uint8Array[], open: (bytes: Uint8Array) => Item): Item[] {
   return all
     .map((bytes) => attempt(() => open(bytes)))
     .filter((one): one is Awaited<Item> & Item => !(one instanceof Refusal))
 }
 
-/** Version and hash in a key of the store: `entry/0000002/⟨hash⟩`, `statement/⟨hash⟩`. */
+/** Parses the version and hash from a store key of the form `entry/0000002/⟨hash⟩` or `statement/⟨hash⟩`. */
 function headOf(key: string): Head {
   const [, version = '', hash] = key.split('/')
   return hash === undefined ? { version: 0, hash: version } : { version: Number(version), hash }

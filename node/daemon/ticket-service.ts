@@ -1,6 +1,6 @@
 /**
- * What a peer of a private fleet does for the tickets of all members and operators (SPEC A20 to A22): it stores a ticket that is
- * delivered to it, passes on tickets of members that the operator cannot reach, and finds the tickets that expire soon.
+ * Handles ticket renewal on a peer of a private fleet (SPEC A20 to A22). It stores tickets that are delivered to this peer,
+ * forwards tickets to members that the operator cannot reach, and lists the tickets that expire soon.
  */
 import { attempt, Refusal } from '../../src/errors.ts'
 import type { OperatorTicket } from '../../src/overlay/protocol/annex.ts'
@@ -15,10 +15,10 @@ import { deliveredTicketFile } from './own-ticket.ts'
 import type { Resources } from './resources.ts'
 import type { RunningCore } from './running-core.ts'
 
-/** The key in the store. */
+/** The store key for the known operator tickets. */
 const OPERATORS = 'operators'
 const POLL_MS = 5_000
-/** The core takes a ticket with its next batch of events, so this bound is reached only if the peer is stopping. */
+/** The timeout for the core to start using a new ticket. That takes one batch of events, so it expires only during shutdown. */
 const ADOPTION_MS = 20_000
 
 type Below = Resources & RunningCore & { authorization: CallerAuthorization }
@@ -53,7 +53,7 @@ export class TicketService {
     this.#endPolls?.()
   }
 
-  /** The tickets of members and operators that are still valid and expire within a week, the earliest first. */
+  /** Returns the valid member and operator tickets that expire within a week, earliest first. */
   listExpiring(): ExpiringTicket[] {
     const { core, now } = this.#below
     const members = this.#memberTickets().filter(({ peer }) => {
@@ -107,7 +107,7 @@ export class TicketService {
     return await new TicketSender(network, core.admission.own!.text).deliver(ticket.peer, addresses, text, false)
   }
 
-  /** The ticket is durable before the peer uses it or confirms it. */
+  /** Stores a new ticket for this peer. The ticket is made durable before the peer uses it or acknowledges it. */
   async #store(ticket: Ticket): Promise<TicketReceipt> {
     const { core, options, post, changes } = this.#below
     const { admission } = core
@@ -130,7 +130,7 @@ export class TicketService {
     return toReceipt(admission.own!)
   }
 
-  /** Notes the tickets that operators have shown here. @returns those that other peers announce */
+  /** Records the tickets that operators have presented to this peer, and returns the tickets that other peers announce. */
   #learnOperators(): OperatorTicket[] {
     const { core, authorization } = this.#below
     for (const ticket of authorization.operatorTickets()) this.#operators.note(ticket)

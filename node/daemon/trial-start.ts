@@ -1,6 +1,7 @@
 /**
- * Starts an adopted class on the copied data while its service still runs (SPEC Z10), so that a program that does not work here
- * is found before anything is stopped. What it writes is in the copy only, which `upstart adopt` compares with the data again.
+ * Starts a class on the copied data while the service to be adopted is still running (SPEC Z10). This detects a program that
+ * does not work under the peer before anything is stopped. The trial writes only to the copy, which `upstart adopt` later
+ * compares with the original data again.
  */
 
 import { join } from 'node:path'
@@ -18,7 +19,7 @@ export interface TrialInit {
   /** The data directory of the peer. */
   data: string
   name: string
-  /** Where the service has its data. */
+  /** The paths of the service's data. */
   paths: readonly string[]
   /** Starts a process of the class with its state in this directory. */
   warm(directory: string): Promise<ObjectProcess>
@@ -45,7 +46,7 @@ export class TrialStart implements Trial {
   async #run(): Promise<void> {
     const { data, name, warm } = this.#init
     const [copy, files, directory] = [copyOf(data, name), trialCopyOf(data, name), trialOf(data, name)]
-    // An earlier process of the peer may have ended during its trial.
+    // Recover the copy in case an earlier daemon exited in the middle of a trial.
     if (!moveDirectory(files, copy)) await removeTree(directory)
     if (!moveDirectory(copy, files)) throw new Error(`${copy} is missing; repeat the command`)
     let hosted: ObjectProcess | undefined
@@ -61,7 +62,10 @@ export class TrialStart implements Trial {
     }
   }
 
-  /** Without a sandbox a program reaches the data of the service by its whole path, and would go on using it once it is adopted. */
+  /**
+   * Fails if the program has opened the service's original files. Without a sandbox it can reach them by absolute path, and it
+   * would keep using them after the adoption.
+   */
   async #checkFiles(): Promise<void> {
     const { data, paths } = this.#init
     const own = new Set(await processesOf(markOfHost(join(data, 'host'))))

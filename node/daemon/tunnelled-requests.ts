@@ -1,6 +1,6 @@
 /**
- * Counts the HTTP requests that reach an object as calls of its method `http` (SPEC Y9, Y25), usually from the listener of another peer.
- * One request may take many calls. This class follows them by the id of the request, so that the request is counted once.
+ * Counts the HTTP requests that reach an object as calls to its `http` method, usually from another peer's listener (SPEC Y9,
+ * Y25). One request may take many calls. They are correlated by request id, so that the request is counted only once.
  */
 import { CallError } from '../../src/errors.ts'
 import { type CallCounter, isCancellation } from '../calls/call-counter.ts'
@@ -9,10 +9,10 @@ import type { Encoded } from '../encoding/encoded-value.ts'
 import { type Headers, isEndless } from '../http1/message.ts'
 
 const TICK_MS = 1_000
-/** The object forgets a request after a minute without a call, and so does this class, ms. */
+/** A request is forgotten after this many milliseconds without a call, which matches the object's own timeout. */
 const IDLE_MS = 60_000
 
-/** The fields of a step, or of its result, that matter here. They come from other peers and from hosted code, so any may be missing. */
+/** The relevant fields of a call's argument or result. They come from other peers and hosted code, so any field may be missing. */
 interface Fields {
   step?: unknown
   id?: unknown
@@ -27,7 +27,7 @@ interface Followed {
   readonly watch: RequestWatch
   /** Whether the client has sent the whole body. */
   isSent: boolean
-  /** The number of running calls that write, and that wait for a part of the response. */
+  /** The numbers of running calls that write the request body and that wait for part of the response. */
   writes: number
   reads: number
   /** Whether the last read returned no data. The next read then continues the same wait. */
@@ -42,13 +42,13 @@ export class TunnelledRequests {
   readonly #requests = new Map<unknown, Followed>()
   #timer: NodeJS.Timeout | undefined
 
-  /** Called before each call of `http`. @returns undefined if the call belongs to no request that is still to be counted */
+  /** Called before each call to `http`. Returns a callback for its outcome, or undefined if no uncounted request matches the call. */
   onCall(args: Encoded, counter: CallCounter): OnEnded | undefined {
     const { step, id, more } = fieldsOf((args.value as unknown[])[0])
     const now = performance.now()
     if (step === 'open' && !this.#requests.has(id)) this.#add(id, new RequestWatch(counter, now), now)
     const request = this.#requests.get(id)
-    // The request of a long body begins with a call of its own, and only a failure of that call ends the request.
+    // A request with a large body starts with a separate `begin` call, which is counted only if it fails.
     if (step === 'begin') return (result, error) => (result === undefined ? counter.count(error) : undefined)
     if (request === undefined) return undefined
     request.calledAt = now
@@ -71,7 +71,7 @@ export class TunnelledRequests {
     this.#timer ??= setInterval(() => this.#tick(), TICK_MS).unref()
   }
 
-  /** The head or a further part of the response has arrived. */
+  /** Called when the response head or another part of the response arrives. */
   #onResponse(id: unknown, request: Followed, { status, headers, length, body, more }: Fields): void {
     if (typeof status === 'number') {
       const isStream = more === true && isHeaders(headers) && isEndless(headers)
@@ -100,7 +100,7 @@ export class TunnelledRequests {
   }
 }
 
-/** The status in the result of a call of `http`; undefined if the result is not the head of a response. */
+/** Returns the HTTP status from the result of an `http` call, or undefined if the result is not a response head. */
 export function statusOf(result: Encoded): number | undefined {
   const { status } = fieldsOf(result.value)
   return typeof status === 'number' ? status : undefined

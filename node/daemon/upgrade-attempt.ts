@@ -1,6 +1,7 @@
 /**
- * One attempt of an object's upgrade, until its commit (SPEC D22, L6, H15): the process of the new version, and the new state with the
- * process that makes it. Both are prepared while the old object serves.
+ * One attempt to upgrade an object, up to the commit (SPEC D22, L6, H15). It owns the process of the new version, the new
+ * state, and the process of the transform function that builds that state. All of them are prepared while the old version is
+ * still serving.
  */
 import { stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
@@ -15,8 +16,8 @@ import type { EarlyCopy, FollowedObject } from './early-copy.ts'
 import type { Running } from './object-service.ts'
 
 /**
- * How a state is copied while its object serves, by the number of copies that were lost for the same version. The last one cannot be
- * lost, so that an object that keeps dying still gets the version that may repair it.
+ * The copy strategy, indexed by the number of copies already lost for this version. The last strategy makes no early copy and
+ * so cannot be lost. This way an object that keeps crashing still gets the version that may fix it.
  */
 const MANNERS = ['following', 'following', 'once', 'none'] as const
 type Manner = (typeof MANNERS)[number]
@@ -28,26 +29,26 @@ const AFTER_LOSS: Record<Manner, string> = {
 }
 
 /**
- * A copy waits for a running mutator about as long as the whole store would take in the pause. Then the upgrade goes on without it,
- * since the drain cuts calls that never end.
+ * These constants estimate how long converting the whole store would take, which is how long a copy waits for a running
+ * mutator. After that, the upgrade proceeds without the copy, since the drain aborts calls that never finish.
  */
 const [LEAST_HELD_MS, CONVERTED_BYTES_PER_MS] = [1_000, 20_000]
 
 /** The state in the directory of the attempt. */
 type NewState =
   | { name: 'empty' }
-  /** The process of the TF has imported its code. */
+  /** The process of the transform function has loaded its code. */
   | { name: 'warm'; transform: TransformProcess }
-  /** What was copied is compared with the old state when the object has stopped. */
+  /** The copy does not track changes. It is compared with the old state after the object has stopped. */
   | { name: 'unfollowed'; transform: TransformProcess }
   | { name: 'following'; transform: TransformProcess; copy: EarlyCopy }
-  /** The store has the last changes of the object, which has stopped. */
+  /** The object has stopped, and its final changes have been applied to the copied store. */
   | { name: 'caught up'; transform: TransformProcess }
   | { name: 'transformed' }
-  /** `ended`: when the process of the TF has. */
+  /** `ended` resolves when the process of the transform function has exited. */
   | { name: 'abandoned'; ended: Promise<void> | undefined }
 
-/** The state that an upgrade begins with. `future`: SOs that its object has. */
+/** The state that an upgrade starts from. `future` lists the versions of the object's future simulation objects. */
 export interface OldState {
   attempt: number
   version: number
@@ -63,38 +64,42 @@ export interface Versions {
 
 export interface UpgradeAttemptInit {
   number: number
-  /** Counted over all attempts of the object for this version. */
+  /** The number of lost copies, across all of the object's attempts at this version. */
   losses: { count: number }
-  /** Free space that a copy must leave, bytes. */
+  /** The disk space that a copy must leave free, in bytes. */
   reserveBytes: number
   directoryOf(attempt: number): string
-  /** @param ahead whether the old object still serves */
+  /** @param ahead whether the old version is still serving */
   warmProcess(versions: Versions, ahead: boolean): Promise<ObjectProcess>
   warmTransform(from: OldState): Promise<TransformProcess>
   log(message: string, fields: Record<string, Value>): void
   progress(fraction: number): void
-  /** A copy that waited for its upgrade does not follow the object any more. */
+  /** Called when a copy that was waiting for its upgrade has stopped tracking the object. */
   copyLost(): void
-  /** The new state is complete, and the object is about to start on it. The commit waits for the promise. */
+  /** Called when the new state is complete and the object is about to start on it. The commit waits for the returned promise. */
   beforeStart?(): Promise<unknown> | undefined
 }
 
-/** What the supervisor does with an attempt. `server-attempt.ts` has the other implementation. */
+/** The interface through which the supervisor uses an attempt. `server-attempt.ts` contains the other implementation. */
 export type Attempt = Pick<UpgradeAttempt, keyof UpgradeAttempt> & {
-  /** Ends the processes that the attempt needed only before its commit. */
+  /** Stops the processes that the attempt needed only before its commit. */
   endHooks?(): Promise<void>
 }
 
+/**
+ * Builds the new state in a directory of its own, so that the old state survives a failure. Once the attempt is abandoned, it
+ * starts no further processes.
+ */
 export class UpgradeAttempt {
   readonly number: number
-  /** The attempt whose directory has the state after the commit. */
+  /** The number of the attempt whose directory holds the state after the commit. */
   readonly stateNumber: number
   readonly #init: UpgradeAttemptInit
   readonly #directory: string
   #state: NewState = { name: 'empty' }
-  /** Of the new version: warm, or proven. */
+  /** The process of the new version, which has at least loaded its code. */
   #process: ObjectProcess | undefined
-  /** The last `copy`, which other commands of the object do not wait for. */
+  /** The most recent `copy`. It is tracked here because the object's command queue does not wait for it. */
   #copying: Promise<unknown> = Promise.resolve()
 
   constructor(init: UpgradeAttemptInit) {
@@ -111,14 +116,14 @@ export class UpgradeAttempt {
     return 'transform' in this.#state
   }
 
-  /** Copies the state, which then follows the object until `warm`. A process that an earlier `warm` has started ends. */
+  /** Copies the state, and keeps the copy up to date until `warm` is called. Kills any process that an earlier `warm` started. */
   async copy(old: Running | undefined, future: readonly number[]): Promise<void> {
     const process = this.#process
     this.#process = undefined
     this.#copying = (async () => {
       await process?.kill()
       if (old !== undefined) await this.#copyState(old, future)
-      // It waits for its upgrade now, and `status` says why.
+      // Reset the progress, because the object now waits for its upgrade and `status` shows the reason instead.
       this.#init.progress(0)
       if (this.#state.name === 'following') this.#keepUp(this.#state.copy)
     })()
@@ -127,7 +132,7 @@ export class UpgradeAttempt {
 
   #keepUp(copy: EarlyCopy): void {
     const { reserveBytes, losses, log, copyLost } = this.#init
-    // The state may grow for days, and its object needs the room more than the copy does.
+    // The state may keep growing for days. If space runs low, give up the copy, because the live object needs the space more.
     const check = (): void => checkRoom(this.#directory, 0, reserveBytes)
     copy.keepUp(check, (error) => {
       if (!isPassing(error)) losses.count += 1
@@ -137,10 +142,9 @@ export class UpgradeAttempt {
   }
 
   /**
-   * Has the processes of the new version and of the TF import their code, and the copy catch up.
-   *
-   * @param future SOs that the old object has
-   * @returns how long the changes take that the copy could not catch up with, ms
+   * Preloads the code of the new version and of the transform function, and brings the copy up to date.
+   * @param future the versions of the old object's future simulation objects
+   * @returns the estimated time for the changes that the copy could not catch up with, in milliseconds
    */
   async warm(old: Running | undefined, versions: Versions, future: readonly number[]): Promise<number> {
     await this.#copying
@@ -160,7 +164,7 @@ export class UpgradeAttempt {
 
   async #transformBeside({ attempt, version }: Running, future: readonly number[]): Promise<TransformProcess> {
     const old = this.#init.directoryOf(attempt)
-    // Before the old object stops, so that a lack of space causes no downtime.
+    // Check before the old version stops, so that a lack of space causes no downtime.
     if (this.#state.name === 'empty') await checkSpace(old, dirname(old), this.#init.reserveBytes)
     return await this.#transformOf({ attempt, version, future })
   }
@@ -174,7 +178,10 @@ export class UpgradeAttempt {
     return transform
   }
 
-  /** A copy that is lost is removed, and begun again in the next manner. If its object has died, the core decides what follows. */
+  /**
+   * Copies the state. A lost copy is discarded and restarted with the next strategy. If the object dies, the core decides what
+   * happens next.
+   */
   async #copyState(old: Running, future: readonly number[]): Promise<number> {
     const { losses, log } = this.#init
     let isDead = false
@@ -185,7 +192,7 @@ export class UpgradeAttempt {
     for (;;) {
       const transform = await this.#transformBeside(old, future)
       if (isDead) return 0
-      // The object starts again only after this command, so a copy of minutes must not go on without it.
+      // Stop copying if the object dies. It cannot restart until this command returns, and the copy may take minutes.
       const outcome = await Promise.race([died, this.#copyOnce(transform, old).catch(asError)])
       if (typeof outcome === 'number') return outcome
       const hasDied = outcome instanceof ObjectDied
@@ -215,10 +222,10 @@ export class UpgradeAttempt {
     return 0
   }
 
-  /** Begins a copy that follows the object. @returns undefined if there can be none */
+  /** Starts a copy that tracks the object's changes. Returns undefined if such a copy is not possible. */
   async #follow(transform: TransformProcess, { process, attempt }: Running): Promise<number | undefined> {
     if (transform.following === undefined || process.listChanges === undefined) return undefined
-    // Peers that never upgrade an object do not load it.
+    // Loaded on demand, because some peers never upgrade an object.
     const { EarlyCopy, StoreHeld } = await import('./early-copy.ts')
     const { size } = await stat(join(this.#init.directoryOf(attempt), STATE_FILE))
     const heldMs = LEAST_HELD_MS + Math.round(size / CONVERTED_BYTES_PER_MS)
@@ -233,7 +240,10 @@ export class UpgradeAttempt {
     }
   }
 
-  /** Whether an error ends the attempt while the object serves. What cannot be copied or converted now could not in the pause either. */
+  /**
+   * Returns true if an error fails the attempt before the object stops. Such errors would recur if the copy were made during
+   * the downtime.
+   */
   #isFinal(error: Error): boolean {
     const isRefused = this.#state.name === 'following' && this.#state.copy.isRefused
     return this.#isAbandoned || isRefused || isPassing(error) || error.name === ('Usage' satisfies RefusalName)
@@ -243,12 +253,12 @@ export class UpgradeAttempt {
     const state = this.#state
     this.#enter({ name: 'empty' })
     await endTransform(state)
-    // The directory itself is open in the process of the new version.
+    // Empty the directory rather than removing it, because the process of the new version has it open.
     await emptyDirectory(this.#directory)
     this.#init.progress(0)
   }
 
-  /** The old object has stopped, and its process has not ended: the copy gets the last changes. */
+  /** Applies the final changes to the copy. Called after the old version has stopped serving and before its process exits. */
   async copyLast(): Promise<void> {
     if (this.#state.name !== 'following') return
     const { transform, copy } = this.#state
@@ -260,9 +270,9 @@ export class UpgradeAttempt {
   }
 
   async transform(from: OldState): Promise<void> {
-    // The object has died instead of stopping.
+    // If the copy is still tracking changes, the object died instead of stopping cleanly.
     if (this.#state.name === 'following') this.#state.copy.end()
-    // No code of the TF has written anything yet, so it is not at fault for a full disk.
+    // The transform function has not written anything yet, so it is not to blame if the disk is full.
     const transform = await this.#transformOf(from).catch(namingFullDisk)
     this.#init.progress(0)
     await transform.run(this.#init.progress, this.#state.name === 'caught up')
@@ -275,12 +285,12 @@ export class UpgradeAttempt {
     await process.health()
   }
 
-  /** Kills the process of the TF at once, so that a command which waits for it ends. */
+  /** Kills the process of the transform function immediately, which unblocks any command that is waiting for it. */
   interrupt(): void {
     if (!this.#isAbandoned) this.#state = { name: 'abandoned', ended: endTransform(this.#state) }
   }
 
-  /** Resolves when no process of the attempt runs any more. */
+  /** Abandons the attempt, and resolves when all of its processes have exited. */
   async end(): Promise<void> {
     this.interrupt()
     const ended = this.#state.name === 'abandoned' ? this.#state.ended : undefined
@@ -294,7 +304,7 @@ export class UpgradeAttempt {
   #checkWanted(): void {
     if (this.#isAbandoned) throw new Error('the attempt was abandoned')
   }
-  /** A step of a copy, which may have been discarded while it waited. */
+  /** Advances the state of a copy. Throws if the copy was discarded in the meantime. */
   #advance(state: Extract<NewState, { transform: unknown }>): void {
     if (!('transform' in this.#state) || this.#state.transform !== state.transform)
       throw new Error('the copy was ended')
@@ -322,10 +332,9 @@ export const asError = (error: unknown): Error => (error instanceof Error ? erro
 const PASSING: ReadonlySet<string> = new Set<RefusalName | NotStarted['name']>(['NoSpace', 'WrongBundle', 'NotStarted'])
 
 /**
- * Whether a command may be retried since the code is not at fault: the disk is full or damaged the code, or the host is at a limit of
- * processes or files.
- *
- * @param isTransform whether the error is of a TF that ran as a whole, which has failed if it fills the disk
+ * Returns true if a failure is transient and not the code's fault, so the command may be retried. That is the case if the disk
+ * is full, the bundle is damaged, or the host has run out of processes or file descriptors.
+ * @param isTransform whether the error comes from a full run of a transform function, which is to blame if it fills the disk
  */
 export const isPassing = (failure: unknown, isTransform = false): boolean =>
   (failure instanceof Error && PASSING.has(failure.name)) || isAtLimit(failure) || (!isTransform && lacksSpace(failure))
