@@ -196,7 +196,7 @@ export async function namesInCode(directory: string, names: ReadonlySet<string>)
     const path = join(directory, entry.name)
     if (NOT_OWN_CODE.test(entry.name)) continue
     if (entry.isDirectory()) for (const name of await namesInCode(path, names)) found.add(name)
-    if (!entry.isFile() || (await stat(path).catch(unlessHidden(null)))!.size > MAX_CODE_BYTES) continue
+    if (!entry.isFile() || ((await stat(path).catch(unlessHidden(null)))?.size ?? Infinity) > MAX_CODE_BYTES) continue
     for (const [word] of ((await textOf(path)) ?? '').matchAll(/\b[A-Za-z_]\w+\b/g))
       if (names.has(word)) found.add(word)
   }
