@@ -5,7 +5,7 @@ import { dirname, extname } from 'node:path'
 import { Worker } from 'node:worker_threads'
 import { hasCode } from '../../src/error-codes.ts'
 import { decodeError } from '../../src/errors.ts'
-import { LOADING } from '../startup/package.ts'
+import { LOADING } from '../startup/loading.ts'
 import type { Answer, Request, ThreadData, Work, WorkResult } from './worker-messages.ts'
 
 interface Waiting {

@@ -10,7 +10,7 @@ import { fileURLToPath } from 'node:url'
 import { getHeapStatistics } from 'node:v8'
 import type { Command } from 'commander'
 import { Refusal } from '../../src/errors.ts'
-import { LOADING } from '../startup/package.ts'
+import { LOADING } from '../startup/loading.ts'
 import { Exit } from './command-output.ts'
 
 const MIB = 1024 * 1024

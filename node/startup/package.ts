@@ -1,6 +1,6 @@
-/** This package as its programs see it: its release, and how node starts further processes and threads of its modules. */
+/** The release and commit of this package. */
 import { existsSync, readFileSync, statSync } from 'node:fs'
-import { extname, join, resolve } from 'node:path'
+import { join, resolve } from 'node:path'
 import { isSystemError } from '../../src/error-codes.ts'
 
 const isBuilt = import.meta.url.endsWith('.js')
@@ -34,9 +34,3 @@ function readRelease(): string {
 
 /** The version of this package, with its commit as the build metadata of semantic versioning: `0.2.0+1a2b3c4d`. */
 export const RELEASE = readRelease()
-
-/** Flags of node with which a process or thread loads libraries as quickly as this one does. */
-export const LOADING: readonly string[] = [
-  '--import',
-  new URL(`./bundled-dependencies${extname(import.meta.filename)}`, import.meta.url).href
-]

@@ -15,7 +15,7 @@ import { adaptersOf, TAKES_ADAPTER } from '../../library/forms/older-adapters.ts
 import { type ReplicatedFacts, replicatedFactsOf } from '../../library/replicated/form-keys.ts'
 import { ended } from '../../os/process-exit.ts'
 import { statusOf } from '../../os/processes.ts'
-import { LOADING } from '../../startup/package.ts'
+import { LOADING } from '../../startup/loading.ts'
 
 /** The role of a module, which determines what its default export must be. */
 export type ModuleRole = 'upgrade' | 'class' | 'transform' | 'schedule' | 'specification'

@@ -67,7 +67,7 @@ describe('problem details', () => {
       assert.deepEqual(await ask('GET', '/call/Other/look'), [405, 'POST', 'Usage'])
       assert.deepEqual(await ask('POST', '/call/Unknown/look'), [404, undefined, 'NoSuchMethod'])
       assert.deepEqual(await ask('POST', '/call/Other/break'), [500, undefined, 'Internal Server Error'])
-      assert.deepEqual(await ask('POST', '/call/Other/look'), [500, undefined, 'TypeError'])
+      assert.deepEqual(await ask('POST', '/call/Other/look'), [200, undefined, undefined])
     } finally {
       calls.close()
       removeDirectory(directory)

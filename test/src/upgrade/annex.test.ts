@@ -52,7 +52,9 @@ describe('sealed annexes', () => {
       faults: Array(8).fill({ kind: 'disk', grade: 'bad', text: long })
     })
     const opened = two.openAnnex(one.sealAnnex({ ...annex, ...fields }))
-    assert.ok(Object.keys(opened.annex.health ?? {}).length > 3)
+    // Faults get the space first, and health gets the rest.
+    assert.equal(opened.annex.faults?.length, 8)
+    assert.ok(Object.keys(opened.annex.health ?? {}).length > 0)
   })
 
   it('O31: what to do about a fault is not for the peer to say that has it', () => {
