@@ -49,9 +49,9 @@ export function encode(value: unknown): Uint8Array {
 /** The first bytes of an upgrade file. It is a tar archive, which starts with the name of its first file. */
 const FIRST_OF_UPGRADE = 'entry.json\0'
 
-const ANOTHER_FILE = 'give another file'
+const ANOTHER_FILE = 'use a different file'
 
-export const EMPTY_FILE = { problem: 'it is empty', fix: 'copy it or make it again' }
+export const EMPTY_FILE = { problem: 'it is empty', fix: 'copy or create it again' }
 
 /**
  * Guesses what an unexpected file actually contains, and returns the problem with a suggested fix. Returns undefined if the
@@ -62,7 +62,8 @@ export function mistakenFor(bytes: Uint8Array): { problem: string; fix: string }
   const begin = new TextDecoder('latin1').decode(bytes.subarray(0, 200))
   if (begin.trim() === '' && bytes.length <= 200) return EMPTY_FILE
   const isWide = (first === 0xff && second === 0xfe) || (first === 0xfe && second === 0xff) || /^(.\0){8}/s.test(begin)
-  if (isWide) return { problem: 'it is in UTF-16, as some editors and shells write text', fix: 'save it as UTF-8' }
+  if (isWide)
+    return { problem: 'it is encoded in UTF-16, which some editors and shells use by default', fix: 'save it as UTF-8' }
   const key = /-----BEGIN [A-Z ]*(PUBLIC|PRIVATE) KEY/.exec(begin)?.[1]
   if (key !== undefined) return { problem: `it is a ${key.toLowerCase()} key`, fix: ANOTHER_FILE }
   if (begin.startsWith(FIRST_OF_UPGRADE)) return { problem: 'it is an upgrade file', fix: ANOTHER_FILE }
@@ -80,8 +81,8 @@ export function decode(bytes: Uint8Array, limit: number, what: string): unknown 
     return JSON.parse(new TextDecoder('utf-8', { fatal: true }).decode(bytes))
   } catch (cause) {
     const { problem, fix } = mistakenFor(bytes) ?? {
-      problem: 'it is not JSON in UTF-8, perhaps since it is truncated',
-      fix: 'fetch it or make it again'
+      problem: 'it is not valid UTF-8 JSON, and may be truncated',
+      fix: 'download or create it again'
     }
     throw new Refusal('Malformed', `${what}: ${problem}`, { fix, cause })
   }

@@ -31,23 +31,24 @@ export type CallErrorName =
 
 export const CALL_ERRORS: Readonly<Record<CallErrorName, ErrorMeaning>> = {
   Disallowed: {
-    meaning: 'The simulation object refuses the call: there is no correct answer at this version. Not executed.',
+    meaning:
+      'The adapter refused the call because there is no correct result at this version. The call was not executed.',
     retry: 'no',
-    fix: 'Call at the version that the object runs, or wait until the peer has upgraded.'
+    fix: 'Call the version that the object runs, or wait until the peer has upgraded.'
   },
   Retired: {
-    meaning: 'The version is retired, so no peer serves it. Not executed.',
+    meaning: 'The version is retired, so no peer serves it. The call was not executed.',
     retry: 'no',
-    fix: 'Change the caller to a version that is served; the message names the oldest.'
+    fix: 'Change the caller to a version that is served; the message gives the oldest such version.'
   },
   Unavailable: {
-    meaning: 'No peer could serve the call in time. Not executed.',
+    meaning: 'No peer could serve the call in time. The call was not executed.',
     retry: 'yes, after `retryAfterMs`, or at another replica',
-    fix: 'If it persists: `upstart status`, and `upstart explain PEER` for a peer that does not serve.'
+    fix: 'If it persists, run `upstart status`, and then `upstart explain PEER` for any peer that is not serving.'
   },
   OutcomeUnknown: {
-    meaning: 'The object or the connection ended during the call. It may have been executed.',
-    retry: 'only with the same call id, if the object recognises ids; observers always',
+    meaning: 'The object stopped or the connection was lost during the call. The call may have been executed.',
+    retry: 'only with the same call id, and only if the object deduplicates by id; observers can always be retried',
     fix: 'Retry with the same id, or read the state first. `upstart logs CLASS` shows the cause of a crash.'
   },
   WouldBlock: {
@@ -57,48 +58,50 @@ export const CALL_ERRORS: Readonly<Record<CallErrorName, ErrorMeaning>> = {
   },
   NotCommitted: {
     meaning:
-      'A new version called a mutator of another object before its own upgrade was committed. Or a member of a replicated class was asked for its vote before it had caught up; the other members answer meanwhile.',
+      'A new version called a mutator of another object before its own upgrade was committed. Or a member of a replicated class was asked for its vote before it had caught up; the other members respond in the meantime.',
     retry: 'no',
     fix: 'Make the call later: `start()` and `health()` may only call observers.'
   },
   NoSuchMethod: {
-    meaning: 'The class has no such method at this version. Not executed.',
+    meaning: 'The class has no such method at this version. The call was not executed.',
     retry: 'no',
     fix: 'Correct the name or the version; the message lists the methods.'
   },
   DeadlineExceeded: {
     meaning: 'The call timed out. It may have been executed, unless its field `executed` is `no`.',
-    retry: 'only with the same call id; observers always',
-    fix: 'Set a longer timeout, or find what keeps the object busy.'
+    retry: 'only with the same call id; observers can always be retried',
+    fix: 'Set a longer timeout, or find out what is keeping the object busy.'
   },
   Cancelled: {
     meaning: 'The caller cancelled the call. It may have been executed, unless its field `executed` is `no`.',
-    retry: 'only with the same call id; observers always',
+    retry: 'only with the same call id; observers can always be retried',
     fix: 'Nothing.'
   },
   PayloadTooLarge: {
-    meaning: 'Arguments or result are too large for one call.',
+    meaning: 'The arguments or the result are too large for one call.',
     retry: 'no',
     fix: 'Split the call.'
   },
   ApplicationError: {
-    meaning: 'The code of the object threw. Its changes to `context.state` are undone.',
+    meaning: 'The code of the object threw an error. Its changes to `context.state` were rolled back.',
     retry: 'depends on the application',
-    fix: '`upstart logs CLASS` shows the stack. If a new version causes it: `upstart abort VERSION`, and replace it.'
+    fix: '`upstart logs CLASS` shows the stack trace. If a new version is the cause, run `upstart abort VERSION` and replace that version.'
   },
   NotStateless: {
     meaning:
-      "A simulation object on the caller's node made more than one call to its delegate. The first may have been executed.",
+      "An adapter on the caller's node made more than one call to its delegate. The first may have been executed.",
     retry: 'no',
-    fix: 'Replace the upgrade by one that declares the method without `stateless`.'
+    fix: 'Replace the upgrade with one that declares the method without `stateless`.'
   },
   Forbidden: {
-    meaning: "The fleet does not admit the caller, or the method's access list does not name it. Not executed.",
+    meaning:
+      "The fleet does not admit the caller, or the method's access list does not name it. The call was not executed.",
     retry: 'no',
     fix: 'Give the caller a ticket (`upstart admit`), or add it to the access list in the next version.'
   },
   Misplaced: {
-    meaning: 'Only between peers: the callee serves other versions than the caller assumed. Not executed.',
+    meaning:
+      'The called peer serves different versions than the calling peer assumed. This error occurs only between peers. The call was not executed.',
     retry: 'peers retry automatically',
     fix: 'Nothing.'
   }
@@ -203,49 +206,49 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
   Malformed: {
     meaning: 'The input does not have the expected format.',
     retry: 'no',
-    fix: 'Give a file of the kind that the message names. If it is damaged, copy or make it again.'
+    fix: 'Provide the kind of file that the message asks for. If the file is damaged, copy or create it again.'
   },
   Oversize: { meaning: 'The input exceeds a limit, which the message names.', retry: 'no', fix: 'Make it smaller.' },
   WrongFleet: {
     meaning: 'The input belongs to another fleet.',
     retry: 'no',
-    fix: 'Give a `root.json` and an address of one fleet (`--root`, `--peer`).'
+    fix: 'Use a `root.json` and a peer address that belong to the same fleet (`--root`, `--peer`).'
   },
-  Unsigned: { meaning: 'The input has no signature.', retry: 'no', fix: '`upstart sign FILE --key KEY`.' },
+  Unsigned: { meaning: 'The input has no signature.', retry: 'no', fix: 'Sign it with `upstart sign FILE --key KEY`.' },
   WrongSignature: {
     meaning: 'A signature does not verify, or its key does not have that role.',
     retry: 'no',
     fix: 'Sign with a key that has the role: `upstart root show` lists them.'
   },
   UnknownKey: {
-    meaning: 'A key that no known root lists signed the input. A newer root may list it.',
+    meaning: 'The input is signed with a key that is not in any known root. A newer root may contain the key.',
     retry: 'yes, once the peer has the newest root',
     fix: 'Sign with a key of the root, or inject the newer root first.'
   },
   Lapsed: {
-    meaning: 'Keys that the newest root has replaced signed the input.',
+    meaning: 'The input is signed with keys that the newest root has replaced.',
     retry: 'no',
     fix: 'Sign it again with keys of the newest root.'
   },
   WrongPassphrase: {
     meaning: 'The passphrase does not decrypt the key, or the file was changed.',
-    retry: 'yes, with the right one',
+    retry: 'yes, with the correct passphrase',
     fix: 'Enter it again, or restore the key from a backup.'
   },
   UnderThreshold: {
-    meaning: 'The signatures are valid, but fewer than the role needs.',
+    meaning: 'The signatures are valid, but there are fewer than the role requires.',
     retry: 'no',
-    fix: 'Let other holders sign the same file: `upstart sign FILE --key KEY`.'
+    fix: 'Have other key holders sign the same file: `upstart sign FILE --key KEY`.'
   },
   Expired: {
     meaning: 'The input expired before it was injected.',
     retry: 'no',
-    fix: 'Sign it again with a later expiry, or make the next root (`upstart root rotate`).'
+    fix: 'Sign it again with a later expiry, or create the next root (`upstart root rotate`).'
   },
   StaleParent: {
-    meaning: 'The upgrade does not follow the newest version, or the number of the roster is taken.',
+    meaning: 'The upgrade does not follow the newest version, or the roster number is already in use.',
     retry: 'no',
-    fix: 'Make it again on the newest version, or with the next number; the message names it.'
+    fix: 'Create it again on top of the newest version, or with the next roster number. The message says which one to use.'
   },
   Fork: {
     meaning: 'Two valid upgrades follow the same version, so no peer installs either.',
@@ -254,8 +257,8 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
   },
   NotJoined: {
     meaning: 'The peer did not join its fleet within `--join-timeout`.',
-    retry: 'yes, when one of its `--bootstrap` addresses answers',
-    fix: 'Fix the cause that the message gives for each address; `upstart doctor --data DIR` repeats it.'
+    retry: 'yes, when one of its `--bootstrap` addresses responds',
+    fix: 'Fix the cause that the message gives for each address; `upstart doctor --data DIR` shows the causes again.'
   },
   HostFailed: {
     meaning: 'A step that sets up or changes a host failed. The message quotes the output of that step.',
@@ -265,7 +268,7 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
   NotAdmitted: {
     meaning: 'The ticket does not admit the peer or client to the private fleet in this role.',
     retry: 'no',
-    fix: 'Make a ticket with `upstart admit`, and pass it with `--ticket`.'
+    fix: 'Create a ticket with `upstart admit`, and pass it with `--ticket`.'
   },
   WrongBundle: {
     meaning: 'The code does not match the hash in the signed upgrade.',
@@ -273,7 +276,8 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
     fix: 'Copy or pack the upgrade file again.'
   },
   UnsafePath: {
-    meaning: 'A path in the bundle is absolute, has `..`, is a link, or equals another one on some file systems.',
+    meaning:
+      'A path in the bundle is absolute, has `..`, is a symlink or hard link, or collides with another path on some file systems.',
     retry: 'no',
     fix: 'Rename the file, and pack again.'
   },
@@ -285,7 +289,7 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
   UnknownStrategy: {
     meaning: 'The schedule has a condition or constraint that this release does not know.',
     retry: 'yes, with a newer release',
-    fix: 'Install the release that knows it, or correct the name.'
+    fix: 'Install a release that supports it, or correct the name.'
   },
   Equivocation: {
     meaning: 'Two different statements have the same keys and number. Peers follow the more cautious one.',
@@ -308,10 +312,9 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
     fix: 'Use that release, or a newer one.'
   },
   Replaced: {
-    meaning:
-      'An object has to start, and the files of `upstart-peer` are no longer those that the peer was started from.',
+    meaning: 'An object cannot start because the files of `upstart-peer` have been replaced since the peer started.',
     retry: 'yes',
-    fix: 'Start the peer again, as systemd does by itself. Install each release in a directory of its own.'
+    fix: 'Restart the peer (systemd does this automatically). Install each release in its own directory.'
   },
   AddressInUse: {
     meaning: 'Another program listens on the address.',
@@ -320,16 +323,16 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
   },
   Locked: {
     meaning: 'Another `upstart-peer` uses the data directory.',
-    retry: 'yes, when it has ended',
+    retry: 'yes, after the other peer has exited',
     fix: 'Stop it, or use another directory.'
   },
   NoSpace: {
-    meaning: 'The disk is full, or bundles use their whole quota. The old version still serves.',
+    meaning: 'The disk is full, or bundles use their whole quota. The old version keeps serving.',
     retry: 'peers retry automatically, within a minute',
     fix: 'Free space on the disk that the message names, or raise `--bundle-quota`.'
   },
   Quarantined: {
-    meaning: 'The upgrade needs the state of a future simulation object that missed calls.',
+    meaning: 'The upgrade needs the state of a future adapter that missed calls.',
     retry: 'no',
     fix: '`upstart retry VERSION --discard-future` starts it again without its state.'
   },
@@ -341,12 +344,12 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
   StillNeeded: {
     meaning: 'A peer or a class of the fleet still needs the version.',
     retry: 'yes, when `upstart status` shows that it is unused',
-    fix: 'Wait, or give `--force`.'
+    fix: 'Wait, or pass `--force`.'
   },
   Unreachable: {
     meaning: 'The peer cannot be reached, or is stopping.',
     retry: 'yes, also at another peer (`--peer`)',
-    fix: 'Fix the cause in the message: nothing listens, packets are dropped, or another peer answers.'
+    fix: 'Fix the cause that the message gives: nothing is listening, packets are dropped, or a different peer responds.'
   },
   Usage: {
     meaning: 'The command line or the configuration is wrong.',

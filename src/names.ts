@@ -21,7 +21,7 @@ export const pathSchema = z
   .max(MAX_PATH_LENGTH)
   .regex(
     /^(?!__proto__$)(?!.*(^|\/)\.{1,2}(\/|$))[A-Za-z0-9_@.+-]+(\/[A-Za-z0-9_@.+-]+)*$/,
-    'a path is relative, of plain names joined by /'
+    'a path must be relative, and consist of plain names separated by /'
   )
 
 export const versionSchema = z.int().min(1).max(MAX_VERSION)
@@ -37,7 +37,7 @@ export const peerNameSchema = z
   .string()
   .regex(
     /^(?![A-Za-z0-9]{40})[A-Za-z0-9][A-Za-z0-9_.-]{0,63}$/,
-    'a name of a peer is 1 to 64 letters, digits, _ . -, begins with a letter or digit, and is no id'
+    'a peer name must be 1 to 64 letters, digits, _ . or -, must begin with a letter or digit, and must not look like a peer id'
   )
 
 const MAX_CACHED = 256

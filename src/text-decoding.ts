@@ -14,7 +14,7 @@ export function decodeText(name: string, bytes: Uint8Array): string {
     const text = new TextDecoder(encoding).decode(bytes)
     const line = text.slice(0, text.indexOf('\u{fffd}')).split(/\r\n?|\n/).length
     const fix = `save the file as ${/\.csv$/i.test(name) ? '"CSV UTF-8"' : 'UTF-8'}`
-    throw new Refusal('Malformed', `${name}: line ${line}: a character is not ${encoding.toUpperCase()}`, { fix })
+    throw new Refusal('Malformed', `${name}: line ${line}: a character is not valid ${encoding.toUpperCase()}`, { fix })
   }
 }
 

@@ -214,7 +214,7 @@ class MemoryPeer implements TestPeer {
     const node = this.#node(className)
     const { upgrades, names, codes } = this.#group.lineage(className)
     if (node.current >= codes[0]!.from + upgrades)
-      throw new Error(`${names.at(-1)} has no upgrade after version ${node.current}; name one in "upgrades"`)
+      throw new Error(`${names.at(-1)} has no upgrade after version ${node.current}; add one to "upgrades"`)
     await node.upgrade()
   }
 
@@ -285,7 +285,7 @@ export class MemoryGroup implements TestGroup {
     const found = this.lineages.find(({ names }) => names.includes(className))
     if (found !== undefined) return found
     const known = this.lineages.flatMap(({ names }) => names).join(', ')
-    throw new CallError('Unavailable', `no peer hosts ${className}; this test has ${known}: name it in "classes"`)
+    throw new CallError('Unavailable', `no peer hosts ${className}; add it to "classes", which has only ${known}`)
   }
 
   membersFor(peer: MemoryPeer): GroupMember[] {

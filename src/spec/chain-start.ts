@@ -77,7 +77,7 @@ export async function startChain(setup: ChainSetup, needsHost: boolean): Promise
       rule: 'start',
       text: `a peer that still serves version ${old} cannot upgrade to version ${version}: ${failure.response.text}`,
       history: failure.history,
-      fix: `Write an adapter for version ${old}, or retire that version before the roll-out and give --retired ${old}.`,
+      fix: `Write an adapter for version ${old}, or retire that version before the roll-out and pass --retired ${old}.`,
       declare: []
     })
   }

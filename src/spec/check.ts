@@ -100,10 +100,17 @@ interface Pass {
 
 const PASSES: readonly Pass[] = [
   { name: 'the upgrade at every position', weave: upgradeAnywhere, share: 0.3, least: 1, most: 6 },
-  { name: 'the same with one of all alike values', weave: upgradeAnywhere, share: 0.27, least: 2, most: 8, alike: 1 },
-  { name: 'the future SO starts at every position', weave: simulateAnywhere, share: 0.08, least: 1, most: 4 },
+  {
+    name: 'the same, with one value per alike domain',
+    weave: upgradeAnywhere,
+    share: 0.27,
+    least: 2,
+    most: 8,
+    alike: 1
+  },
+  { name: 'the future adapter starts at every position', weave: simulateAnywhere, share: 0.08, least: 1, most: 4 },
   { name: 'two calls at once', weave: togetherAnywhere, share: 0.2, least: 2, most: 3, alike: 1 },
-  { name: 'crashes between calls, of the TF too', weave: crashAnywhere, share: 0.1, least: 1, most: 3 },
+  { name: 'crashes between calls and in the migration', weave: crashAnywhere, share: 0.1, least: 1, most: 3 },
   { name: 'crashes in the middle of calls', weave: cutAnywhere, share: 0.05, least: 2, most: 3, alike: 1 },
   { name: 'one call to another class is lost', weave: unansweredAnywhere, share: 0.05, least: 2, most: 3, alike: 1 },
   { name: 'time passes', weave: elapseAnywhere, share: 0.1, least: 1, most: 3, alike: 1 }
@@ -135,7 +142,7 @@ const RANDOM_STEPS = 30
  */
 const GROUPS_SHARE = 0.04
 const GROUP_STEPS = 24
-const IN_GROUPS = 'three members of both versions, one away at times'
+const IN_GROUPS = 'three members on mixed versions, one sometimes down'
 /** The budget for hints, in model evaluations per call of the code. It is chosen so that the hints cost less than the check itself. */
 const HINTS_PER_CALL = 1
 const SLOW_HINTS_PER_CALL = 60
@@ -283,7 +290,7 @@ class Check {
     const { seed, calls } = this.#effort
     const callers = { ...this.#setup, stage: callersStage(this.#code, this.#stages.main) }
     const budget = { calls: calls * CALLERS_SHARE, least: 1, most: 4, seed, growth: growthOf(this.#spec) }
-    await this.#pass("stateless SOs on their callers' nodes", EXHAUSTIVE, () =>
+    await this.#pass("stateless adapters on their callers' nodes", EXHAUSTIVE, () =>
       tryWithin(callers, budget, upgradeAnywhere, this.#coverage)
     )
   }
@@ -292,7 +299,7 @@ class Check {
     const { stacked } = this.#stages
     for (const phase of ['before', 'after'] as const) {
       if (stacked === undefined || !emits(this.#code, phase)) continue
-      const name = `what the ${phase === 'before' ? 'future' : 'past'} SO says passes below it`
+      const name = `the effects that the ${phase === 'before' ? 'future' : 'past'} adapter reports`
       await this.#pass(name, EXHAUSTIVE, async () => ({
         mutators: 2,
         violation: await checkEffects(this.#spec, this.#code, phase, stacked, this.#coverage)
@@ -354,7 +361,7 @@ class Check {
     const droppable = findDroppable(this.#spec, sight, works[1])
     const byInterception = findDroppable(this.#spec, everything, works[2])
     if (works.some((work) => work.isDone))
-      notes.push('not all states were looked at for what an SO cannot know, or need not refuse')
+      notes.push('the search for missing information and unnecessary refusals in the adapters did not cover all states')
     return {
       undecided,
       droppable,

@@ -7,7 +7,7 @@ const CHANGING = ['set', 'add', 'delete', 'clear'] as const
 const frozenCollections = new WeakSet<object>()
 
 function refuseChange(): never {
-  throw new TypeError('a model must not change what it is given')
+  throw new TypeError('a model must not modify its arguments')
 }
 
 /**

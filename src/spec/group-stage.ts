@@ -172,7 +172,7 @@ class GroupNode implements Member {
     const { to } = call
     const callee = to !== 'any' && 'peer' in to ? this.#group.find((one) => one.#peer === to.peer) : this
     if (callee === undefined || !this.#reaches(callee))
-      throw new CallError('Unavailable', `the check keeps ${(callee ?? this).#peer} and ${this.#peer} apart`)
+      throw new CallError('Unavailable', `the check has disconnected ${(callee ?? this).#peer} from ${this.#peer}`)
     return passed(await callee.#process!.run(() => callee.#receive(sent)))
   }
 

@@ -263,7 +263,7 @@ class Search {
 function gapOf({ gap, compared, returned, obstacle }: Tally): string | null {
   if (gap !== undefined || returned > 0) return gap ?? null
   if (compared > 0) return 'every generated call threw an error'
-  return obstacle ?? 'no history had a call of it that peers with different versions both serve'
+  return obstacle ?? 'no generated call of it was served by peers on both versions'
 }
 
 export async function checkInvisibility(init: InvisibilityInit): Promise<InvisibilityReport> {

@@ -436,8 +436,8 @@ class Run {
       this.#worlds = distinct(worlds)
       return undefined
     }
-    const text = `${formatCall(this.#setup, first.given)} and ${formatCall(this.#setup, second.given)} at once answer ${said.join(' and ')}, which no order explains`
-    return { rule: 'sequence', lines: this.lines, expected: 'the answers of one order', text }
+    const text = `${formatCall(this.#setup, first.given)} and ${formatCall(this.#setup, second.given)} ran concurrently and returned ${said.join(' and ')}, which no serial order explains`
+    return { rule: 'sequence', lines: this.lines, expected: 'the results of a serial order', text }
   }
 
   /** Returns the worlds that result from running the calls in this order, or an empty list if the order does not explain their results. */
@@ -456,7 +456,7 @@ class Run {
     const called = formatCall(this.#setup, step)
     const common = { lines: this.lines, expected, ...(remedy !== undefined && { remedy }) }
     if ('refused' in outcome) {
-      const text = `${called} must be refused here by its specification, and was answered: ${answerKey(got)}`
+      const text = `${called} must be refused here according to the specification, but returned ${answerKey(got)}`
       return { ...common, rule: 'disallow', text }
     }
     if ('refused' in got || ('failed' in got && NOT_SERVED.has(got.failed))) {
@@ -470,11 +470,11 @@ class Run {
     if ('failed' in got && !('throws' in outcome))
       return { ...common, rule: 'type', text: `${called} failed: ${got.failed}: ${got.text}` }
     if ('failed' in got && 'throws' in outcome) {
-      const text = `${called} throws ${thrownText(got.text)}, must throw ${outcome.throws}`
+      const text = `${called} throws ${thrownText(got.text)}, but must throw ${outcome.throws}`
       return { ...common, rule: 'type', text }
     }
     const isType = this.#options.draft !== true && !isExplained(this.#setup.spec, step.side, this.lines, this.#answers)
-    const text = `${called} answers ${answerKey(got)}, must be ${expected}`
+    const text = `${called} returns ${answerKey(got)}, expected ${expected}`
     return { ...common, rule: isType ? 'type' : 'sequence', text }
   }
 }

@@ -131,7 +131,11 @@ export function examine(spec: Specification, work = new Work(), sight: Simulated
       work.spend(KNOWN_STEP)
       examined += 1
       if (!holds(spec, place)) {
-        examiner.note({ law: 'invariant', text: `I does not hold: ${said(place.pair)}; ${invariantFix(spec)}`, calls })
+        examiner.note({
+          law: 'invariant',
+          text: `the invariant does not hold: ${said(place.pair)}; ${invariantFix(spec)}`,
+          calls
+        })
         continue
       }
       // Future simulation objects start before the node upgrades, so the mapping does not have to cover later states.
@@ -141,7 +145,10 @@ export function examine(spec: Specification, work = new Work(), sight: Simulated
     }
   })
   if (!isDone || !whole)
-    notes.set('', `the specification alone was examined in ${examined} pairs of states; there are more`)
+    notes.set(
+      '',
+      `the consistency of the specification was checked for only ${examined} pairs of states; there are more`
+    )
   return { breaches: [...found.values()], notes: [...notes.values()].filter((text) => text !== null) }
 }
 
@@ -178,11 +185,11 @@ const written = ({ method, args }: Call): string => `${method}(${args.map(keyOf)
 
 const mappingFaults = once(({ spec, work }: Examiner, { pair }: NumberedPair): string[] => {
   const mapped = mappedBy(spec, pair.old)
-  if ('lacks' in mapped) return [`MF is not total: ${mapped.lacks}`]
+  if ('lacks' in mapped) return [`the mapping is not defined for every state: ${mapped.lacks}`]
   const faults: string[] = []
   if (!spec.invariant(pair.old, mapped.next))
     faults.push(
-      `MF does not meet I: old ${keyOf(pair.old)} gives ${keyOf(mapped.next)}; correct "mapping", or weaken "invariant"`
+      `the mapping violates the invariant: old ${keyOf(pair.old)} gives ${keyOf(mapped.next)}; correct "mapping", or weaken "invariant"`
     )
   if (spec.fromNowOn === true) return faults
   const pairs = pairsOf(spec)
@@ -195,7 +202,7 @@ const mappingFaults = once(({ spec, work }: Examiner, { pair }: NumberedPair): s
     const [one, other] = [pairs.placeOf({ old, next: again.next }), pairs.placeOf({ old, next })]
     if (one === other || !differInCalls(spec, one, other, work)) continue
     faults.push(
-      `MF and the shadow of ${call.method} disagree: after ${written(call)} on ${keyOf(pair.old)} MF gives ${keyOf(again.next)}, the shadow ${keyOf(next)}; the moment at which the future SO starts would be visible: let both give the same, or write fromNowOn: true if callers may see it`
+      `the mapping and the shadow of ${call.method} disagree: after ${written(call)} on ${keyOf(pair.old)} the mapping gives ${keyOf(again.next)}, but the shadow gives ${keyOf(next)}; callers could tell when the future adapter started, so make both give the same state, or write fromNowOn: true if that is acceptable`
     )
   }
   for (const ms of spec.durationsMs ?? []) {
@@ -205,7 +212,7 @@ const mappingFaults = once(({ spec, work }: Examiner, { pair }: NumberedPair): s
     const [one, other] = [pairs.placeOf({ old: later.old, next: again.next }), pairs.placeOf(later)]
     if (one === other || !differInCalls(spec, one, other, work)) continue
     faults.push(
-      `MF and time disagree: ${ms} ms after ${keyOf(pair.old)} MF gives ${keyOf(again.next)}, "elapse" of the new type ${keyOf(later.next)}; the moment at which the future SO starts would be visible: let both give the same, or write fromNowOn: true if callers may see it`
+      `the mapping and "elapse" disagree: ${ms} ms after ${keyOf(pair.old)} the mapping gives ${keyOf(again.next)}, but "elapse" of the new type gives ${keyOf(later.next)}; callers could tell when the future adapter started, so make both give the same state, or write fromNowOn: true if that is acceptable`
     )
   }
   return faults
@@ -214,7 +221,7 @@ const mappingFaults = once(({ spec, work }: Examiner, { pair }: NumberedPair): s
 function mappedBy(spec: Specification, old: unknown): { next: unknown } | { lacks: string } {
   try {
     const next = spec.mapping(old)
-    return next === undefined ? { lacks: `it gives nothing for ${keyOf(old)}` } : { next: frozen(next) }
+    return next === undefined ? { lacks: `it returns nothing for ${keyOf(old)}` } : { next: frozen(next) }
   } catch (error) {
     return { lacks: `for ${keyOf(old)} it throws ${(error as Error).message}` }
   }
@@ -234,7 +241,7 @@ function checkCalls(examiner: Examiner, { place, phase, calls }: Reached): void 
         if (kind === 'mutator')
           for (const text of shadowFaults(examiner, move)) note({ law: 'shadow', text, calls: [...calls, move.given] })
         if (move.outcome !== 'undetermined') continue
-        const text = `${call.method} is answered from an undetermined state: ${written(move.given)} with ${said(place.pair)}; disallow it there (${phase})`
+        const text = `${call.method} depends on an undetermined state: ${written(move.given)} with ${said(place.pair)}; disallow it there (${phase})`
         note({ law: 'undetermined', text, calls })
       }
     }
@@ -245,16 +252,16 @@ const shadowFaults = once((examiner: Examiner, { given, from, to }: Move): strin
   const { spec, work, open } = examiner
   const faults = holds(spec, to)
     ? []
-    : [`${written(given)} and its shadow break I: ${said(to.pair)}; ${invariantFix(spec)}`]
+    : [`${written(given)} and its shadow break the invariant: ${said(to.pair)}; ${invariantFix(spec)}`]
   const [other, state] = given.side === 'old' ? (['new', 'next'] as const) : (['old', 'old'] as const)
   const key = `${other} ${given.method}`
   if (isUndetermined(to[state]) || isForeign(spec, other, given) || open.has(key)) return faults
   const named = witnessed(spec, other, given, from.pair)
   if (named !== undefined && 'lacks' in named)
-    faults.push(`the witness of ${given.method} names ${named.lacks}, which is no mutator of the other type`)
+    faults.push(`the witness of ${given.method} names ${named.lacks}, which is not a mutator of the other type`)
   else if (named !== undefined && differInType(spec, other, named.state, to.pair[state], work))
     faults.push(
-      `the witness of ${given.method} is wrong: its calls lead from ${from[state]} to ${keyOf(named.state)}, the shadow to ${to[state]}`
+      `the witness of ${given.method} is wrong: its calls lead from ${from[state]} to ${keyOf(named.state)}, but the shadow leads to ${to[state]}`
     )
   if (named !== undefined) return faults
   // Use a separate budget, so that one unexplainable shadow cannot use up the budget of all the others.
@@ -267,12 +274,12 @@ const shadowFaults = once((examiner: Examiner, { given, from, to }: Move): strin
   work.join(part)
   if ((found as Found | null) === 'none')
     faults.push(
-      `the shadow of ${given.method} is no effect of the other type: no calls lead from ${from[state]} to ${to[state]}; write another effect, refuse the call (disallows), or write witness: 'none' if callers of that type have to expect it`
+      `the shadow of ${given.method} has an effect that the other type cannot produce: no calls lead from ${from[state]} to ${to[state]}; write another effect, refuse the call (disallows), or write witness: 'none' if callers of that type have to expect it`
     )
   if ((found as Found | null) === 'unknown')
     open.set(
       key,
-      `the shadow of ${given.method} leads from ${from[state]} to ${to[state]}, which no calls of the other type do with the values of your domains; name the calls as its witness, or 'none'`
+      `the shadow of ${given.method} leads from ${from[state]} to ${to[state]}, but no equivalent calls of the other type were found with the values in your domains; list such calls as its witness, or write witness: 'none'`
     )
   return faults
 })

@@ -217,14 +217,14 @@ export class MemoryNode implements Subject {
   async #rerun(made: MemoryStore, writes: number): Promise<void> {
     let left = writes
     const interrupt = () => {
-      if (left-- === 0) throw new Interruption('the check interrupted the TF')
+      if (left-- === 0) throw new Interruption('the check interrupted the migration')
     }
     await this.#transformed(interrupt).catch((error: unknown) => {
       if (!(error instanceof Interruption)) throw error
     })
     const again = await this.#repeatably()
     if (!isSameButFor(this.#around.rerun?.opaque, again.contents(), made.contents()))
-      throw new RerunDiffers('the TF made another state when it was run again after an interruption')
+      throw new RerunDiffers('the migration produced a different state when it was run again after an interruption')
   }
 
   async restart(): Promise<void> {
@@ -234,7 +234,7 @@ export class MemoryNode implements Subject {
   }
 
   async elapse(ms: number): Promise<void> {
-    if (this.#clock === undefined) throw new Error('this node has the time of the machine')
+    if (this.#clock === undefined) throw new Error('this node uses the real clock')
     await this.#clock.elapse(ms)
   }
 
@@ -387,7 +387,7 @@ const KILLED = new Error('the check killed it')
 
 const PEER = 'the-node-under-check'
 
-const needsDirectory = () => new NeedsDirectory('the code uses files, and a node in memory has none')
+const needsDirectory = () => new NeedsDirectory('the code uses files, but an in-memory node has no directory')
 
 const withoutDirectory = (state: KeyValueStore, get: () => never): LinkState =>
   Object.defineProperty({ state } as LinkState & { directory: string }, 'directory', { get })

@@ -73,7 +73,7 @@ export class MemoryStore implements ChainStore {
   }
 
   begin(): void {
-    if (this.#isOpen) throw new Error('a transaction is open')
+    if (this.#isOpen) throw new Error('a transaction is already open')
     this.#isOpen = true
   }
   savepoint(): void {
@@ -132,7 +132,7 @@ export class MemoryStore implements ChainStore {
   }
 
   #note(space: Space, key: string): void {
-    if (!this.#isOpen) throw new Error('a write outside of a transaction')
+    if (!this.#isOpen) throw new Error('cannot write outside a transaction')
     this.#changes.push({ space, key, had: space.values.has(key), value: space.values.get(key) })
   }
 

@@ -97,14 +97,14 @@ function inPlace(
     if (other instanceof Refusal) return other
   }
   if (copies.every((copy, at) => keyOf(copy) === keyOf(given[at]))) return undefined
-  return faultOf(what, 'changes in place what it is given; let it return a new value', given)
+  return faultOf(what, 'modifies its arguments; make it return a new value instead', given)
 }
 
 /** Validates and freezes a state returned by a function from the specification. */
 function checkedState(what: string, state: unknown, before: unknown, args: readonly unknown[]): unknown {
   // Undefined is accepted as a state only if the previous state or an argument was undefined too.
   if (state === undefined && before !== undefined && !args.includes(undefined))
-    throw faultOf(what, 'returns nothing; let it return the next state', [before, ...args])
+    throw faultOf(what, 'returns nothing; make it return the next state', [before, ...args])
   return frozen(state, before)
 }
 

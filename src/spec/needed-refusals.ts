@@ -209,7 +209,7 @@ class Explorer {
     const what = [...outcomes].slice(0, 2).join(' or ')
     this.#note(
       call.method,
-      `${call.method}(${call.args.map(keyOf).join(', ')}) does not follow from what the SO sees: ${what}`
+      `${call.method}(${call.args.map(keyOf).join(', ')}) cannot be determined from what the adapter sees: ${what}`
     )
   }
 
@@ -233,7 +233,7 @@ class Explorer {
     // The transform function does not need to distinguish states that callers cannot distinguish.
     const other = others.find((place) => differInType(this.#spec, 'new', one!.pair.next, place.pair.next, this.#work))
     if (other === undefined) return
-    this.#note('transform', `the TF cannot know the new state: ${one!.next} or ${other.next}`)
+    this.#note('transform', `the migration cannot know the new state: ${one!.next} or ${other.next}`)
   }
 
   #note(method: string, text: string): void {

@@ -15,8 +15,8 @@ export function answerOfOther(others: OtherClasses = {}, asked: Asked, { isAnswe
   const { class: name, version, method, args } = asked
   const answer = others[name]?.[version]?.[method]
   if (answer === undefined)
-    throw new Error(`the check has no answer of ${name}@${version}.${method}; add it to "others" of the specification`)
-  if (isAnswered?.() === false) throw new CallError('Unavailable', `the check lost the call of ${name}.${method}`)
+    throw new Error(`the check has no stub for ${name}@${version}.${method}; add one to "others" in the specification`)
+  if (isAnswered?.() === false) throw new CallError('Unavailable', `the check dropped the call to ${name}.${method}`)
   return answer(...args) ?? null
 }
 

@@ -374,8 +374,8 @@ function checkCorrected({ old, new: next, corrects = [] }: SpecificationInit<any
     if (one === undefined || other === undefined || one.kind !== other.kind || !hasSameArguments(one, other))
       throw new Refusal(
         'Malformed',
-        `spec: corrects names ${name}, which is no method of both types with the same arguments`,
-        { fix: 'remove it, and let the shadows say what a call does' }
+        `spec: corrects names ${name}, but both types must have that method with the same arguments`,
+        { fix: 'remove it, and describe the effect of the call in the shadows' }
       )
   }
 }
@@ -389,7 +389,9 @@ function durationsOf(
 ): number[] | undefined {
   if (durations === undefined) {
     if (old.elapse !== undefined || next.elapse !== undefined)
-      throw new Refusal('Malformed', `spec: a type has "elapse", and no time passes`, { fix: "add durations: ['1m']" })
+      throw new Refusal('Malformed', `spec: a type has "elapse", but "durations" is missing`, {
+        fix: "add durations: ['1m']"
+      })
     return undefined
   }
   if (durations.length === 0 || durations.length > MAX_DURATIONS)
@@ -399,7 +401,7 @@ function durationsOf(
   return durations.map((one) => {
     const ms = typeof one === 'string' ? parseDuration(one) : one
     if (ms !== undefined && Number.isSafeInteger(ms) && ms > 0) return ms
-    throw new Refusal('Malformed', `spec: "${one}" is no duration that can pass`, { fix: `write ${DURATION_FORM}` })
+    throw new Refusal('Malformed', `spec: "${one}" is not a positive duration`, { fix: `write ${DURATION_FORM}` })
   })
 }
 
@@ -418,6 +420,6 @@ function checkNames(where: string, given: object, wanted: readonly string[], wha
   const missing = all ? wanted.find((name) => !Object.hasOwn(given, name)) : undefined
   if (missing !== undefined)
     throw new Refusal('Malformed', `spec: ${where} lacks ${missing}, ${what}`, {
-      fix: 'add its effect on the other state, which no method of the same name and arguments shows'
+      fix: 'add its effect on the other state, since that type has no method with the same name and arguments'
     })
 }

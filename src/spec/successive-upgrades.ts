@@ -45,7 +45,7 @@ export function findUnreachable({ codes }: Pick<Tower, 'codes'>): string[] {
     const isSilent = (so: CheckedCode['past']) => so !== null && so !== 'subtype' && so.effects !== true
     if (above !== undefined && above.future !== null && above.future.intercepts.length > 0 && isSilent(code.future))
       found.push(
-        `the future SO of version ${above.to} intercepts on that of version ${code.to}, which emits no effects`
+        `the future adapter of version ${above.to} intercepts calls to the adapter of version ${code.to}, which emits no effects`
       )
     const { past } = code
     if (
@@ -55,7 +55,9 @@ export function findUnreachable({ codes }: Pick<Tower, 'codes'>): string[] {
       past.intercepts.length > 0 &&
       isSilent(above.past)
     )
-      found.push(`the past SO of version ${code.from} intercepts on that of version ${code.to}, which emits no effects`)
+      found.push(
+        `the past adapter of version ${code.from} intercepts calls to the adapter of version ${code.to}, which emits no effects`
+      )
   }
   return found
 }
@@ -98,7 +100,7 @@ class TowerRun {
     try {
       for (; this.#simulated < call.level; this.#simulated++) await this.#subject.simulate()
     } catch (error) {
-      return { steps: this.steps, text: `a future SO did not start: ${(error as Error).message}` }
+      return { steps: this.steps, text: `a future adapter did not start: ${(error as Error).message}` }
     }
     const version = versionsOf(this.#tower)[call.level]!
     const said = `${call.method}(${call.args.map(argumentText).join(', ')})@${version}`
@@ -117,7 +119,7 @@ class TowerRun {
       got === wanted ||
       ('throws' in outcome && got.startsWith(`${THROWN}: `)) ||
       ('value' in outcome && answer !== undefined && isAccepted(call.method, model, answer, outcome.value))
-    if (!isRight) return { steps: this.steps, text: `${said} answers ${got}, must be ${wanted}` }
+    if (!isRight) return { steps: this.steps, text: `${said} returns ${got}, expected ${wanted}` }
     if ('value' in outcome && model.kind === 'mutator') this.#change(call)
     return undefined
   }
@@ -178,7 +180,9 @@ function wordsFor(type: TypeModel<any>, level: number, from: unknown, to: unknow
       }))
     )
   }
-  throw new Error(`no ${MAX_WORDS} mutators of version ${level + 1} lead from ${keyOf(from)} to ${wanted}`)
+  throw new Error(
+    `no sequence of up to ${MAX_WORDS} mutators of version ${level + 1} leads from ${keyOf(from)} to ${wanted}`
+  )
 }
 
 const known = new WeakMap<TypeModel<any>, TowerCall[]>()

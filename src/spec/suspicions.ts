@@ -82,7 +82,7 @@ export async function judgeDifference(
     text: `${callText(setup, call)} depends on when the peer ${rollsBack ? 'upgrades or rolls back' : 'upgrades'}: it ${outcome(a)} on one peer, and ${outcome(b)} on another`,
     history: historyRows(setup, short, runs),
     ...(isSameCode && {
-      fix: `The same code ran on both peers, so the state differs. Correct the form or the migration${rollsBack ? ' of the rollback' : ''}, or write adapters for the callers whose classes no longer fit the stored entries ("past", and withOlderAdapters in docs/classes.md). If those versions are retired, give --retired.`
+      fix: `The same code ran on both peers, so the state differs. Correct the form or the migration${rollsBack ? ' of the rollback' : ''}, or write adapters for the callers whose classes no longer fit the stored entries ("past", and withOlderAdapters in docs/classes.md). If those versions are retired, pass --retired.`
     }),
     declare: [...new Set([...replaced.filter(isMutator), call].map((one) => one.method.name))]
   }

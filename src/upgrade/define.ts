@@ -235,19 +235,20 @@ export interface UpgradeDefinition {
 const moduleSchema = z
   .string()
   .max(200)
-  .regex(/^\.\/[^\0]+$/, 'a module is named by its path beside upgrade.ts: "./name.ts"')
+  .regex(/^\.\/[^\0]+$/, 'expected a module path relative to upgrade.ts, like "./name.ts"')
 
 const entryNameSchema = z
   .string()
   .regex(
     /^([1-9]\d{0,6}|[0-9a-f]{8,64})$/,
-    'an earlier upgrade is named by its version, or by 8 or more digits of its hash'
+    'expected the version of an earlier upgrade, or at least 8 digits of its hash'
   )
 
-const PROGRAM_OR_MODULE = 'a module beside upgrade.ts, "./name.ts", or a program, { command: ["python3", "./name.py"] }'
+const PROGRAM_OR_MODULE =
+  'expected a module path like "./name.ts", or a program like { command: ["python3", "./name.py"] }'
 const transformSchema = z.union([moduleSchema, transformProgramSchema], PROGRAM_OR_MODULE)
 
-const UNDO = `${PROGRAM_OR_MODULE}; for a server also "never" or "while-mixed"`
+const UNDO = `${PROGRAM_OR_MODULE}; a server also accepts "never" or "while-mixed"`
 
 const classSchema = z.strictObject({
   becomes: nameSchema.optional(),
@@ -285,13 +286,13 @@ const upgradeSchema = z.strictObject({
       z
         .string()
         .max(400)
-        .regex(/^\.\.?\/[^\0]+$/, 'a module is named by its path, as seen from upgrade.ts: "./node_modules/…"')
+        .regex(/^\.\.?\/[^\0]+$/, 'expected a module path relative to upgrade.ts, like "./node_modules/…"')
     )
     .max(MAX_SHARED)
     .optional(),
   classes: z
     .record(nameSchema, classSchema)
-    .refine((classes) => Object.keys(classes).length > 0, 'an upgrade names at least one class')
+    .refine((classes) => Object.keys(classes).length > 0, 'an upgrade needs at least one class')
     .refine((classes) => Object.keys(classes).length <= MAX_CLASSES, `at most ${MAX_CLASSES} classes`)
 })
 
@@ -311,7 +312,8 @@ function checkKind(name: string, input: ClassInput): void {
   const marker = schedule?.constraints.find(({ kind }) => kind === 'server' || kind === 'downgrade')
   if (marker !== undefined) refuse(`only "pack" writes the constraint "${marker.kind}"`, 'remove it from the schedule')
   if (server === undefined) {
-    if (isUndoRule(undo)) refuse(`"undo: '${undo}'" is for servers only`, 'remove it, or name the migration back')
+    if (isUndoRule(undo))
+      refuse(`"undo: '${undo}'" is for servers only`, 'remove it, or give the reverse migration instead')
     return
   }
   const misplaced = (['future', 'past', 'simulate', 'access', 'spec', 'changes'] as const).find(
@@ -320,7 +322,7 @@ function checkKind(name: string, input: ClassInput): void {
   if (misplaced !== undefined)
     refuse(`the peer does not see the requests of a server, so a server cannot have "${misplaced}"`, 'remove it')
   if (undo === 'while-mixed' && transform !== undefined)
-    refuse('the previous version cannot open migrated data', `name the migration back as "undo", or write 'never'`)
+    refuse('the previous version cannot open migrated data', `give the reverse migration as "undo", or write 'never'`)
   if (schedule?.constraints.length === MAX_CONSTRAINTS)
     refuse(`a server can have at most ${MAX_CONSTRAINTS - 1} constraints`, 'remove one')
 }
@@ -368,15 +370,17 @@ function classDefinition(
   )
   if (isNew && misplaced !== undefined) {
     const why = version === 1 ? 'every class of version 1 is new' : 'the class is new'
-    throw new Refusal('Malformed', `class ${name}: ${why}, so it cannot have "${misplaced}"`, { fix: 'remove that' })
+    throw new Refusal('Malformed', `class ${name}: ${why}, so it cannot have "${misplaced}"`, {
+      fix: 'remove that field'
+    })
   }
   if (input.spec !== undefined && typeof input.object !== 'string')
     throw new Refusal('Malformed', `class ${name}: a program cannot be checked`, {
-      fix: 'remove "spec", and check its SOs with a class in TypeScript that does the same'
+      fix: 'remove "spec", and check its adapters against an equivalent TypeScript class'
     })
   if (input.simulate !== undefined && input.future === undefined)
-    throw new Refusal('Malformed', `class ${name}: "simulate" needs a future SO`, {
-      fix: 'name one as "future", or remove it'
+    throw new Refusal('Malformed', `class ${name}: "simulate" needs a future adapter`, {
+      fix: 'set "future", or remove "simulate"'
     })
   const needs: Needs | undefined = input.server === undefined ? input.needs : { ...input.needs, network: true }
   return {
@@ -417,7 +421,7 @@ export function defineUpgrade(upgrade: FirstUpgrade | LaterUpgrade): UpgradeDefi
   if (again !== undefined && again > version - 2)
     throw new Refusal(
       'Malformed',
-      `upgrade: version ${version} cannot bring version ${again} again; "again" names a version that a later one has rolled back`
+      `upgrade: version ${version} cannot reintroduce version ${again}; "again" must be a version that has been rolled back`
     )
   const programs: Record<string, Program> = {}
   const classes = Object.entries(parsed.data.classes).map(([name, input]) =>

@@ -142,7 +142,7 @@ export class UpgradeLog {
     if (entry.manifest.replaces?.some((hash) => !this.#state.entries.has(hash))) return 'orphan'
     this.check(entry)
     if (siblings.length >= MAX_BRANCHES)
-      throw new Refusal('Fork', `version ${entry.version} has ${siblings.length} branches already`, {
+      throw new Refusal('Fork', `version ${entry.version} has ${siblings.length} competing upgrades already`, {
         fix: 'pack an upgrade that replaces them'
       })
     if (this.#state.next !== undefined) {

@@ -67,7 +67,7 @@ export const classUpgradeSchema = z.strictObject({
     .array(z.strictObject({ entry: hashSchema, transform: pathSchema.nullable() }))
     .min(1)
     .max(2 * MAX_REPLACED)
-    .refine((ways) => new Set(ways.map((one) => one.entry)).size === ways.length, 'one way from each entry')
+    .refine((ways) => new Set(ways.map((one) => one.entry)).size === ways.length, '"ways" lists the same entry twice')
     .optional()
 })
 
@@ -102,18 +102,18 @@ export const manifestSchema = z.strictObject({
     .array(hashSchema)
     .min(1)
     .max(MAX_REPLACED)
-    .refine((hashes) => new Set(hashes).size === hashes.length, 'each entry once')
+    .refine((hashes) => new Set(hashes).size === hashes.length, 'an entry is listed twice')
     .optional(),
   classes: z
     .array(classUpgradeSchema)
     .min(1)
     .max(MAX_CLASSES)
-    .refine((c) => new Set(c.map((one) => one.to)).size === c.length, 'each class is named once')
+    .refine((c) => new Set(c.map((one) => one.to)).size === c.length, 'a class is listed twice')
     .refine(
       (c) =>
         new Set(c.filter((one) => one.from !== null).map((one) => one.from)).size ===
         c.filter((one) => one.from !== null).length,
-      'each old class is named once'
+      'an old class is listed twice'
     ),
   /** A summary of the check that `pack` ran, if it ran one. It is information for the signers, not a proof. */
   checked: z

@@ -10,7 +10,7 @@ const MAX_FILES = 16
 export const filePathSchema = z
   .string()
   .max(200)
-  .regex(/^(\/(?!\.{1,2}(\/|$))[^/\0]+)+$/, 'an absolute path, without ".", ".." or "//"')
+  .regex(/^(\/(?!\.{1,2}(\/|$))[^/\0]+)+$/, 'expected an absolute path without ".", ".." or "//"')
 
 export const needsSchema = z.strictObject({
   network: z.literal(true).optional(),

@@ -95,7 +95,7 @@ export class PieceHasher {
     if (this.#taken !== this.#length) {
       throw new Refusal(
         'Malformed',
-        `bundle: it has ${this.#taken} bytes in place of ${this.#length}, since it changed while it was read`,
+        `bundle: it has ${this.#taken} bytes instead of ${this.#length}, because it changed while it was read`,
         { fix: 'try again' }
       )
     }

@@ -14,7 +14,7 @@ export const filesSchema = z
     z
       .string()
       .max(200)
-      .regex(/^\.\/[^\0]+$/, 'a file or directory is named by its path beside upgrade.ts: "./server.py"')
+      .regex(/^\.\/[^\0]+$/, 'expected a path relative to upgrade.ts, like "./server.py"')
   )
   .max(MAX_NAMED)
 
@@ -25,7 +25,7 @@ export const commandSchema = z
       .max(4000)
       .regex(/^[^\0]*$/)
   )
-  .min(1, 'the name of the program, and its arguments')
+  .min(1, 'expected the name of the program, followed by its arguments')
   .max(MAX_ARGUMENTS)
 
 const patternsSchema = z
@@ -34,14 +34,14 @@ const patternsSchema = z
       .string()
       .min(1)
       .max(200)
-      .regex(/^(?!\/|\.\.(\/|$))[^\0]+$/, 'a pattern is relative to the directory of upgrade.ts: "service/**/*.map"')
+      .regex(/^(?!\/|\.\.(\/|$))[^\0]+$/, 'expected a pattern relative to upgrade.ts, like "service/**/*.map"')
   )
   .max(MAX_NAMED)
 
 const environmentSchema = z.strictObject({
   file: filePathSchema,
   names: z
-    .array(z.string().regex(/^[A-Za-z_]\w*$/, 'the name of a variable'))
+    .array(z.string().regex(/^[A-Za-z_]\w*$/, 'expected the name of an environment variable'))
     .max(MAX_VARIABLES)
     .default([])
 })

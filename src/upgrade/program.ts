@@ -12,14 +12,15 @@ import type { Needs } from './permissions.ts'
 import { commandSchema, filesSchema, transformProgramSchema } from './program-fields.ts'
 import type { ServerProgram } from './server-recipe.ts'
 
-const LISTEN = "'socket', 'port', or the number of a port"
+const LISTEN = "expected 'socket', 'port' or a port number"
 
 /** The maximum for `writesWithin`. It has to fit within the 5 s that peers of every release give a program to stop. */
 const MAX_LATE_MS = 3_000
-const LATE = "a time of at most 3s, like '1500ms'; a service that writes later has to do so at SIGTERM"
+const LATE =
+  "expected a duration of at most 3s, like '1500ms'; a service that writes later than that must flush its data on SIGTERM"
 const lateSchema = z.string(LATE).refine((text) => (parseDuration(text) ?? Infinity) <= MAX_LATE_MS, LATE)
 
-const STATUS = "a status from 400 to 599, or '4xx' or '5xx' for a hundred of them"
+const STATUS = "expected a status from 400 to 599, or '4xx' or '5xx'"
 const failureStatusesSchema = z
   .array(z.union([z.int().min(400, STATUS).max(599, STATUS), z.enum(['4xx', '5xx'])], STATUS))
   .max(200)
@@ -44,13 +45,16 @@ export const objectProgramSchema = transformProgramSchema
   .refine(
     ({ directory, files }) =>
       directory === undefined || files.every((file) => file.startsWith(`${directory.replace(/\/$/, '')}/`)),
-    'a service with a directory has all its files there; move them into it: "files" names only those of them that would be left out'
+    'all files of a service must be inside its "directory"; move them there, and use "files" only for files that would otherwise be left out'
   )
   .refine(
     ({ directory, early }) => directory === undefined || early !== true,
-    'a service with a directory runs in its state, so it cannot start before that is complete; remove "early"'
+    'a service with a "directory" runs inside its state directory, so it cannot start before the state is ready; remove "early"'
   )
-  .refine(({ methods, http }) => http || Object.keys(methods).length > 0, 'name its methods, or write "http: true"')
+  .refine(
+    ({ methods, http }) => http || Object.keys(methods).length > 0,
+    'declare its "methods", or write "http: true"'
+  )
 
 export type TransformProgram = z.infer<typeof transformProgramSchema>
 export type ObjectProgram = z.infer<typeof objectProgramSchema>

@@ -24,7 +24,7 @@ export function checkReplacement(entry: Entry, ancestry: Ancestry): void {
     throw new Refusal(
       'Malformed',
       `version ${entry.version} replaces nothing, so class ${strayWay.to} needs no "ways"`,
-      { fix: 'remove them, or name what it replaces' }
+      { fix: 'remove "ways", or list the replaced versions in "replaces"' }
     )
   }
   checkClosed(entry, replaces, ancestry)
@@ -58,7 +58,7 @@ function checkClosed(entry: Entry, replaces: ReadonlySet<string>, ancestry: Ance
       if (left !== undefined) {
         throw new Refusal(
           'Malformed',
-          `version ${entry.version} replaces version ${one.version}, but not version ${left.version} (${left.hash.slice(0, 12)}), which is chained on it`,
+          `version ${entry.version} replaces version ${one.version}, but not version ${left.version} (${left.hash.slice(0, 12)}), which builds on it`,
           { fix: 'replace both' }
         )
       }
@@ -99,7 +99,7 @@ function checkWays(
   if (lacking === undefined) return
   throw new Refusal(
     'Malformed',
-    `version ${entry.version}, class ${target.className}: there is no way from version ${lacking.version} (${lacking.className}, entry ${lacking.entry.hash.slice(0, 12)}), which nodes may hold`,
+    `version ${entry.version}, class ${target.className}: there is no upgrade path from version ${lacking.version} (${lacking.className}, entry ${lacking.entry.hash.slice(0, 12)}), which some nodes may be running`,
     { fix: 'add one to "ways"' }
   )
 }

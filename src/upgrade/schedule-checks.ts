@@ -22,7 +22,7 @@ export function checkSchedules(manifest: Manifest, earlier: Iterable<Manifest>):
   for (const { to, schedule } of manifest.classes) {
     const orders = conflictingOrders(schedule.when)
     if (orders === undefined) continue
-    const text = `class ${to}: ${orders.join(' and ')} put the same peers in two orders, so that some would wait for each other`
+    const text = `class ${to}: ${orders.join(' and ')} impose two different orders on the same peers, so some peers would wait for each other`
     throw new Refusal('Malformed', text, {
       fix: 'keep one order, or write canary({ where }) with the labels of the first domain'
     })
@@ -83,7 +83,7 @@ function checkNames(condition: Condition, { to }: ClassUpgrade, version: number,
     throw new Refusal('UnknownClass', `${said}, which does not exist; the classes are ${known}`)
   if (condition.version > version)
     throw new Refusal('Malformed', `${said}, which is later than this upgrade`, {
-      fix: 'put that condition into the later one'
+      fix: 'move that condition to the later upgrade'
     })
   if (awaited.versions.includes(condition.version)) return
   const versions = `the class has versions ${awaited.versions.join(', ')}`

@@ -108,7 +108,7 @@ export const serverProgramSchema = transformProgramSchema
   .refine(
     ({ directory, files }) =>
       files.every((file) => directory !== undefined && file.startsWith(`${directory.replace(/\/$/, '')}/`)),
-    'all files of a server are in its "directory"; "files" only names those that would be left out as secrets'
+    'all files of a server must be inside its "directory"; use "files" only for files that would otherwise be left out as secrets'
   )
 
 export type ServerProgram = z.infer<typeof serverProgramSchema>

@@ -58,8 +58,8 @@ export class Schema {
       if (taken || (upgrade.from === null && this.lineages.has(upgrade.to))) {
         throw new Refusal(
           'UnknownClass',
-          `version ${entry.version} has a new class ${upgrade.to}, and that name is in use`,
-          { fix: 'choose another one' }
+          `version ${entry.version} has a new class ${upgrade.to}, but that name is already in use`,
+          { fix: 'choose another name' }
         )
       }
       next.set(lineage, [
@@ -71,7 +71,7 @@ export class Schema {
       throw new Refusal(
         'UnknownClass',
         `version ${entry.version} brings the fleet to ${next.size} classes, and the limit is ${MAX_CLASSES}`,
-        { fix: 'upgrade one in place of a new class' }
+        { fix: 'upgrade an existing class instead of adding one' }
       )
     }
     const replaced = new Map(this.replaced)

@@ -49,7 +49,7 @@ export function adapterOf<
   const { forwards = [], stateless = [] } = options
   if (typeof served?.methods !== 'object')
     throw new Refusal('Malformed', 'adapterOf: its first argument has no "methods"', {
-      fix: 'give the class of the version that the adapter serves'
+      fix: 'pass the class of the version that the adapter serves'
     })
   const names = Object.keys(served.methods).filter((name) => !Object.hasOwn(FORM_METHODS, name))
   const unknown = [...forwards, ...stateless].find((name) => !names.includes(name))

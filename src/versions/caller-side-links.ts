@@ -135,7 +135,7 @@ export class CallerSideLinks {
   /** Records a violation and returns its error. The whole call fails with that error, even if the author's code catches it. */
   #breach(frame: CallContext, what: string): CallError {
     const run = this.#runs.get(frame.operation)!
-    const done = run.sent ? 'what it called before may have been executed' : 'nothing was executed'
+    const done = run.sent ? 'its first call may have been executed' : 'nothing was executed'
     const text = `a method of ${frame.link.title} is declared stateless, but ${what}; ${done}`
     run.breach ??= new CallError('NotStateless', text)
     return run.breach
@@ -144,7 +144,7 @@ export class CallerSideLinks {
   #refuse(what: string): never {
     const frame = currentContext()
     if (frame === undefined)
-      throw new Error(`a simulation object on its caller's node cannot work in the background: ${what}`)
+      throw new Error(`an adapter that runs on the caller's node cannot do background work: ${what}`)
     throw this.#breach(frame, what)
   }
 
@@ -167,7 +167,7 @@ export class CallerSideLinks {
         return answer
       },
       callSelf: async () => this.#refuse('it called itself'),
-      callOutward: async (_link, className) => this.#refuse(`it called ${className} of another node`)
+      callOutward: async (_link, className) => this.#refuse(`it called ${className} on another node`)
     }
   }
 }

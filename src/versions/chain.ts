@@ -141,7 +141,7 @@ export class Chain {
       const rest = this.#links.filter((link) => link !== present)
       const top = rest.at(-1)!
       if (init.role !== 'future' || init.version < top.version) {
-        throw new Error(`${init.className}@${init.version} cannot be put on top of ${top.title}`)
+        throw new Error(`${init.className}@${init.version} cannot be added on top of ${top.title}`)
       }
       const link = new Link(init, this.#space(init), top)
       const fault = this.#marks.quarantined(init.version) ?? top.fault
@@ -163,7 +163,8 @@ export class Chain {
       const gone = this.#links.filter((link) => versions.includes(link.version) && link.role !== 'current')
       const rest = this.#links.filter((link) => !gone.includes(link))
       const orphan = rest.find((link) => link.delegate !== null && gone.includes(link.delegate))
-      if (orphan !== undefined) throw new Error(`${orphan.title} needs what is to be removed; remove it, too`)
+      if (orphan !== undefined)
+        throw new Error(`${orphan.title} depends on a version that is being removed; remove it as well`)
       for (const link of gone) await this.#stopLink(link, operation)
       this.#links = rest
       // Calls that are waiting for the lock have already chosen their link, and must not run on it now that it is stopped.
@@ -220,7 +221,7 @@ export class Chain {
       refuse(
         operation.stage === 'waiting'
           ? this.#refusal()
-          : new CallError('OutcomeUnknown', 'the object was stopped before the call had ended')
+          : new CallError('OutcomeUnknown', 'the object was stopped before the call finished')
       )
     }
     return running.map(({ operation }) => operation).filter(({ stage }) => stage === 'running')
@@ -261,7 +262,8 @@ export class Chain {
     const sorted = [...inits].sort((a, b) => a.version - b.version)
     const current = sorted.findIndex((init) => init.role === 'current')
     const sound = sorted.every((init, i) => init.role === (i < current ? 'past' : i === current ? 'current' : 'future'))
-    if (current < 0 || !sound) throw new Error('a chain has one current link, past ones below it and future ones above')
+    if (current < 0 || !sound)
+      throw new Error('a chain needs exactly one current link, with past links below it and future links above it')
     const links = new Map<number, Link>()
     const make = (i: number, delegate: number | null) =>
       links.set(i, new Link(sorted[i]!, this.#space(sorted[i]!), delegate === null ? null : links.get(delegate)!))
@@ -327,7 +329,7 @@ export class Chain {
         this.#commits.fail(error)
         return
       }
-      this.#components.log('simulation object is no longer served', { link: link.title, reason })
+      this.#components.log('adapter is no longer served', { link: link.title, reason })
       this.#commits.pending?.then(
         () => this.#components.faulty(link.version, reason),
         () => undefined // A failed commit is reported by `fatal`.
@@ -415,7 +417,7 @@ export class Chain {
       }
       // Check the deadline here, because a busy process reads the call late and its cancellation even later.
       if (caller.operation.stage === 'waiting' && caller.operation.leftMs() <= 0)
-        throw notExecuted('DeadlineExceeded', 'its time was over before it was executed')
+        throw notExecuted('DeadlineExceeded', 'the call timed out before it was executed')
       const checked = () => simulates !== undefined && checkPlacement(this.#links, called.version, simulates)
       checked()
       caller.operation.stage = 'running'
@@ -511,7 +513,9 @@ export class Chain {
 
   async #callOutward(link: Link, className: string, method: string, args: Value[], target: CallTarget): Promise<Value> {
     if (!Object.hasOwn(link.interface.calls, className)) {
-      throw new Error(`${link.title} does not declare that it calls ${className}; name its version in static calls`)
+      throw new Error(
+        `${link.title} does not declare that it calls ${className}; add that class and its version to "static calls"`
+      )
     }
     const frame = currentContext()
     // Data that the code has read must be durable before it is sent to another node. Code that holds a lock cannot wait for
@@ -521,7 +525,8 @@ export class Chain {
     if (signal?.aborted) throw notExecuted('Cancelled', 'the caller cancelled it before it was sent')
     const operation = frame?.operation
     const timeoutMs = Math.min(target.timeoutMs ?? OUTWARD_TIMEOUT_MS, operation?.leftMs() ?? Number.POSITIVE_INFINITY)
-    if (timeoutMs <= 0) throw notExecuted('DeadlineExceeded', 'the time of the running call is over; it was not sent')
+    if (timeoutMs <= 0)
+      throw notExecuted('DeadlineExceeded', 'the enclosing call has timed out, so this call was not sent')
     const derived =
       operation?.callId === undefined ? this.#components.newCallId() : `${operation.callId}.${++operation.outward}`
     const answer = this.#components.outward({
@@ -539,7 +544,7 @@ export class Chain {
   }
 
   #refusal(): CallError {
-    if (this.#phase === 'new' || this.#phase === 'proving') return unavailable('the object does not serve yet')
+    if (this.#phase === 'new' || this.#phase === 'proving') return unavailable('the object is not serving calls yet')
     return unavailable(
       this.#failure === null ? 'the object is stopping' : `the object failed: ${this.#failure.message}`
     )

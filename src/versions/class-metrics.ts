@@ -31,15 +31,15 @@ export function metricsFault(metrics: unknown): string | undefined {
   if (typeof metrics !== 'object' || metrics === null)
     return `"static metrics" is ${metrics === null ? 'null' : typeof metrics}; write { sold: { help: 'Seats sold', labels: ['zone'] } }`
   const declared = Object.entries(metrics as Record<string, Partial<MetricDeclaration> | undefined>)
-  if (declared.length > MAX_METRICS) return `"static metrics" has ${declared.length} names; at most ${MAX_METRICS}`
+  if (declared.length > MAX_METRICS) return `"static metrics" has ${declared.length} names; the limit is ${MAX_METRICS}`
   for (const [name, one] of declared) {
-    if (!NAME.test(name)) return `"static metrics" names ${name}; write small letters, digits and "_"`
+    if (!NAME.test(name)) return `"static metrics" has the invalid name ${name}; use lower-case letters, digits and "_"`
     if (typeof one?.help !== 'string' || one.help === '' || one.help.length > MAX_HELP_LENGTH)
       return `"static metrics": ${name} needs a "help", a sentence of at most ${MAX_HELP_LENGTH} characters that says what it counts`
     const { labels = [] } = one
     const wrong = Array.isArray(labels) ? labels.find((label) => !NAME.test(label) || RESERVED.has(label)) : labels
     if (wrong !== undefined)
-      return `"static metrics": ${name} has a label ${String(wrong)}; write small letters, digits and "_", and not object or version, which the peer adds`
+      return `"static metrics": ${name} has the invalid label ${String(wrong)}; use lower-case letters, digits and "_", and avoid object and version, which the peer adds`
   }
   return undefined
 }
@@ -97,7 +97,7 @@ export function classMetrics(
     if (foreign !== undefined)
       return tell(`${name} is not counted with the label ${foreign}: add it in "static metrics"`)
     if (typeof by !== 'number' || !(by >= 0 && by < Number.POSITIVE_INFINITY))
-      return tell(`${name} is not counted: a counter only grows, by a number`)
+      return tell(`${name} is not counted: the increment must be a finite number that is not negative`)
     const values = known.map((label) => [label, String(labels[label] ?? '').slice(0, MAX_VALUE_LENGTH)])
     count({ name, help, labels: Object.fromEntries(values), by })
   }

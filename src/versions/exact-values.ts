@@ -37,7 +37,8 @@ function find(value: unknown, depth: number, isQuick: boolean): InexactPart | un
   const prototype = Object.getPrototypeOf(value)
   const kind = prototype === Object.prototype ? 'Object' : prototype === Array.prototype ? 'Array' : classOf(value)
   if (kind === 'Uint8Array' || kind === 'Buffer') return undefined
-  if (kind === 'Date') return isExactTime((value as Date).getTime()) ? undefined : part('a date that is too far away')
+  if (kind === 'Date')
+    return isExactTime((value as Date).getTime()) ? undefined : part('a date that is too far in the past or future')
   if (kind !== 'Object' && kind !== 'Array') return part(`an instance of ${kind}`)
   if (depth >= MAX_DEPTH) return part(`a value that contains itself or has more than ${MAX_DEPTH} levels`)
   return Array.isArray(value) ? findInArray(value, depth, isQuick) : findInObject(value, depth, isQuick)
@@ -66,7 +67,7 @@ function classOf(value: object): string {
 function findInArray(items: unknown[], depth: number, isQuick: boolean): InexactPart | undefined {
   for (let at = 0; at < items.length; at++) {
     const item = items[at]
-    const found = item === undefined && !(at in items) ? part('a hole of an array') : find(item, depth + 1, isQuick)
+    const found = item === undefined && !(at in items) ? part('a hole in an array') : find(item, depth + 1, isQuick)
     if (found !== undefined) return within(String(at), found)
   }
   // For example, the array returned by String.prototype.match has named fields.

@@ -80,7 +80,7 @@ export class Execution {
       }
       throw error
     }
-    if (operation.cut) throw new CallError('OutcomeUnknown', 'the object was stopped before the call had ended')
+    if (operation.cut) throw new CallError('OutcomeUnknown', 'the object was stopped before the call finished')
     operation.depth -= 1
     store.release()
     return result
@@ -144,7 +144,7 @@ export class Execution {
           return
         }
         frame.ended = true
-        reject(new Error(`it did not end within ${INTERCEPTION_TICKS * TICK_MS} ms`))
+        reject(new Error(`it did not finish within ${INTERCEPTION_TICKS * TICK_MS} ms`))
       }
       let cancel = () => {}
       tick()

@@ -92,7 +92,7 @@ export class GroupCommit {
   /** Handles a transaction that cannot be committed. Its calls fail with OutcomeUnknown, and the object stops. */
   fail(cause: unknown): void {
     const text = errorMessage(cause)
-    const error = new CallError('OutcomeUnknown', `the state could not be committed: ${text}; the object stops`, {
+    const error = new CallError('OutcomeUnknown', `the state could not be committed: ${text}; the object is stopping`, {
       cause
     })
     if (this.#open !== null) this.#open.finishing ??= Promise.resolve()

@@ -66,12 +66,13 @@ export function place(
   const links: PlacedLink[] = []
   for (let at = from + step; at !== to + step; at += step) {
     const link = linkAt(versions, at, role)
-    if (link === undefined) return nowhere(`version ${versions[at]!.version} has no ${role} simulation object`)
-    if (role === 'past' && !mayHost(link.version)) return nowhere(`version ${link.version} is retired, for callers too`)
+    if (link === undefined) return nowhere(`version ${versions[at]!.version} has no ${role} adapter`)
+    if (role === 'past' && !mayHost(link.version))
+      return nowhere(`version ${link.version} is retired, and callers may not run its adapter either`)
     links.push(link)
   }
   if (!claimsStateless(links.at(-1)!, called.method))
-    return nowhere(`${called.method} of its ${role} simulation object is not stateless`)
+    return nowhere(`${called.method} of its ${role} adapter is not stateless`)
   return { where: 'caller', links, delegate: versions[from]! }
 }
 

@@ -30,7 +30,7 @@ export const MAX_OBJECTS = 500_000
 export function checkedKey(key: string): string {
   if (typeof key === 'string' && key.length > 0 && key.length <= MAX_KEY_LENGTH && key.isWellFormed()) return key
   throw new TypeError(
-    `a key is a string of 1 to ${MAX_KEY_LENGTH} characters, well-formed; got ${String(key).slice(0, 80)}`
+    `a key must be a well-formed string of 1 to ${MAX_KEY_LENGTH} characters; got ${String(key).slice(0, 80)}`
   )
 }
 

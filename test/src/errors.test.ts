@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { CallError, type CallErrorName, decodeError, encodeError, Refusal, receivedRefusal } from '../../src/errors.ts'
 
-/** As the caller sees it, whether the error comes from this process or from another peer. */
+/** Returns `executed` as the caller sees it, whether the error comes from this process or from another peer. */
 function executedOf(name: CallErrorName, message: string): string {
   const error = new CallError(name, message)
   const received = decodeError(encodeError(error)) as CallError
@@ -15,6 +15,8 @@ describe('errors of calls', () => {
       'no time was left for the call; it was not executed',
       'its time was over before it was executed',
       'the time of the running call is over; it was not sent',
+      'the call timed out before it was executed',
+      'the enclosing call has timed out, so this call was not sent',
       'Kv.get@1: 5s were over; not executed'
     ])
       assert.equal(executedOf('DeadlineExceeded', waited), 'no', waited)

@@ -1,4 +1,4 @@
-/** Small tables behave as `Map` and `Set` do, at any size. */
+/** SmallMap and SmallSet behave like `Map` and `Set` at every size. */
 import assert from 'node:assert/strict'
 import fc from 'fast-check'
 import { SmallMap, SmallSet } from '../../src/small-map.ts'
@@ -9,7 +9,7 @@ const action = fc.oneof(
   { weight: 2, arbitrary: fc.record({ what: fc.constant('delete' as const), key, value: fc.integer() }) },
   { weight: 1, arbitrary: fc.record({ what: fc.constant('clear' as const), key, value: fc.integer() }) }
 )
-// Enough of them to grow beyond one list, and to shrink again.
+// Use enough actions for the collection to outgrow its array and shrink again.
 const actions = fc.array(action, { maxLength: 200, size: 'max' })
 
 describe('small tables', () => {

@@ -47,7 +47,7 @@ const STABLE_VALUES =
   'compute the value from the entry or its key, or return a fixed placeholder and replace it in "start" of the new class'
 
 export const asynchronous = (which: string): string =>
-  `"${which}" returns a promise, but it runs inside of reads and writes, which cannot wait; remove "async", and do slow work in a hand-written "transform"`
+  `"${which}" returns a promise, but conversions must be synchronous; remove "async", and do slow work in a hand-written "transform"`
 
 const checked = new WeakMap<Convert, Convert>()
 

@@ -80,13 +80,13 @@ export function nextForm<Former extends StatefulClass = StatefulClass, Entries =
 ): StateForm & WithEntries<NoInfer<Entries>> {
   const [entries = {}, { through = {} } = {}] = rules as FormArguments<unknown, unknown>
   if (typeof former !== 'function')
-    throw new Refusal('Malformed', 'nextForm: its first argument is the class of the version before', {
-      fix: 'import that'
+    throw new Refusal('Malformed', 'nextForm: the first argument must be the class of the previous version', {
+      fix: 'check that the class is imported correctly'
     })
   const names = Object.keys(entries)
   for (const [side, all] of [
     ['this version', names],
-    ['the version before', names.map((name) => entries[name]!.was ?? name)]
+    ['the previous version', names.map((name) => entries[name]!.was ?? name)]
   ] as const)
     for (const [at, one] of all.entries()) {
       if (one.startsWith(RESERVED))
@@ -96,7 +96,7 @@ export function nextForm<Former extends StatefulClass = StatefulClass, Entries =
       const other = all.find((name, index) => index !== at && name.startsWith(one))
       if (other !== undefined)
         throw new Refusal('Malformed', `nextForm: in ${side} the keys of '${other}' also begin with '${one}'`, {
-          fix: 'name beginnings that exclude each other'
+          fix: 'use prefixes that do not overlap'
         })
     }
   const half = names.find((name) => (entries[name]!.from === undefined) !== (entries[name]!.to === undefined))
@@ -209,7 +209,7 @@ function updated(which: 'convert' | 'revert', rule: Rule | undefined, { key, val
   const made = (given: Value): Value => run(given, last, key.slice(rule!.target.length))
   const next = made(value)
   if (next === undefined)
-    throw published(new TypeError(`the form of '${rule!.target}' makes no value of the entry ${key}`))
+    throw published(new TypeError(`the form of '${rule!.target}' returned no value for the entry ${key}`))
   return last !== undefined && before !== undefined && isDeepStrictEqual(next, made(before)) ? last : next
 }
 
@@ -223,7 +223,7 @@ export function checkedPlace(key: string, other: string): string {
   if (key.length <= MAX_KEY_LENGTH) return key
   throw published(
     new Error(
-      `the entry ${other.slice(0, 80)}… has a key of ${other.length} characters, and its new beginning would make that ${key.length}, where ${MAX_KEY_LENGTH} are allowed; choose a shorter beginning in the form`
+      `the entry ${other.slice(0, 80)}… has a key of ${other.length} characters, and the new prefix would make it ${key.length}, but the limit is ${MAX_KEY_LENGTH}; choose a shorter prefix in the form`
     )
   )
 }
@@ -231,6 +231,6 @@ export function checkedPlace(key: string, other: string): string {
 export const misplaced = (key: string, { source, target }: Pick<Rule, 'source' | 'target'>): Error =>
   published(
     new Error(
-      `the entry ${key} is where the other version has the entries that begin with '${source}' here; rename it, or choose another beginning than '${target}'`
+      `the entry ${key} collides with the keys that the form renames from '${source}' to '${target}'; rename the entry, or choose a prefix other than '${target}'`
     )
   )

@@ -56,20 +56,22 @@ class Laws {
       const again = this.#from(key, back, value)
       if (differs(again, value))
         this.#broken(
-          `from(to(n), n) must be n, but for n = ${textOf(value)} it is ${textOf(again)}; what "to" leaves out or says differently, "from" takes from "last"`
+          `from(to(n), n) must be n, but for n = ${textOf(value)} it is ${textOf(again)}; "from" must restore from "last" whatever "to" drops or changes`
         )
     }
     for (const [at, [key, value]] of older.entries()) {
       const next = made[at]![1]
       const back = next === undefined ? undefined : this.#to(key, next)
       if (back !== undefined && !isDeepStrictEqual(back, value) && this.report.changed.length < MAX_REPORTED)
-        this.report.changed.push(`'${this.#name}': ${textOf(value)} becomes ${textOf(next)}, and that ${textOf(back)}`)
+        this.report.changed.push(
+          `'${this.#name}': ${textOf(value)} becomes ${textOf(next)}, which converts back to ${textOf(back)}`
+        )
       for (const [other] of older.slice(0, at + 1).entries()) {
         const last = made[other]![1]
         const updated = last === undefined ? undefined : this.#from(key, value, last)
         if (differs(updated, next))
           this.#broken(
-            `from(v, from(u)) must be from(v), but for v = ${textOf(value)} it is ${textOf(updated)}, and not ${textOf(next)}; "from" takes from "last" only what the older version cannot say`
+            `from(v, from(u)) must be from(v), but for v = ${textOf(value)} it is ${textOf(updated)} instead of ${textOf(next)}; "from" may take from "last" only what the older version cannot represent`
           )
       }
     }

@@ -41,7 +41,7 @@ export function formOf(Class: AnyClass): StateForm {
 
 export function checkedFunction<Run>(given: Run): Run {
   if (typeof given === 'function') return given
-  throw new TypeError('only simulation objects of the same process can call this method')
+  throw new TypeError('only adapters in the same process can call this method')
 }
 
 const NAMES = ['peer', 'group', 'version', 'callId', 'self', 'members', 'call', 'object', 'metrics', 'log'] as const

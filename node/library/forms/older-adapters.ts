@@ -67,7 +67,7 @@ export function withOlderAdapters<Class extends AnyClass>(Past: Class, adapters:
 
 function checkAdapter(version: string, Adapter: AnyClass & { intercepts?: readonly string[] }): void {
   if (!/^[1-9]\d*$/.test(version) || typeof Adapter !== 'function')
-    throw new Refusal('Malformed', `withOlderAdapters: "${version}" is not a version with a class`, {
+    throw new Refusal('Malformed', `withOlderAdapters: "${version}" must be a version number that maps to a class`, {
       fix: 'write withOlderAdapters(Past, { 1: AdapterOfVersion1 })'
     })
   // The version's manifest is immutable and says that its simulation object intercepts nothing. That simulation object has also
@@ -77,7 +77,7 @@ function checkAdapter(version: string, Adapter: AnyClass & { intercepts?: readon
       'Malformed',
       `withOlderAdapters: the adapter of version ${version} has "intercepts" or "initial"`,
       {
-        fix: 'remove them; hosts call neither for a version whose adapter was derived from a form'
+        fix: 'remove them; they are never called for a version whose adapter was derived from a form'
       }
     )
 }

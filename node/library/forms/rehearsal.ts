@@ -89,7 +89,9 @@ function trialOf(Newer: AnyClass, Older: AnyClass, state: KeyValueStore): Trial 
 
 class BrokenLaw extends Error {
   constructor(next: string, again: string) {
-    super(`it becomes ${next}, and there and back again ${again}; correct "from" or "to" for such values`)
+    super(
+      `it is converted to ${next}, but a round trip changes that to ${again}; correct "from" or "to" for such values`
+    )
   }
 }
 

@@ -58,8 +58,8 @@ function declarationsOf({ methods = {} }: AnyClass): Record<string, MethodDeclar
   if (hosted !== undefined)
     throw new Refusal(
       'Malformed',
-      `no simulation object follows for a class with a method "${hosted}", which hosts call themselves`,
-      { fix: 'write it by hand' }
+      `cannot derive an adapter for a class that declares the method "${hosted}", because that is a lifecycle hook`,
+      { fix: 'write the adapter by hand' }
     )
   const declared = Object.entries(methods).map(([name, one]) => {
     const { stateless: _, ...others } = { stateless: undefined, ...kindOf(one) }
@@ -137,9 +137,9 @@ class Simulation {
     const fix =
       this.#plan.role === 'past'
         ? `retire version ${version}, or serve it with withOlderAdapters(…)`
-        : 'its callers are served once this peer has upgraded further'
+        : 'its callers will be served once this peer has upgraded further'
     return new Error(
-      `the adapter of version ${version} is derived from a form, and its neighbour is written by hand; ${fix}`
+      `the adapter of version ${version} is derived from a form, but the adjacent version's adapter is written by hand; ${fix}`
     )
   }
 
@@ -159,7 +159,7 @@ class Simulation {
       // A hand-written simulation object may have forwarded the request to an earlier version.
       if (below?.versions.has(base.version) !== true)
         throw new Error(
-          `the simulation object of version ${base.version} is written by hand, and none from a form can rest on it`
+          `the adapter of version ${base.version} is written by hand, so an adapter derived from a form cannot delegate to it`
         )
       this.#changing = base.change
     }
@@ -186,7 +186,7 @@ class Simulation {
       earlier: like.length === 0 ? undefined : spaceOfLast(like),
       isCorrected: again.length > 0,
       failed: (key, error) =>
-        this.context.log('a form failed for an entry that another version wrote', {
+        this.context.log('a form could not convert an entry that another version wrote', {
           key,
           version,
           error: String(error)
@@ -311,7 +311,7 @@ function asThrown(error: unknown): unknown {
 
 function noDirectory(): never {
   throw new Error(
-    'context.directory belongs to the object of another version here; write the simulation object of this class by hand (docs/classes.md)'
+    'context.directory is not available in an adapter that is derived from a form; write the adapter of this class by hand (docs/classes.md)'
   )
 }
 

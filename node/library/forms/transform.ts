@@ -229,7 +229,8 @@ function transformWith(stepsOf: () => readonly Step[], isAlone: boolean): Transf
     for (const _ of inParts(context).convert());
     // A form does not describe files, so they are copied unchanged.
     const unkept = copyFiles(context.old, context.new)
-    if (unkept.length > 0) context.log('files of the state have lost something in the copy', { unkept })
+    if (unkept.length > 0)
+      context.log('some file metadata could not be preserved when the state was copied', { unkept })
   }
   return Object.assign(transform, { [CONVERT_GRADUALLY]: inParts })
 }

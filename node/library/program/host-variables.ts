@@ -47,12 +47,13 @@ export function hostVariables(environment: TransformProgram['environment']): Rec
     text = readFileSync(file, 'utf8')
   } catch (cause) {
     const [why, fix] = hasCode(cause, 'ENOENT')
-      ? ['is missing on this host', `write it, with ${names.join(', ') || 'the variables of the program'}`]
-      : [`cannot be read (${(cause as Error).message})`, 'let the user of the peer read it']
+      ? ['is missing on this host', `create it and set ${names.join(', ') || "the program's variables"}`]
+      : [`cannot be read (${(cause as Error).message})`, 'make it readable for the user that runs the peer']
     throw new Error(`${file} ${why}; ${fix}`, { cause })
   }
   const found = parseVariables(text)
   const missing = names.filter((name) => found[name] === undefined)
-  if (missing.length > 0) throw new Error(`${file} does not set ${missing.join(', ')} on this host; add that`)
+  if (missing.length > 0)
+    throw new Error(`${file} does not set ${missing.join(', ')} on this host; add the missing variables`)
   return found
 }

@@ -17,14 +17,15 @@ interface Codec {
 }
 
 export const CALL_HEADERS = {
-  'upstart-group': 'Group whose member answers. Default: any peer that hosts the class.',
-  'upstart-key': 'Key that chooses a member of the group. Another member answers while that one is away.',
+  'upstart-group': 'The group to send the call to. Default: any peer that hosts the class.',
+  'upstart-key': 'A routing key that selects a member of the group. Another member responds while that member is down.',
   'upstart-encoded-key':
     "The same key as UTF-8''TEXT, percent-encoded (RFC 8187), for keys that a header cannot carry.",
-  'upstart-roster': 'Number of a roster of the group: only the member that the key chooses in it answers.',
-  'upstart-peer': 'Id of the peer that answers.',
-  'upstart-deadline': 'Time limit of the call with all its retries, in milliseconds. Default: 10000.',
-  'upstart-call-id': 'Id of the call. Give the same id when you repeat it, so that the object can recognise it.'
+  'upstart-roster':
+    'A roster number of the group. The call goes only to the member that the key selects in that roster.',
+  'upstart-peer': 'The id of the peer to send the call to.',
+  'upstart-deadline': 'The timeout for the call, including retries, in milliseconds. Default: 10000.',
+  'upstart-call-id': 'The id of the call. Use the same id for a retry, so that the object can recognise it.'
 } as const
 
 export interface HttpCall {
@@ -98,13 +99,15 @@ function targetOf(headers: IncomingHttpHeaders): CallTarget {
   if (deadline !== undefined && !/^[1-9]\d{0,7}$/.test(deadline))
     throw new Refusal('Malformed', 'upstart-deadline: write a number of milliseconds from 1 to 99999999')
   if (key !== undefined && group === undefined)
-    throw new Refusal('Malformed', 'upstart-key chooses a member of a group', {
+    throw new Refusal('Malformed', 'upstart-key can only be used with a group', {
       fix: 'name the group in upstart-group'
     })
   if (roster !== undefined && (key === undefined || !/^[1-9]\d{0,6}$/.test(roster)))
     throw new Refusal('Malformed', 'upstart-roster: write the number of a roster, and the key in upstart-key')
   if (peer !== undefined && group !== undefined)
-    throw new Refusal('Malformed', 'upstart-peer and upstart-group exclude each other', { fix: 'send one of them' })
+    throw new Refusal('Malformed', 'upstart-peer and upstart-group cannot be used together', {
+      fix: 'send only one of them'
+    })
   const chosen = { ...(key === undefined ? {} : { key }), ...(roster === undefined ? {} : { roster: Number(roster) }) }
   const to = group !== undefined ? { group, ...chosen } : peer === undefined ? 'any' : { peer }
   return { to, ...(id === undefined ? {} : { id }), ...(deadline === undefined ? {} : { timeoutMs: Number(deadline) }) }

@@ -39,7 +39,7 @@ export async function sendRequest(
   try {
     for (let bytes = await answer.body?.read(); bytes != null; bytes = await answer.body!.read()) {
       size += bytes.length
-      if (size > MAX_ANSWER_BYTES) throw new Error(`the answer is longer than ${MAX_ANSWER_BYTES} bytes`)
+      if (size > MAX_ANSWER_BYTES) throw new Error(`the response is larger than ${MAX_ANSWER_BYTES} bytes`)
       chunks.push(bytes)
     }
   } catch (cause) {
@@ -50,7 +50,7 @@ export async function sendRequest(
 }
 
 const unanswered = (method: string, target: string, cause: unknown): CallError =>
-  new CallError('OutcomeUnknown', `the program did not answer ${method} ${target}: ${(cause as Error).message}`, {
+  new CallError('OutcomeUnknown', `the program did not respond to ${method} ${target}: ${(cause as Error).message}`, {
     cause
   })
 

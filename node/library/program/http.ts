@@ -90,7 +90,7 @@ export abstract class HttpSimulation {
     } finally {
       // Cancel the streams that user code left unread, for example because it only needed the headers. Fully buffered bodies
       // hold no resources.
-      for (const body of unread) if (bytesOf(body) === undefined) body.cancel(new Error('the request is over'))
+      for (const body of unread) if (bytesOf(body) === undefined) body.cancel(new Error('the request has finished'))
     }
   }
 }

@@ -145,7 +145,7 @@ function copyRange(bundle: string, [archive, offset, length]: [string, number, n
   using from = new HeldFile(join(bundle, archive))
   for (const part of partsOf(length, offset)) {
     const bytes = readPart(from.descriptor, part)
-    if (bytes.length < part.end - part.at) throw new Error(`${archive} of the bundle is too short`)
+    if (bytes.length < part.end - part.at) throw new Error(`${archive} in the bundle is truncated`)
     writeFileSync(to, bytes)
   }
 }
@@ -281,7 +281,7 @@ function isReplaced(path: string, found: string | null, wanted: string, installe
   if (installed === wanted || installed === undefined) return false
   if (found === installed) return true
   throw new Error(
-    `${path} was changed by the service, and its new version brings another one; make the file in the transform, or name it in "exclude" of upgrade.ts`
+    `${path} was modified by the service and also differs in the new version; generate the file in the migration, or add it to "exclude" in upgrade.ts`
   )
 }
 

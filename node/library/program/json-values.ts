@@ -63,7 +63,7 @@ function plain(given: Value, what: string, hasStandIns: boolean): unknown {
   if (!isPlain) {
     const kind = typeof value === 'object' ? value.constructor.name : typeof value
     throw new TypeError(
-      `${what} is ${kind === 'number' ? value : `a ${kind}`}, which JSON cannot represent; send text or numbers`
+      `${what} is ${kind === 'number' ? value : `a ${kind}`}, which JSON cannot represent; send a string or a number instead`
     )
   }
   return Object.fromEntries(
@@ -94,20 +94,20 @@ export function fromJson(text: string): Value {
     if (typeof value !== 'number' || Number.isSafeInteger(value)) return value
     if (/^-?\d+$/.test(source)) return exact(source)
     if (Number.isFinite(value)) return value
-    throw new Refusal('Malformed', `the number ${shortened(source)} is too large`, { fix: 'send it as text' })
+    throw new Refusal('Malformed', `the number ${shortened(source)} is too large`, { fix: 'send it as a string' })
   }) as Value
 }
 
 function exact(source: string): bigint {
   if (source.length <= MAX_DIGITS) return BigInt(source)
   throw new Refusal('Malformed', `the integer ${shortened(source)} has more than ${MAX_DIGITS} digits`, {
-    fix: 'send it as text'
+    fix: 'send it as a string'
   })
 }
 
 function checkText(text: string): void {
   if (text.isWellFormed()) return
-  throw new Refusal('Malformed', 'a text has one half of a surrogate pair ("\\ud800" to "\\udfff")', {
+  throw new Refusal('Malformed', 'a string contains half of a surrogate pair ("\\ud800" to "\\udfff")', {
     fix: 'send whole characters'
   })
 }

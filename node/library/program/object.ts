@@ -168,7 +168,7 @@ class ProgramObject implements HostedObject {
       throw error
     })
     if (status >= 300)
-      throw new Error(`the program answered POST /start with status ${status}: ${new TextDecoder().decode(body)}`)
+      throw new Error(`the program responded to POST /start with status ${status}: ${new TextDecoder().decode(body)}`)
   }
 
   async stop(): Promise<void> {
@@ -181,7 +181,10 @@ class ProgramObject implements HostedObject {
     // Y5).
     if (directory !== undefined || writesWithin !== undefined) {
       const isIdle = await this.#process?.finishWrites(parseDuration(writesWithin ?? '0s')!, IDLE_MS)
-      if (isIdle === false) this.#context.log('it is stopped while it is still busy; what it has not written is lost')
+      if (isIdle === false)
+        this.#context.log(
+          'the program is still busy but has to be stopped; data that it has not written yet will be lost'
+        )
     }
     await this.#process?.stop(Math.min(KILL_MS, end - performance.now()))
     this.#outgoing.close()
@@ -196,7 +199,7 @@ class ProgramObject implements HostedObject {
       throw LIMITS.has(code) ? new NotStarted(error.message) : error
     })
     if (status >= 500)
-      throw new Error(`the program answered GET ${HEALTH} with status ${status}: ${new TextDecoder().decode(body)}`)
+      throw new Error(`the program responded to GET ${HEALTH} with status ${status}: ${new TextDecoder().decode(body)}`)
   }
 
   http(step: Step): Promise<Value> {
@@ -240,7 +243,7 @@ class ProgramObject implements HostedObject {
   #portHint(): string {
     const { listen } = this.#program
     if (typeof listen !== 'number' || !('port' in this.#address) || this.#address.port === listen) return ''
-    return `; it has port ${listen} for itself only in a sandbox without network: let it listen on the port that PORT names, or install bubblewrap`
+    return `; it can use port ${listen} only in a sandbox with its own network, so make it listen on the port in PORT, or install bubblewrap`
   }
 
   /** @throws Error if the program exits or does not become healthy in time. If it exited, the message includes its last output. */
@@ -285,7 +288,7 @@ function resultOf(method: string, { status, type, body }: ProgramResponse): Valu
       return inAnswer(method, () => fromJson(text))
     } catch (cause) {
       if (!(cause instanceof SyntaxError)) throw cause
-      throw new Error(`the program answered POST /${method} without valid JSON: ${text.slice(0, 100)}`, { cause })
+      throw new Error(`the program responded to POST /${method} with invalid JSON: ${text.slice(0, 100)}`, { cause })
     }
   }
   const text = new TextDecoder().decode(body)
@@ -308,7 +311,9 @@ function inAnswer<Result>(method: string, read: () => Result): Result {
     return read()
   } catch (cause) {
     if (!(cause instanceof Refusal)) throw cause
-    throw new Error(`the program answered POST /${method} with JSON that is refused: ${cause.message}`, { cause })
+    throw new Error(`the program responded to POST /${method} with JSON that cannot be accepted: ${cause.message}`, {
+      cause
+    })
   }
 }
 

@@ -52,7 +52,7 @@ export class PassedResponse extends Response {
 
   get whole(): Response {
     if (this.#read !== undefined) return this.#read
-    if (this.#isPassedOn) throw new TypeError('the body of this answer was passed on already')
+    if (this.#isPassedOn) throw new TypeError('the body of this response has already been used')
     const { body } = this.#received
     this.#read = new Response(contentOf(body), { headers: this.headers })
     if (this.#read.body !== null) received.set(this.#read.body, body!)

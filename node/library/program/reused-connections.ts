@@ -54,7 +54,7 @@ export class ReusedConnections {
 
   destroy(): void {
     clearInterval(this.#sweep)
-    for (const connection of this.#all) connection.destroy(new Error('the object stops'))
+    for (const connection of this.#all) connection.destroy(new Error('the object is stopping'))
   }
 
   #acquire(): ServiceConnection {

@@ -72,7 +72,9 @@ export async function changedCells<E extends Entry>(
   if (news.length < majorityOf(asked.length)) {
     await poll(asked, hasLog)
     if (heard.length < majorityOf(asked.length))
-      throw new CallError('OutcomeUnknown', 'no majority of the group answered; try again', { cause: failures[0] })
+      throw new CallError('OutcomeUnknown', 'fewer than a majority of the group responded; try again', {
+        cause: failures[0]
+      })
     // The reader now lists all keys, and may miss a value that has reached only one member. So positions that are still valid
     // are not advanced.
     return { cells: undefined, more: false, after: textOf(prefix, { ...known, ...positionsOf(heard.filter(isNew)) }) }

@@ -93,7 +93,7 @@ export function valueIn<State>(entry: FormedEntry, form: Form<State>): State | u
     throw new CallError('Disallowed', `a newer version wrote a value that this version cannot express: ${failure}`)
   throw new CallError(
     'OutcomeUnknown',
-    'a newer version wrote this value, which this one cannot read; ask another member'
+    'a newer version wrote this value, and this version cannot read it; try another member'
   )
 }
 

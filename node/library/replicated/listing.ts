@@ -50,5 +50,7 @@ async function majorityOfPages<E extends Entry>(answers: Promise<Page<E>>[]): Pr
   const needed = majorityOf(answers.length)
   const { good, failures } = await poll(answers, ({ joined }) => joined)
   if (good.length >= needed) return good.slice(0, needed)
-  throw new CallError('OutcomeUnknown', 'no majority of the group answered; try again', { cause: failures[0] })
+  throw new CallError('OutcomeUnknown', 'fewer than a majority of the group responded; try again', {
+    cause: failures[0]
+  })
 }

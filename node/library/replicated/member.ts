@@ -288,7 +288,7 @@ export class Member<E extends Entry> {
   async #join(): Promise<void> {
     const { peer } = this.#port
     const members = this.#port.members()
-    if (!members.includes(peer)) throw unavailable(`the newest roster of the group does not name ${peer}`)
+    if (!members.includes(peer)) throw unavailable(`${peer} is not in the group's latest roster`)
     const others = members.filter((one) => one !== peer)
     const timeoutMs = ++this.#attempts === 1 ? FIRST_TIMEOUT_MS : undefined
     const asked = await Promise.allSettled(others.map((one) => this.#port.ask(one, { ask: 'standing' }, timeoutMs)))
@@ -312,23 +312,23 @@ export class Member<E extends Entry> {
     } else if (isNewest) {
       const copies = withState.length
       // Wait for a second attempt, because a member that is merely slow may be the only one that knows of a higher bound.
-      if (silent.length > 0 && this.#attempts === 1) throw unavailable(`${silent.join(', ')} does not answer`)
+      if (silent.length > 0 && this.#attempts === 1) throw unavailable(`no response from ${silent.join(', ')}`)
       if (copies < majority)
         throw unavailable(
-          `${copies} of ${members.length} members have answered with their state, and ${majority} are needed; ${wayOn(silent, withState)}`
+          `${copies} of ${members.length} members are reachable and have their state, but ${majority} are needed; ${suggestRecovery(silent, withState)}`
         )
     } else {
       const isNew = stage !== 'joined' && told === NO_BALLOT
       const isFirstStart = isNew && standings.every((one) => one.stage !== 'joined')
       if (isFirstStart && silent.length > 0)
         throw unavailable(
-          `this member has no state, and ${silent.join(', ')}, which may have some, does not answer: start it, or, only if the group never had any state, sign a roster without it (upstart roster --members)`
+          `this member has no state and cannot reach ${silent.join(', ')}, which may have some; start the missing members, or, only if the group never had any state, sign a roster without them (upstart roster --members)`
         )
       if (!isNew || silent.length > 0 || !(await this.#found(standings)))
         throw unavailable(
           isFirstStart
-            ? 'the members see that all of them are new, and begin their group'
-            : `this member is new, lost its state, or began with an older copy of it; ${needed} that vote have to fill it, and ${helpers.map((one) => one.peer).join(', ') || 'none'} can; ${wayOn(silent, withState)}`
+            ? 'all members are new and are still forming the group'
+            : `this member is new, lost its state, or started from an older copy, so it must recover from ${needed} voting members (available: ${helpers.map((one) => one.peer).join(', ') || 'none'}); ${suggestRecovery(silent, withState)}`
         )
     }
     this.#votes = true
@@ -402,9 +402,7 @@ export class Member<E extends Entry> {
     )
     const failure = filled.find((one) => one.status === 'rejected')
     if (filled.filter((one) => one.status === 'fulfilled').length < needed)
-      throw unavailable(
-        `a member that has to fill this one does not answer: ${(failure as PromiseRejectedResult).reason}`
-      )
+      throw unavailable(`could not recover the state from enough members: ${(failure as PromiseRejectedResult).reason}`)
     await this.#port.store({ ask: 'refuse', ballot: bound })
     this.#bound = higher(this.#bound, bound)
     const bounds = helpers.reduce<Bounds>((all, one) => merged(all, one.bounds), {})
@@ -429,7 +427,7 @@ export class Member<E extends Entry> {
     const told = others.map((one) => this.#port.send(one, { ask: 'bound', peer, ballot }))
     const { good, failures } = await poll([Promise.resolve(own), ...told], () => true)
     if (good.length < majorityOf(others.length + 1))
-      throw new CallError('Unavailable', 'no majority of the group answers this member', { cause: failures[0] })
+      throw new CallError('Unavailable', 'this member cannot reach a majority of the group', { cause: failures[0] })
     this.#bound = higher(this.#bound, ballot)
   }
 
@@ -450,10 +448,10 @@ export class Member<E extends Entry> {
 }
 
 /** Returns advice for the operator when too few members vote. */
-function wayOn(silent: readonly string[], withState: readonly string[]): string {
+function suggestRecovery(silent: readonly string[], withState: readonly string[]): string {
   if (silent.length > 0) return `start ${silent.join(', ')}`
-  if (withState.length === 0) return 'no member has state: start one on a copy of its data directory'
-  return `sign a roster of those that have state (upstart roster --members ${withState.join()}), then add one member at a time`
+  if (withState.length === 0) return 'no member has any state, so start one member from a backup of its data directory'
+  return `sign a roster with only the members that have state (upstart roster --members ${withState.join()}), then add one member at a time`
 }
 
 const horizonOf = (bound: Ballot): Ballot => (bound === NO_BALLOT ? NO_BALLOT : atTime(timeOf(bound) - HORIZON_MS))

@@ -111,7 +111,7 @@ export class Register<E extends Entry> {
       failure = votes.failure
     }
     const reason = failure instanceof Error ? ` (${failure.message})` : ''
-    const text = `no majority of the group answered for ${JSON.stringify(cell)}${reason}; try again with the same id`
+    const text = `fewer than a majority of the group responded for ${JSON.stringify(cell)}${reason}; try again with the same id`
     throw new CallError('OutcomeUnknown', text, { cause: failure })
   }
 

@@ -52,7 +52,7 @@ export function repetitionOf(
   if (executed === undefined) return undefined
   const short = shortId(id)
   if (!executed.some(([known]) => known === short)) return undefined
-  const text = `this call has changed ${JSON.stringify(key)} before: executed, the answer is no longer kept`
+  const text = `this call has already changed ${JSON.stringify(key)}: executed, the answer is no longer kept`
   return { error: new CallError('ApplicationError', text) }
 }
 

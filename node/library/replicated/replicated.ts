@@ -91,7 +91,7 @@ export abstract class Replicated<State = any> implements HostedObject {
   constructor(context: ObjectContext) {
     const { calls, form, name } = new.target
     const [className] = Object.keys(calls)
-    if (className === undefined) throw new Error(`${name} has to name itself first in its static calls`)
+    if (className === undefined) throw new Error(`${name} must list its own class name first in "static calls"`)
     const { state } = context
     // Modify the context in place, because the subclass's constructor has a reference to it too. If it is frozen, extend it
     // instead.
@@ -131,7 +131,7 @@ export abstract class Replicated<State = any> implements HostedObject {
         if (isStarting) context.log('this member has its newest state, and votes')
         await member.tidy()
         if (await watch.during(() => member.catchUp((cell) => register.agree(cell))))
-          context.log('this member has what the others of the newest roster have; the next roster may come', {
+          context.log('this member has caught up with the latest roster; the next roster may come', {
             members: rosterOf()
           })
       }
@@ -153,9 +153,12 @@ export abstract class Replicated<State = any> implements HostedObject {
     const rounds = this.#rounds
     this.#begin = () => {
       if (cells.stage === 'empty' && cells.others().length > 0)
-        context.log('this node begins without values: those that it has are of another group, and stay aside', {
-          groups: cells.others()
-        })
+        context.log(
+          'this node starts with an empty state; its stored values belong to another group, and are kept but not used',
+          {
+            groups: cells.others()
+          }
+        )
       if (context.group === null) member.joinAlone()
       else rounds.start()
     }
@@ -214,7 +217,8 @@ export abstract class Replicated<State = any> implements HostedObject {
   }
 
   async replicaVote(message: Message<StoredEntry>): Promise<Vote<StoredEntry>> {
-    if (!MESSAGES.has(message.ask) || !isBallot(message.ballot)) throw new RangeError('this is no message of a member')
+    if (!MESSAGES.has(message.ask) || !isBallot(message.ballot))
+      throw new RangeError('the argument is not a valid replication message')
     return this.#keeper.replicaVote(message)
   }
 
@@ -262,5 +266,5 @@ Object.defineProperty(Replicated, USES_FORM_KEYS, { value: true })
 function checked(key: string): string {
   if (typeof key === 'string' && key.length > 0 && Buffer.byteLength(key) <= MAX_KEY_BYTES && key.isWellFormed())
     return key
-  throw new CallError('ApplicationError', `a key is a text of 1 to ${MAX_KEY_BYTES} bytes in UTF-8`)
+  throw new CallError('ApplicationError', `a key must be a string of 1 to ${MAX_KEY_BYTES} bytes in UTF-8`)
 }

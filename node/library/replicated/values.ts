@@ -64,8 +64,8 @@ export interface Changes<State> {
 
 function checkedChange<Result>(changed: Changed<unknown, Result>): [next: Value, result: Result] {
   if (isAbandonedPromise(changed))
-    throw new TypeError('the function of "change" returns a promise, but it cannot wait; remove "async"')
-  if (!Array.isArray(changed)) throw new TypeError('the function of "change" must return [new value, result]')
+    throw new TypeError('the function passed to "change" returns a promise, but must be synchronous; remove "async"')
+  if (!Array.isArray(changed)) throw new TypeError('the function passed to "change" must return [new value, result]')
   return [storable(changed[0], 'a new value'), changed[1]]
 }
 
@@ -77,7 +77,7 @@ function storable(value: unknown, what: string): Value {
   const found = findInexact(value)
   if (found === undefined) return copied(value)
   throw new TypeError(
-    `the function of "change" returns ${what} with ${describeInexact(found)}, which the store cannot keep; ${fixForInexact(found)}`
+    `the function passed to "change" returns ${what} with ${describeInexact(found)}, which the store cannot keep; ${fixForInexact(found)}`
   )
 }
 

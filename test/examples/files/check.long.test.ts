@@ -63,18 +63,14 @@ describe('examples/files under check', function () {
       `${lies}\n    const mode = modeOf(list)`
     ])
     assert.deepEqual(rules(report), new Set(['disallow']))
-    assert.ok(
-      violations(report).some(({ text }) => /^getMode\(.\)@1 must be refused here by its specification/.test(text))
-    )
+    assert.ok(violations(report).some(({ text }) => /^getMode\(.\)@1 must be refused/.test(text)))
   })
 
   it('a future SO that lets a rich list through as the nearest mode is found, by the call itself or by getMode', async () => {
     const nearest = 'const { owner = 0, everyone = 0 } = list\n    const mode = modeOf({ owner, everyone })'
     const report = await variant('future-acl-fs.ts', ['const mode = modeOf(list)', nearest])
     assert.deepEqual(rules(report), new Set(['disallow']))
-    assert.ok(
-      violations(report).some(({ text }) => /^setAcl\(.*\)@2 must be refused here by its specification/.test(text))
-    )
+    assert.ok(violations(report).some(({ text }) => /^setAcl\(.*\)@2 must be refused/.test(text)))
   })
 
   it('a specification that lets it through is wrong by itself: getMode would be answered from nothing', () => {

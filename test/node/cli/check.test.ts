@@ -60,7 +60,7 @@ describe('upstart check (SPEC Q11)', function () {
     const args = ['check', wrong, '--parent', parent, '--effort', 'short', '--seed', '7']
     const { code, out } = await upstart(...args)
     assert.equal(code, 1, out)
-    assert.match(out, /violates sequence: getColor\(1\)@2 answers "red", must be "blue"/)
+    assert.match(out, /violates sequence: getColor\(1\)@2 returns "red", expected "blue"/)
     for (const line of ['insertColor(1, red)@2', 'delete(1)@1', 'insert(1)@1']) assert.ok(out.includes(line), line)
     assert.ok(out.includes(`replay: upstart ${args.join(' ')}`))
     const [, id = ''] = /--replay (\w+)\n/.exec(out) ?? []

@@ -36,7 +36,7 @@ describe('configuration file', () => {
       for (const [text, fix] of [
         ['lables: {}', /^did you mean labels\?; see /],
         ['ticket: ~/ticket', /^write .*ticket; see /],
-        ['-----BEGIN PUBLIC KEY-----', /^give another file$/]
+        ['-----BEGIN PUBLIC KEY-----', /^use a different file$/]
       ] as const) {
         await writeFile(file, text)
         const read = readConfiguration(['--config', file, '--data', 'data', '--root', 'root.json'], {})

@@ -189,7 +189,10 @@ describe('configuration of a daemon', () => {
     await assert.rejects(fromFile('data: d\nroot: r\nlisten: 4001'), /listen\.0: 4001: an address is a multiaddr/)
     await assert.rejects(fromFile('data: ~/peer\nroot: r'), /data: ~\/peer: only shells replace "~"; write \/.*\/peer;/)
     await writeFile(path, Buffer.from('# Straße\nname: Z\u00fcrich', 'latin1'))
-    await assert.rejects(requested([...NEEDED, '--config', path]), /peer\.yaml: line 1: a character is not UTF-8; save/)
+    await assert.rejects(
+      requested([...NEEDED, '--config', path]),
+      /peer\.yaml: line 1: a character is not valid UTF-8; save/
+    )
     assert.equal((await fromFile('', ...NEEDED)).configuration.data, 'd')
   })
 

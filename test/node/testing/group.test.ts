@@ -1,4 +1,4 @@
-/** SPEC Q27: what authors test with, as a runner of theirs would use it. */
+/** SPEC Q27: the testing API, used as an author's test would use it. */
 import assert from 'node:assert/strict'
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -13,7 +13,7 @@ import type { ObjectContext } from '../../../src/versions/author-api.ts'
 
 const COLORS = { becomes: 'ColorSet', object: ColorSet, transform, future: FutureColorSet, past: PastIntSet }
 
-/** Tells all members of its group, and keeps a file. */
+/** A class that notifies all members of its group, and keeps a file. */
 class Notice {
   static methods = {
     spread: { kind: 'observer', concurrent: true },
@@ -100,7 +100,7 @@ describe('upstart-peer/testing', () => {
     assert.deepEqual(peer!.stored('Notice'), {})
     await assert.rejects(
       peer!.object('Nobody').read(),
-      (error) => error instanceof CallError && /this test has Notice/.test(error.message)
+      (error) => error instanceof CallError && /"classes".* Notice/.test(error.message)
     )
   })
 

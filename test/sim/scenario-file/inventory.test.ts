@@ -141,7 +141,7 @@ describe('sim/scenario-file/inventory', function () {
     [
       'a code page of Windows',
       Buffer.from('name,site\na,b\nc,Köln\n', 'latin1'),
-      /line 3: a character is not UTF-8; save the file as "CSV UTF-8"/
+      /line 3: a character is not valid UTF-8; save the file as "CSV UTF-8"/
     ],
     ['a group that is none', `group\n${'all\n'.repeat(65)}`, /group "all" has 65 members, and 64 are the most/],
     [

@@ -38,7 +38,7 @@ describe('a planned roll-out', () => {
     await writeFile(file, Buffer.from(yaml, 'latin1'))
     await assert.rejects(
       loadScenario(file, []),
-      /text\.yaml: line 1: a character is not UTF-8; save the file as UTF-8$/
+      /text\.yaml: line 1: a character is not valid UTF-8; save the file as UTF-8$/
     )
   })
 

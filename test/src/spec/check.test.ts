@@ -19,7 +19,7 @@ const effort = { calls: 20_000, histories: 30, killed: 0, seed: 1 }
 const run = (code: CheckedCode, of: Specification = spec, calls = effort.calls) =>
   check(of, code, { main: inMemory(code) }, { ...effort, calls })
 
-/** The first violation as one line: the calls and events, and what the last call answered. */
+/** Formats the first violation as one line, with its calls and events and the last call's result. */
 function first({ passes }: CheckReport): string {
   const violation = passes.find((pass) => pass.violation !== null)?.violation
   if (violation === undefined || violation === null) return 'ok'
@@ -179,11 +179,12 @@ describe('the check of a class upgrade (SPEC Q)', function () {
       }
       return points - 1
     }
-    // Before and after insert, which itself ends in between; then its own end.
+    // The points are before the delegate's insert, at its end, after it, and at the end of the method itself.
     const args = { side: 'new', method: 'insertColor', args: [1, 'red'] } as const
     assert.equal(await cut(callStep(args)), 4)
     assert.deepEqual(zombies.splice(0), Array(2).fill('after insertColor'))
-    // Around the contains of the interception, its end, and the object's.
+    // The points are before and after the interceptor's call of contains, at the interceptor's end, and at the end of the
+    // object's method.
     assert.equal(await cut(callStep({ side: 'old', method: 'insert', args: [1] })), 4)
   })
 

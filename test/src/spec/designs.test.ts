@@ -14,7 +14,7 @@ import { clock, times } from './designs/times.ts'
 import { values } from './designs/values.ts'
 
 const EFFORT = { calls: 4_000, histories: 300, steps: 60, killed: 0, seed: 1, isTimed: true }
-/** The check of a right design uses all of its effort, and that of these wrong designs nearly does. */
+/** Checking a correct design uses the whole budget. These incorrect designs use almost as much. */
 const SLOW_WRONG = [
   'a TF counts how often it ran',
   'new ids in any order, one of them twice',

@@ -21,7 +21,7 @@ describe('a specification by itself (SPEC Q1 to Q4)', () => {
         // @ts-expect-error insertColor lacks its shadow
         shadows: { old: { delete: (set) => set }, new: { insert: (set) => set } }
       })
-    assert.throws(define, { name: 'Malformed', message: /shadows\.old lacks insertColor, a mutator of the new type/ })
+    assert.throws(define, { name: 'Malformed', message: /shadows\.old lacks insertColor/ })
   })
 
   it('Q1: what is the same at both versions need not be said', () => {
@@ -39,7 +39,7 @@ describe('a specification by itself (SPEC Q1 to Q4)', () => {
       })
     const same = defineSpec({ old: times([1, 2]), new: times([1, 2]) })
     assert.deepEqual(findBreaches(same), [])
-    // Numbers have one type, and may have two meanings.
+    // Both methods take a number, but the numbers may mean different things.
     const define = () => defineSpec({ old: times([1, 2]), new: times([60, 120]), mapping: (all) => all })
     assert.throws(define, { name: 'Malformed', message: /shadows\.old lacks keep/ })
   })
@@ -68,13 +68,13 @@ describe('a specification by itself (SPEC Q1 to Q4)', () => {
     const texts = findBreaches(other((sum) => (sum + 2) % 4)).map(({ text }) => text)
     assert.match(
       texts.join('\n'),
-      /add\(\) and its shadow break I: .* write a mapping and shadows, or name the method in "corrects"/
+      /add\(\) and its shadow break the invariant: .* write a mapping and shadows, or name the method in "corrects"/
     )
     const ruled = other((sum) => {
       if (sum > 0) throw new Error('one is enough')
       return 1
     })
-    assert.throws(() => findBreaches(ruled), { message: /the shadow of add .* write a shadow that does not throw/ })
+    assert.throws(() => findBreaches(ruled), { name: 'Malformed', message: /shadow of add .* throws .*witness: 'none'/ })
   })
 
   it('Q3: that of the sets holds', () => assert.deepEqual(findBreaches(spec), []))
@@ -84,7 +84,7 @@ describe('a specification by itself (SPEC Q1 to Q4)', () => {
     assert.ok(laws({ mapping: () => ({}) }).includes('mapping'))
     const red = (set: number[]) => Object.fromEntries(set.map((x) => [x, 'red']))
     assert.deepEqual(laws({ mapping: red }), ['mapping'])
-    assert.match(findBreaches({ ...spec, mapping: red })[0]!.text, /MF and the shadow of insert disagree/)
+    assert.match(findBreaches({ ...spec, mapping: red })[0]!.text, /the mapping and the shadow of insert disagree/)
   })
 
   it('Q3: a shadow that breaks I, or is no effect of its type', () => {
@@ -94,14 +94,14 @@ describe('a specification by itself (SPEC Q1 to Q4)', () => {
     })
     assert.ok(laws({ shadows: shadows((colors) => colors) }).includes('shadow'))
     const odd = findBreaches({ ...spec, shadows: shadows((colors, x) => ({ ...colors, [x]: 'green' })) })
-    assert.ok(odd.some((one) => one.law === 'shadow' && /no effect of the other type/.test(one.text)))
+    assert.ok(odd.some((one) => one.law === 'shadow' && /no calls lead from/.test(one.text)))
   })
 
   it('Q3: one shadow that breaks I is told once, and nothing that only follows from it', () => {
     const kept = { ...spec.shadows, old: { ...spec.shadows.old, delete: (set: number[]) => set } }
     const found = findBreaches({ ...spec, shadows: kept }).filter((one) => one.law === 'shadow')
     assert.equal(found.length, 1, found.map((one) => one.text).join('\n'))
-    assert.match(found[0]!.text, /^delete\(1\) and its shadow break I/)
+    assert.match(found[0]!.text, /^delete\(1\) and its shadow break the invariant/)
   })
 
   it('Q3: an answer from an undetermined state must be disallowed', () => {
@@ -140,14 +140,14 @@ describe('a specification by itself (SPEC Q1 to Q4)', () => {
     )
     assert.match(
       findBreaches(define({}))[0]!.text,
-      /get is answered from an undetermined state: get\("f"\).*disallow it there .before/
+      /get depends on an undetermined state: get\("f"\).*disallow it there .before/
     )
   })
 
   it('Q4: a direct SO cannot know colours, an interceptor of deletions and insertions can', () => {
     const direct = findUndecided(spec, { before: [], after: [] })
     assert.deepEqual(direct.map((one) => one.method).sort(), ['getColor', 'transform'])
-    // What is told speaks of the first of alike values, as violations do.
+    // Like violations, the hints mention only the first of several interchangeable values.
     assert.ok(direct.every(({ text }) => text.includes('1') && !text.includes('2')))
     assert.deepEqual(findUndecided(spec, { before: ['insert', 'delete'], after: [] }), [])
     assert.deepEqual(findUndecided(spec, { before: ['delete'], after: [] }), [])

@@ -1,4 +1,4 @@
-/** What authors get wrong in models, and how they are told (SPEC Q29), and that any type is checked in bounded work (SPEC Q32). */
+/** Tests how mistakes in models are reported (SPEC Q29), and that the work for checking any type is bounded (SPEC Q32). */
 import assert from 'node:assert/strict'
 import { constantFrom } from 'fast-check'
 import { check } from '../../../src/spec/check.ts'
@@ -39,12 +39,12 @@ describe('models that are none (SPEC Q29)', () => {
       jobs.push(job)
       return jobs
     }
-    refused(queue({ push }), /the model of push changes in place what it is given; .* it was given \[\], a$/)
-    refused(queue({ shadow: push }), /the shadow of push \(shadows\.\w+\) changes in place/)
+    refused(queue({ push }), /the model of push modifies its arguments; .* it was given \[\], a$/)
+    refused(queue({ shadow: push }), /the shadow of push \(shadows\.\w+\) modifies/)
     const [seen, add] = [new Set<string>(), (set: Set<string>, one: string) => set.add(one)]
     const sets = defineType({ initial: seen, methods: ({ mutator }) => ({ add: mutator([job], add) }) })
     const same = { old: sets, new: sets, invariant: () => true, mapping: (set: Set<string>) => set }
-    refused(defineSpec({ ...same, shadows: { old: { add }, new: { add } } }), /the model of add changes in place/)
+    refused(defineSpec({ ...same, shadows: { old: { add }, new: { add } } }), /the model of add modifies/)
   })
 
   it('that return nothing, or throw where nothing can, are named, too', () => {
@@ -75,10 +75,10 @@ describe('shadows that are hard to find (SPEC Q3)', () => {
 
   it('are wrong where all states were visited, and else a note', () => {
     const whole = examine(spec(oneOf(1), oneOf(1, 2)))
-    assert.match(whole.breaches[0]!.text, /the shadow of put is no effect of the other type: no calls lead from 0 to 2/)
+    assert.match(whole.breaches[0]!.text, /the shadow of put .*: no calls lead from 0 to 2/)
     const open = examine(spec(domain([1], constantFrom(1, 2, 3)), oneOf(1, 2)))
     assert.deepEqual(open.breaches, [])
-    assert.match(open.notes[0]!, /the shadow of put leads from 0 to 2, .* name the calls as its witness/)
+    assert.match(open.notes[0]!, /the shadow of put leads from 0 to 2, .* as its witness/)
   })
 
   it('a witness that the author names is believed if it is true', () => {
@@ -97,9 +97,12 @@ describe('shadows that are hard to find (SPEC Q3)', () => {
         ])
       )
     )
-    assert.match(one.breaches[0]!.text, /the witness of put is wrong: its calls lead from 0 to 2, the shadow to 1/)
+    assert.match(
+      one.breaches[0]!.text,
+      /the witness of put is wrong: its calls lead from 0 to 2, but the shadow leads to 1/
+    )
     const other = examine(spec(oneOf(1), next, named([['take']])))
-    assert.match(other.breaches[0]!.text, /names take, which is no mutator of the other type/)
+    assert.match(other.breaches[0]!.text, /names take, which is not a mutator/)
   })
 })
 

@@ -1,4 +1,4 @@
-/** SPEC Q24: opaque texts, which only their equals tell something about. */
+/** SPEC Q24: generated strings that can only be compared for equality. */
 import assert from 'node:assert/strict'
 import { keyOf } from '../../../src/spec/deep-equality.ts'
 import {

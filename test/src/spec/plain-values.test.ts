@@ -73,9 +73,9 @@ describe('plain values (SPEC Q28)', () => {
     const store = new MemoryStore()
     store.begin()
     const space = store.space('object')
-    assert.throws(() => space.put('', 1), /a key is a string of 1 to 1024/)
+    assert.throws(() => space.put('', 1), { name: 'TypeError', message: /1 to 1024/ })
     assert.throws(() => space.put('x'.repeat(1025), 1), TypeError)
-    assert.throws(() => space.put('a', new Set() as never), /not a plain value: a Set/)
+    assert.throws(() => space.put('a', new Set() as never), { name: 'Malformed', message: /\bSet\b/ })
     assert.throws(() => space.put('a', 'x'.repeat(9_000_000)), { name: 'PayloadTooLarge' })
     const list = ['b', 'a']
     space.put('a', list)

@@ -27,7 +27,7 @@ function setupOf(design: Omit<Design, 'wrong'>): CheckSetup {
   }
 }
 
-/** Of the last value that was set, 0 at first. */
+/** Computes a getter's result from the last value that was set, which is initially 0. */
 type Get = (last: number) => Value
 
 function specOf(get: Get, stated: Pick<Specification, 'errors' | 'opaque'> = {}): Specification {
@@ -74,7 +74,7 @@ describe('remedies (SPEC Q6)', () => {
       'an id of another form',
       fresh(),
       `in_${ID}`,
-      /this form at version 1, describe it in "madeUp"/,
+      /this format at version 1, describe it in "madeUp"/,
       { opaque: /^[\da-f-]+$/ }
     ],
     ['other members', [1, 2], [2, 2], /^none$/],
@@ -94,7 +94,10 @@ describe('remedies (SPEC Q6)', () => {
 
   it('an error of version 1', async () => {
     const setup = setupOf({ spec: specOf((last) => last), old: answering(() => 0), next: answering((last) => last) })
-    assert.match((await judge(setup, [set, getOld]))!.remedy!, /version 1 does this by itself.* "corrects"/)
+    assert.match(
+      (await judge(setup, [set, getOld]))!.remedy!,
+      /version 1 does this even without the upgrade.* "corrects"/
+    )
   })
 
   it('what expires in a specification without time', async () => {
@@ -131,7 +134,7 @@ describe('names of exceptions in a specification without "errors" (SPEC Q6)', ()
       old: answering((last) => (last === 0 ? renamed(last) : 7)),
       next: answering(model)
     })
-    assert.equal((await judge(setup, [getOld, set, getOld]))?.text, 'get()@1 answers 7, must be 1')
+    assert.equal((await judge(setup, [getOld, set, getOld]))?.text, 'get()@1 returns 7, expected 1')
   })
 })
 

@@ -1,4 +1,4 @@
-/** IntSet → ColorSet as code under check, in memory, with variants of its parts. */
+/** The upgrade from IntSet to ColorSet as in-memory code for the check, with variants of its parts. */
 
 import IntSet from '../../../examples/sets/v1/int-set.ts'
 import ColorSet from '../../../examples/sets/v2/color-set.ts'

@@ -88,7 +88,7 @@ describe('a chain of five versions (SPEC Q13, V14)', function () {
     Object.defineProperty(Silent.prototype, 'effects', { value: undefined })
     const silent = tower({ 3: { future: Silent } })
     assert.deepEqual(findUnreachable(silent), [
-      'the future SO of version 4 intercepts on that of version 3, which emits no effects'
+      'the future adapter of version 4 intercepts calls to the adapter of version 3, which emits no effects'
     ])
     const { violation } = await checkWhole(silent, { mutators: 1, seed: 1, histories: 20, calls: 12 })
     assert.match(violation!.text, /emits no effects/)

@@ -15,7 +15,7 @@ const relay = `/ip4/203.0.113.7/tcp/4001/p2p/${two.peer}`
 const annex = { peer: one.peer, incarnation: 3, counter: 4, relays: [relay] }
 const DOMAIN = 'upstart-peer annex 1\n'
 
-/** As another release may sign it. */
+/** Signs an annex as another release might. */
 const sealed = (said: unknown, domain = DOMAIN): Uint8Array =>
   seal(encode(said), signerOf(privateKeyFromSeed(seed)), domain)
 

@@ -39,7 +39,7 @@ describe('defineUpgrade', () => {
     const scheduleOf = (replaces: number[]) =>
       defineUpgrade({ version: 3, description: '', replaces, classes: { A: { object: './a.ts' } } }).classes[0]!
         .schedule
-    // As canonical data: peers of earlier releases know these kinds in these forms, and no others.
+    // Compare the exact data, because peers of earlier releases understand only these kinds in these formats.
     const constraints = [
       { kind: 'rolling', by: 'group', unavailable: 1 },
       {
@@ -81,7 +81,7 @@ describe('defineUpgrade', () => {
       define({ version: 2, classes: { A: { object, becomes: 'C' }, B: { object, becomes: 'C' } } }),
       malformed
     )
-    // L21: there is nothing that it could start.
+    // L21: there is no future simulation object to start.
     assert.throws(define({ version: 2, classes: { A: { object, simulate: immediately() } } }), malformed)
     assert.throws(define({ version: 2, classes: { A: { object, new: true, simulate: immediately() } } }), malformed)
     assert.throws(

@@ -1,4 +1,4 @@
-/** A fleet for tests: fixed keys, a root of two of three, and a small valid manifest. */
+/** A test fleet with fixed keys, a root that needs two of three signatures, and a small valid manifest. */
 import { privateKeyFromSeed, type Signer, signerOf } from '../../../src/trust/keys.ts'
 import { signRoot } from '../../../src/trust/root.ts'
 import { openTrust, type Trust } from '../../../src/trust/trust.ts'
@@ -6,7 +6,7 @@ import type { Manifest } from '../../../src/upgrade/manifest.ts'
 
 export const FAR = Date.parse('2090-01-01T00:00:00Z')
 
-/** The key number `n` of all tests. */
+/** Returns the signer for test key number `n`. */
 export function testSigner(n: number): Signer {
   return signerOf(privateKeyFromSeed(new Uint8Array(32).fill(n)))
 }
@@ -14,12 +14,12 @@ export function testSigner(n: number): Signer {
 export interface TestFleet {
   trust: Trust
   rootBytes: Uint8Array
-  /** Three release keys of which two are needed. */
+  /** Three release keys, of which two are required. */
   release: Signer[]
-  /** One operator key; one is needed. */
+  /** The only operator key. */
   operator: Signer
   outsider: Signer
-  /** Of a private fleet, who admits; one is needed. */
+  /** The only admission key, for private fleets. */
   admission: Signer
 }
 

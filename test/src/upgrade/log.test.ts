@@ -7,7 +7,7 @@ import { testManifest } from './fleet.ts'
 const FLEET = '0'.repeat(64)
 let serial = 0
 
-/** An entry as if verified: only chain and schema matter here. */
+/** Builds an entry without signatures, since only the chain and the schema matter here. */
 function entry(parent: Entry | null, change: Partial<ClassUpgrade> = {}): Entry {
   serial += 1
   const base = testManifest(FLEET).classes[0]!
@@ -86,7 +86,7 @@ describe('the log (SPEC T)', () => {
         (parents, order) => {
           const entries: Entry[] = []
           for (const at of parents) entries.push(entry(entries.length === 0 ? null : entries[at % entries.length]!))
-          // At most four branches on one parent are kept; beyond that the log refuses.
+          // The upgrade log keeps at most four branches per parent, and rejects any more.
           const branches = (one: Entry) => entries.filter((other) => other.parent === one.parent).length
           fc.pre(entries.every((one) => branches(one) <= 4))
           const waiting = [...entries]

@@ -7,7 +7,7 @@ import { testManifest } from './fleet.ts'
 const FLEET = '0'.repeat(64)
 let serial = 0
 
-/** An entry as if verified, of one class `IntSet` unless it says otherwise. */
+/** Builds an entry without signatures. By default it has a single class, `IntSet`. */
 function entry(parent: Entry | null, change: Partial<Manifest> = {}, of: Partial<ClassUpgrade> = {}): Entry {
   serial += 1
   const version = (parent?.version ?? 0) + 1
@@ -47,7 +47,7 @@ describe('upgrades that replace others (SPEC R)', () => {
 
   it('R2: a way that is lacking is refused, by name', () => {
     const log = logOf(first, second)
-    const text = new RegExp(`no way from version 1 .IntSet, entry ${first.hash.slice(0, 12)}`)
+    const text = new RegExp(`no upgrade path from version 1 .IntSet, entry ${first.hash.slice(0, 12)}`)
     assert.throws(() => log.add(replacing(second, [second], [])), { name: 'Malformed', message: text })
     assert.equal(log.head.version, 2)
   })
@@ -66,7 +66,7 @@ describe('upgrades that replace others (SPEC R)', () => {
     )
     const head = log.at(2)!
     assert.throws(() => log.add(replacing(head, [head], [first])), {
-      message: /upgraded class Other; upgrade that class/
+      message: /upgraded class Other\b/
     })
   })
 
@@ -81,7 +81,10 @@ describe('upgrades that replace others (SPEC R)', () => {
   it('R2: an upgrade that replaces one that replaced brings ways from all that nodes may hold', () => {
     const third = replacing(second, [second], [first])
     const log = logOf(first, second, third)
-    assert.throws(() => log.add(replacing(third, [third], [first])), { message: /no way from version 2/ })
+    assert.throws(() => log.add(replacing(third, [third], [first])), {
+      name: 'Malformed',
+      message: /from version 2 .*"ways"/
+    })
     log.add(replacing(third, [third], [first, second]))
     for (const one of [first, second, third]) assert.equal(log.schema.stepFrom('IntSet', at(one))?.target.version, 4)
   })
@@ -141,7 +144,10 @@ describe('the end of a fork (SPEC R3)', () => {
 
   it('R2: a way from the other branch is needed', () => {
     const log = logOf(first, left, right)
-    assert.throws(() => log.add(replacing(left, [left, right], [first])), { message: /no way from version 2/ })
+    assert.throws(() => log.add(replacing(left, [left, right], [first])), {
+      name: 'Malformed',
+      message: /from version 2 .*"ways"/
+    })
   })
 
   it('any order of arrival gives the same chain', () => {

@@ -38,7 +38,7 @@ interface Change {
   expiresMs?: number
 }
 
-/** The root after this one, with the same roles but for those that change. */
+/** Builds the next root, which has the same roles except for the given changes. */
 function next(after: ParsedRoot, signers: Signer[], change: Change = {}): Uint8Array {
   const { entries = [], statements = [], expiresMs = FAR } = change
   const roles = { ...holdersByRole(after), ...change.roles }
@@ -108,7 +108,7 @@ describe('trust: rotation', () => {
       ahead = ahead.withRoot(
         next(ahead.root, [keys[n - 1]!, keys[n]!], {
           roles: { root: held(keys[n]!) },
-          // All but the newest are past their time (T16).
+          // All roots except the newest have expired (T16).
           expiresMs: n < 5 ? 1000 : FAR
         })
       )

@@ -25,7 +25,7 @@ import { FAR, testFleet, testManifest } from './fleet.ts'
 
 const { trust, release } = testFleet()
 
-/** An entry as a later release signs it: this one would not. */
+/** Signs an entry that only a later release would create. */
 function signedLater(schedule: unknown): Uint8Array {
   const plain = JSON.parse(new TextDecoder().decode(signEntry(testManifest(trust.fleet), FAR, [])))
   plain.signed['x-upstart-upgrade'].classes[0].schedule = schedule
@@ -68,7 +68,7 @@ describe('schedules of a later release (SPEC S45)', () => {
     assert.doesNotThrow(() => parseEntry(signedLater(freely(deep(20)))))
     for (const when of [deep(40), { strategy: 'tide' }, 'tide', 7, null, [TIDE]])
       assert.throws(() => parseEntry(signedLater(freely(when))), { name: 'Malformed' }, JSON.stringify(when))
-    // A frame stack must not be what bounds it.
+    // The depth limit must not depend on the size of the call stack.
     const list = `${'['.repeat(20_000)}${']'.repeat(20_000)}`
     const text = new TextDecoder().decode(signedLater(freely({ kind: 'tide', low: 12_345_678 })))
     assert.throws(() => parseEntry(new TextEncoder().encode(text.replace('12345678', list))), { name: 'Malformed' })
@@ -78,7 +78,7 @@ describe('schedules of a later release (SPEC S45)', () => {
     assert.throws(() => parseEntry(signedLater({ when: TIDE, constraints: many })), { name: 'Malformed' })
   })
 
-  /** Version 2 with a schedule as it was read, heard of by broadcast, and its bundle here. */
+  /** Creates a peer that has received version 2, with the given schedule, by broadcast and already has its bundle. */
   function heard(schedule: unknown): LonePeer {
     const { schedule: read } = trust.openEntry(signedLater(schedule)).manifest.classes[0]!
     const peer = new LonePeer()
@@ -194,7 +194,7 @@ describe('what schedules name of others (SPEC S46)', () => {
       all(byClass({ Server: few }, immediately()), zones)
     ]
     for (const when of contrary)
-      assert.throws(() => check(when), { name: 'Malformed', message: /in two orders/ }, JSON.stringify(when))
+      assert.throws(() => check(when), { name: 'Malformed', message: /two different orders/ }, JSON.stringify(when))
     const sound = [
       all(few, waves([0.1, 1], { every: 0 })),
       all(zones, immediately(), zones),

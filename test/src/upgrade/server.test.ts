@@ -30,7 +30,11 @@ describe('the definition of a server (SPEC X1)', () => {
     ['SIGKILL as its stop signal', { server: { ...server, stop: { signal: 'SIGKILL' } } }, /signal/],
     ['a time without a unit', { server: { ...server, stop: { within: '90' } } }, /within/],
     ['an adapter', { server, past: 'subtype' }, /"past"/],
-    ['a migration that is undone without one', { server, transform: './t.ts', undo: 'while-mixed' }, /migration back/],
+    [
+      'a migration that is undone without one',
+      { server, transform: './t.ts', undo: 'while-mixed' },
+      /reverse migration/
+    ],
     ['a rule for the rollback of a class', { object: './a.ts', undo: 'never' }, /servers only/],
     [
       'a constraint that only pack writes',

@@ -18,7 +18,7 @@ const linkOf = (code: Code, version: number): CallerSideLink => ({
   construct: (context: SimulationContext) => new code(context)
 })
 
-/** A guest over a delegate that a test plays. */
+/** Builds caller-side links on top of a fake delegate. */
 function lodged(links: CallerSideLink[], answer: (call: DelegateCall) => Promise<Value> | Value = () => true) {
   const asked: DelegateCall[] = []
   const components = {
@@ -36,7 +36,7 @@ function lodged(links: CallerSideLink[], answer: (call: DelegateCall) => Promise
   return { guest, asked, call }
 }
 
-/** What a class of one method does with its context. */
+/** Builds a class with a single method that runs `does` with its context. */
 const doing = (kind: 'observer' | 'mutator', does: (context: SimulationContext<any>) => unknown): Code =>
   class Doing {
     static methods = { m: { kind, stateless: true } as const, plain: kind }

@@ -1,4 +1,4 @@
-/** Chains over the memory store, as the tests of this directory build them. */
+/** Builds chains on the in-memory store for the tests in this directory. */
 import { CallError } from '../../../src/errors.ts'
 import type { HostedObject, ObjectStatics, SimulationContext, Value } from '../../../src/versions/author-api.ts'
 import { Chain } from '../../../src/versions/chain.ts'
@@ -30,14 +30,14 @@ export function subtype(code: Code, version: number): LinkInit {
 export interface World {
   chain: Chain
   store: MemoryStore
-  /** Calls at a version, as from outside. */
+  /** Makes an external call for a version. */
   call(version: number, method: string, ...args: Value[]): Promise<any>
   outward: OutwardCall[]
   faults: [number, string][]
   fatal: Error[]
-  /** What the chain wants to be told later; time passes only when a test says so. */
+  /** The chain's pending timers. They fire only when a test calls `pass`. */
   timers: Set<{ ms: number; callback: () => void }>
-  /** Lets the time of every timer pass; resolves with the milliseconds. */
+  /** Fires every pending timer, and returns the longest delay in milliseconds. */
   pass(): number
 }
 
@@ -85,13 +85,13 @@ export async function world(links: LinkInit[], options: { store?: MemoryStore; s
   return { chain, store, call, outward, faults, fatal, timers, pass }
 }
 
-/** A promise that a test opens when it likes. */
+/** Returns a promise that the test resolves by calling `open`. */
 export function gate(): { opened: Promise<void>; open: () => void } {
   const { promise, resolve } = Promise.withResolvers<void>()
   return { opened: promise, open: resolve }
 }
 
-/** Lets everything that is ready run. */
+/** Lets all work that is ready run. */
 export async function settle(turns = 5): Promise<void> {
   for (let turn = 0; turn < turns; turn++) await new Promise((next) => setImmediate(next))
 }

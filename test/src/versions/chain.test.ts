@@ -191,8 +191,8 @@ describe('chain: interceptors', () => {
     await inserted
     assert.equal(waitedMs, 10_000)
     assert.equal(await call(1, 'contains', 1), true)
-    await assert.rejects(call(2, 'getColor', 1), { name: 'Unavailable', message: /did not end within/ })
-    assert.match(String(store.crash().space('chain').get('quarantined/2')), /did not end within/)
+    await assert.rejects(call(2, 'getColor', 1), { name: 'Unavailable', message: /within 10000 ms/ })
+    assert.match(String(store.crash().space('chain').get('quarantined/2')), /within 10000 ms/)
     await assert.rejects(late!(), /only while/)
   })
 

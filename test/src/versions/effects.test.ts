@@ -4,12 +4,12 @@ import FutureColorSet from '../../fixtures/sets/future-color-set.ts'
 import IntSet from '../../fixtures/sets/int-set.ts'
 import { link, subtype, world } from './chain-fixture.ts'
 
-/** Says nothing of what passes below it. */
+/** A simulation object that does not report effects. */
 class SilentColorSet extends FutureColorSet {
   override readonly effects = undefined as never
 }
 
-/** FlavorSet on a ColorSet: a table of flavours, forgotten when the element goes or comes anew. */
+/** FlavorSet on top of a ColorSet. It keeps a table of flavours, and forgets a flavour when its element is deleted or re-added. */
 class FutureFlavorSet {
   static methods = { insertFlavor: 'mutator', delete: 'mutator', contains: 'observer', getFlavor: 'observer' } as const
   static intercepts = ['insertColor', 'delete'] as const

@@ -1,4 +1,4 @@
-/** A chain's store in memory, with the same duties as the real one; `crash` forgets what was not committed. */
+/** An in-memory chain store with the same contract as the real one. `crash` discards uncommitted writes. */
 
 import type { KeyValueStore, Value } from '../../../src/versions/author-api.ts'
 import type { ChainStore } from '../../../src/versions/state-store.ts'
@@ -15,7 +15,7 @@ export class MemoryStore implements ChainStore {
     this.#committed = committed
   }
 
-  /** What a process that starts after a crash of this one would find. */
+  /** Returns the store that a new process would find after a crash. */
   crash(): MemoryStore {
     return new MemoryStore(new Map(this.#committed))
   }

@@ -150,7 +150,7 @@ describe('chain: section', () => {
     const { call, chain } = await register()
     const slow = call(1, 'slowSet', 5)
     const read = call(1, 'get')
-    // V8: only a caller that holds an object hears at once, since the mutator may be waiting for it.
+    // V8: only a caller that holds a lock gets an immediate response, because the mutator may be waiting for that caller.
     assert.equal(await chain.call({ version: 1, method: 'free', args: [], callId: 'c', held: true }), 'free')
     instance.gate.open()
     await slow

@@ -15,7 +15,7 @@ const simulation = (step: Step): Simulation | 'subtype' | null => {
   return { module: 'so.js', interface: { ...TYPE, methods: { ...TYPE.methods, m } }, intercepts: [] }
 }
 
-/** Versions of one object; `past` of a step simulates the version before it. */
+/** Builds the versions of one object. Each step's `past` simulates the version before it. */
 const lineage = (steps: { version: number; future: Step; past: Step }[]): LineageVersion[] =>
   steps.map(({ version, future, past }) => ({
     version,

@@ -1,10 +1,10 @@
-/** SPEC Y23: which links a call passes in a chain in which releases come back. */
+/** SPEC Y23: which links handle a call in a chain where later versions restore the code of earlier ones. */
 import assert from 'node:assert/strict'
 import type { SimulationContext } from '../../../src/versions/author-api.ts'
 import type { LinkInit } from '../../../src/versions/link.ts'
 import { type Code, link, world } from './chain-fixture.ts'
 
-/** Answers the versions that a call has passed. */
+/** Returns the versions that a call has passed through. */
 class Passing {
   static methods = { way: 'mutator' } as const
   readonly context: SimulationContext
@@ -35,7 +35,7 @@ class Larger extends Passing {
   more(): void {}
 }
 
-/** @param sameAs version → earlier ones of its release @param codes version → its code */
+/** @param sameAs the earlier versions with the same code, by version @param codes the code of each version */
 function linksOf(count: number, sameAs: Record<number, number[]>, codes: Record<number, Code> = {}): LinkInit[] {
   return Array.from({ length: count }, (_, at) => ({
     ...link(codes[at + 1] ?? Passing, at + 1, at + 1 === count ? 'current' : 'past'),

@@ -85,7 +85,7 @@ describe('a replicated class in a group under check', function () {
     assert.deepEqual([ok, inGroups], [false, true])
     assert.match(
       text(),
-      /put\(a, \w+\)@\d at member \d; get\(a\)@\d at member \d: .* answers null, must be .*inGroup: false/
+      /put\(a, \w+\)@\d at member \d; get\(a\)@\d at member \d: .* returns null, expected .*inGroup: false/
     )
     const allowed = await checked(await second(undefined, CACHING, 'inGroup: false'))
     assert.deepEqual([allowed.ok, allowed.inGroups], [true, false])
@@ -97,9 +97,9 @@ describe('a replicated class in a group under check', function () {
     assert.equal(code, 1, out + error)
     assert.match(out, /^ok: random histories.*\nVIOLATES type: three members/m)
     assert.match(out, /\*member \d upgrades\*/)
-    assert.match(out, /at member \d failed: OutcomeUnknown: no majority/)
+    assert.match(out, /at member \d failed: OutcomeUnknown: .*majority/)
     assert.match((await runUpstart(args)).out, /VIOLATES type: histories that failed before/)
     const replayed = await runUpstart([...args, '--replay', /--replay (\w+)\n/.exec(out)![1]!])
-    assert.match(replayed.out, /member-\d: Board@\d puts .*\nviolates type: .* no majority/s, replayed.error)
+    assert.match(replayed.out, /member-\d: Board@\d puts .*\nviolates type: .* majority/s, replayed.error)
   })
 })

@@ -92,7 +92,7 @@ describe('pack', function () {
     const orders =
       "{ kind: 'all', of: [{ kind: 'canary', share: { count: 1 }, soakMs: 0 }, " +
       "{ kind: 'domains', by: 'zone', order: [['a'], ['b']], everyMs: 0, success: 1000000 }] }"
-    await assert.rejects(waiting(orders), { name: 'Malformed', message: /in two orders/ })
+    await assert.rejects(waiting(orders), { name: 'Malformed', message: /two different orders/ })
   })
 
   it('U8: version 2 names its parent, its modules and their interfaces', async () => {

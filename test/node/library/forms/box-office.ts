@@ -1,4 +1,4 @@
-/** Sources of a class whose second version has another form, as their author writes them. */
+/** The source files of a class whose second version has a new form, written as an author would write them. */
 
 const body = `
   readonly context: ObjectContext
@@ -40,7 +40,7 @@ export const EUROS: Record<string, string> = {
 export default class BoxOffice {${body}`
 }
 
-/** Replaces version 2 by one with the same form, and brings a way from version 1. */
+/** An upgrade that replaces version 2 with the same form, and has an upgrade path from version 1. */
 export const CORRECTED: Record<string, string> = {
   'upgrade.ts': `import { defineUpgrade } from 'upstart-peer'
 export default defineUpgrade({ version: 3, description: 'orders, corrected', replaces: [2],

@@ -1,4 +1,4 @@
-/** SPEC U13: a class that an earlier release packed gets a form. */
+/** SPEC U13: adding a form to a class that was packed by an earlier release. */
 import assert from 'node:assert/strict'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -74,7 +74,7 @@ describe('a class of an earlier release', function () {
     })
 })
 
-/** Sources that know nothing of forms. */
+/** Returns source files that do not use forms. */
 function byHand(version: number, past: string): Record<string, string> {
   const simulation = `import { BoxOffice } from './box-office.ts'
 const pass = (method) => function (...args) { return this.context.delegate[method](...args) }

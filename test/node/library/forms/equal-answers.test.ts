@@ -1,4 +1,4 @@
-/** SPEC V16: simulation objects that follow from a form answer like those that are written by hand. */
+/** SPEC V16: simulation objects that are derived from a form return the same results as hand-written ones. */
 import assert from 'node:assert/strict'
 import IntSet from '../../../../examples/sets/v1/int-set.ts'
 import ColorSet from '../../../../examples/sets/v2/color-set.ts'
@@ -29,7 +29,7 @@ interface Compared {
   object: any
   written: TestUpgrade
   formed: TestUpgrade
-  /** Calls at versions 1 and 2. @param at of this one, for texts that occur once */
+  /** Generates calls for versions 1 and 2. @param at the index of this step, which makes strings unique */
   calls(draw: Generator, at: number): [version: number, method: string, ...args: any[]][]
 }
 

@@ -1,4 +1,4 @@
-/** Changes of a row that keep the laws of forms. Also part of packed versions, so it imports nothing. */
+/** Row conversions that obey the laws of forms. This file is also included in packed versions, so it must not import anything. */
 export type Row = Record<string, any>
 
 /** The last one changes nothing. Each takes the fields that the state has by now. @param name of a new field */
@@ -34,21 +34,21 @@ function refilled(target: Row, row: Row): Row {
   return Object.assign(target, row)
 }
 
-/** Ways to write a change that must give the same results. */
+/** Different ways to implement a conversion, all of which must give the same results. */
 export const MANNERS = [
   (change: Change): Change => change,
-  // It edits its arguments.
+  // This variant modifies its arguments.
   inManner((convert) => (value, last) => {
     const result = convert(value, last)
     if (last !== undefined) refilled(last, {})
     return refilled(value, result)
   }),
-  // It returns the same object each time.
+  // This variant returns the same object every time.
   inManner((convert) => {
     const shared = {}
     return (value, last) => refilled(shared, convert(value, last))
   }),
-  // It reads the clock without using the time, as date libraries do.
+  // This variant reads the clock without using the time, as date libraries do.
   inManner((convert) => (value, last) => (Number.isNaN(Date.now()) ? value : convert(value, last)))
 ]
 

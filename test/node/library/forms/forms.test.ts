@@ -1,4 +1,4 @@
-/** SPEC V15 to V18: classes of several versions over one state. */
+/** SPEC V15 to V18: classes of several versions that share one state. */
 import assert from 'node:assert/strict'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { nextForm, transformOf } from '../../../../node/library/forms/index.ts'
@@ -9,7 +9,7 @@ import { StoredEntries } from './stored-entries.ts'
 
 /** Prices in euros. */
 class Euros extends StoredEntries {}
-/** The same in cents, with a currency, under another name. */
+/** The same prices in cents, with a currency and a different key prefix. */
 class Cents extends StoredEntries {
   static form = nextForm(Euros, {
     'cents/': {
@@ -246,7 +246,7 @@ describe('forms', () => {
     }
     return withPrices([{ object: Longer }], async (old, _next, peer) => {
       await old.put(`price/${'x'.repeat(1018)}`, 1)
-      await assert.rejects(peer.upgrade('Prices'), /price\/x+… has a key of 1024 .* choose a shorter beginning/)
+      await assert.rejects(peer.upgrade('Prices'), /price\/x+… has a key of 1024 .* 1024/)
     })
   })
 
@@ -282,7 +282,7 @@ describe('forms', () => {
       await peer.object('Notes', 1).note('a')
       await peer.upgrade('Notes')
       assert.equal(await peer.object('Notes', 2).noted(), 'a')
-      await assert.rejects(peer.object('Notes', 1).noted(), /context\.directory belongs to .*by hand/)
+      await assert.rejects(peer.object('Notes', 1).noted(), { name: 'ApplicationError', message: /context\.directory/ })
     }
   })
 
@@ -339,7 +339,8 @@ describe('forms', () => {
   it('callers from outside cannot reach the state', () =>
     withPrices([{ object: Cents }], async (old, next) => {
       for (const method of ['formRead', 'formChange'])
-        for (const version of [old, next]) await assert.rejects(version[method]('x'), /only simulation objects/)
+        for (const version of [old, next])
+          await assert.rejects(version[method]('x'), { name: 'ApplicationError', message: /only adapters/ })
     }))
 
   it('beginnings of keys exclude each other', () => {

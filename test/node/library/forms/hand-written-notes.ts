@@ -1,4 +1,4 @@
-/** Notes that get an author: the simulation objects and the transform as their author would write them without a form. */
+/** An upgrade that adds an author to each note, with hand-written simulation objects and a hand-written transform function. */
 import type { ObjectContext, SimulationContext, StateWrite, TransformContext, Value } from '../../../../src/index.ts'
 
 export class Notes {

@@ -1,4 +1,4 @@
-/** SPEC V15 to V18: random classes, forms and histories over chains of five, against one sequential object. */
+/** SPEC V15 to V18: runs random classes, forms and histories on chains of five versions, and compares them with a sequential model. */
 import assert from 'node:assert/strict'
 import { randomUUID } from 'node:crypto'
 import { futureOf, nextForm } from '../../../../node/library/forms/index.ts'
@@ -21,18 +21,21 @@ class Hidden {
 }
 
 let counter = 0
-/** What a conversion must not put into its result. */
+/** Values that a conversion must not return. */
 const UNSTORABLE = [
   () => Promise.resolve(1),
   () => new Hidden(1),
-  // It is the same for the whole test, so that a repeated call does not show it.
+  // This value is constant during the test, so running the conversion twice does not expose it.
   () => new Date().getFullYear(),
   () => Math.random() < 0.999_999,
   () => randomUUID().length,
   () => counter++
 ]
 
-/** A last version with a mistake: a conversion as above, or a future SO that stores what no migration reads. */
+/**
+ * Builds a faulty last version. It has either one of the conversions above, or a future simulation object whose data no
+ * migration reads.
+ */
 function mistaken(Former: any, mistake: number) {
   const made = UNSTORABLE[mistake]
   const entries = { '': { from: (row: any) => ({ row, made: made!() }), to: ({ row }: any) => row } }
@@ -81,7 +84,7 @@ async function play(seed: number): Promise<void> {
   await assert.rejects(peer!.upgrade('Rows'), new RegExp(`the entry "${isStoring ? 'mark' : first}"`))
 }
 
-/** More with UPSTART_SEEDS=FROM-TO. */
+/** Set UPSTART_SEEDS=FROM-TO to run other seeds. */
 const [from, to] = (process.env['UPSTART_SEEDS'] ?? '1-12').split('-').map(Number) as [number, number]
 
 describe('histories of forms', () => {

@@ -1,4 +1,4 @@
-/** SPEC V15: the mistakes that a form can have, found on values. */
+/** SPEC V15: mistakes in a form are found by testing it on sample values. */
 import assert from 'node:assert/strict'
 import { type EntryForm, nextForm } from '../../../../node/library/forms/form.ts'
 import { tryForm } from '../../../../node/library/forms/laws.ts'
@@ -22,7 +22,7 @@ describe('laws of forms', () => {
       examples: { older: [0.1 + 0.2] }
     })
     assert.deepEqual(broken, [])
-    assert.match(changed[0]!, /0\.30000000000000004 becomes 30, and that 0\.3$/)
+    assert.match(changed[0]!, /0\.30000000000000004 .* 30, .* 0\.3$/)
   })
 
   const examples = { older: [1, 2], newer: [100] }

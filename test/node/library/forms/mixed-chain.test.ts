@@ -1,4 +1,4 @@
-/** SPEC V15, V16: a version with a form follows one whose simulation objects are written by hand. */
+/** SPEC V15, V16: a version with a form follows a version with hand-written simulation objects. */
 import assert from 'node:assert/strict'
 import { nextForm, pastOf } from '../../../../node/library/forms/index.ts'
 import { createTestGroup, type TestUpgrade } from '../../../../node/testing/index.ts'
@@ -42,7 +42,7 @@ describe('chains of derived and hand-written simulation objects', () => {
       const draw = new Generator(seed)
       await using group = await createTestGroup({ classes: { Notes: { object: Notes as any, upgrades } } })
       const peer = group.peers[0]!
-      // A derived one cannot rest on a future one that is written by hand.
+      // Upgrade first, because a derived simulation object cannot delegate to a hand-written future one.
       await peer.upgrade('Notes')
       const [first, second, third] = [1, 2, 3].map((version) => peer.object('Notes', version))
       const expected = new Map<string, DatedNote>()

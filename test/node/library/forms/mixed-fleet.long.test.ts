@@ -1,4 +1,4 @@
-/** SPEC V16: peers of an earlier release serve callers of both versions by what was derived from a form. */
+/** SPEC V16: peers of an earlier release serve callers of both versions with code that was derived from a form. */
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { mkdirSync } from 'node:fs'
@@ -20,7 +20,7 @@ describe('a fleet of two releases', function () {
     const program = join(unpacked, 'package/node/bin/upstart-peer.js')
     const present = await fleet.spawn('present', 'g0')
     const bootstrap = present.addresses
-    // Nothing of the present release is to be loaded into the frozen one.
+    // Clear NODE_OPTIONS, so that no code of the current release is loaded into the earlier release.
     const environment = { ...process.env, NODE_OPTIONS: '' }
     const flags = ['--sandbox', 'none']
     const released = await fleet.processes.spawn({

@@ -1,4 +1,4 @@
-/** Adapters and migrations for other keys, as an author would write them without a form. Part of packed versions. */
+/** Hand-written adapters and migrations that rename keys without a form. This file is included in packed versions. */
 import type { Row } from './form-changes.ts'
 import { MARK_KEY, MarkedEntries, StoredEntries } from './stored-entries.ts'
 
@@ -11,7 +11,7 @@ interface Kind {
 
 const reversed = (kinds: readonly Kind[]): Kind[] => kinds.map(({ was, name }) => ({ was: name, name: was }))
 
-/** @returns the key in the newer version, and its kind. Other keys stay as they are */
+/** Returns the key in the newer version, and its kind. Keys of no known kind are returned unchanged. */
 function moved(kinds: readonly Kind[], key: string): [string, Kind | undefined] {
   const kind = kinds.find(({ was }) => key.startsWith(was))
   return [kind === undefined ? key : kind.name + key.slice(kind.was.length), kind]
@@ -56,7 +56,7 @@ export const futureAdapter = (kinds: readonly Kind[]) =>
   class extends pastAdapter(reversed(kinds)) {
     static override methods = MarkedEntries.methods
     mark(text: string) {
-      // By another name, so that the source does not show that the adapter stores anything.
+      // Use an alias, so that the source text does not reveal that the adapter stores anything.
       const store = this.context.state
       store['put'](MARK_KEY, text)
     }

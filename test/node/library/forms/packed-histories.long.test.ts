@@ -1,4 +1,4 @@
-/** The same as packed-histories.test.ts with many classes and histories, on the runtimes of all releases. */
+/** Like packed-histories.test.ts, but with many classes and histories, on the runtimes of all releases. */
 import { mkdtempSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -6,7 +6,7 @@ import { releases } from '../../../harness/frozen-release.ts'
 import { removeDirectory } from '../../../harness/removal.ts'
 import { playPacked, releasedRuntimes } from './packed-histories.ts'
 
-/** More with UPSTART_SEEDS=FROM-TO. */
+/** Set UPSTART_SEEDS=FROM-TO to run other seeds. */
 const [from, to] = (process.env['UPSTART_SEEDS'] ?? '3-14').split('-').map(Number) as [number, number]
 
 describe('many histories of packed forms', function () {

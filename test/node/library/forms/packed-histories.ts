@@ -1,4 +1,4 @@
-/** Random histories on packed versions: forms, rollbacks, versions that come again, and one written by hand. */
+/** Runs random histories on packed versions, including forms, rollbacks, reintroduced versions and a hand-written version. */
 import { execFileSync } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import { mkdir, symlink } from 'node:fs/promises'
@@ -13,7 +13,7 @@ import { type Lineage, randomLineage, type Step, sourcesOf } from './random-line
 const HERE = import.meta.dirname
 const ROOT = resolve(HERE, '../../../..')
 
-/** A module of an earlier release. @param path below `node` */
+/** Imports a module of an earlier release. @param path the module's path relative to `node` */
 export async function releasedModule(directory: string, release: string, path: string): Promise<any> {
   const unpacked = join(directory, release)
   if (!existsSync(unpacked)) {
@@ -32,7 +32,7 @@ export async function releasedRuntimes(directory: string, release: string): Prom
   return { ObjectRuntime, Transform }
 }
 
-/** @returns upgrade files */
+/** Packs all versions of a lineage and returns the paths of their upgrade files. */
 async function packedVersions(directory: string, lineage: Lineage): Promise<string[]> {
   const files: string[] = []
   for (const step of lineage.steps) {
@@ -47,18 +47,18 @@ async function packedVersions(directory: string, lineage: Lineage): Promise<stri
   return files
 }
 
-/** @param others draws when the state is converted while the object serves; undefined if it never is */
+/** @param others decides randomly when the state is converted while the object is serving. If it is undefined, that never happens. */
 function subjectOf(node: PackedNode, { steps, byHand }: Lineage, others: Generator | undefined): Subject {
   let oldest = 1
   const howOf = (version: number) => steps[version - 1]?.how
-  /** A rollback replaces the version before it, which peers one version further behind skip, or have run. */
+  /** A rollback replaces the version before it. Peers may either skip that version or run it first. */
   const nextOf = (by: Generator) => node.version + (howOf(node.version + 2) === 'undo' && by.below(2) === 0 ? 2 : 1)
   const retire = async (last: number) => {
     if (last < oldest) return
     await node.retire(last)
     oldest = last + 1
   }
-  /** A version that comes back finds its values exactly as they were only if they were kept up to date. */
+  /** A restored version gets its exact values back only if they were kept up to date. */
   const isNeeded = ({ version, type }: Step) =>
     steps.findLast((one) => one.type === type && one.version <= node.version)?.version === version &&
     steps.some((one) => one.type === type && one.version > node.version)
@@ -80,7 +80,7 @@ function subjectOf(node: PackedNode, { steps, byHand }: Lineage, others: Generat
       if (draw.below(3) === 0) await retire(Math.min(oldest, (steps.find(isNeeded)?.version ?? node.version) - 1))
     },
     serves: (version) => {
-      // No derived future SO can rest on one that is written by hand.
+      // A derived future simulation object cannot delegate to a hand-written one.
       const written = byHand === undefined ? 0 : byHand.version + (howOf(byHand.version + 1) === 'undo' ? 1 : 0)
       return version >= oldest && (version <= written || node.version >= written)
     }
@@ -89,15 +89,15 @@ function subjectOf(node: PackedNode, { steps, byHand }: Lineage, others: Generat
 
 export interface PlayInit {
   seed: number
-  /** Played on the same versions. */
+  /** The number of histories to run on the same versions. */
   histories: number
-  /** @default those of this release */
+  /** @default the runtimes of this release */
   runtimes?: Runtimes | undefined
-  /** How the versions after the first one come. @default drawn */
+  /** The kind of each version after the first. @default chosen at random */
   given?: readonly Step['how'][]
 }
 
-/** @returns in how many upgrades the state had been converted while the object served */
+/** Runs the histories, and returns the number of upgrades in which the state was converted while the object was serving. */
 export async function playPacked(directory: string, { seed, histories, runtimes, given }: PlayInit): Promise<number> {
   let convertedAhead = 0
   const draw = new Generator(seed)
@@ -107,7 +107,7 @@ export async function playPacked(directory: string, { seed, histories, runtimes,
   const files = await packedVersions(directory, lineage)
   for (let history = 1; history <= histories; history++) {
     const node = await PackedNode.start(join(directory, `node${history}`), 'Rows', files, runtimes)
-    // The oldest releases convert everything when the object has stopped.
+    // The oldest releases convert the state only after the object has stopped.
     const subject = subjectOf(node, lineage, runtimes === undefined ? new Generator(seed + history) : undefined)
     const title = `seed ${seed} (${steps.map(({ how }) => how).join(', ')}), history ${history}`
     try {

@@ -1,4 +1,4 @@
-/** One object through its upgrades, by packed upgrade files and the code with which peers run objects. There is no fleet around it. */
+/** Runs one object through its upgrades, using packed upgrade files and the peers' real runtime, but without a fleet. */
 import { mkdirSync } from 'node:fs'
 import { basename, join } from 'node:path'
 import { unpackBundle } from '../../../../node/bundles/archive.ts'
@@ -9,7 +9,7 @@ import { Transform } from '../../../../node/runtime/transform.ts'
 import { UpgradeLog } from '../../../../src/upgrade/log.ts'
 import type { Value } from '../../../../src/versions/author-api.ts'
 
-/** Both are those of the present release, unless a test gives those of an earlier one. */
+/** The runtime code to use. It is that of the current release unless a test passes an earlier release's. */
 export interface Runtimes {
   ObjectRuntime: typeof ObjectRuntime
   Transform: typeof Transform
@@ -40,9 +40,9 @@ export class PackedNode {
   #calls = 0
   #isRunning = false
   #runtime!: ObjectRuntime
-  /** A conversion to the next version that began while the object served. */
+  /** A conversion to the next version that was started while the object was serving. */
   #ahead: { to: number; directory: string; transform: Transform; futures: number; isConverted: boolean } | undefined
-  /** How often such a conversion was of use. */
+  /** The number of upgrades that used such a conversion. */
   convertedAhead = 0
 
   private constructor(directory: string, object: string, version: number, files: UpgradeFile[], runtimes: Runtimes) {
@@ -68,7 +68,7 @@ export class PackedNode {
     return node
   }
 
-  /** A further version is known. */
+  /** Makes another version known to the node. */
   async learn(path: string): Promise<void> {
     const file = await openUpgradeFile(path)
     this.#files.push(file)
@@ -92,7 +92,7 @@ export class PackedNode {
     return directory
   }
 
-  /** The directory of its state. */
+  /** The object's state directory. */
   get state(): string {
     return join(this.#directory, 'state', String(this.#attempt))
   }
@@ -110,7 +110,7 @@ export class PackedNode {
     this.#isRunning = true
   }
 
-  /** Calls above the version start the future SOs up to theirs, as in a peer. */
+  /** Calls a method. As on a real peer, a call for a newer version starts the future simulation objects up to that version. */
   async call(version: number, method: string, ...args: Value[]): Promise<any> {
     for (const next of this.#log.schema.versions(this.object).map((one) => one.version))
       if (next > this.version && next <= version && !this.#futures.includes(next)) {
@@ -130,12 +130,12 @@ export class PackedNode {
     return await this.#runtimes.Transform.warm({ ...plan, ...common }, outward)
   }
 
-  /** Begins to convert the state while the object serves. */
+  /** Starts converting the state while the object is serving. */
   async convertAhead(to: number): Promise<void> {
     await this.copyAhead(to)
     await this.convertCopy()
   }
-  /** The first half of that. Changes that are followed before the second half have to wait. */
+  /** Runs only the copy step of `convertAhead`. */
   async copyAhead(to: number): Promise<void> {
     const directory = join(this.#directory, 'state', String(this.#attempt + 1))
     const transform = await this.#warmTransform(to, directory)
@@ -153,26 +153,26 @@ export class PackedNode {
   get isConverting(): boolean {
     return this.#ahead !== undefined
   }
-  /** @returns whether the new state has all changes */
+  /** Applies recent changes to the new state, and returns whether it is now up to date. */
   async follow(): Promise<boolean> {
     try {
       const { state } = this.#runtime
       while ((await this.#ahead!.transform.follow(state.changes())).left > 0);
       return true
     } catch (error) {
-      // It was killed meanwhile.
+      // The object's process was killed in the meantime.
       if ((error as Error).message === 'no changes are listed') return false
       throw error
     }
   }
 
-  /** To the next version, or with `to` to a later one that replaces those between. */
+  /** Upgrades to the next version, or to a later version `to` that replaces the versions in between. */
   async upgrade(to: number = this.version + 1): Promise<void> {
     await this.#runtime.stop(1000)
     this.#isRunning = false
     const ahead = this.#ahead
     if (ahead !== undefined) await this.convertCopy()
-    // A peer gives up a copy when a future SO starts, whose state the plan of the TF does not name (SPEC L6).
+    // A peer discards the copy if a future simulation object has started whose state is not in the transform's plan (SPEC L6).
     const isConverted = ahead?.to === to && ahead.futures === this.#futures.length && (await this.follow())
     if (isConverted) this.convertedAhead += 1
     const newDirectory = join(
@@ -189,13 +189,13 @@ export class PackedNode {
     await this.#start()
   }
 
-  /** As if its process had been killed. */
+  /** Restarts the object as if its process had been killed. */
   async restart(): Promise<void> {
     this.#runtime.crash(new Error('killed'))
     await this.#start()
   }
 
-  /** No version up to this one is served any more. */
+  /** Stops serving this version and all earlier versions. */
   async retire(version: number): Promise<void> {
     const served = this.#log.schema.past(this.object, this.version).filter((one) => one >= this.#oldest)
     await this.#runtime.remove(served.filter((one) => one <= version))

@@ -1,4 +1,4 @@
-/** Packs versions, each on those before. */
+/** Packs a series of versions, each on top of the previous ones. */
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { packWithRollback } from '../../../../node/authoring/pack/pack-rollback.ts'
@@ -15,7 +15,7 @@ export interface PackedVersion {
   warnings: string[]
 }
 
-/** @param before upgrade files of the versions before */
+/** @param before the upgrade files of the earlier versions */
 export async function packVersions(
   directory: string,
   sources: readonly string[],
@@ -42,7 +42,7 @@ export async function envelopeOf(path: string): Promise<Envelope<Manifest>> {
   return file.envelope
 }
 
-/** Completes the rollback of a version. @returns its upgrade file */
+/** Completes the rollback of a version and returns its upgrade file. */
 export async function rollbackOf(path: string): Promise<string> {
   const file = await openUpgradeFile(path)
   const out = `${path}.undo`

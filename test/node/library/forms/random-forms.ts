@@ -1,4 +1,4 @@
-/** Random forms that keep the laws (SPEC V15), and one sequential object that answers every version. */
+/** Generates random forms that obey the laws (SPEC V15), and a sequential model that predicts the results for every version. */
 import { isDeepStrictEqual } from 'node:util'
 import { nextForm } from '../../../../node/library/forms/index.ts'
 import type { AnyClass } from '../../../../node/library/forms/linked-class.ts'
@@ -6,32 +6,32 @@ import type { Generator } from '../../../../src/prng.ts'
 import { CHANGES, CHANGES_AT_START, MANNERS, type Row, UNCHANGED } from './form-changes.ts'
 import { StoredEntries } from './stored-entries.ts'
 
-/** Entries whose keys begin alike, in one version. */
+/** The entries that share a key prefix in one version. */
 export interface PlannedKind {
   name: string
-  /** How they differ from the version before: index in CHANGES. */
+  /** How the entries differ from the previous version, as an index into CHANGES. */
   change: number
 }
 
-/** A version with a class of its own. */
+/** A version that has its own class. */
 export interface PlannedVersion {
   version: number
-  /** The version whose class its form names. */
+  /** The version whose class this version's form is based on. */
   before: number | undefined
-  /** The same ones in all versions, under other names. */
+  /** The kinds of entries. Every version has the same kinds, under different prefixes. */
   kinds: readonly PlannedKind[]
   /** Whether it accepts no entry with this text from callers of older versions. */
   refuses: boolean
-  /** How its class changes all entries while it starts: index in CHANGES_AT_START, or none. */
+  /** How the class changes all entries in `start`, as an index into CHANGES_AT_START. It is undefined if the class changes nothing. */
   atStart: number | undefined
-  /** How its conversions are written: index in MANNERS. */
+  /** How the conversions are implemented, as an index into MANNERS. */
   manner: number
 }
 
 export const REFUSED_TEXT = 'text-2'
 const NAMES = ['a/', 'b/', 'c/', 'x/y/', 'z']
 
-/** @param befores the version that each version follows, the first one undefined */
+/** @param befores the predecessor of each version, which is undefined for the first version */
 export function randomPlan(draw: Generator, befores: Readonly<Record<number, number | undefined>>): PlannedVersion[] {
   const plan: PlannedVersion[] = []
   const count = 1 + draw.below(3)
@@ -54,7 +54,7 @@ function shuffled<Kind>(draw: Generator, all: readonly Kind[]): Kind[] {
   return all.map(() => left.splice(draw.below(left.length), 1)[0]!)
 }
 
-/** What the form of a version names: new name, old name, change. Kinds that stay as they are it does not name. */
+/** Returns the rules of a version's form as new prefix, old prefix and change. Unchanged kinds have no rule. */
 export function namedIn(
   { kinds, before }: PlannedVersion,
   plan: readonly PlannedVersion[]
@@ -67,7 +67,7 @@ export function namedIn(
   })
 }
 
-/** Version → class. Each has the same methods and a form of its own. */
+/** Builds the class of each version. All classes have the same methods, and each has its own form. */
 export function classesOf(plan: readonly PlannedVersion[]): Map<number, AnyClass> {
   const classes = new Map<number, AnyClass>()
   for (const planned of plan) {
@@ -90,10 +90,10 @@ export function classesOf(plan: readonly PlannedVersion[]): Map<number, AnyClass
 
 export const withoutRefusedText = (_key: string, row: Row): boolean => row['text'] !== REFUSED_TEXT
 
-/** What callers of each version see, by the definition of forms. */
+/** The model, which computes what the callers of each version should see according to the definition of forms. */
 export class SequentialObject {
   readonly #plan: readonly PlannedVersion[]
-  /** Version → kind and rest of the key → entry. */
+  /** The entries that each version sees, keyed by their kind and the rest of their key. */
   #seen: ReadonlyMap<number, ReadonlyMap<string, Row>>
 
   constructor(plan: readonly PlannedVersion[]) {
@@ -116,7 +116,7 @@ export class SequentialObject {
     this.#put(version, kind, key, row, undefined)
   }
 
-  /** The object starts. */
+  /** Applies the changes that the object makes when it starts. */
   start(version: number): void {
     const { atStart } = this.#at(version)
     if (atStart === undefined) return
@@ -124,7 +124,7 @@ export class SequentialObject {
       this.put(version, Number(key[0]), key.slice(1), CHANGES_AT_START[atStart]!(row, `field${version}`))
   }
 
-  /** Runs a change. @returns versions that see other entries than before, and the way back */
+  /** Runs a change. @returns the versions whose entries have changed, and a function that undoes the change */
   try(change: () => void): { changed: Map<number, Row[]>; undo: () => void } {
     const before = this.#seen
     this.#seen = new Map([...before].map(([version, entries]) => [version, new Map(entries)]))
@@ -141,7 +141,7 @@ export class SequentialObject {
     }
   }
 
-  /** What a version sees differently its neighbours are given, too. */
+  /** Writes an entry for one version, and propagates any visible change to the adjacent versions. */
   #put(version: number, kind: number, key: string, row: Row | undefined, except: number | undefined): void {
     const seen = this.#seen.get(version) as Map<string, Row>
     const found = seen.get(kind + key)
@@ -156,13 +156,13 @@ export class SequentialObject {
       ]!(`field${newer}`)
       const last = this.#seen.get(other)!.get(kind + key)
       const made = (one: Row | undefined) => one && (change[convert]?.(one, last) ?? one)
-      // What a version does not see changes nothing for it.
+      // A change that is invisible to a version leaves its entry unchanged.
       const isUnseen = found !== undefined && row !== undefined && isDeepStrictEqual(made(found), made(row))
       if (!isUnseen) this.#put(other, kind, key, made(row), version)
     }
   }
 
-  /** Versions on the way from one to another by their forms, the last one included. */
+  /** Returns the versions on the path of forms from one version to another, including the last. */
   wayBetween(from: number, to: number): PlannedVersion[] {
     const line = (version: number | undefined): PlannedVersion[] =>
       version === undefined ? [] : [this.#at(version), ...line(this.#at(version).before)]
@@ -176,7 +176,7 @@ export class SequentialObject {
   }
 }
 
-/** A value of a version, as its callers would write it. */
+/** Generates a value that a caller of the version could write. */
 export function randomRow(draw: Generator, found: Row | undefined, first: Row): Row {
   const row: Row = { ...(found ?? first) }
   const names = Object.keys(row)

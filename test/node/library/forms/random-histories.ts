@@ -1,37 +1,37 @@
-/** Plays random histories of calls at all versions, upgrades, kills and retirements against one sequential object. */
+/** Runs random histories of calls, upgrades, kills and retirements, and compares the results with a sequential model. */
 import assert from 'node:assert/strict'
 import { isDeepStrictEqual } from 'node:util'
 import { RESERVED } from '../../../../node/library/forms/side-rows.ts'
 import type { Generator } from '../../../../src/prng.ts'
 import { type PlannedVersion, type Row, randomRow, SequentialObject, withoutRefusedText } from './random-forms.ts'
 
-/** One object through its upgrades. */
+/** The object under test, across all its upgrades. */
 export interface Subject {
   call(version: number, method: string, ...args: unknown[]): Promise<any>
-  /** What its host does between two calls. */
+  /** Runs the host's background work between two calls. */
   work?(): Promise<void>
-  /** Kills it. */
+  /** Kills and restarts the object. */
   restart(): Promise<void>
-  /** To a later version. @returns which; undefined if there is none */
+  /** Upgrades to a later version and returns it, or returns undefined if there is none. */
   upgrade(draw: Generator): Promise<number | undefined>
-  /** Ends some old versions. */
+  /** Retires some old versions. */
   retire?(draw: Generator): Promise<void>
-  /** @default all are served */
+  /** Whether a version is served. @default all versions are served */
   serves?(version: number): boolean
 }
 
 export interface HistoryInit {
-  /** In messages. */
+  /** The name to use in failure messages. */
   title: string
   plan: readonly PlannedVersion[]
-  /** Version → an earlier one with the same class, whose callers see the same. @default none */
+  /** Maps a version to an earlier version with the same class, whose callers see the same entries. @default none */
   same?: ReadonlyMap<number, number>
   /** The version with the methods `mark` and `marked`. @default none */
   marking?: number | undefined
   steps: number
 }
 
-/** The last one begins a key, too. */
+/** The empty key is included because it is a prefix of every other key. */
 const KEYS = ['p', 'q', 'pq', '']
 
 export async function playHistory(draw: Generator, subject: Subject, init: HistoryInit): Promise<void> {
@@ -43,7 +43,7 @@ export async function playHistory(draw: Generator, subject: Subject, init: Histo
   const served = () => versions.filter((version) => subject.serves?.(version) ?? true)
   let current = 1
   let mark: string | null = null
-  /** Whether a class between the caller's and the object's refuses what the call has written. */
+  /** Whether a class between the caller's version and the object's rejects what the call has written. */
   const isRefused = (version: number, changed: ReadonlyMap<number, readonly Row[]>) =>
     version < current &&
     expected
@@ -87,7 +87,7 @@ export async function playHistory(draw: Generator, subject: Subject, init: Histo
       for (let turns = draw.below(30); turns > 0; turns--) await null
       await subject.restart()
       expected.start(typeOf(current))
-      // Without an answer both are right, if they are the same for all versions.
+      // If the call got no response, it may or may not have taken effect, but all versions must agree.
       if (!(await ended) && !(await isAsExpected())) {
         undo()
         expected.start(typeOf(current))
@@ -98,7 +98,7 @@ export async function playHistory(draw: Generator, subject: Subject, init: Histo
     }
   }
 
-  /** Part of the entries. */
+  /** Lists some of the entries and checks them. */
   async function look(version: number): Promise<void> {
     const all = expected.all(typeOf(version))
     const [some] = all.length === 0 ? ['a/'] : all[draw.below(all.length)]!
@@ -160,7 +160,7 @@ export async function playHistory(draw: Generator, subject: Subject, init: Histo
   }
 }
 
-/** An entry of a version that no caller has written yet. */
+/** Returns the initial value for an entry of a version. */
 function firstRow(plan: readonly PlannedVersion[], version: number, kind: number): Row {
   const one = new SequentialObject(plan)
   one.put(1, kind, 'x', { n: 1, text: 't' })

@@ -1,4 +1,4 @@
-/** Random successions of versions: forms, rollbacks, versions that come again, and one change of keys that is written by hand. */
+/** Generates random sequences of versions, with forms, rollbacks, reintroduced versions and one hand-written change of keys. */
 import type { Generator } from '../../../../src/prng.ts'
 import { ADDS_FIELD, UNCHANGED } from './form-changes.ts'
 import { namedIn, type PlannedVersion, REFUSED_TEXT, randomPlan } from './random-forms.ts'
@@ -6,20 +6,20 @@ import { namedIn, type PlannedVersion, REFUSED_TEXT, randomPlan } from './random
 export interface Step {
   version: number
   how: 'first' | 'form' | 'undo' | 'again' | 'by hand'
-  /** The version that brought its class first. */
+  /** The version that first introduced this version's class. */
   type: number
-  /** What its `upgrade.ts` names as `again`. */
+  /** The value of `again` in the version's `upgrade.ts`. */
   again?: number
 }
 
 export interface Lineage {
   steps: readonly Step[]
   plan: readonly PlannedVersion[]
-  /** The version that is written by hand, and whether it brings adapters for older versions. If not, they are retired before it. */
+  /** The hand-written version, and whether it has adapters for older versions. If it has none, those versions are retired first. */
   byHand: { version: number; hasAdapters: boolean } | undefined
 }
 
-/** @param given how the versions after the first one come, or else that is drawn */
+/** @param given the kind of each version after the first. If it is omitted, the kinds are chosen at random. */
 export function randomLineage(draw: Generator, given?: readonly Step['how'][]): Lineage {
   const steps: Step[] = [{ version: 1, how: 'first', type: 1 }]
   for (let version = 2; version <= (given === undefined ? 7 : given.length + 1); version++) {
@@ -39,7 +39,8 @@ export function randomLineage(draw: Generator, given?: readonly Step['how'][]): 
   if (version === undefined) return { steps, plan, byHand: undefined }
   const hasAdapters = steps.slice(1, version - 1).every(({ how }) => how === 'form')
   for (const planned of plan.filter((one) => one.version <= version)) {
-    // Hand-written adapters do not ask `valid`. They have no side rows either, so older values have to follow from newer ones.
+    // Hand-written adapters do not call `valid`. They also have no side rows, so older values must be computable from newer
+    // ones.
     planned.refuses = false
     const isOwn = planned.version === version
     planned.kinds = planned.kinds.map(({ name, change }) => ({
@@ -61,7 +62,7 @@ function nextHow(draw: Generator, steps: readonly Step[]): Step['how'] {
 
 const HERE = import.meta.dirname
 
-/** File → text. */
+/** Returns the source files of a version, by file name. */
 export function sourcesOf({ version, how, type, again }: Step, lineage: Lineage): Record<string, string> {
   const planned = lineage.plan.find((one) => one.version === type)!
   const parts = how === 'by hand' ? ", transform: './transform.ts', future: './future.ts', past: './past.ts'" : ''

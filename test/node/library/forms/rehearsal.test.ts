@@ -1,4 +1,4 @@
-/** SPEC Q20: forms on the entries of a real state. */
+/** SPEC Q20: rehearsing forms on the entries of a real state. */
 import assert from 'node:assert/strict'
 import { nextForm } from '../../../../node/library/forms/index.ts'
 import { rehearsalOf } from '../../../../node/library/forms/rehearsal.ts'
@@ -25,7 +25,7 @@ describe('rehearsal of a form', () => {
   it('an entry that changes on the way there and back again is named', async () => {
     const wrong = { from: (minutes: number) => minutes * 60, to: (seconds: number) => Math.floor(seconds / 3600) }
     const Newer = withForm(nextForm(Older, { 'a/': wrong }))
-    await assert.rejects(runTransform(rehearsalOf(Newer, Older), { old: { 'a/1': 5 } }), /it becomes 300, .* again 0/)
+    await assert.rejects(runTransform(rehearsalOf(Newer, Older), { old: { 'a/1': 5 } }), /a\/1: .* 300, .* 0;/)
   })
 
   it('a class that keeps the form of the version before has nothing to convert', async () => {

@@ -1,4 +1,4 @@
-/** SPEC H8: an upgrade leaves the same files, whichever way converts the state and whichever release runs it. */
+/** SPEC H8: an upgrade preserves the files, regardless of how the state is converted and which release runs the upgrade. */
 import assert from 'node:assert/strict'
 import { linkSync, mkdirSync, mkdtempSync, symlinkSync, truncateSync, utimesSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -89,7 +89,7 @@ describe('the files of an object after an upgrade', function () {
     for (const name of ['below/run', 'below', 'secret', '']) utimesSync(join(root, name), 1000, 1000)
   }
 
-  /** Upgrades, and requires that the tree is the same as it was when the old version stopped. */
+  /** Upgrades, and asserts that the file tree is the same as when the old version stopped. */
   async function upgrade(node: PackedNode, to: number, keepsTimes = true): Promise<void> {
     const withoutTime = (text: string): string => (keepsTimes ? text : text.split(' ').toSpliced(2, 1).join(' '))
     const read = () => [...describeTree(filesIn(node))].map(([path, text]) => [path, withoutTime(text)])

@@ -1,4 +1,4 @@
-/** SPEC V17: rows of versions that nobody can need any more. */
+/** SPEC V17: side rows that no version needs any more are deleted. */
 import assert from 'node:assert/strict'
 import { SideRows } from '../../../../node/library/forms/side-rows.ts'
 import { MemoryStore } from '../../../../src/spec/memory-store.ts'
@@ -9,7 +9,7 @@ describe('side rows', () => {
     store.begin()
     const state = store.space('object')
     const written = new SideRows(state, 4)
-    // Past versions 1 to 3, and a future one that missed calls.
+    // Versions 1 to 3 are past versions, and version 5 is a future version that missed calls.
     const spaces = ['1/0', '2/0', '3/0', '5/1']
     for (const space of spaces) for (let at = 0; at < 50; at++) written.put(space, `entry ${at}`, at)
     const rows = new SideRows(state, 4)
@@ -18,7 +18,7 @@ describe('side rows', () => {
       for (let call = 0; call < count; call++) rows.changed('another entry', false)
     }
     calls(20)
-    // The rollback may need those of the version before the object's.
+    // The rows of the previous version are kept because a rollback may need them.
     assert.deepEqual(rows.spaces(), ['2/0', '3/0'])
     assert.equal([...rows.entries('2/0')].length, 50)
     rows.release('2/0')

@@ -1,7 +1,7 @@
-/** Classes with state, for tests of forms. */
+/** Stateful classes for the tests of forms. */
 import type { ObjectContext, Value } from '../../../../src/versions/author-api.ts'
 
-/** It sorts behind all other keys, and is not listed. */
+/** A key that sorts after all other keys and is left out of listings. */
 export const MARK_KEY = '~mark'
 
 export class StoredEntries {
@@ -31,7 +31,10 @@ export class StoredEntries {
   changeAll(change: (value: any) => Value): void {
     for (const [key, value] of this.all()) this.context.state.put(key, change(value))
   }
-  /** Reads and writes several entries, with others running meanwhile if they can. Throws after its writes if it is told to. */
+  /**
+   * Reads and writes several entries, yielding in between so that other calls could interleave. If `throws` is set, it throws
+   * after writing.
+   */
   async replace(key: string, value: Value, throws = false): Promise<Value> {
     const found = this.get(key)
     this.remove(key)
@@ -42,7 +45,7 @@ export class StoredEntries {
   }
 }
 
-/** It also keeps one string, which the version before cannot express. */
+/** A class that also stores one string, which the previous version cannot represent. */
 export class MarkedEntries extends StoredEntries {
   static override methods: typeof StoredEntries.methods = {
     ...StoredEntries.methods,

@@ -1,4 +1,4 @@
-/** SPEC U13, U14, C45: forms in combination with rollbacks, corrections and parts that are written by hand. */
+/** SPEC U13, U14, C45: forms combined with rollbacks, corrections and hand-written parts. */
 import assert from 'node:assert/strict'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -33,7 +33,7 @@ describe('successions of forms', function () {
   let first: string
   let second: string[]
 
-  /** @returns the upgrade files with the new one */
+  /** Packs the next version, and returns all upgrade files including the new one. */
   async function next(files: readonly string[], sources: Record<string, string>, fields = '', again = '') {
     const version = files.length + 1
     const place = join(directory, version === 1 ? 'v1' : `sources${++count}`)

@@ -1,4 +1,4 @@
-/** SPEC H15: a state that is converted in parts, while it changes, becomes what its conversion as a whole would have made of it. */
+/** SPEC H15: converting a state incrementally while it changes gives the same result as converting it all at once. */
 import assert from 'node:assert/strict'
 import { nextForm } from '../../../../node/library/forms/index.ts'
 import { ownEntries, SideRows } from '../../../../node/library/forms/side-rows.ts'
@@ -19,7 +19,7 @@ const PLANS: { first: string; to: number; steps: Step[] }[] = [
   { first: 'a/', to: 6, steps: [second, third].map((form) => ({ form, to: 'newer' })) },
   { first: 'e/', to: 5, steps: [{ form: third, to: 'older', sameAs: 3 }] }
 ]
-/** Some rows are up to date, others not; some are of versions that the conversion does not read. */
+/** A mix of current rows, outdated rows, and rows of versions that the conversion does not read. */
 const SPACES = ['1/0', '2/0~', '3/0', '3/0~', '3/0<', '5/1', '5/1~', '6/1', '7/1', 'stored/older<', 'stored/newer<']
 const LONG = 'x'.repeat(1015)
 
@@ -29,7 +29,7 @@ function emptyState(): KeyValueStore {
   return store.space('object')
 }
 
-/** One change of an entry, or of a row of one. @returns keys of the store */
+/** Changes one entry or side row, and returns the affected store keys. */
 function change(draw: Generator, state: KeyValueStore, first: string): string[] {
   const changed: string[] = []
   const noted: KeyValueStore = {
@@ -76,7 +76,7 @@ describe('transform functions of forms', () => {
       const changed = new Set<string>()
       for (let left = draw.below(30); left > 0; left--) {
         for (const key of change(draw, old, first)) changed.add(key)
-        // An entry and its rows may arrive one after another.
+        // The changes to an entry and to its rows may arrive separately.
         const arrived = [...changed].slice(0, left === 1 ? changed.size : draw.below(4))
         for (const key of arrived) conversion.note(key)
         for (const key of arrived) {

@@ -1,4 +1,4 @@
-/** SPEC V23. The compiler checks this file: a line that is marked as an error and compiles fails the type check of the project. */
+/** SPEC V23. These tests are checked by the compiler. If a line that is marked as an error compiles, the project's type check fails. */
 import assert from 'node:assert/strict'
 import { nextForm } from '../../../../node/library/forms/index.ts'
 import { createTestGroup } from '../../../../node/testing/index.ts'

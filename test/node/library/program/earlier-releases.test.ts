@@ -1,4 +1,4 @@
-/** SPEC Y20, J3: peers of earlier releases run bundles whose files travel as one archive. */
+/** SPEC Y20, J3: peers of earlier releases can run bundles whose files are included as one archive. */
 import assert from 'node:assert/strict'
 import { mkdir, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'

@@ -1,4 +1,4 @@
-/** SPEC Y10: simulation objects get requests and answers that are made lazily, and read as those of the platform. */
+/** SPEC Y10: simulation objects get lazily built requests and responses that behave like the built-in classes. */
 import assert from 'node:assert/strict'
 import { inspect } from 'node:util'
 import { BytesBody, type HttpRequest, type HttpResponse } from '../../../../node/http1/message.ts'
@@ -10,7 +10,7 @@ const FORM = '--x\r\nContent-Disposition: form-data; name="a"\r\n\r\nb\r\n--x--\
 const FORM_TYPE = 'multipart/form-data; boundary=x'
 const NOTES = [{ text: 'ä' }, { text: '\ud800' }]
 
-/** Reads what any code can see. The functions with arguments are called by the tests below. */
+/** Reads everything that user code can observe. Methods that take arguments are covered by the tests below. */
 async function seen(make: () => Request | Response): Promise<Record<string, unknown>> {
   const one = make()
   const found: Record<string, unknown> = {
@@ -32,7 +32,7 @@ async function seen(make: () => Request | Response): Promise<Record<string, unkn
   return found
 }
 
-/** What a method returns, whether the body is used then, and how it is refused the second time. */
+/** Records a method's result, whether it consumes the body, and how a second call fails. */
 async function readWhole(message: Request | Response, name: string): Promise<unknown> {
   const read = async (): Promise<unknown> => {
     const value = await (message as unknown as Record<string, () => Promise<unknown>>)[name]!()
@@ -45,7 +45,7 @@ async function readWhole(message: Request | Response, name: string): Promise<unk
 }
 
 describe('requests and answers of simulation objects', () => {
-  /** Runs code as that of a simulation object. @returns the answer, and what the neighbouring version was asked */
+  /** Runs code as a simulation object. @returns the response, and the request that was sent to the adjacent version */
   async function serve(
     code: (request: Request, next: HttpSimulation['next']) => Response | Promise<Response>,
     answer: Omit<HttpResponse, 'body'> & { body: string } = { status: 200, reason: 'OK', headers: [], body: 'x' },

@@ -1,4 +1,4 @@
-/** Programs as `pack` makes objects of them. */
+/** Builds objects from programs in the same way as `pack`. */
 import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { buildModules } from '../../../../node/authoring/pack/build.ts'
@@ -20,7 +20,7 @@ export const METHODS: Record<string, 'observer' | 'mutator'> = {
   ask: 'mutator'
 }
 
-/** The link of a class that is this program, with its bundle in `place`. */
+/** Builds the link for a class that runs this program, with its bundle in `place`. */
 export async function linkOf(place: Place, object: ObjectCommand): Promise<LinkPlan> {
   const { classes, programs } = defineUpgrade({ version: 1, description: '', classes: { Value: { object } } })
   const bundle = join(place.directory, 'bundle')

@@ -1,4 +1,4 @@
-/** SPEC H5, H6, D34: PostgreSQL and nginx in the background of an object, as their packages start them. */
+/** SPEC H5, H6, D34: an object runs PostgreSQL and nginx in the background, started as their packages start them. */
 import assert from 'node:assert/strict'
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
@@ -13,14 +13,14 @@ import { pauseObjects } from '../../../../node/relocation/backup/paused-objects.
 import { moduleOf, Place, until } from '../../host/fixture.ts'
 import { linkOf, METHODS } from './fixture.ts'
 
-/** Neither runs as root. */
+/** Neither service will run as root. */
 const NOBODY = { uid: 65_534, gid: 65_534 }
 
 const SERVICES = {
   postgres: {
     programs: 'ls /usr/lib/postgresql/*/bin/postgres',
     atLeast: 7,
-    // A session that writes for ever, beside the processes that the server always has.
+    // Start a session that writes forever, in addition to the server's usual processes.
     start: `
       PATH="$PATH:$(echo /usr/lib/postgresql/*/bin | cut -d' ' -f1)"
       cd "$UPSTART_STATE"
@@ -83,7 +83,7 @@ for (const [name, { programs, start, atLeast }] of Object.entries(SERVICES))
         place.remove()
       })
 
-      /** Found by program and directory, and by nothing that the host uses. */
+      /** Finds the processes by program and directory, independently of the method that the host uses. */
       const running = () =>
         processIds().filter((pid) => {
           const linkTo = (link: string) => unlessUnreadable(() => readlinkSync(`/proc/${pid}/${link}`)) ?? ''

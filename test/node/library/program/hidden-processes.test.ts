@@ -1,4 +1,4 @@
-/** SPEC H5, H6, D34: processes of an object that cannot be told by their arguments, environment, session or parent. */
+/** SPEC H5, H6, D34: an object's processes that cannot be identified by their arguments, environment, session or parent. */
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -31,7 +31,7 @@ describe('processes that hide', function () {
     const before = written()
     await until('it writes', () => written() > before)
   }
-  /** `R` or `S` of the process that writes while it runs, `T` while it is stopped, undefined when it has ended. */
+  /** Returns the writer process's state: `R` or `S` while it is running, `T` while it is paused, and undefined after it has exited. */
   const stateOfWriter = () => {
     const titleOf = (pid: number) => unlessGone(() => readFileSync(`/proc/${pid}/cmdline`, 'utf8')) ?? ''
     const pid = processIds().find((one) => titleOf(one).replace(/\0.*/, '') === `idle ${file()}`)

@@ -1,4 +1,4 @@
-/** SPEC Y2: variables of a program whose values are in a file on its host. */
+/** SPEC Y2: environment variables that a program gets from a file on its host. */
 import assert from 'node:assert/strict'
 import { mkdir, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -10,7 +10,7 @@ import { caller, Place, World } from '../../host/fixture.ts'
 
 const SOURCE = join(import.meta.dirname, '../../../fixtures/program')
 
-/** Line of a file → what systemd 252 makes of it. */
+/** Maps a line of an environment file to the value that systemd 252 parses from it. */
 const READ: Record<string, string> = {
   'A=plain value  ': 'plain value',
   'B="two words" ': 'two words',
@@ -76,7 +76,7 @@ describe('variables of hosts', function () {
         process.serve()
         return process
       }
-      await assert.rejects(start(), { message: /till\.env is missing on this host; write it, with PASSWORD/ })
+      await assert.rejects(start(), { message: /till\.env is missing.* PASSWORD/ })
       await writeFile(file, 'PASSWORT=x\n')
       await assert.rejects(start(), { message: /till\.env does not set PASSWORD/ })
       await writeFile(file, 'PASSWORD="two words"\nUPSTART_STATE=/elsewhere\n')

@@ -1,4 +1,4 @@
-/** SPEC Y4, Y8: which requests use a connection to a program again. */
+/** SPEC Y4, Y8: which requests reuse a connection to a program. */
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { createServer } from 'node:http'

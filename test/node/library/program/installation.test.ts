@@ -1,4 +1,4 @@
-/** SPEC Y20, Y21: packages, and services that write beside their code, as `pack` sends them and hosts run them. */
+/** SPEC Y20, Y21: packing and running programs with packages, and services that write next to their code. */
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { existsSync } from 'node:fs'
@@ -12,7 +12,7 @@ import type { LinkPlan } from '../../../../node/host-protocol/host.ts'
 import { defineUpgrade, type ObjectCommand } from '../../../../src/index.ts'
 import { caller, Place, until, World } from '../../host/fixture.ts'
 
-/** Counts in a file beside its code, which it replaces as careful programs do. */
+/** A service that keeps a counter in a file next to its code, and replaces that file atomically. */
 const COUNTER = `
 const { readFileSync, renameSync, writeFileSync } = require('node:fs')
 const file = require('node:path').join(__dirname, 'count.json')
@@ -109,9 +109,7 @@ describe('files that travel as one archive', function () {
     const { port } = listener.address() as AddressInfo
     await write('service/counter.js', `${COUNTER}.listen(${port}, '127.0.0.1')`)
     const started = start(await build({ ...service, listen: port }))
-    await assert
-      .rejects(started, { message: /port \d+ for itself only in a sandbox .* install bubblewrap/ })
-      .finally(() => listener.close())
+    await assert.rejects(started, { message: /port \d+ .* PORT, .*bubblewrap/ }).finally(() => listener.close())
   })
 
   it('Y21: a service writes beside its code, and its next version goes on with the data', async () => {
@@ -130,7 +128,7 @@ describe('files that travel as one archive', function () {
     const second = await build(service, 2)
     const transform = await host.warmTransform(place.transform(null, 1, 2))
     await transform.run(() => undefined)
-    // As a transform by "cpSync" leaves it.
+    // Imitate a migration that copies the state with "cpSync".
     await rm(state(2, 'newest'))
     await symlink(state(1, 'counter.js'), state(2, 'newest'))
     const next = await start(second, 2)
@@ -141,7 +139,11 @@ describe('files that travel as one archive', function () {
     assert.equal(await readFile(state(1, 'count.json'), 'utf8'), '7', 'the old state stays as it was')
   })
 
-  /** Stops a service right after its answer. @param save code that has `save` called later @returns what it has stored */
+  /**
+   * Stops a service right after it has responded.
+   * @param save code that schedules a later call of `save`
+   * @returns what the service has stored
+   */
   async function storedBy(save: string, more: Partial<ObjectCommand> = {}): Promise<string> {
     const server = `const save = () => require('node:fs').writeFileSync('count.json', '6')
 require('node:http').createServer((request, response) => response.end('6', () => { if (request.url === '/add') ${save} }))`
@@ -164,12 +166,15 @@ require('node:http').createServer((request, response) => response.end('6', () =>
     const said: string[] = []
     world.log = (message: string) => void said.push(message)
     assert.equal(await storedBy('for (;;);'), '5')
-    assert.match(said.join(), /stopped while it is still busy/)
+    assert.match(said.join(), /still busy/)
   })
 
   it('Y3: one that writes by a timer gets the time that its author names', async () => {
     assert.equal(await storedBy('setTimeout(save, 200)', { writesWithin: '1s' }), '6')
-    await assert.rejects(build({ ...service, writesWithin: '1m' }), /writesWithin: a time of at most 3s/)
+    await assert.rejects(build({ ...service, writesWithin: '1m' }), {
+      name: 'Malformed',
+      message: /writesWithin: .* 3s/
+    })
   })
 
   it('Y21: files of the old version go, those of the service stay, and what both changed is not guessed', async () => {
@@ -186,7 +191,7 @@ require('node:http').createServer((request, response) => response.end('6', () =>
 
     await writeFile(state(1, 'settings.json'), 'of the service')
     await write('service/settings.json', 'second')
-    await assert.rejects(start(await build(service, 3)), /settings.json was changed by the service, and .* "exclude"/)
+    await assert.rejects(start(await build(service, 3)), /settings.json was modified by the service .* "exclude"/)
     const excluded = await start(await build({ ...service, exclude: ['settings.json', 'types.ts'] }, 4))
     await excluded.object.stop(1000)
     assert.equal(await readFile(state(1, 'settings.json'), 'utf8'), 'of the service')

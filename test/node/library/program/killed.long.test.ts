@@ -1,4 +1,4 @@
-/** SPEC Y3, Y6, L20: programs of a real peer are killed from outside, and nothing is lost or blamed for it. */
+/** SPEC Y3, Y6, L20: when a real peer's programs are killed from outside, no data is lost and the version is not blamed. */
 import assert from 'node:assert/strict'
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -6,7 +6,7 @@ import type { Value } from '../../../../src/index.ts'
 import { allAt, LiveFleet, until } from '../../../harness/fleet.ts'
 
 const SOURCES = join(import.meta.dirname, '../../../fixtures/killed')
-/** So many deaths by its own fault would cost an object its future simulation objects. */
+/** An object that crashed this many times by its own fault would lose its future simulation objects. */
 const KILLS = 4
 
 describe('killed programs of a real peer', function () {

@@ -1,4 +1,4 @@
-/** SPEC Y: what pack makes of a program, in processes of the host. */
+/** SPEC Y: packed programs, running in the host's processes. */
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -34,7 +34,7 @@ describe('programs as objects', function () {
   beforeEach(() => {
     place = new Place()
     world = new World()
-    // Confined where that is possible: a program must find all that it needs in there.
+    // Use the sandbox if it is available, to test that a program finds everything that it needs inside it.
     host = new ProcessHost({
       directory: join(place.directory, 'host'),
       codeDirectories: [join(place.directory, 'bundle')]
@@ -108,7 +108,7 @@ describe('programs as objects', function () {
     const plan = place.plan(1, link)
     const object = await host.warm(plan, world)
     const startedAt = Date.now()
-    // What a transform makes meanwhile.
+    // Write the files that a migration would produce in the meantime.
     const state = join(plan.attemptDirectory, 'files/object')
     await mkdir(state, { recursive: true })
     await writeFile(join(state, 'value'), 'made')
@@ -121,13 +121,13 @@ describe('programs as objects', function () {
     const empty = await host.warm(place.plan(2, link), world)
     await assert.rejects(empty.start(), /POST \/start with status 500: there is no value/)
     const directory: ObjectCommand = { command: ['node', 'a.js'], directory: './a', http: true, early: true }
-    await assert.rejects(linkOf(place, directory), /cannot start before that is complete/)
+    await assert.rejects(linkOf(place, directory), { name: 'Malformed', message: /"directory".*"early"/ })
   })
 
   it('Y4 what goes wrong has a name and says what it is', async () => {
     const call = caller(await start())
     await assert.rejects(call(1, 'refuse'), { name: 'ApplicationError', message: /not today/ })
-    await assert.rejects(call(1, 'odd'), { name: 'ApplicationError', message: /without valid JSON: <html>/ })
+    await assert.rejects(call(1, 'odd'), { name: 'ApplicationError', message: /JSON: <html>/ })
     await assert.rejects(call(1, 'set', { a: [new Date(0)] }), {
       name: 'ApplicationError',
       message: /arguments\[0\]\.a\[0\] is a Date/
@@ -148,7 +148,7 @@ describe('programs as objects', function () {
 
   it('Y1 what is wrong with a program is said where it is', async () => {
     const wrong: [object: object, message: RegExp][] = [
-      [{ command: ['x'] }, /Value\.object: name its methods/],
+      [{ command: ['x'] }, /Value\.object: .*"methods"/],
       [{ command: 'x y', methods: METHODS }, /Value\.object\.command: /],
       [{ command: ['x'], methods: { get: 'observer', set: 'mutant' } }, /Value\.object\.methods\.set: /],
       [{ command: ['x'], methods: { http: 'observer' } }, /"http: true"/]

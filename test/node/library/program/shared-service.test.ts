@@ -1,10 +1,10 @@
-/** SPEC Y23: which code a request passes in the chain of a service whose releases come back. */
+/** SPEC Y23: which code handles a request in a chain where later versions restore the code of earlier ones. */
 import assert from 'node:assert/strict'
 import { sharedService } from '../../../../node/library/program/shared-service.ts'
 import type { SimulationContext, Value } from '../../../../src/versions/author-api.ts'
 import { type Code, link, world } from '../../../src/versions/chain-fixture.ts'
 
-/** Answers the versions whose code has seen a request. */
+/** Responds with the versions whose code has handled the request. */
 class Translating {
   static methods = { http: { kind: 'mutator', concurrent: true } } as const
   readonly context: SimulationContext
@@ -18,7 +18,7 @@ class Translating {
 }
 
 describe('releases of a service that come back', () => {
-  /** @param releases for each version, the earlier ones of its release */
+  /** @param releases for each version, the earlier versions that have the same code */
   async function waysOf(...releases: number[][]): Promise<number[][]> {
     const links = releases.map((like, at) =>
       link(sharedService(Translating, like) as unknown as Code, at + 1, at + 1 === releases.length ? 'current' : 'past')

@@ -1,4 +1,4 @@
-/** SPEC E14: who follows the changes misses none, whichever members answer. */
+/** SPEC E14: a reader that follows the changes misses none, regardless of which members respond. */
 import assert from 'node:assert/strict'
 import { Acceptor } from '../../../../node/library/replicated/acceptor.ts'
 import { Clock } from '../../../../node/library/replicated/ballot.ts'
@@ -13,7 +13,7 @@ const SCHEDULES = 30
 const followers = 2
 const BUSY_SCHEDULES = 3
 
-/** A group of which all members vote. */
+/** Starts a group and waits until all members vote. */
 async function startGroup(size: number): Promise<World> {
   const world = new World(1, size)
   for (const node of world.nodes) node.start()
@@ -23,14 +23,14 @@ async function startGroup(size: number): Promise<World> {
 
 async function settled(world: World): Promise<void> {
   while (!world.nodes.every(({ votes }) => votes)) await world.pause(50)
-  // Their logs are complete.
+  // Wait until the members have rebuilt their arrival logs.
   await world.pause(10)
 }
 
 const write = (node: Node, key: string, value = 'there') =>
   node.values!.change(`${key} ${value}`, key, () => [value, 0])
 
-/** Over a slow network, from which one member after the other is cut off. Each key has one writer, which counts. */
+/** Follows changes over a slow network while the members are partitioned one at a time. Each key has one writer, which counts upwards. */
 async function followBusyKeys(seed: number): Promise<void> {
   const world = new World(seed, 3)
   const { nodes, prng } = world
@@ -197,7 +197,7 @@ describe('changes of what a group keeps', () => {
         await settled(world)
         const again = await ask(after)
         assert.deepEqual([again.listAgain, again.changed], [true, []])
-        // It may have been on its way to others when the member ended.
+        // The value may have been in flight to the other members when this member stopped.
         assert.deepEqual((await ask(again.after)).changed, [['k', 'there']])
         await world.pause(10 * 60_000)
         await write(a, 'later')
@@ -223,7 +223,7 @@ describe('changes of what a group keeps', () => {
               const log: [string, number] = peer === 'a' ? ['of a', 6] : ['of b', 901]
               return { peer, votes: true, log, changed: [['k', ballot] as [string, string]], more: false }
             }),
-          // The second one upgrades before it answers this.
+          // The second member upgrades before it responds to this request.
           askRows: () => [
             Promise.resolve({ peer: 'a', log: 'of a', rows: [[row, 6]] }),
             Promise.resolve({ peer: 'b', log: 'another', rows: [[row, 1]] })

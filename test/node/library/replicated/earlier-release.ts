@@ -1,4 +1,4 @@
-/** The code of replicated classes as an earlier release packed it (SPEC J3). */
+/** Loads the replication code that an earlier release packed into bundles (SPEC J3). */
 import { execFileSync } from 'node:child_process'
 import { mkdtempSync } from 'node:fs'
 import { tmpdir } from 'node:os'

@@ -1,4 +1,4 @@
-/** SPEC E: what a group keeps, and what it forgets, in schedules that went wrong once. */
+/** SPEC E: regression tests for what a group keeps and forgets under faults. */
 import assert from 'node:assert/strict'
 import { type RememberedCalls, remember, withoutExpired } from '../../../../node/library/replicated/repetitions.ts'
 import { StateCells } from '../../../../node/library/replicated/state-cells.ts'
@@ -6,7 +6,7 @@ import { absentEntry, type StoredEntry } from '../../../../node/library/replicat
 import { MemoryStore } from '../../../src/versions/memory-store.ts'
 import { type Node, World } from './world.ts'
 
-/** A group of which all members vote. */
+/** Starts a group and waits until all members vote. */
 async function startGroup(size: number): Promise<World> {
   const world = new World(1, size)
   for (const node of world.nodes) node.start()
@@ -53,7 +53,7 @@ describe('a replicated group', () => {
         })
         assert.equal((await b.values!.read('k'))!.split(' ').length, 42)
         await write(a, 'huge', 5 * 1024 * 1024, 'other')
-        await assert.rejects(write(b, 'huge', 1, 'other'), /executed, the answer is no longer kept$/)
+        await assert.rejects(write(b, 'huge', 1, 'other'), { name: 'ApplicationError', message: /"huge": executed/ })
         assert.equal(await b.values!.read('other'), 'huge ')
       })()
     )
@@ -160,12 +160,12 @@ describe('a replicated group', () => {
     b.start()
     await world.run(world.pause(10_000))
     for (const node of [a, b])
-      assert.match(node.failure, /m2, which may have some, does not answer: start it, .* sign a roster without it/)
+      assert.match(node.failure, /cannot reach m2, which may have some; start .* sign a roster without them/)
     c.start()
     await world.run(settled(world))
   })
 
-  it('E6: a group that grows by two members at once names the way on, which leads on', async () => {
+  it('E6: a group that grows by two members at once suggests a recovery, and that recovery works', async () => {
     const world = new World(1, 3)
     const [a, b, c] = world.nodes as [Node, Node, Node]
     const state = async (...members: Node[]) => {
@@ -182,7 +182,7 @@ describe('a replicated group', () => {
         for (const node of world.nodes) node.roster = ['m0', 'm1', 'm2']
         await world.pause(10_000)
         for (const node of [b, c])
-          assert.match(node.failure, /2 that vote .* m0 can; .*roster --members m0\).* one member/)
+          assert.match(node.failure, /2 voting members \(available: m0\); .*roster --members m0\).* one member/)
         await assert.rejects(append(a, 'too early'), { name: 'OutcomeUnknown' })
         await state(a)
         await state(a, b)

@@ -1,4 +1,4 @@
-/** SPEC E10: single cases of replicated forms, and their meeting with code that earlier releases packed. */
+/** SPEC E10: specific cases of replicated forms, including their interaction with code packed by earlier releases. */
 import assert from 'node:assert/strict'
 import { serialize } from 'node:v8'
 import { type FormStep, formKeysOf } from '../../../../node/authoring/pack/replicated-forms.ts'

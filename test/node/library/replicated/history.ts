@@ -1,6 +1,6 @@
 /**
- * One schedule: clients read, write and compare-and-set a few keys at all members, while one fault after the other strikes. What they
- * saw has to be linearizable, key by key (SPEC E7).
+ * Runs one random schedule. Clients read, write and compare-and-set a few keys on all members while faults are injected one at
+ * a time. The results for each key must be linearizable (SPEC E7).
  */
 import assert from 'node:assert/strict'
 import { explain, type Operation } from '../../../harness/linearizability.ts'
@@ -10,7 +10,7 @@ const KEYS = ['a', 'b']
 const CLIENTS = 4
 const STRIKES = 5
 const FAULTS = ['kill', 'cut off', 'lose messages', 'empty disk', 'older copy', 'older copy', 'another host'] as const
-/** Bounds the search for an order. */
+/** Limits the size of the search for a linearization. */
 const MAX_CALLS = 60
 
 type Kind = 'read' | 'write' | 'compare'
@@ -28,7 +28,7 @@ class Clients {
 
   isOver = false
 
-  /** Keeps a copy of all keys by asking for changes only; each answer is a read of every key. */
+  /** Maintains a copy of all keys using only the change feed. Each response counts as a read of every key. */
   async follow(): Promise<void> {
     const world = this.#world
     const { prng, nodes } = world
@@ -83,7 +83,7 @@ class Clients {
     const calledAt = world.now
     const value = `v${++this.#writes}`
     const expected = `v${Math.max(1, this.#writes - 1 - world.prng.below(3))}`
-    // A member that dies never answers.
+    // A member that crashes never responds.
     const answer = await Promise.race([
       perform(node, key, kind, value, expected),
       world.pause(20_000).then(() => 'unknown' as const)
@@ -117,7 +117,7 @@ async function perform({ values }: Node, key: string, kind: Kind, value: string,
   }
 }
 
-/** A member that dies never answers. */
+/** Waits for a response, but not forever, because a member that crashes never responds. */
 async function answerOf<Answer>(world: World, answer: Promise<Answer>): Promise<Answer | 'unknown'> {
   try {
     return await Promise.race([answer, world.pause(20_000).then(() => 'unknown' as const)])
@@ -127,7 +127,7 @@ async function answerOf<Answer>(world: World, answer: Promise<Answer>): Promise<
   }
 }
 
-/** One fault, and its end: only one member at a time is away, cut off, or without its newest state. */
+/** Injects one fault and recovers from it. Only one member at a time is down, partitioned or out of date. */
 async function strike(world: World, earlier?: Code): Promise<void> {
   const { prng } = world
   const node = prng.pick(world.nodes)
@@ -137,7 +137,7 @@ async function strike(world: World, earlier?: Code): Promise<void> {
     world.isLost = (from, to) => [from, to].includes(node.peer) && prng.chance(lossRate)
     await world.pause(prng.fraction() * 8_000)
     world.isLost = () => false
-    // Calls that were lost still wait for their answers.
+    // Wait for lost calls to time out.
     return world.pause(2_500)
   }
   node.kill()
@@ -146,7 +146,7 @@ async function strike(world: World, earlier?: Code): Promise<void> {
     const successor = world.replace(node)
     successor.start()
     await untilItVotes(world, successor)
-    // Until all have the roster.
+    // Wait until all members have the roster.
     return world.pause(1_000)
   }
   const copy =
@@ -156,7 +156,7 @@ async function strike(world: World, earlier?: Code): Promise<void> {
         ? node.copies[prng.below(node.copies.length)]
         : undefined
   if (copy !== undefined) node.cells = copy.copy()
-  // Upgraded, or rolled back.
+  // Simulate an upgrade or a rollback.
   if (earlier !== undefined) node.code = prng.chance(0.3) ? earlier : PRESENT
   node.start()
   return untilItVotes(world, node)
@@ -167,7 +167,7 @@ async function untilItVotes(world: World, node: Node): Promise<void> {
 }
 
 export interface Outcome {
-  /** The history that no order explains. */
+  /** The history that is not linearizable, if there is one. */
   wrong: string | undefined
   calls: number
   /** Answers to those who follow the changes, and how often they had to list all keys. */

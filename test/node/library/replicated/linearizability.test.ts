@@ -1,4 +1,4 @@
-/** SPEC E: what clients see of a group is linearizable, through kills, partitions, lost disks and restored copies. */
+/** SPEC E: a group stays linearizable despite kills, partitions, lost disks and restores from backups. */
 import assert from 'node:assert/strict'
 import { runSchedule } from './history.ts'
 import type { Defect } from './world.ts'

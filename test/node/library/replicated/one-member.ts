@@ -1,17 +1,17 @@
-/** Entries without a group around them, for tests of what the versions make of them. */
+/** Stores entries without a group, for testing how different versions read and write them. */
 
 import { atTime } from '../../../../node/library/replicated/ballot.ts'
 import type { Form } from '../../../../node/library/replicated/form.ts'
 import type { Change, Register } from '../../../../node/library/replicated/register.ts'
 import { type StoredEntry, Values } from '../../../../node/library/replicated/values.ts'
 
-/** So far apart that an entry remembers few calls. */
+/** The time between calls. It is long, so that an entry remembers only a few calls. */
 const STEP_MS = 600_000
 
 export class OneMember {
   readonly entries = new Map<string, StoredEntry>()
   #changes = 0
-  /** The entries are not copied, so that code which edits them in place shows. */
+  /** The entries are deliberately not copied, which exposes code that modifies them in place. */
   readonly #register = {
     read: async (key: string) => this.entries.get(key) ?? null,
     change: async (key: string, change: Change<StoredEntry, unknown>) => {
@@ -21,7 +21,7 @@ export class OneMember {
     }
   } as unknown as Register<StoredEntry>
 
-  /** @param Code of the release that packed the version */
+  /** @param Code the `Values` class of the release that packed the version */
   read(form: Form, key: string, Code = Values): Promise<any> {
     return new Code(this.#register, form).read(key)
   }

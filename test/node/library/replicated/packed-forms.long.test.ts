@@ -24,7 +24,7 @@ describe('packed replicated forms', function () {
   let directory: string
   let files: string[]
   let node: PackedNode
-  /** Of an earlier release, while that packs the versions. */
+  /** The `pack` of an earlier release, while that release is used to pack the versions. */
   let releasedPack: ((options: object) => Promise<unknown>) | undefined
 
   /** Packs the next version, and upgrades to it. @param former the version whose sources it extends */

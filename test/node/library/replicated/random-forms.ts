@@ -1,6 +1,7 @@
 /**
- * Random histories of a replicated class (SPEC E10): calls at every served version, between releases that add a form, keep it, roll
- * back, or bring a version again. The product converts lazily and in bounded space. The model converts every form at every write.
+ * Runs random histories on a replicated class (SPEC E10). Calls for every served version alternate with upgrades that add a
+ * form, keep it, roll back, or reintroduce a version. The product converts lazily and in bounded space, while the model
+ * converts to every form on every write.
  */
 import assert from 'node:assert/strict'
 import { formKeysOf } from '../../../../node/authoring/pack/replicated-forms.ts'
@@ -11,7 +12,7 @@ import { Replicated } from '../../../../node/library/replicated/replicated.ts'
 import { Generator } from '../../../../src/prng.ts'
 import { OneMember } from './one-member.ts'
 
-/** Each form adds a field to the value and to each guest, and counts in another unit. */
+/** Each form adds a field to the value and to each guest, and uses a different unit for the count. */
 type Shape = { count: number; guests: Record<string, any>[]; [field: string]: any }
 
 const KEYS = ['a', 'b']
@@ -21,7 +22,7 @@ type Action = (typeof ACTIONS)[number]
 const STYLES = ['plain', 'edits its arguments', 'shares its default'] as const
 const BAD = ['clock', 'random', 'promise', 'instance', 'nothing'] as const
 
-/** A form as the model knows it. Its identity is this object. */
+/** The model's description of a form. Forms are compared by object identity. */
 interface Kind {
   older: Kind | undefined
   field: string
@@ -49,7 +50,7 @@ function to({ field, factor }: Kind, { [field]: _, ...value }: Shape): Shape {
   }
 }
 
-/** The conversions as an author might write them. All styles mean the same. */
+/** Builds the conversions in one of several equivalent styles that an author might use. */
 function changeOf(kind: Kind): FormChange<Shape, Shape> {
   const shared: number[] = []
   const spoil = (value: Shape | undefined): void => {
@@ -73,7 +74,7 @@ function changeOf(kind: Kind): FormChange<Shape, Shape> {
   }
 }
 
-/** Every bundle builds its own objects. */
+/** Builds new form objects, as every bundle does. */
 const formOf = (kind: Kind): Form =>
   kind.older === undefined ? firstForm : nextForm(formOf(kind.older), changeOf(kind))
 
@@ -100,7 +101,7 @@ const badly: Record<(typeof BAD)[number], (value: Shape) => unknown> = {
 interface Version {
   number: number
   kind: Kind
-  /** As packed, with its keys. */
+  /** The form as it is packed, with its keys. */
   form: Form
   isUndone?: boolean
 }
@@ -109,7 +110,7 @@ class History {
   readonly #prng: Generator
   readonly #member = new OneMember()
   readonly #versions: Version[]
-  /** Of the model: key → form → value. */
+  /** The model's values, by key and form. */
   readonly #values = new Map(KEYS.map((key) => [key, new Map<Kind, Shape>()]))
   readonly #kinds: Kind[] = [{ older: undefined, field: '', factor: 1, style: 'plain' }]
   readonly steps: string[] = []
@@ -174,7 +175,7 @@ class History {
     return kind
   }
 
-  /** The value is edited in place, as authors do. */
+  /** Returns a change that modifies the value in place, as authors often do. */
   #edit(kind: Kind, action: Action): (found: Shape | undefined) => Shape {
     const [prng, token] = [this.#prng, ++this.#tokens]
     const kinds = lineage(kind).slice(1)
@@ -226,7 +227,7 @@ class History {
       assert.deepEqual([value, passed], [undefined, undefined], 'a deletion leaves nothing')
   }
 
-  /** The next version is offered with a conversion that cannot work. Its calls fail, and change nothing. */
+  /** Tries a next version whose conversion is invalid. Its calls must fail without changing anything. */
   async #tryBadForm(key: string): Promise<void> {
     const [bad, which] = [this.#prng.pick(BAD), this.#prng.pick(['from', 'to'])]
     const { form, kind } = this.#versions.at(-1)!

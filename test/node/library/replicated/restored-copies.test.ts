@@ -1,4 +1,4 @@
-/** SPEC E13: members that begin on restored copies: one or two of them, or the whole group. */
+/** SPEC E13: one member, two members or the whole group start from restored backups. */
 import assert from 'node:assert/strict'
 import { distrust, merge } from '../../../../node/library/replicated/restored-copies.ts'
 import { MemoryCells, type Node, World } from './world.ts'
@@ -10,7 +10,7 @@ async function untilVoting(world: World, nodes: readonly Node[]): Promise<void> 
   while (!nodes.every(({ votes }) => votes)) await world.pause(50)
 }
 
-/** A group of three, and copies of its disks: each is older than a change of `k` that the next one has seen. */
+/** Creates a group of three and a backup of each disk. Each backup lacks a change of `k` that the next backup has. */
 async function copiedGroup(): Promise<{ world: World; copies: MemoryCells[] }> {
   const world = new World(7, 3)
   for (const node of world.nodes) node.start()
@@ -22,7 +22,7 @@ async function copiedGroup(): Promise<{ world: World; copies: MemoryCells[] }> {
         await change(node, `early ${at}`, 'kept')
         await change(node, 'k', `${at}`)
         copies.push(node.cells.copy())
-        // Beyond what a member reserves at once, so that the copies know different bounds.
+        // Wait longer than a member reserves ahead, so that the backups contain different bounds.
         await world.pause(30_000)
       }
       await change(world.nodes[2]!, 'k', 'newest')
@@ -37,7 +37,7 @@ describe('restored copies of a replicated group', () => {
       const { world, copies } = await copiedGroup()
       const [first, second, third] = world.nodes as [Node, Node, Node]
       for (const node of world.nodes) node.kill()
-      // Both of one moment, so that neither knows of a later vote of the other.
+      // Both backups are from the same moment, so neither knows of a later vote by the other.
       first.cells = copies[0]!.copy()
       second.cells = Object.assign(copies[0]!.copy(), { reserved: copies[0]!.reserved })
       first.cells.bounds = second.cells.bounds = { m0: copies[0]!.reserved, m1: copies[0]!.reserved }

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { mutator, observer, Replicated, simulationOf } from '../../../../node/library/replicated/index.ts'
 import { createTestGroup } from '../../../../node/testing/index.ts'
 
-/** Versions whose `start` and `stop` ran, as that of a timer would. */
+/** The versions whose `start` and `stop` have run. */
 const begun: string[] = []
 const ended: string[] = []
 

@@ -1,6 +1,6 @@
 /**
- * A replicated group in virtual time: the product's members, acceptors and coordinators over a network that delays, loses and cuts,
- * and disks that are lost or replaced by older copies. Everything is drawn from one seed.
+ * Simulates a replicated group in virtual time. It runs the real members, acceptors and coordinators on a network with delays,
+ * losses and partitions, and on disks that can be lost or restored from backups. All randomness comes from one seed.
  */
 import assert from 'node:assert/strict'
 import { Acceptor, type Row, type Vote } from '../../../../node/library/replicated/acceptor.ts'
@@ -34,7 +34,7 @@ export class MemoryCells implements MemberCells<StoredEntry> {
   bounds: Bounds = {}
   rowsByCell = new Map<string, Row<StoredEntry>>()
 
-  /** Rows and bounds are replaced, never changed. */
+  /** A shallow copy is enough, because rows and bounds are replaced rather than modified. */
   copy(): MemoryCells {
     const { reserved, stage, bounds, rowsByCell } = this
     return Object.assign(new MemoryCells(), { reserved, stage, bounds, rowsByCell: new Map(rowsByCell) })
@@ -59,7 +59,7 @@ export class MemoryCells implements MemberCells<StoredEntry> {
   }
 }
 
-/** What is wrong with the group on purpose, to see that it is found. */
+/** A deliberate bug, used to verify that the tests detect it. */
 export type Defect =
   | 'a member votes before it filled itself'
   | 'a read asks one member'
@@ -69,13 +69,13 @@ interface Event {
   at: number
   order: number
   run(): void
-  /** Of a timeout: whether somebody still waits. */
+  /** For a timeout, whether anything is still waiting for it. */
   isNeeded: () => boolean
 }
 
 const isLater = (one: Event, other: Event) => one.at > other.at || (one.at === other.at && one.order > other.order)
 
-/** What `upstart pack` of a release includes in a replicated class. */
+/** The replication code that a release's `upstart pack` includes in a bundle. */
 export interface Code {
   Acceptor: typeof Acceptor
   Clock: typeof Clock
@@ -96,9 +96,9 @@ export class World {
   now = 1_000_000
   /** Whether a message between two members is lost. */
   isLost: (from: string, to: string) => boolean = () => false
-  /** The share of messages that take up to a second. */
+  /** The fraction of messages that are delayed by up to a second. */
   slowRate = 0.02
-  /** Called when a member has come to vote. */
+  /** Called when a member starts voting. */
   joined: (node: Node) => void = () => undefined
   #queue: Event[] = []
   #order = 0
@@ -111,7 +111,7 @@ export class World {
     this.nodes = peers.map((peer) => new Node(this, peer, peers))
   }
 
-  /** Another one takes the place of a member that is gone. The others learn of it one by one. */
+  /** Replaces a lost member with a new one. The other members learn of the change one by one. */
   replace(gone: Node): Node {
     const peer = `m${this.#replaced++}`
     const roster = this.nodes.map((node) => (node === gone ? peer : node.peer))
@@ -123,7 +123,7 @@ export class World {
 
   after(ms: number, run: () => void, isNeeded = () => true): void {
     const event = { at: this.now + ms, order: this.#order++, run, isNeeded }
-    // The latest first.
+    // The queue is sorted with the latest event first.
     let index = this.#queue.length
     while (index > 0 && !isLater(this.#queue[index - 1]!, event)) index--
     this.#queue.splice(index, 0, event)
@@ -133,7 +133,7 @@ export class World {
     return new Promise((resolve) => this.after(ms, resolve))
   }
 
-  /** Runs events until `work` has ended. */
+  /** Runs events until `work` has finished. */
   async run<Result>(work: Promise<Result>): Promise<Result> {
     let outcome: { result: Result } | { error: unknown } | undefined
     work.then(
@@ -141,7 +141,7 @@ export class World {
       (error) => (outcome = { error })
     )
     for (let events = 0; ; events++) {
-      // All that follows from an event at once is done before the next one.
+      // Let the immediate consequences of an event finish before the next event.
       await new Promise((turn) => setImmediate(turn))
       if (outcome !== undefined) break
       let next = this.#queue.pop()
@@ -158,23 +158,23 @@ export class World {
 
 export class Node {
   readonly peer: string
-  /** The newest that it knows. */
+  /** The latest roster that this node knows. */
   roster: readonly string[]
   cells = new MemoryCells()
-  /** Copies of its disk, the oldest first. */
+  /** Backups of the node's disk, oldest first. */
   readonly copies: MemoryCells[] = [this.cells.copy()]
-  /** Of the newest round that failed. */
+  /** The error message of the last round that failed. */
   failure = ''
-  /** Rosters after which it had what the others have. */
+  /** The number of roster changes after which this node has caught up. */
   settledRosters = 0
   readonly #world: World
   #life = 0
   #member: Member<StoredEntry> | undefined
-  /** What clients read and change here; undefined while it is down. */
+  /** The interface through which clients read and change values, or undefined while the node is down. */
   values: Values<string> | undefined
-  /** The code that was packed with its class. */
+  /** The replication code that was packed with the node's class. */
   code: Code = PRESENT
-  /** What clients ask for here to follow the changes. */
+  /** The function that clients call to follow the changes. */
   changes: ((after: string | undefined) => Promise<Changes<string>>) | undefined
   list: (() => Promise<[key: string, value: string][]>) | undefined
 
@@ -196,7 +196,7 @@ export class Node {
     const ask = async (peer: string, question: Question) => {
       const answer = await this.#ask(peer, life, async (to) => to.answer(question))
       if (world.defect !== 'a member votes before it filled itself' || question.ask !== 'standing') return answer
-      // It hears that nobody can fill it, and that nobody knows of votes that it lacks.
+      // Pretend that no member can help with recovery, and that no member knows of any missing votes.
       return { stage: this.cells.stage === 'joined' ? 'joined' : 'founding', votes: false, bounds: {} }
     }
     const member: Member<StoredEntry> = new Member(this.cells, new Acceptor(this.cells, clock), clock, {
@@ -247,13 +247,13 @@ export class Node {
     void this.#rounds(life, member, register)
   }
 
-  /** Ends as by a kill: nothing that still runs reaches anybody. */
+  /** Kills the node. Code that is still running can no longer reach other members. */
   kill(): void {
     this.#life += 1
     this.#member = undefined
     this.values = undefined
     this.changes = undefined
-    // What ran still has its old disk, and may not write to the new one.
+    // Code that is still running keeps the old disk, so that it cannot write to the new one.
     this.cells = this.cells.copy()
   }
 
@@ -286,7 +286,7 @@ export class Node {
     return member.write(write)
   }
 
-  /** A message, and its answer, each with a delay of its own; as after a timeout if one of them is lost. */
+  /** Sends a message and returns its response, each with its own delay. If either is lost, the call times out. */
   #ask<Answer>(peer: string, life: number, ask: (to: Member<StoredEntry>) => Promise<Answer>): Promise<Answer> {
     const world = this.#world
     const to = world.nodes.find((node) => node.peer === peer)

@@ -64,7 +64,7 @@ describe('the files of a server (SPEC X3)', () => {
     await next.stage()
     rmSync(join(directory, 'conf'))
     writeFileSync(join(directory, 'conf'), 'rewritten')
-    await assert.rejects(next.stage(), /conf was changed by the service/)
+    await assert.rejects(next.stage(), /conf was modified by the service/)
   })
 
   it('a path that changes between symlink and directory is refused before the commit', async () => {

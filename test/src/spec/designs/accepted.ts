@@ -1,8 +1,8 @@
-/** Contracts with more than one right answer (SPEC Q35), and exceptions that callers tell apart. */
+/** Designs with more than one correct result (SPEC Q35), and with errors that callers distinguish. */
 import { alike, anyOrder, defineSpec, defineType, fresh, near, oneOf } from '../../../../src/spec/index.ts'
 import { type Design, Kept, passing } from './design.ts'
 
-// The members of a channel, in no particular order. The model has them in the order in which they came.
+// The members of a channel, in unspecified order. The model lists them in the order in which they joined.
 const user = alike('ann', 'bob', 'cleo')
 const join = (all: readonly string[], user: string) => [...all.filter((one) => one !== user), user]
 const Channel = () =>
@@ -98,7 +98,7 @@ class ForgetfulTasks extends OldTasks {
   }
 }
 
-// A sum that is kept in cents at version 2.
+// A sum that version 2 stores in cents.
 const amount = oneOf(0.1, 0.2)
 const pay = (sum: number, amount: number) => sum + amount
 const Purse = () =>
@@ -139,7 +139,7 @@ const toCents: Design['transform'] = ({ old, new: next }) => {
   next.state.put('cents', Math.round(((old.state.get('sum') as number | undefined) ?? 0) * 100))
 }
 
-// A shelf whose callers look at the exception.
+// A shelf whose callers inspect the errors.
 const shelfOf = (errors: 'name' | 'message') => {
   const Shelf = () =>
     defineType({
@@ -180,7 +180,7 @@ export const accepted: Readonly<Record<string, Design>> = {
         return (await this.context.delegate.members()).slice(0, 2)
       }
     }),
-    wrong: /members\(\)@1 answers \["\w+","\w+"\], must be \["\w+","\w+","\w+"\]/
+    wrong: /members\(\)@1 returns \["\w+","\w+"\], expected \["\w+","\w+","\w+"\]/
   },
   'new ids in any order': { spec: tasks, old: OldTasks, next: OldTasks, past: 'subtype', wrong: null },
   'new ids in any order, one of them twice': {
@@ -188,13 +188,13 @@ export const accepted: Readonly<Record<string, Design>> = {
     old: OldTasks,
     next: ForgetfulTasks,
     past: 'subtype',
-    wrong: /done\(\)@\d answers/
+    wrong: /done\(\)@\d returns/
   },
   'a sum in cents': { ...purses, next: centPurse((euros) => Math.round(euros * 100)), wrong: null },
   'a sum in tens of cents that are cut': {
     ...purses,
     next: centPurse((euros) => Math.floor(euros * 5) * 20),
-    wrong: /sum\(\)@\d answers \{"euros":0\}, must be \{"euros":0.1\}/
+    wrong: /sum\(\)@\d returns \{"euros":0\}, expected \{"euros":0.1\}/
   },
   'the same exception': {
     spec: shelfOf('message'),

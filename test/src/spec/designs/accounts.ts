@@ -1,4 +1,4 @@
-/** Accounts, stocks and seats: refusals, shadows of the pair, and calls at once. */
+/** Designs for accounts, stock and seats. They cover refusals, shadows that depend on both states, and concurrent calls. */
 import { defineSpec, defineType, oneOf } from '../../../../src/spec/index.ts'
 import { type Design, Kept, passing } from './design.ts'
 
@@ -58,7 +58,7 @@ class Vouchers extends OldVouchers {
     return count
   }
 }
-/** Looks, then takes, and lets others in between. */
+/** Checks and then acts, which lets other calls run in between. */
 const atOnce = (methods: Record<string, unknown>) =>
   passing(methods, {
     async spend(this: Kept) {
@@ -73,7 +73,7 @@ const spendAllByOne = async function (this: Kept) {
   return spent
 }
 
-// An account with a limit, which version 1 does not know: what a withdrawal means there depends on both states.
+// An account with a limit that version 1 does not know about. A withdrawal's effect in version 1 depends on both states.
 const amount = oneOf(1, 2)
 interface Account {
   readonly balance: number
@@ -102,7 +102,7 @@ const NewAccount = defineType({
     balance: observer([], ({ balance }) => balance)
   })
 })
-/** Version 1 sees an account that owes as an empty one. */
+/** Version 1 sees an overdrawn account as empty. */
 const seen = ({ balance }: Account) => Math.max(0, balance)
 const account = defineSpec({
   old: OldAccount,
@@ -120,7 +120,7 @@ const account = defineSpec({
       pay: { effect: (old, next, amount) => (old < amount ? next : { ...next, balance: next.balance - amount }) }
     }
   },
-  // An account that owes 1 and gets 1 is empty at version 2, and has 1 at version 1.
+  // If an account that owes 1 receives 1, it is empty in version 2 but would have 1 in version 1.
   disallows: { after: { deposit: (_, next) => next.balance < 0 } }
 })
 class OldBank extends Kept {
@@ -176,7 +176,7 @@ export const accounts: Readonly<Record<string, Design>> = {
     old: OldVouchers,
     next: Vouchers,
     past: atOnce(CONCURRENT),
-    wrong: /spend\(\)@1 and spend\(\)@1 at once answer true and true/
+    wrong: /spend\(\)@1 and spend\(\)@1 ran concurrently and returned true and true/
   },
   'the same, one after the other': {
     spec: vouchers,
@@ -197,6 +197,6 @@ export const accounts: Readonly<Record<string, Design>> = {
     old: OldBank,
     next: Bank,
     past: pastBank(() => true),
-    wrong: /pay\(\d\)@1 answers true, must be false/
+    wrong: /pay\(\d\)@1 returns true, expected false/
   }
 }

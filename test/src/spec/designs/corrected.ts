@@ -1,4 +1,4 @@
-/** Version 2 corrects an error, adds a rule, or counts from now on (SPEC Q38). */
+/** Designs in which version 2 fixes a bug, adds a rule, or starts counting when it is first served (SPEC Q38). */
 import { alike, defineSpec, defineType, oneOf } from '../../../../src/spec/index.ts'
 import { type Design, Kept, passing } from './design.ts'
 
@@ -180,14 +180,14 @@ export const corrected: Readonly<Record<string, Design>> = {
         }
       }
     }),
-    wrong: /paid\(a\)@1 answers 1999, must be 1998/
+    wrong: /paid\(a\)@1 returns 1999, expected 1998/
   },
   'the correction also takes what it need not': {
     ...rounded,
     next: payments((amount) => Math.round(amount)),
     past: SameMethods,
     spec: defineSpec({ old: Cut, new: Rounded, corrects: ['pay'] }),
-    wrong: /paid\(a\)@\d answers (20|5), must be (1999|500)/
+    wrong: /paid\(a\)@\d returns (20|5), expected (1999|500)/
   },
   'texts may be no longer too long, and old ones stay': { ...ruling, spec: ruled('none'), wrong: null },
   'old texts are cut to the new length': {
@@ -196,13 +196,13 @@ export const corrected: Readonly<Record<string, Design>> = {
       for (const [name, text] of old.state.entries()) next.state.put(name, (text as string).slice(0, 8))
     },
     spec: ruled('none'),
-    wrong: /read\(a\)@\d answers "much too", must be "much too long"/
+    wrong: /read\(a\)@\d returns "much too", expected "much too long"/
   },
   'visits of each guest are counted from now on': { ...counting, spec: counted(true), wrong: null },
   'visits of each guest begin again with the upgrade': {
     ...counting,
     transform: ({ old, new: next }) => next.state.put('total', old.state.get('total') ?? 0),
     spec: counted(true),
-    wrong: /visits\(ann\)@2 answers 0, must be 1/
+    wrong: /visits\(ann\)@2 returns 0, expected 1/
   }
 }

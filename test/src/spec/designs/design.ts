@@ -1,4 +1,4 @@
-/** Class upgrades in a few lines, right ones and wrong ones, of other types than the examples. */
+/** Helpers for defining small correct and incorrect class upgrades, with types that differ from the examples. */
 import { type CodeClock, MemoryStage } from '../../../../src/spec/memory-stage.ts'
 import type { Specification } from '../../../../src/spec/specification.ts'
 import type { CheckedCode, CheckedSimulation } from '../../../../src/spec/stage.ts'
@@ -12,11 +12,11 @@ export interface Design {
   future?: any
   past?: any
   transform?: TransformFunction
-  /** What the report of a wrong one must say; null: it is right. */
+  /** A pattern that the report must match, or null if the design is correct. */
   wrong: RegExp | null
 }
 
-/** What the classes of the designs have in common: one value under a key. */
+/** The base class of the designs, which stores a value under a key. */
 export class Kept {
   readonly context: { readonly state: KeyValueStore; readonly delegate: any; readonly directory: string }
   constructor(context: any) {
@@ -61,7 +61,7 @@ export const stageOf = (code: CheckedCode, { opaque, others }: Specification, cl
     ...(clock && { clock })
   })
 
-/** An SO whose every method calls the delegate's of the same name. */
+/** Builds a simulation object whose methods call the delegate's methods of the same name. */
 export function passing(methods: Record<string, unknown>, changed: Record<string, (...args: any[]) => unknown> = {}) {
   class Passing extends Kept {
     static methods = methods

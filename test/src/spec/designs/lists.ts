@@ -1,10 +1,10 @@
-/** Texts with undo, ranks, messages and tags: what shows only after many calls, or in another order. */
+/** Designs for text with undo, rankings, messages and tags. Their bugs appear only after many calls or in a particular order. */
 
 import fc from 'fast-check'
 import { alike, defineSpec, defineType, domain, oneOf } from '../../../../src/spec/index.ts'
 import { type Design, Kept, passing } from './design.ts'
 
-// An editor with undo; the next version can redo. What a redo means at version 1 depends on both states.
+// An editor with undo, whose next version adds redo. A redo's effect in version 1 depends on both states.
 const letter = alike('a', 'b')
 interface Text {
   readonly text: string
@@ -40,7 +40,7 @@ const editor = defineSpec({
       undo: (text) => text.slice(0, -1),
       redo: { effect: (_, next) => redo(next).text }
     },
-    // What callers of version 1 undo cannot be redone.
+    // An undo by a caller of version 1 cannot be redone.
     new: { type, undo: ({ text }) => ({ text: text.slice(0, -1), undone: '' }) }
   }
 })
@@ -72,7 +72,7 @@ class Editor extends OldEditor {
     super.type(undone.slice(-1))
     this.keep('undone', undone.slice(0, -1))
   }
-  /** For callers that know no redo. */
+  /** For callers that do not know about redo. */
   forget() {
     this.undo()
     this.keep('undone', '')
@@ -129,7 +129,7 @@ class OldRanks extends Kept {
     return best(this.kept('scores', {}))
   }
 }
-/** An entry for each score, in the order of its key. */
+/** Stores one entry per score, and lists the entries in key order. */
 const ranksBy = (keyOf: (score: number) => string) =>
   class extends Kept {
     static methods = OldRanks.methods
@@ -152,7 +152,7 @@ const ranksTransform =
     for (const [player, score] of Object.entries((old.state.get('scores') ?? {}) as Scores)) ranks.submit(player, score)
   }
 
-// Tags in any order that nobody sees; the mapping has another one than the shadow.
+// Tags whose order callers cannot observe. The mapping and the shadow produce different orders.
 const tag = domain(['x', 'y'], fc.constantFrom('x', 'y', 'z'))
 const Tags = (sorted: (tags: readonly string[]) => readonly string[]) =>
   defineType({
@@ -191,7 +191,7 @@ export const lists: Readonly<Record<string, Design>> = {
     old: OldEditor,
     next: ForgetfulEditor,
     past: PastEditor,
-    wrong: /text\(\)@\d answers/
+    wrong: /text\(\)@\d returns/
   },
   'ranks in the order of padded keys': {
     spec: ranking,
@@ -207,7 +207,7 @@ export const lists: Readonly<Record<string, Design>> = {
     next: Unpadded,
     past: 'subtype',
     transform: ranksTransform(Unpadded),
-    wrong: /best\(\)@\d answers \["(ann","bob|bob","ann)"\], must be/
+    wrong: /best\(\)@\d returns \["(ann","bob|bob","ann)"\], expected/
   },
   'tags whose order no answer shows': { spec: tags, old: OldTags, next: OldTags, past: 'subtype', wrong: null }
 }

@@ -1,8 +1,8 @@
-/** Ids and times that the code makes up, in another form at version 2 (SPEC Q24). */
+/** Designs with generated ids and timestamps whose format changes in version 2 (SPEC Q24). */
 import { alike, defineSpec, defineType, fresh, oneOf } from '../../../../src/spec/index.ts'
 import { type Design, Kept, passing } from './design.ts'
 
-// Invoices whose ids get a prefix. Callers ask with an id that they were given.
+// Invoices whose ids gain a prefix. Callers look them up by an id that they received earlier.
 interface Invoice {
   readonly id: string
   readonly customer: string
@@ -60,7 +60,7 @@ const askWithPrefix = {
   }
 }
 
-// Notes whose time is a number at version 1, and a text at version 2. Some are of the same time.
+// Notes whose timestamp is a number in version 1 and a string in version 2. Some notes have the same timestamp.
 type Notes = Readonly<Record<string, string>>
 const write = (all: Notes, name: string): Notes => ({ ...all, [name]: fresh() })
 const Notes = () =>
@@ -132,18 +132,18 @@ export const madeUp: Readonly<Record<string, Design>> = {
   'ids get a prefix, which callers of version 1 see': {
     ...bill,
     past: passing(Plain.methods, askWithPrefix),
-    wrong: /create\(\w+\)@1 answers "in_i\d+", must be "◇/
+    wrong: /create\(\w+\)@1 returns "in_i\d+", expected "◇/
   },
   'times become texts': { ...written, transform: toTexts(textOf), wrong: null },
   'times become texts, and lose their seconds': {
     ...written,
     transform: toTexts((at) => textOf(Math.floor(at / 60_000) * 60_000)),
-    wrong: /note\(\w\)@\d answers \{"at":"◇\d+"\}, must be \{"at":"◇\d+"\}/
+    wrong: /note\(\w\)@\d returns \{"at":"◇\d+"\}, expected \{"at":"◇\d+"\}/
   },
   'times become texts, and seconds for callers of version 1': {
     ...written,
     past: noteBy((at) => Date.parse(at) / 1000),
     transform: toTexts(textOf),
-    wrong: /note\(\w\)@1 answers \{"at":\d{10}(\.\d)?\}, must be \{"at":"◇/
+    wrong: /note\(\w\)@1 returns \{"at":\d{10}(\.\d)?\}, expected \{"at":"◇/
   }
 }

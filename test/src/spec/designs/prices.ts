@@ -1,4 +1,4 @@
-/** Orders whose prices another class knows (SPEC Q36). */
+/** Designs for orders that get their prices from another class (SPEC Q36). */
 import { alike, defineSpec, defineType, oneOf } from '../../../../src/spec/index.ts'
 import { type Design, Kept, passing } from './design.ts'
 
@@ -30,7 +30,7 @@ const specWith = (others: { Prices?: Record<number, Record<string, (article: str
     others
   })
 
-/** The new version of Prices answers in whole euros. */
+/** The new version of Prices returns whole euros. */
 const others = {
   Prices: {
     1: { price: (article: string) => PRICES[article]! },
@@ -56,7 +56,7 @@ class NewOrders extends OldOrders {
     return (await super.priceOf(article)) * 100
   }
 }
-/** Counts the order before it knows the price, and takes a missing one for none. */
+/** Treats a price that it could not fetch as zero. */
 class HastyOrders extends NewOrders {
   override async priceOf(article: string) {
     return await super.priceOf(article).catch(() => 0)
@@ -80,18 +80,18 @@ export const prices: Readonly<Record<string, Design>> = {
     next: class extends OldOrders {
       static override calls = { Prices: 2 }
     },
-    wrong: /total\(\w\)@\d answers 1, must be 100/
+    wrong: /total\(\w\)@\d returns 1, expected 100/
   },
   'orders cost nothing while prices cannot be had': {
     ...bought,
     spec: specWith(others),
     next: HastyOrders,
-    wrong: /total\(\w\)@\d answers 0, must be 100/
+    wrong: /total\(\w\)@\d returns 0, expected 100/
   },
   'a class whose answers are not specified': {
     ...bought,
     spec: specWith({}),
     next: NewOrders,
-    wrong: /the check has no answer of Prices@1\.price; add it to "others" of the specification/
+    wrong: /Prices@1\.price; .*"others"/
   }
 }

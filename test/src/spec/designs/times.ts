@@ -1,4 +1,4 @@
-/** What is kept for a time (SPEC Q37). */
+/** Designs with data that expires (SPEC Q37). */
 import { setTimeout } from 'node:timers/promises'
 import { alike, defineSpec, defineType, oneOf } from '../../../../src/spec/index.ts'
 import type { CodeClock } from '../../../../src/spec/memory-stage.ts'
@@ -6,7 +6,7 @@ import { type Design, Kept, passing } from './design.ts'
 
 let now = 0
 let sweeps: (() => Promise<unknown>)[] = []
-/** The clock of the classes below. They sweep every minute. */
+/** The clock for the classes below, which sweep once a minute. */
 export const clock: CodeClock = {
   isRead: true,
   begin: () => {
@@ -50,7 +50,7 @@ const spec = defineSpec({
   durations: ['2m', '9m']
 })
 
-/** All stays. */
+/** A model in which nothing expires. */
 const withoutTime = (times: readonly number[]) => {
   const keep = (all: Readonly<Record<string, string>>, name: string, value: string) => ({ ...all, [name]: value })
   return defineType({
@@ -90,7 +90,7 @@ const translated = (factor: number) =>
   })
 const seconds = { spec, old: cache(MINUTE), next: cache(1000), future: translated(1 / 60), past: translated(60) }
 
-/** Does not compare times, but removes what is due. */
+/** Removes expired entries in a sweep, instead of comparing times on each read. */
 class Sweeping extends cache(1000) {
   static override methods = { ...methods, sweep: 'mutator' } as never
   start() {
@@ -114,19 +114,19 @@ export const times: Readonly<Record<string, Design>> = {
   'minutes are passed on as seconds': {
     ...seconds,
     past: translated(1),
-    wrong: /get\(a\)@\d answers null, must be "one"/
+    wrong: /get\(a\)@\d returns null, expected "one"/
   },
   'seconds are passed on as minutes': {
     ...seconds,
     future: translated(1),
-    wrong: /get\(a\)@\d answers "one", must be null/
+    wrong: /get\(a\)@\d returns "one", expected null/
   },
   'times become seconds, and the specification has no time': { ...seconds, spec: timeless, wrong: null },
   'minutes are passed on as seconds, and the specification has no time': {
     ...seconds,
     spec: timeless,
     past: translated(1),
-    wrong: /get\(a\)@1 answers null, must be "one"/
+    wrong: /get\(a\)@1 returns null, expected "one"/
   },
   'a timer removes what is due': { ...seconds, next: Sweeping, wrong: null },
   'what was due before the upgrade is there until the timer runs': {
@@ -136,6 +136,6 @@ export const times: Readonly<Record<string, Design>> = {
         this.later()
       }
     },
-    wrong: /get\(a\)@\d answers "one", must be null/
+    wrong: /get\(a\)@\d returns "one", expected null/
   }
 }

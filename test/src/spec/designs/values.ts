@@ -1,4 +1,4 @@
-/** Values that look alike, that no store keeps or no answer can be, exceptions, and what a TF makes up. */
+/** Designs with easily confused values, values that cannot be stored or returned, errors, and values that a migration generates. */
 import { defineSpec, defineType, fresh, oneOf } from '../../../../src/spec/index.ts'
 import type { Value } from '../../../../src/versions/author-api.ts'
 import { type Design, Kept, passing } from './design.ts'
@@ -55,7 +55,7 @@ const reading = (changed: (value: any) => unknown) =>
     }
   }
 
-// Books that are lent: to lend one that is away throws.
+// A library in which lending a book that is already out throws an error.
 type Lent = Readonly<Record<string, string>>
 const book = oneOf('atlas', 'bible')
 const reader = oneOf('ann', 'bob')
@@ -152,24 +152,24 @@ export const values: Readonly<Record<string, Design>> = {
   'a cell of objects without and with undefined fields': cell(OldCell, null, { a: 1 }, { a: 1, b: undefined }, {}),
   'NaN becomes null': cell(
     writing((value) => JSON.parse(JSON.stringify(value))),
-    /must be NaN/,
+    /expected NaN/,
     1,
     Number.NaN
   ),
   'a number becomes a text': cell(
     reading((value) => value && String(value)),
-    /answers "1", must be 1/,
+    /returns "1", expected 1/,
     1,
     2
   ),
   'a missing field becomes null': cell(
     reading((value) => value && { b: null, ...value }),
-    /answers \{"a":1,"b":null\}, must be \{"a":1\}/,
+    /returns \{"a":1,"b":null\}, expected \{"a":1\}/,
     { a: 1 }
   ),
   'a date becomes a text': cell(
     reading((value) => value?.toISOString() ?? null),
-    /must be date/,
+    /expected date/,
     new Date(5)
   ),
   'a Set is no value of the store': cell(
@@ -190,7 +190,7 @@ export const values: Readonly<Record<string, Design>> = {
           this.keep(String(value), true)
         }
       },
-      /a key is a string of 1 to/,
+      /a key must be .* 1 to 1024/,
       'a',
       ''
     )
@@ -207,7 +207,7 @@ export const values: Readonly<Record<string, Design>> = {
     old: OldLibrary,
     next: PoliteLibrary,
     past: passing(OldLibrary.methods),
-    wrong: /answers null, must be an exception: (atlas|bible) is lent/
+    wrong: /returns null, expected an exception: (atlas|bible) is lent/
   },
   'tickets of any text': { spec: tickets, old: OldTickets, next: OldTickets, past: 'subtype', wrong: null },
   'a TF makes up a text that means nothing': {
@@ -230,6 +230,6 @@ export const values: Readonly<Record<string, Design>> = {
       made += 1
       return { runs: made }
     }),
-    wrong: /the TF made another state/
+    wrong: /the migration produced a different state/
   }
 }
