@@ -331,9 +331,9 @@ describe('the check of a class upgrade (SPEC Q)', function () {
     const verdict = async (parts: Parameters<typeof sets>[0]) => {
       const code = sets(parts)
       const report = await check(spec, code, stages(code), { ...effort, calls: 5_000 })
-      const pass = report.passes.find((one) => one.name.includes('passes below') && one.violation !== null)
+      const pass = report.passes.find((one) => one.name.includes('effects') && one.violation !== null)
       return {
-        ran: report.passes.filter((one) => one.name.includes('passes below')).length,
+        ran: report.passes.filter((one) => one.name.includes('effects')).length,
         text: pass?.violation?.text
       }
     }

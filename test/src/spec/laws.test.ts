@@ -74,7 +74,10 @@ describe('a specification by itself (SPEC Q1 to Q4)', () => {
       if (sum > 0) throw new Error('one is enough')
       return 1
     })
-    assert.throws(() => findBreaches(ruled), { name: 'Malformed', message: /shadow of add .* throws .*witness: 'none'/ })
+    assert.throws(() => findBreaches(ruled), {
+      name: 'Malformed',
+      message: /shadow of add .* throws .*witness: 'none'/
+    })
   })
 
   it('Q3: that of the sets holds', () => assert.deepEqual(findBreaches(spec), []))

@@ -69,7 +69,7 @@ describe('remedies (SPEC Q6)', () => {
   const cases: [what: string, model: Value, code: Value, remedy: RegExp, stated?: object][] = [
     ['another order', [1, 2], [2, 1], /if get promises no order, .* anyOrder/],
     ['rounding', { sum: 21.2 }, { sum: 21.200000000000003 }, /near\(0\.001\)/],
-    ['an id that the model does not know of', 'id', ID, /write fresh\(\)/],
+    ['an id that the model does not know of', 'id', ID, /use fresh\(\)/],
     [
       'an id of another form',
       fresh(),

@@ -53,7 +53,7 @@ describe('a replicated group', () => {
         })
         assert.equal((await b.values!.read('k'))!.split(' ').length, 42)
         await write(a, 'huge', 5 * 1024 * 1024, 'other')
-        await assert.rejects(write(b, 'huge', 1, 'other'), { name: 'ApplicationError', message: /"huge": executed/ })
+        await assert.rejects(write(b, 'huge', 1, 'other'), { name: 'ApplicationError', message: /"other": executed/ })
         assert.equal(await b.values!.read('other'), 'huge ')
       })()
     )

@@ -208,7 +208,7 @@ export const accepted: Readonly<Record<string, Design>> = {
     old: shelf('NotFound: atlas'),
     next: shelf('NotFound: the atlas'),
     past: 'subtype',
-    wrong: /find\(atlas\)@\d throws NotFound: the atlas, must throw NotFound: atlas/
+    wrong: /find\(atlas\)@\d throws NotFound: the atlas, but must throw NotFound: atlas/
   },
   'an exception of the same name': {
     spec: shelfOf('name'),
@@ -222,6 +222,6 @@ export const accepted: Readonly<Record<string, Design>> = {
     old: shelf('NotFound: atlas'),
     next: shelf('Unknown: atlas'),
     past: 'subtype',
-    wrong: /throws Unknown: atlas, must throw NotFound: atlas/
+    wrong: /throws Unknown: atlas, but must throw NotFound: atlas/
   }
 }
