@@ -193,7 +193,7 @@ class Check {
       new Work(Math.max(calls * LAWS_SHARE, MIN_LAWS)),
       interceptionsOf(this.#code)
     )
-    if (known.length > 0) await this.#pass(FAILED_BEFORE, 0, () => this.#again(known))
+    if (known.length > 0) await this.#pass(FAILED_BEFORE, 0, () => this.#replay(known))
     if (!this.#isViolated) {
       await this.#exhaustive()
       await this.#onCallers()
@@ -251,7 +251,7 @@ class Check {
     })
   }
 
-  async #again(known: readonly (readonly Step[])[]): Promise<Partial<Tried>> {
+  async #replay(known: readonly (readonly Step[])[]): Promise<Partial<Tried>> {
     for (const steps of known) {
       const stage = isOfGroup(steps) ? this.#stages.group : this.#stages.main
       if (stage === undefined || !isModelled(this.#spec, steps) || !isPossible(this.#setup, steps)) continue
@@ -279,7 +279,7 @@ class Check {
         most,
         alike,
         seed,
-        growth: growthOf(this.#spec, alike)
+        growth: estimateGrowth(this.#spec, alike)
       }
       await this.#pass(name, progress, () => tryWithin(this.#setup, budget, weave, this.#coverage))
     }
@@ -289,7 +289,7 @@ class Check {
     if (!claimsStateless(this.#code)) return
     const { seed, calls } = this.#effort
     const callers = { ...this.#setup, stage: callersStage(this.#code, this.#stages.main) }
-    const budget = { calls: calls * CALLERS_SHARE, least: 1, most: 4, seed, growth: growthOf(this.#spec) }
+    const budget = { calls: calls * CALLERS_SHARE, least: 1, most: 4, seed, growth: estimateGrowth(this.#spec) }
     await this.#pass("stateless adapters on their callers' nodes", EXHAUSTIVE, () =>
       tryWithin(callers, budget, upgradeAnywhere, this.#coverage)
     )
@@ -318,7 +318,7 @@ class Check {
       longest: steps,
       restarts: 1,
       observe: isSlow,
-      held: heldShare(this.#code),
+      held: pausedShare(this.#code),
       durationsMs: this.#spec.durationsMs
     }
     await this.#pass('random histories', EXHAUSTIVE, async () => ({
@@ -374,7 +374,7 @@ class Check {
  * Returns the fraction of calls to pause or kill. It is higher if the code has concurrent methods, since otherwise the host
  * runs one mutator at a time anyway.
  */
-function heldShare({ old, new: next, future, past }: CheckedCode): number {
+function pausedShare({ old, new: next, future, past }: CheckedCode): number {
   const links = [old, next, future, past === 'subtype' ? null : past]
   const isConcurrent = links.some((link) =>
     Object.values(link?.interface.methods ?? {}).some(({ concurrent }) => concurrent === true)
@@ -414,7 +414,7 @@ const hasAlike = (spec: Specification): boolean =>
  * Estimates the factor by which the number of calls grows when histories get one more mutator, and so one more position for the
  * upgrade.
  */
-function growthOf(spec: Specification, alike?: number): number {
+function estimateGrowth(spec: Specification, alike?: number): number {
   const mutators = smallCalls(spec, 'old', 'mutator', alike).length + smallCalls(spec, 'new', 'mutator', alike).length
   return Math.max(1, mutators) * 1.5
 }

@@ -102,7 +102,7 @@ const MAX_ELAPSES = 2
 
 /** For every position of the upgrade, advances the clock once or twice after any of the calls. */
 export function* elapseAnywhere(calls: readonly CallStep[], setup: CheckSetup): Generator<Step[]> {
-  const waits = (setup.spec.durationsMs ?? UNNAMED_MS).map((ms): Step => ({ do: 'elapse', ms }))
+  const waits = (setup.spec.durationsMs ?? DEFAULT_DURATIONS_MS).map((ms): Step => ({ do: 'elapse', ms }))
   function* waited(steps: readonly Step[], from: number, left: number): Generator<Step[]> {
     for (let at = from; at <= steps.length; at++)
       for (const wait of waits) {
@@ -120,7 +120,7 @@ export function* elapseAnywhere(calls: readonly CallStep[], setup: CheckSetup): 
  * The durations to use if the specification declares none. There is one per time unit, which exposes data that expires too
  * early because of a unit mix-up.
  */
-const UNNAMED_MS: readonly number[] = [1_000, 60_000, 3_600_000, 86_400_000, 30 * 86_400_000]
+const DEFAULT_DURATIONS_MS: readonly number[] = [1_000, 60_000, 3_600_000, 86_400_000, 30 * 86_400_000]
 
 function* disturbAnywhere(
   calls: readonly CallStep[],
@@ -209,7 +209,7 @@ export async function tryWithin(
 }
 
 /** Sampling stops after this many consecutive impossible histories. */
-const MAX_VAIN = 1_000
+const MAX_IMPOSSIBLE = 1_000
 /** Up to this length, the observers are called again in reverse order, in case one of them affects the result of another. */
 const TWICE_UP_TO = 1
 
@@ -258,9 +258,9 @@ class Trial {
   async some(length: number, most: number): Promise<Violation | undefined> {
     const end = this.#coverage.calls + most
     if (this.#calls.length === 0) return undefined
-    for (let vain = 0; this.#coverage.calls < end && vain < MAX_VAIN; vain++) {
+    for (let vain = 0; this.#coverage.calls < end && vain < MAX_IMPOSSIBLE; vain++) {
       const sequence = Array.from({ length }, () => this.#draws.pick(this.#calls))
-      const count = countOf(this.#weave(sequence, this.#setup, this.#alike))
+      const count = countHistories(this.#weave(sequence, this.#setup, this.#alike))
       if (count === 0) continue
       const weaving = this.#weave(sequence, this.#setup, this.#alike)
       let next = weaving.next()
@@ -294,7 +294,7 @@ class Trial {
 }
 
 /** Counts the histories that a generator yields if each call is interrupted only at its first point. */
-function countOf(weaving: Weaving): number {
+function countHistories(weaving: Weaving): number {
   let count = 0
   for (let next = weaving.next(); !next.done; next = weaving.next(false)) count += 1
   return count

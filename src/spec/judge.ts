@@ -229,11 +229,11 @@ class Run {
     if (step.do === 'call') return this.#call(step)
     if (step.do === 'unanswered') return this.#unansweredCall(step)
     if (step.do !== 'together' && step.do !== 'cut') return this.#event(step)
-    return this.#worlds.length > this.mostWorlds ? this.#plainly(step) : this.#heldCall(step)
+    return this.#worlds.length > this.mostWorlds ? this.#runSequentially(step) : this.#heldCall(step)
   }
 
   /** Runs the calls of a step sequentially, without interrupting them. */
-  async #plainly(step: Step): Promise<Violation | undefined> {
+  async #runSequentially(step: Step): Promise<Violation | undefined> {
     for (const call of callsOf(step)) {
       const violation = await this.apply(callStep(call))
       if (violation !== undefined) return violation
@@ -246,7 +246,7 @@ class Run {
     try {
       await this.#perform(step)
     } catch (error) {
-      return this.#broken(step, error as Error)
+      return this.#failureViolation(step, error as Error)
     }
     const node = this.#nodes[memberOf(step) ?? 0]!
     const { spec } = this.#setup
@@ -288,7 +288,7 @@ class Run {
   }
 
   /** Reports a failure to start or upgrade. That is a violation regardless of what the specification says. */
-  #broken(step: Step, { name, message }: Error): Violation {
+  #failureViolation(step: Step, { name, message }: Error): Violation {
     if (name === 'NeedsDirectory') throw new NeedsDirectory(message)
     const text = name === 'RerunDiffers' ? message : `${step.do} failed: ${name}: ${message}`
     const rule = name === 'RerunDiffers' ? 'rerun' : 'type'
@@ -299,7 +299,7 @@ class Run {
     const starting = this.#simulateFor(step)
     const missing = starting && (await starting)
     if (missing !== undefined) return missing
-    const asked = this.#asked(step)
+    const asked = this.#prepare(step)
     if (asked === undefined) return undefined
     return this.#compare(step, asked, await this.#answer(asked))
   }
@@ -311,7 +311,7 @@ class Run {
   async #unansweredCall(step: Extract<Step, { do: 'unanswered' }>): Promise<Violation | undefined> {
     const missing = await this.#simulateFor(step.first)
     if (missing !== undefined) return missing
-    const asked = this.#asked(step.first)
+    const asked = this.#prepare(step.first)
     if (asked === undefined) return undefined
     this.#lost.lose(step.lostAt)
     const got = await this.#answer(asked)
@@ -378,7 +378,7 @@ class Run {
    * Prepares a call. Returns undefined if it needs a generated value that the code has not returned yet, since no real caller
    * could make such a call.
    */
-  #asked(call: Call): PreparedCall | undefined {
+  #prepare(call: Call): PreparedCall | undefined {
     const made = `${++this.#calls}`
     const { pair, names } = this.#worlds[0]!
     const given = resolveArgs(this.#setup.spec, pair, call)
@@ -408,7 +408,7 @@ class Run {
       const missing = await this.#simulateFor(call)
       if (missing !== undefined) return missing
     }
-    const [first, second] = [this.#asked(step.first), step.do === 'cut' ? null : this.#asked(step.second)]
+    const [first, second] = [this.#prepare(step.first), step.do === 'cut' ? null : this.#prepare(step.second)]
     if (first === undefined || second === undefined) return undefined
     const end = step.do === 'cut' ? 'killed' : 'waits'
     const { held, answer } = this.#gate.hold(step.heldAt, end, () => this.#answer(first))

@@ -162,7 +162,7 @@ interface Examiner {
 }
 
 /** Memoizes a function by its second argument, a pair or an edge of the graph. Use it only for results that do not depend on refusals. */
-function once<Of, Key extends object, Found>(work: (of: Of, key: Key) => Found) {
+function memoize<Of, Key extends object, Found>(work: (of: Of, key: Key) => Found) {
   const known = new WeakMap<Key, { found: Found }>()
   return (of: Of, key: Key): Found => {
     const one = known.get(key) ?? { found: work(of, key) }
@@ -171,7 +171,7 @@ function once<Of, Key extends object, Found>(work: (of: Of, key: Key) => Found) 
   }
 }
 
-const holds = once((spec: Specification, { pair }: NumberedPair) =>
+const holds = memoize((spec: Specification, { pair }: NumberedPair) =>
   modelled('invariant', (old, next) => spec.invariant(old, next), [pair.old, pair.next])
 )
 
@@ -183,7 +183,7 @@ const invariantFix = ({ invariant }: Specification): string =>
 const said = (pair: Pair): string => `old ${keyOf(pair.old)}, new ${keyOf(pair.next)}`
 const written = ({ method, args }: Call): string => `${method}(${args.map(keyOf).join(', ')})`
 
-const mappingFaults = once(({ spec, work }: Examiner, { pair }: NumberedPair): string[] => {
+const mappingFaults = memoize(({ spec, work }: Examiner, { pair }: NumberedPair): string[] => {
   const mapped = mappedBy(spec, pair.old)
   if ('lacks' in mapped) return [`the mapping is not defined for every state: ${mapped.lacks}`]
   const faults: string[] = []
@@ -248,7 +248,7 @@ function checkCalls(examiner: Examiner, { place, phase, calls }: Reached): void 
   }
 }
 
-const shadowFaults = once((examiner: Examiner, { given, from, to }: Move): string[] => {
+const shadowFaults = memoize((examiner: Examiner, { given, from, to }: Move): string[] => {
   const { spec, work, open } = examiner
   const faults = holds(spec, to)
     ? []

@@ -45,7 +45,10 @@ function shapeOf(value: unknown): string {
 const prefixOf = (key: string): string => /^[^/:]*[/:]?/.exec(key)![0]
 
 /** Describes an entry or field that `next` has and `old` lacks, or returns undefined if there is none. */
-function lackOf(old: Readonly<Record<string, Value>>, next: Readonly<Record<string, Value>>): string | undefined {
+function describeMissing(
+  old: Readonly<Record<string, Value>>,
+  next: Readonly<Record<string, Value>>
+): string | undefined {
   const prefixes = new Set(Object.keys(old).map(prefixOf))
   for (const [key, value] of Object.entries(next)) {
     if (!prefixes.has(prefixOf(key))) return `the entry ${JSON.stringify(key)}`
@@ -72,7 +75,7 @@ async function playAndList(setup: ChainSetup, { first, steps }: PairedHistory) {
   }
 }
 
-async function findingOf(
+async function compareVersions(
   setup: ChainSetup,
   writes: readonly ChainCall[],
   reads: readonly ChainCall[]
@@ -88,12 +91,12 @@ async function findingOf(
   ) as [string[], string[]]
   // If the versions respond differently to a write, the method's meaning has changed and the states cannot be compared.
   if (writes.some((_, at) => oldShapes[at] !== newShapes[at])) return undefined
-  const lack = lackOf(one.entries, other.entries)
+  const lack = describeMissing(one.entries, other.entries)
   const read = reads.find((_, at) => oldShapes[writes.length + 1 + at] !== newShapes[writes.length + 1 + at])
   if (lack === undefined || read === undefined) return undefined
-  if (reads.length > 1) return await findingOf(setup, writes, [read])
+  if (reads.length > 1) return await compareVersions(setup, writes, [read])
   for (let at = 0; writes.length > 1 && at < writes.length; at++) {
-    const shorter = await findingOf(setup, writes.toSpliced(at, 1), reads)
+    const shorter = await compareVersions(setup, writes.toSpliced(at, 1), reads)
     if (shorter !== undefined) return shorter
   }
   const [from, to] = [versions[target - 1]!.version, versions[target]!.version]
@@ -138,7 +141,7 @@ export async function findMissedWrites(
       if (response?.kind === 'value') generated.learn(response.value)
     }
     const reads = [...observers, ...observers].map((method) => callOf(target, method))
-    const found = await findingOf(setup, writes, reads)
+    const found = await compareVersions(setup, writes, reads)
     if (found !== undefined) return found
   }
   return undefined

@@ -70,18 +70,18 @@ export function modelled<Answer>(
   try {
     return run(...given)
   } catch (error) {
-    throw inPlace(what, error, given, run) ?? faultOf(what, `throws ${String(error)}`, given, fix)
+    throw detectMutation(what, error, given, run) ?? modelError(what, `throws ${String(error)}`, given, fix)
   }
 }
 
-const faultOf = (what: string, does: string, given: readonly unknown[], fix?: string): Refusal =>
+const modelError = (what: string, does: string, given: readonly unknown[], fix?: string): Refusal =>
   new Refusal('Malformed', `spec: ${what} ${does}; it was given ${given.map(argumentText).join(', ')}`, { fix })
 
 /**
  * Returns an error if a function threw because it tried to modify its frozen arguments. It finds out by running the function
  * again on mutable copies.
  */
-function inPlace(
+function detectMutation(
   what: string,
   error: unknown,
   given: readonly unknown[],
@@ -97,14 +97,14 @@ function inPlace(
     if (other instanceof Refusal) return other
   }
   if (copies.every((copy, at) => keyOf(copy) === keyOf(given[at]))) return undefined
-  return faultOf(what, 'modifies its arguments; make it return a new value instead', given)
+  return modelError(what, 'modifies its arguments; make it return a new value instead', given)
 }
 
 /** Validates and freezes a state returned by a function from the specification. */
 function checkedState(what: string, state: unknown, before: unknown, args: readonly unknown[]): unknown {
   // Undefined is accepted as a state only if the previous state or an argument was undefined too.
   if (state === undefined && before !== undefined && !args.includes(undefined))
-    throw faultOf(what, 'returns nothing; make it return the next state', [before, ...args])
+    throw modelError(what, 'returns nothing; make it return the next state', [before, ...args])
   return frozen(state, before)
 }
 
@@ -151,7 +151,7 @@ export function perform(method: string, model: MethodModel<any>, state: unknown,
       resultOf(model, state, args)
       if (model.kind === 'mutator') model.effect(state, ...args)
     }
-    const fault = inPlace(`the model of ${method}`, error, [state, ...args], again)
+    const fault = detectMutation(`the model of ${method}`, error, [state, ...args], again)
     if (fault !== undefined) throw fault
     return { throws: error instanceof Error && error.name === 'Error' ? error.message : String(error) }
   }

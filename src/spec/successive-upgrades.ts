@@ -30,7 +30,7 @@ export interface Tower {
 }
 
 /** The maximum number of mutator calls that may be needed to reproduce one change in an intermediate version. */
-const MAX_WORDS = 3
+const MAX_CALLS = 3
 
 const typesOf = ({ specs }: Tower): TypeModel<any>[] => [specs[0]!.old, ...specs.map((spec) => spec.new)]
 const versionsOf = ({ codes }: Tower): number[] => [codes[0]!.from, ...codes.map((code) => code.to)]
@@ -152,7 +152,7 @@ class TowerRun {
         }
         const state = direction > 0 ? pair.next : pair.old
         this.#states[level] = state
-        words = wordsFor(this.#types[level]!, level, before[level], state)
+        words = findCalls(this.#types[level]!, level, before[level], state)
       }
     }
   }
@@ -165,12 +165,12 @@ const nameOf = (error: unknown): string => {
 
 /**
  * Finds the shortest sequence of mutator calls that leads from one state of a type to another.
- * @throws Error if more than `MAX_WORDS` calls are needed
+ * @throws Error if more than `MAX_CALLS` calls are needed
  */
-function wordsFor(type: TypeModel<any>, level: number, from: unknown, to: unknown): TowerCall[] {
+function findCalls(type: TypeModel<any>, level: number, from: unknown, to: unknown): TowerCall[] {
   const wanted = keyOf(to)
   let edge: { state: unknown; words: TowerCall[] }[] = [{ state: from, words: [] }]
-  for (let length = 0; length <= MAX_WORDS; length++) {
+  for (let length = 0; length <= MAX_CALLS; length++) {
     const found = edge.find(({ state }) => keyOf(state) === wanted)
     if (found !== undefined) return found.words
     edge = edge.flatMap(({ state, words }) =>
@@ -181,7 +181,7 @@ function wordsFor(type: TypeModel<any>, level: number, from: unknown, to: unknow
     )
   }
   throw new Error(
-    `no sequence of up to ${MAX_WORDS} mutators of version ${level + 1} leads from ${keyOf(from)} to ${wanted}`
+    `no sequence of up to ${MAX_CALLS} mutators of version ${level + 1} leads from ${keyOf(from)} to ${wanted}`
   )
 }
 

@@ -54,7 +54,7 @@ export async function suggest(
   ]
   /** The histories on which earlier candidates failed, most recent first. */
   const failed: (readonly Step[])[] = []
-  const candidates = lattice(spec, phases)
+  const candidates = listCandidates(spec, phases)
   for (const refusals of candidates.slice(0, tries)) {
     const changed = specWith(spec, refusals)
     const stage = stageOf(codeWith(code, refusals))
@@ -85,7 +85,7 @@ const MAX_SINGLE = 200
  * Returns all candidates: single refusals, sets of values for one argument, and pairs of refusals. Candidates that affect fewer
  * methods and refuse fewer calls come first.
  */
-function lattice(spec: Specification, phases: readonly Phase[]): Refusal[][] {
+function listCandidates(spec: Specification, phases: readonly Phase[]): Refusal[][] {
   const methods = phases.flatMap((phase) =>
     Object.entries(spec[sideOf(phase)].methods).map(([method, model]) => ({
       phase,

@@ -64,7 +64,7 @@ export async function judgeUnstated(
     }
   }
   if (spec.durationsMs !== undefined || !steps.some(isElapse)) return found
-  const alone = aloneIn(spec, found)
+  const alone = toSingleVersion(spec, found)
   return alone === undefined || (await play(setup, alone, { draft: true })) !== undefined ? undefined : found
 }
 
@@ -76,7 +76,7 @@ const isOtherException = ({ lines, expected }: Violation): boolean =>
  * cannot tell.
  */
 async function keepsName(setup: CheckSetup, found: Violation, play: Play): Promise<boolean | undefined> {
-  const alone = aloneIn(setup.spec, found)
+  const alone = toSingleVersion(setup.spec, found)
   if (alone === undefined) return undefined
   let got = ''
   const trace = (line: Line) => {
@@ -91,7 +91,7 @@ async function keepsName(setup: CheckSetup, found: Violation, play: Play): Promi
  * Rewrites a history for a node that runs only the last call's version. Returns undefined if calls of the other version have
  * changed the state.
  */
-function aloneIn(spec: Specification, { lines }: Violation): Step[] | undefined {
+function toSingleVersion(spec: Specification, { lines }: Violation): Step[] | undefined {
   const all = lines.map((line) => line.step)
   const last = all.at(-1)!
   if (last.do !== 'call' || isOfGroup(all)) return undefined

@@ -32,7 +32,7 @@ export function checkReplacement(entry: Entry, ancestry: Ancestry): void {
   const after = before.after(entry)
   for (const hash of replaces) {
     const replaced = ancestry.get(hash)!
-    for (const [lineage, version] of versionsOf(replaced, ancestry)) {
+    for (const [lineage, version] of introducedVersions(replaced, ancestry)) {
       const onBranch = before.versions(lineage).length === 0
       // The class exists only on the other branch of a fork, so nothing on this branch can replace it.
       if (onBranch) continue
@@ -44,7 +44,7 @@ export function checkReplacement(entry: Entry, ancestry: Ancestry): void {
           { fix: 'upgrade that class, too' }
         )
       }
-      checkWays(entry, lineage, target, [version, ...holdableVersions(before, lineage, replaces)], after)
+      checkUpgradePaths(entry, lineage, target, [version, ...possibleVersions(before, lineage, replaces)], after)
     }
   }
 }
@@ -71,7 +71,7 @@ function checkClosed(entry: Entry, replaces: ReadonlySet<string>, ancestry: Ance
  * Returns the versions that a node may be running before this entry. These are the newest version that was not replaced and all
  * later versions.
  */
-function holdableVersions(before: Schema, lineage: string, replaces: ReadonlySet<string>): LineageVersion[] {
+function possibleVersions(before: Schema, lineage: string, replaces: ReadonlySet<string>): LineageVersion[] {
   const versions = before.versions(lineage)
   const isReplaced = (one: LineageVersion) => replaces.has(one.entry.hash) || before.replaced.has(one.entry.hash)
   const newest = versions.findLastIndex((one) => !isReplaced(one))
@@ -79,7 +79,7 @@ function holdableVersions(before: Schema, lineage: string, replaces: ReadonlySet
 }
 
 /** Returns the class versions that a replaced entry introduced, each with its lineage. */
-function versionsOf(replaced: Entry, ancestry: Ancestry): [string, LineageVersion][] {
+function introducedVersions(replaced: Entry, ancestry: Ancestry): [string, LineageVersion][] {
   const found: [string, LineageVersion][] = []
   for (const [lineage, versions] of ancestry.schemaAt(replaced.hash).lineages) {
     const version = versions.at(-1)!
@@ -88,7 +88,7 @@ function versionsOf(replaced: Entry, ancestry: Ancestry): [string, LineageVersio
   return found
 }
 
-function checkWays(
+function checkUpgradePaths(
   entry: Entry,
   lineage: string,
   target: LineageVersion,

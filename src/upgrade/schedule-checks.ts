@@ -27,7 +27,7 @@ export function checkSchedules(manifest: Manifest, earlier: Iterable<Manifest>):
       fix: 'keep one order, or write canary({ where }) with the labels of the first domain'
     })
   }
-  const lineages = lineagesOf([...earlier, manifest])
+  const lineages = buildLineages([...earlier, manifest])
   for (const upgrade of manifest.classes) {
     const names = lineageOf(upgrade, lineages).names
     const { schedule, simulate } = upgrade
@@ -45,7 +45,7 @@ export function checkKnownKinds({ version, classes }: Manifest): void {
   }
 }
 
-function lineagesOf(manifests: readonly Manifest[]): Lineage[] {
+function buildLineages(manifests: readonly Manifest[]): Lineage[] {
   const lineages: Lineage[] = []
   for (const { version, classes } of manifests) {
     const now = classes.map(({ from }) => lineages.findLast((one) => from !== null && one.names.at(-1) === from))
@@ -98,7 +98,7 @@ export function conflictingOrders(when: Condition): [string, string] | undefined
   for (const name of ['', ...cases]) {
     for (const one of conditionsOf(when, [name])) {
       if (one.kind !== 'all' && one.kind !== 'sequence') continue
-      const [first, second] = ordersOf(one, [name])
+      const [first, second] = collectOrders(one, [name])
       if (first !== undefined && second !== undefined) return [first, second]
     }
   }
@@ -109,12 +109,12 @@ export function conflictingOrders(when: Condition): [string, string] | undefined
  * Returns the orderings that a condition always imposes on peers. Canaries and waves order peers by their place, and domains
  * order them by a label.
  */
-function ordersOf(condition: Condition, classes: readonly string[]): ReadonlySet<string> {
+function collectOrders(condition: Condition, classes: readonly string[]): ReadonlySet<string> {
   if (condition.kind === 'canary' || condition.kind === 'waves') return new Set(['canaries or waves'])
   if (condition.kind === 'domains')
     return new Set([`domains of ${condition.by} (${condition.order.map((one) => one.join('|')).join(', ')})`])
   if (condition.kind === 'not') return new Set()
-  const parts = childrenOf(condition, classes).map((one) => ordersOf(one, classes))
+  const parts = childrenOf(condition, classes).map((one) => collectOrders(one, classes))
   if (condition.kind !== 'any') return new Set(parts.flatMap((one) => [...one]))
   // With `any`, an ordering is mandatory only if every branch imposes it.
   return new Set([...(parts[0] ?? [])].filter((order) => parts.every((one) => one.has(order))))
@@ -131,7 +131,7 @@ function checkCycles({ version, classes }: Manifest, lineages: readonly Lineage[
     awaited.set(own, others)
   }
   for (const start of awaited.keys()) {
-    const path = pathTo(start, start, awaited)
+    const path = findPath(start, start, awaited)
     if (path === undefined) continue
     const names = [start, ...path].map((one) => one.names.at(-1)).join(' for ')
     throw new Refusal('Malformed', `version ${version}: schedules wait for each other: ${names}`, {
@@ -141,7 +141,7 @@ function checkCycles({ version, classes }: Manifest, lineages: readonly Lineage[
 }
 
 /** Finds a path in the wait-for graph. The result excludes `from`, and is undefined if there is no path. */
-function pathTo(from: Lineage, to: Lineage, awaited: ReadonlyMap<Lineage, Lineage[]>): Lineage[] | undefined {
+function findPath(from: Lineage, to: Lineage, awaited: ReadonlyMap<Lineage, Lineage[]>): Lineage[] | undefined {
   const before = new Map<Lineage, Lineage | undefined>()
   const next: Lineage[] = [from]
   for (let one = next.pop(); one !== undefined; one = next.pop()) {

@@ -21,7 +21,7 @@ export const RETRY_AFTER_MS = 500
 export const OUTWARD_TIMEOUT_MS = 10_000
 
 /** An operation that is in progress. */
-interface Refusable {
+interface RunningOperation {
   readonly operation: Operation
   /** Fails the operation for its caller. */
   readonly refuse: (error: Error) => void
@@ -54,11 +54,11 @@ export class Chain {
    * The operations in progress. This is an array because a Map's discarded internal tables would keep finished calls alive
    * beyond young-generation garbage collection.
    */
-  readonly #operations: Refusable[] = []
+  readonly #operations: RunningOperation[] = []
   #idle: (() => void) | null = null
   /** The links whose quarantine must be recorded when the current operation finishes, whether or not it succeeds. */
   #quarantined: Link[] = []
-  readonly call = (call: ChainCall): Promise<Value> => promised(() => this.answer(call))
+  readonly call = (call: ChainCall): Promise<Value> => toPromise(() => this.answer(call))
 
   constructor(components: ChainComponents, links: LinkInit[]) {
     this.#components = components
@@ -81,7 +81,7 @@ export class Chain {
       members,
       log,
       callSelf: (link, method, args) => this.#callSelf(link, method, args),
-      callDelegate: (link, method, args) => promised(() => this.#callDelegate(link, method, args)),
+      callDelegate: (link, method, args) => toPromise(() => this.#callDelegate(link, method, args)),
       callOutward: (link, className, method, args, target) => this.#callOutward(link, className, method, args, target)
     }
     this.#links = this.#assemble(links)
@@ -194,8 +194,14 @@ export class Chain {
   /** Like `call`, but returns the result synchronously if the method does and there is no commit to wait for. */
   answer(call: ChainCall): Promise<Value> | Value {
     if (this.#phase !== 'serving' && !(call.continues === true && this.#phase === 'draining')) throw this.#refusal()
-    return this.#operate(operationOf(call.callId, call.leftMs, call.method), (operation) =>
-      this.#enter(this.#at(call.version), call.method, call.args, { operation, held: call.held, origin: null }, call)
+    return this.#track(operationOf(call.callId, call.leftMs, call.method), (operation) =>
+      this.#enter(
+        this.#findLink(call.version),
+        call.method,
+        call.args,
+        { operation, held: call.held, origin: null },
+        call
+      )
     )
   }
 
@@ -282,8 +288,8 @@ export class Chain {
    * treat it like a call.
    */
   async #setUp(code: (operation: Operation) => Promise<void>): Promise<void> {
-    await this.#operate(operationOf(), (operation) =>
-      this.#inside('exclusive', { operation, held: false }, () => {
+    await this.#track(operationOf(), (operation) =>
+      this.#withLock('exclusive', { operation, held: false }, () => {
         operation.stage = 'running'
         return code(operation)
       })
@@ -355,7 +361,7 @@ export class Chain {
   // Dispatch
 
   /** Returns the link for a version. That is the newest link at or below the version, because not every upgrade changes the class. */
-  #at(version: number): Link {
+  #findLink(version: number): Link {
     const lowest = this.#links[0]!
     const highest = this.#links.at(-1)!
     if (version > highest.version) {
@@ -366,12 +372,12 @@ export class Chain {
     throw new CallError('Retired', `version ${version} is retired; the oldest version served is ${lowest.title}`)
   }
 
-  #operate<T>(operation: Operation, code: (operation: Operation) => Promise<T> | T): Promise<T> | T {
+  #track<T>(operation: Operation, code: (operation: Operation) => Promise<T> | T): Promise<T> | T {
     const answer = code(operation)
     // The operation finished synchronously, so `cut` and `drain` do not need to track it.
     if (!(answer instanceof Promise)) return answer
     const { promise, resolve, reject } = Promise.withResolvers<T>()
-    const running: Refusable = { operation, refuse: reject, place: this.#operations.length }
+    const running: RunningOperation = { operation, refuse: reject, place: this.#operations.length }
     this.#operations.push(running)
     const end = () => {
       // Remove the operation by moving the last element into its slot.
@@ -409,7 +415,7 @@ export class Chain {
       throw new CallError('WouldBlock', `${link.title}.${method} is not concurrent and the caller holds an object`)
     }
     const hold = concurrent ? null : kind === 'mutator' ? 'exclusive' : 'shared'
-    return this.#inside(hold, caller, () => {
+    return this.#withLock(hold, caller, () => {
       if (link.fault !== null) throw unavailable(`${link.title} is not served here: ${link.fault}`)
       if (ticket !== undefined) {
         if (ticket.cancelled) throw notExecuted('Cancelled', 'the caller cancelled it before it was executed')
@@ -436,7 +442,7 @@ export class Chain {
    * Acquires the lock, runs the code, and waits until everything that it changed or read is durable. A synchronous observer
    * that does not have to wait returns its result without a promise.
    */
-  #inside<T>(
+  #withLock<T>(
     hold: Hold | null,
     caller: Pick<Caller, 'operation' | 'held'>,
     code: () => Promise<T> | T
@@ -444,7 +450,7 @@ export class Chain {
     const { operation, held } = caller
     const outermost = operation.stage === 'waiting'
     const acquired = hold === null ? undefined : this.#lock.acquire(hold)
-    if (hold === 'exclusive' || acquired !== undefined) return this.#waiting(hold, caller, code, acquired)
+    if (hold === 'exclusive' || acquired !== undefined) return this.#withLockAsync(hold, caller, code, acquired)
     let answer: Promise<T> | T
     try {
       answer = code()
@@ -452,13 +458,13 @@ export class Chain {
       answer = Promise.reject(error)
     }
     if (answer instanceof Promise || (this.#commits.pending !== undefined && !held))
-      return this.#waiting(hold, caller, () => answer, undefined, outermost)
+      return this.#withLockAsync(hold, caller, () => answer, undefined, outermost)
     if (outermost) operation.stage = 'ended'
     if (hold !== null) this.#lock.release(hold)
     return answer
   }
 
-  async #waiting<T>(
+  async #withLockAsync<T>(
     hold: Hold | null,
     { operation, held }: Pick<Caller, 'operation' | 'held'>,
     code: () => Promise<T> | T,
@@ -490,7 +496,7 @@ export class Chain {
       return this.#enter(link, method, args, { operation: frame.operation, held: frame.held, origin: null })
     }
     if (this.#phase !== 'serving') throw this.#refusal()
-    return this.#operate(operationOf(), (operation) =>
+    return this.#track(operationOf(), (operation) =>
       this.#enter(link, method, args, { operation, held: false, origin: null })
     )
   }
@@ -561,7 +567,7 @@ function unavailable(message: string): CallError {
 }
 
 /** Runs a function and returns its result or exception as a promise. */
-function promised(call: () => Promise<Value> | Value): Promise<Value> {
+function toPromise(call: () => Promise<Value> | Value): Promise<Value> {
   try {
     return Promise.resolve(call())
   } catch (error) {

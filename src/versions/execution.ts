@@ -108,7 +108,7 @@ export class Execution {
     const copy = () => structuredClone(args)
     if (link.intercepts.has(method)) {
       try {
-        const writes = await this.#inTime(frame(), () => link.instance!.intercept!(method, copy()))
+        const writes = await this.#withTimeout(frame(), () => link.instance!.intercept!(method, copy()))
         if (writes.length > 0) offered.push([link, writes])
       } catch (error) {
         if (event.isCall && nameOf(error) === 'Disallowed') throw error
@@ -118,7 +118,7 @@ export class Execution {
     if (!hasInterceptors(link)) return
     let effects: Effect[]
     try {
-      effects = checkedEffects(link, await this.#inTime(frame(), () => link.instance!.effects!(method, copy())))
+      effects = checkedEffects(link, await this.#withTimeout(frame(), () => link.instance!.effects!(method, copy())))
     } catch (error) {
       return this.#components.quarantine(link, `its effects for ${method} failed: ${textOf(error)}`, error)
     }
@@ -134,7 +134,7 @@ export class Execution {
    * Runs an interceptor with a timeout. After the timeout the code may keep running, but it can no longer write its state or
    * call its delegate.
    */
-  #inTime<T>(frame: CallContext, code: () => Promise<T> | T): Promise<T> {
+  #withTimeout<T>(frame: CallContext, code: () => Promise<T> | T): Promise<T> {
     return new Promise((resolve, reject) => {
       let ticks = 0
       const tick = () => {

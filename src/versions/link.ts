@@ -47,7 +47,7 @@ export class Link {
   readonly #init: LinkInit
   instance: HostedSimulation | null = null
   /** A link closer to the current object that runs the same code, and that serves this link's callers in its place. */
-  #release: Link | undefined
+  #sameCodeLink: Link | undefined
   /** The reason why the link is not served, or null if it is served. */
   fault: string | null = null
 
@@ -93,16 +93,18 @@ export class Link {
     if (this.role !== 'past' || isLinked || isIntercepted || this.#init.hasFiles?.() === true) return
     const [stored] = this.space.entries({ limit: 1 })
     if (stored !== undefined) return
-    const found = links.findLast((one) => one.role !== 'future' && one.version > this.version && one.#isReleaseOf(this))
-    this.#release = found?.serving
+    const found = links.findLast(
+      (one) => one.role !== 'future' && one.version > this.version && one.#hasSameCodeAs(this)
+    )
+    this.#sameCodeLink = found?.serving
   }
 
   /** The link that executes the calls for this version. */
   get serving(): Link {
-    return this.#release?.fault === null ? this.#release : this
+    return this.#sameCodeLink?.fault === null ? this.#sameCodeLink : this
   }
 
-  #isReleaseOf(earlier: Link): boolean {
+  #hasSameCodeAs(earlier: Link): boolean {
     const [own, { methods }] = [this.interface.methods, earlier.interface]
     const versions = [earlier.version, ...(earlier.#init.sameAs ?? [])]
     return (

@@ -23,7 +23,7 @@ export const filesIn = (link: LinkState): string[] =>
   hasDirectory(link) && existsSync(link.directory) ? readdirSync(link.directory) : []
 
 /** Describes one entry or file that the simulation object has stored. Returns undefined if it has stored nothing. */
-function storedBy(future: LinkState | null): string | undefined {
+function describeStored(future: LinkState | null): string | undefined {
   if (future === null) return undefined
   for (const [key, value] of future.state.entries({ limit: 2 }))
     if (key !== MARK || typeof value !== 'number') return `the entry ${JSON.stringify(key.slice(0, 60))}`
@@ -40,7 +40,7 @@ class UnreadState extends Error {
 /** @throws UnreadState if a derived transform function would drop data that a future simulation object has stored */
 export function checkNothingStored({ to, future, skipped }: TransformContext): void {
   for (const one of [...skipped, { version: to, future }]) {
-    const stored = storedBy(one.future)
+    const stored = describeStored(one.future)
     if (stored !== undefined)
       throw new UnreadState(
         `the future adapter of version ${one.version} has stored ${stored}, which the migration derived from the form would drop; write a "transform" that calls transformOf(…) and then reads the adapter's state`
@@ -92,7 +92,7 @@ export function throughSkipped(
 ): TransformFunction {
   return async (context) => {
     const { version, future, past: between } = context.skipped[0]!
-    if (storedBy(future) === undefined) return await direct(context)
+    if (describeStored(future) === undefined) return await direct(context)
     // The skipped version's past simulation object is derived from the form and stores nothing, so its storage can hold the
     // intermediate state.
     await there({ ...context, to: version, future, new: between, skipped: [] })

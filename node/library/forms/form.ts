@@ -165,7 +165,7 @@ export class Conversion {
    * @param before the source's previous value, if it is known
    */
   convert(key: string, value: Value, last?: Value, before?: Value): Value {
-    return updated('convert', this.#rule(key), { key, value, last, before })
+    return convertChange('convert', this.#rule(key), { key, value, last, before })
   }
 
   /**
@@ -175,7 +175,7 @@ export class Conversion {
    * @param before the target's previous value, if it is known
    */
   revert(key: string, value: Value, last?: Value, before?: Value): Value {
-    return updated('revert', this.#rule(key), { key, value, last, before })
+    return convertChange('revert', this.#rule(key), { key, value, last, before })
   }
 
   /**
@@ -203,7 +203,11 @@ interface Change {
  * Converts a changed value. If the old and the new value convert to the same result, the change is invisible to the other
  * version, so that version keeps its previous value exactly.
  */
-function updated(which: 'convert' | 'revert', rule: Rule | undefined, { key, value, last, before }: Change): Value {
+function convertChange(
+  which: 'convert' | 'revert',
+  rule: Rule | undefined,
+  { key, value, last, before }: Change
+): Value {
   const run = rule?.[which]
   if (run === undefined || value === undefined) return value
   const made = (given: Value): Value => run(given, last, key.slice(rule!.target.length))

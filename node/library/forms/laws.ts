@@ -55,7 +55,7 @@ class Laws {
       const back = this.#to(key, value)
       const again = this.#from(key, back, value)
       if (differs(again, value))
-        this.#broken(
+        this.#reportBroken(
           `from(to(n), n) must be n, but for n = ${textOf(value)} it is ${textOf(again)}; "from" must restore from "last" whatever "to" drops or changes`
         )
     }
@@ -70,7 +70,7 @@ class Laws {
         const last = made[other]![1]
         const updated = last === undefined ? undefined : this.#from(key, value, last)
         if (differs(updated, next))
-          this.#broken(
+          this.#reportBroken(
             `from(v, from(u)) must be from(v), but for v = ${textOf(value)} it is ${textOf(updated)} instead of ${textOf(next)}; "from" may take from "last" only what the older version cannot represent`
           )
       }
@@ -79,25 +79,25 @@ class Laws {
   }
 
   #from(key: string, value: Value, last?: Value): Value {
-    return this.#tried('from', () => this.#newer.convert(key, value, last), value)
+    return this.#runConversion('from', () => this.#newer.convert(key, value, last), value)
   }
   #to(key: string, value: Value): Value {
     const place = this.#older.targetKey(key)
-    return this.#tried('to', () => this.#older.convert(place, value), value)
+    return this.#runConversion('to', () => this.#older.convert(place, value), value)
   }
 
-  #tried(which: string, run: () => Value, value: Value): Value {
+  #runConversion(which: string, run: () => Value, value: Value): Value {
     try {
       return run()
     } catch (error) {
       const message = errorMessage(error)
       const isBad = error instanceof Error && error.name === 'BadConversion'
-      this.#broken(isBad ? message : `"${which}" throws for ${textOf(value)}: ${message}`)
+      this.#reportBroken(isBad ? message : `"${which}" throws for ${textOf(value)}: ${message}`)
       return undefined
     }
   }
 
-  #broken(text: string): void {
+  #reportBroken(text: string): void {
     const { broken } = this.report
     const whole = `'${this.#name}': ${text}`
     if (broken.length < MAX_REPORTED && !broken.includes(whole)) broken.push(whole)

@@ -218,7 +218,7 @@ export class StateView implements LinkState, Dependent {
   readonly #side: Side
   readonly #earlier: string | undefined
   /** All spaces from which this view reads side rows. */
-  readonly #read: readonly string[]
+  readonly #readSpaces: readonly string[]
   readonly #failed: StateViewInit['failed']
   readonly #dependents = new Dependents()
   #users = 1
@@ -231,7 +231,7 @@ export class StateView implements LinkState, Dependent {
     this.#space = space
     this.#side = side
     this.#earlier = earlier
-    this.#read = [space, ...(earlier === undefined ? [] : [earlier])].flatMap((one) => [one, outdated(one)])
+    this.#readSpaces = [space, ...(earlier === undefined ? [] : [earlier])].flatMap((one) => [one, outdated(one)])
     this.#failed = failed
     below.attach(this)
     below.rows.use(space)
@@ -267,7 +267,7 @@ export class StateView implements LinkState, Dependent {
   /** Whether this view may have side rows, in which case converting an entry is not enough to read it. */
   get #hasRows(): boolean {
     const { rows } = this
-    for (const space of this.#read) if (rows.has(space)) return true
+    for (const space of this.#readSpaces) if (rows.has(space)) return true
     return false
   }
 
@@ -301,7 +301,7 @@ export class StateView implements LinkState, Dependent {
       if (this.written?.has(source) === false) this.written.set(source, last)
       this.#below.write(checkedPlace(source, key), converted, this)
     }
-    this.#keep(stored, value, value === undefined || isSame(this.#conversion.convert(key, converted), value))
+    this.#saveSideRow(stored, value, value === undefined || isSame(this.#conversion.convert(key, converted), value))
     if (hasChanged) this.#dependents.tell(key, value, before, writer)
   }
 
@@ -312,7 +312,7 @@ export class StateView implements LinkState, Dependent {
     if (key === undefined) return
     let [next, seen]: [next: Value, seen: Value] = [undefined, undefined]
     try {
-      const last = this.#rowOf(key, source, stored, before)
+      const last = this.#readSideRow(key, source, stored, before)
       seen = last ?? this.#conversion.convert(key, before)
       next = this.#conversion.convert(key, value, last, before)
       if (isDeepStrictEqual(next, seen) && last !== undefined) {
@@ -320,7 +320,7 @@ export class StateView implements LinkState, Dependent {
         return
       }
       const isPlain = last === undefined || value === undefined || isSame(next, this.#conversion.convert(key, value))
-      this.#keep(stored, next, isPlain)
+      this.#saveSideRow(stored, next, isPlain)
     } catch (error) {
       this.rows.delete(this.#space, stored)
       this.#dependents.tell(key, undefined, undefined, null)
@@ -334,7 +334,7 @@ export class StateView implements LinkState, Dependent {
    * Saves the value in a side row, or deletes the row if it is not needed.
    * @param isPlain whether the conversion alone reproduces the value
    */
-  #keep(stored: string, value: Value, isPlain: boolean): void {
+  #saveSideRow(stored: string, value: Value, isPlain: boolean): void {
     const earlier = this.#earlier
     const hasEarlier =
       earlier !== undefined &&
@@ -346,23 +346,23 @@ export class StateView implements LinkState, Dependent {
   /** Returns the value that this version sees for an underlying entry. */
   seen(key: string, source: string, value: Value): Value {
     if (value === undefined) return undefined
-    const row = this.#hasRows ? this.#rowOf(key, source, this.#below.storedKey(source), value) : undefined
+    const row = this.#hasRows ? this.#readSideRow(key, source, this.#below.storedKey(source), value) : undefined
     return row ?? this.#conversion.convert(key, value)
   }
 
   /** Returns the entry's value according to its side rows, or undefined if it has none. @param value the underlying value */
-  #rowOf(key: string, source: string, stored: string, value: Value): Value {
+  #readSideRow(key: string, source: string, stored: string, value: Value): Value {
     const [earlier, { rows }] = [this.#earlier, this]
     const row = rows.get(this.#space, stored) ?? (earlier === undefined ? undefined : rows.get(earlier, stored))
     if (row !== undefined)
       return this.#isCorrected && value !== undefined ? this.#conversion.reconciled(key, value, row) : row
     return (
-      this.#fromOutdated(this.#space, this.#side, key, source, stored, value) ??
-      (earlier === undefined ? undefined : this.#fromOutdated(earlier, 'older', key, source, stored, value))
+      this.#readOutdatedRow(this.#space, this.#side, key, source, stored, value) ??
+      (earlier === undefined ? undefined : this.#readOutdatedRow(earlier, 'older', key, source, stored, value))
     )
   }
 
-  #fromOutdated(space: string, side: Side, key: string, source: string, stored: string, value: Value): Value {
+  #readOutdatedRow(space: string, side: Side, key: string, source: string, stored: string, value: Value): Value {
     const last = this.rows.get(outdated(space), stored)
     if (last === undefined) return undefined
     // The change may be invisible in the underlying version, in which case the outdated row is still correct.
@@ -395,8 +395,8 @@ export class StateView implements LinkState, Dependent {
     const stored = this.#below.storedKey(source)
     try {
       const value = this.#below.get(source)
-      const seen = this.#rowOf(key, source, stored, value)
-      if (seen !== undefined) this.#keep(stored, seen, isSame(this.#conversion.convert(key, value), seen))
+      const seen = this.#readSideRow(key, source, stored, value)
+      if (seen !== undefined) this.#saveSideRow(stored, seen, isSame(this.#conversion.convert(key, value), seen))
     } catch (error) {
       this.rows.delete(this.#space, stored)
       this.#failed(source, error)

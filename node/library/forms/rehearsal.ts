@@ -77,7 +77,7 @@ const replicatedTrial = (form: ReplicatedForm, state: KeyValueStore): Trial => (
 })
 
 /** Prepares the rehearsal. Returns undefined if the newer class does not introduce a new form. */
-function trialOf(Newer: AnyClass, Older: AnyClass, state: KeyValueStore): Trial | undefined {
+function prepareTrial(Newer: AnyClass, Older: AnyClass, state: KeyValueStore): Trial | undefined {
   const { form } = authored(Newer)
   if (!isStateForm(form)) {
     const before = authored(Older).form as ReplicatedForm | undefined
@@ -99,7 +99,7 @@ class BrokenLaw extends Error {
  * Converts an entry to the new version and back, and returns the result.
  * @throws Error with the entry's key if a conversion throws or breaks a law
  */
-function thereAndBack({ from, to }: Trial, key: string, value: Value): Value {
+function roundTrip({ from, to }: Trial, key: string, value: Value): Value {
   try {
     const next = from(key, value)
     const again = from(key, to(key, next), next)
@@ -118,14 +118,14 @@ function thereAndBack({ from, to }: Trial, key: string, value: Value): Value {
  */
 export function rehearsalOf(Newer: AnyClass, Older: AnyClass): TransformFunction {
   return ({ old, new: next }) => {
-    const trial = trialOf(Newer, Older, old.state)
+    const trial = prepareTrial(Newer, Older, old.state)
     if (trial === undefined) return
     const rules = trial.prefixes.map((prefix): RehearsedRule => ({ prefix, entries: 0, changed: 0 }))
     const files = isStateForm(authored(Newer).form) ? filesIn(old).length : 0
     const found: RehearsedForm = { entries: 0, changed: 0, rules, unmatched: 0, files }
     for (const [key, value] of trial.entries) {
       // Entries that match no rule are tested too, because their keys may collide with a renamed prefix.
-      const back = thereAndBack(trial, key, value)
+      const back = roundTrip(trial, key, value)
       const rule = rules.find(({ prefix }) => key.startsWith(prefix))
       if (rule === undefined) found.unmatched += 1
       for (const tried of rule === undefined ? [] : [rule, found]) {

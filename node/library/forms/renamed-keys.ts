@@ -19,7 +19,7 @@ export function* renamedEntries(
   { prefix = '', after = '' }: Query
 ): Iterable<RenamedEntry> {
   const whole = rules.find(({ target }) => prefix.startsWith(target))
-  if (whole !== undefined) return yield* ofRule(source, whole, prefix, after)
+  if (whole !== undefined) return yield* entriesOfRule(source, whole, prefix, after)
   const within = rules
     .filter(({ target }) => target.startsWith(prefix))
     .sort((a, b) => (isBefore(a.target, b.target) ? -1 : 1))
@@ -27,17 +27,17 @@ export function* renamedEntries(
   let from = after
   for (const rule of within) {
     const { target } = rule
-    if (isBefore(from, target)) yield* unnamed(source, rules, { prefix, after: from }, target)
+    if (isBefore(from, target)) yield* unmatchedEntries(source, rules, { prefix, after: from }, target)
     if (isBefore(from, target) || from.startsWith(target)) {
-      checkFree(source, rules, rule)
-      yield* ofRule(source, rule, target, after)
+      checkNoCollision(source, rules, rule)
+      yield* entriesOfRule(source, rule, target, after)
       from = target + LAST
     }
   }
-  yield* unnamed(source, rules, { prefix, after: from })
+  yield* unmatchedEntries(source, rules, { prefix, after: from })
 }
 
-function* ofRule(
+function* entriesOfRule(
   store: Pick<KeyValueStore, 'entries'>,
   { source, target }: Rule,
   prefix: string,
@@ -50,7 +50,7 @@ function* ofRule(
 }
 
 /** Yields the entries that match no rule, stopping before the key `until`. */
-function* unnamed(
+function* unmatchedEntries(
   store: Pick<KeyValueStore, 'entries'>,
   rules: readonly Rule[],
   query: Query,
@@ -83,7 +83,7 @@ const entriesAfter = (store: Pick<KeyValueStore, 'entries'>, { prefix }: Query, 
   })
 
 /** @throws Error if the source has an entry that matches no rule but has the rule's target prefix */
-function checkFree(store: Pick<KeyValueStore, 'entries'>, rules: readonly Rule[], rule: Rule): void {
+function checkNoCollision(store: Pick<KeyValueStore, 'entries'>, rules: readonly Rule[], rule: Rule): void {
   const { source, target } = rule
   if (source === target || rules.some((other) => target.startsWith(other.source))) return
   for (const [key] of store.entries({ prefix: target }))

@@ -53,7 +53,7 @@ export interface SimulationInit {
  * Returns the method declarations for a class's simulation object. The `stateless` flag is removed, because these methods
  * cannot run on the caller's side.
  */
-function declarationsOf({ methods = {} }: AnyClass): Record<string, MethodDeclarationInput> {
+function declareMethods({ methods = {} }: AnyClass): Record<string, MethodDeclarationInput> {
   const hosted = HOSTED.find((name) => Object.hasOwn(methods, name))
   if (hosted !== undefined)
     throw new Refusal(
@@ -101,7 +101,7 @@ class Simulation {
   #isAdapted = false
   #restoreConversion: (() => void) | undefined
   /** The name of the delegate's method through which the state is changed. */
-  #changing = 'formChange'
+  #changeMethod = 'formChange'
 
   constructor(context: SimulationContext, plan: Plan) {
     this.context = completed(context)
@@ -117,7 +117,7 @@ class Simulation {
     const shared = versions.map((version) => below.of(version)).find((state) => state !== undefined)
     shared?.hold()
     if (isNewForm) this.#restoreConversion = shared?.correct?.(conversion, below)
-    this.#state = shared ?? this.#viewOf(below, versions)
+    this.#state = shared ?? this.#createView(below, versions)
     const context = exactContext(Class, contextWith(this.context, this.#state, noDirectory))
     this.#instance = new Class(context) as unknown as Methods
     if (this.#view !== undefined) this.#view.validate = validatorOf(Class, this.#instance)
@@ -126,13 +126,13 @@ class Simulation {
   async #startAdapter(below: LinkState): Promise<void> {
     const { version } = this.context
     const Adapter = this.#plan.role === 'past' ? adaptersOf(below)![version] : undefined
-    if (Adapter === undefined) throw this.#stranded()
+    if (Adapter === undefined) throw this.#noStateError()
     this.#isAdapted = true
     this.#instance = new Adapter(exactContext(Adapter, this.context)) as unknown as Methods
     await this.#instance['start']?.()
   }
 
-  #stranded(): Error {
+  #noStateError(): Error {
     const { version } = this.context
     const fix =
       this.#plan.role === 'past'
@@ -154,14 +154,14 @@ class Simulation {
       await delegate.formRead(give)
     } catch (error) {
       if ((error as Error).name !== 'NoSuchMethod') throw error
-      if (base === undefined) throw this.#stranded()
+      if (base === undefined) throw this.#noStateError()
       await delegate[base.read](requestOf(give))
       // A hand-written simulation object may have forwarded the request to an earlier version.
       if (below?.versions.has(base.version) !== true)
         throw new Error(
           `the adapter of version ${base.version} is written by hand, so an adapter derived from a form cannot delegate to it`
         )
-      this.#changing = base.change
+      this.#changeMethod = base.change
     }
     return below!
   }
@@ -172,7 +172,7 @@ class Simulation {
     this.#state?.release()
   }
 
-  #viewOf(below: LinkState, versions: readonly number[]): StateView {
+  #createView(below: LinkState, versions: readonly number[]): StateView {
     const { version, state } = this.context
     const { conversion, role, sameAs, isNewForm } = this.#plan
     const again = isNewForm ? this.#plan.like() : []
@@ -246,7 +246,7 @@ class Simulation {
           throw error
         }
       })
-      await this.context.delegate[this.#changing](request)
+      await this.context.delegate[this.#changeMethod](request)
     } catch (error) {
       throw thrown === undefined ? error : asThrown(thrown.error)
     }
@@ -277,7 +277,7 @@ export function simulationOf({ Class: given, form, as, role, sameAs }: Simulatio
     static [DERIVED] = true
     static [TAKES_ADAPTER] = true
     static [SAME_AS] = like()
-    static methods = declarationsOf(Class)
+    static methods = declareMethods(Class)
     static calls = Class.calls ?? {}
     static metrics = Class.metrics
     constructor(context: SimulationContext) {

@@ -27,7 +27,7 @@ const MAX_STATES = 100
  */
 export function formSpec(Newer: AnyClass, older: TypeModel<any>, newer: TypeModel<any>): Specification {
   const form = formOf(Newer)
-  const { broken } = tryForm(form, entriesOf(older), entriesOf(newer))
+  const { broken } = tryForm(form, collectEntries(older), collectEntries(newer))
   if (broken.length > 0) throw new Refusal('CheckFailed', `the form of ${Newer.name} is wrong: ${broken.join('; ')}`)
   const [up, down] = [new Conversion(form, 'newer'), new Conversion(form, 'older')]
   const validate = validatorOf(Newer, Object.create(Newer.prototype))
@@ -38,7 +38,7 @@ export function formSpec(Newer: AnyClass, older: TypeModel<any>, newer: TypeMode
         const model = type.methods[method]!
         const effect = (old: Entries, next: Entries, ...args: Value[]) => {
           const [own, other] = isOlder ? [old, next] : [next, old]
-          return carried(isOlder ? up : down, own, effectOf(model, own, args, method), other)
+          return applyChange(isOlder ? up : down, own, effectOf(model, own, args, method), other)
         }
         return [method, { effect }]
       })
@@ -46,11 +46,11 @@ export function formSpec(Newer: AnyClass, older: TypeModel<any>, newer: TypeMode
   const isRefused =
     (method: string) =>
     (old: Entries, next: Entries, ...args: Value[]) => {
-      const after = carried(up, old, effectOf(older.methods[method]!, old, args, method), next)
+      const after = applyChange(up, old, effectOf(older.methods[method]!, old, args, method), next)
       return changedKeys(next, after).some((key) => key in after && validate!(key, after[key]) !== undefined)
     }
-  const states = statesOf(older)
-  const mapping = (old: Entries) => carried(up, {}, old, {})
+  const states = exploreStates(older)
+  const mapping = (old: Entries) => applyChange(up, {}, old, {})
   /** Declare a refusal only if some call can trigger it. Otherwise the check would report it as unnecessary. */
   const canBeRefused = (method: string) =>
     callsOf(older).some(
@@ -59,7 +59,7 @@ export function formSpec(Newer: AnyClass, older: TypeModel<any>, newer: TypeMode
   return {
     old: older,
     new: newer,
-    invariant: (old, next) => isDeepStrictEqual(carried(up, {}, old, next), next) && sizeOf(old) === sizeOf(next),
+    invariant: (old, next) => isDeepStrictEqual(applyChange(up, {}, old, next), next) && sizeOf(old) === sizeOf(next),
     mapping,
     shadows: { old: shadows(newer, false), new: shadows(older, true) },
     disallows: {
@@ -82,7 +82,7 @@ const changedKeys = (before: Entries, after: Entries): string[] =>
   )
 
 /** Applies the source's change from `before` to `after` to the target's entries, and returns the result. */
-function carried(conversion: Conversion, before: Entries, after: Entries, target: Entries): Entries {
+function applyChange(conversion: Conversion, before: Entries, after: Entries, target: Entries): Entries {
   const next: Record<string, any> = { ...target }
   for (const source of changedKeys(before, after)) {
     const key = conversion.targetKey(source)
@@ -95,7 +95,7 @@ function carried(conversion: Conversion, before: Entries, after: Entries, target
 const callsOf = (type: TypeModel<any>) => smallCalls({ old: type, new: type } as Specification, 'old', 'mutator')
 
 /** Returns the states that are reachable with the fewest calls, up to `MAX_STATES`. */
-function statesOf(type: TypeModel<any>): Entries[] {
+function exploreStates(type: TypeModel<any>): Entries[] {
   const states: Entries[] = [type.initial]
   for (const state of states)
     for (const { method, args } of callsOf(type)) {
@@ -106,7 +106,7 @@ function statesOf(type: TypeModel<any>): Entries[] {
   return states
 }
 
-function entriesOf(type: TypeModel<any>): [string, Value][] {
-  const entries = statesOf(type).flatMap((state) => Object.entries(state))
+function collectEntries(type: TypeModel<any>): [string, Value][] {
+  const entries = exploreStates(type).flatMap((state) => Object.entries(state))
   return [...new Map(entries.map((entry) => [keyOf(entry), entry])).values()]
 }

@@ -39,7 +39,7 @@ interface Reached {
 }
 
 /** Builds the view of the state for each step. @param first the state of the version that the peer currently runs */
-function reachedBy(steps: readonly Step[], first: StoredState, { to, future, skipped }: TransformContext): Reached[] {
+function buildViews(steps: readonly Step[], first: StoredState, { to, future, skipped }: TransformContext): Reached[] {
   const versions = [...skipped.map(({ version }) => version), to]
   let below: StoredState | StateView = first
   return steps.map(({ form, to: side, sameAs, again = [] }, at) => {
@@ -76,7 +76,7 @@ export class StateConversion {
   /** The versions whose side rows this conversion consumes. The rows of other versions are copied unchanged. */
   readonly #converted: ReadonlySet<string>
   /** The state on which the views of versions older than the peer's current version are built after the upgrade. */
-  readonly #olderRestOn: StoredState | StateView
+  readonly #baseOfOlderViews: StoredState | StateView
 
   constructor(steps: readonly Step[], context: TransformContext) {
     const { old, new: next, from, to } = context
@@ -84,9 +84,9 @@ export class StateConversion {
     this.#first = new StoredState(storedIn(old.state), from)
     this.#next = storedIn(next.state)
     this.#nextRows = new SideRows(this.#next, to)
-    this.#reached = reachedBy(steps, this.#first, context)
+    this.#reached = buildViews(steps, this.#first, context)
     this.#last = this.#reached.at(-1)!.state
-    this.#olderRestOn = steps.at(-1)!.sameAs === undefined ? this.#first : this.#last
+    this.#baseOfOlderViews = steps.at(-1)!.sameAs === undefined ? this.#first : this.#last
     const versions = [
       from,
       ...this.#reached.map(({ version }) => version),
@@ -116,8 +116,8 @@ export class StateConversion {
   }
 
   #convertBaselines(key: string, place: string): void {
-    const isPast = this.#olderRestOn !== this.#last
-    const older = this.#olderRestOn.baseline(isPast ? key : place, 'older')
+    const isPast = this.#baseOfOlderViews !== this.#last
+    const older = this.#baseOfOlderViews.baseline(isPast ? key : place, 'older')
     const newer = this.#last.baseline(place, 'newer')
     if (older !== undefined)
       this.#nextRows.set(isPast ? baselineOf(`${this.#from}/${PAST_MARK}`) : storedBaseline('older'), place, older)
@@ -175,7 +175,7 @@ class ConversionInParts implements GradualConversion {
   readonly #steps: readonly Step[]
   readonly #context: TransformContext
   readonly #isAlone: boolean
-  readonly #noted = new Set<string>()
+  readonly #changedKeys = new Set<string>()
 
   constructor(steps: readonly Step[], context: TransformContext, isAlone: boolean) {
     this.#isAlone = isAlone
@@ -197,7 +197,7 @@ class ConversionInParts implements GradualConversion {
   }
   note(key: string): void {
     const entry = entryOf(key, this.#stored)
-    if (entry !== undefined) this.#noted.add(entry)
+    if (entry !== undefined) this.#changedKeys.add(entry)
   }
   /**
    * Checks that no data of a future simulation object would be lost. Hosts of earlier releases do not call this method, so each
@@ -210,9 +210,9 @@ class ConversionInParts implements GradualConversion {
     this.finish()
     // Use a fresh conversion, because it caches which versions have side rows, and that may have changed.
     const conversion = new StateConversion(this.#steps, this.#context)
-    for (const key of this.#noted) {
+    for (const key of this.#changedKeys) {
       atEntry(key, () => conversion.convertAgain(key))
-      this.#noted.delete(key)
+      this.#changedKeys.delete(key)
       yield
     }
   }

@@ -43,7 +43,7 @@ export async function performCall(
   { headers, body, signal }: HttpCall,
   cbor?: Codec
 ): Promise<{ type: string; body: string | Uint8Array }> {
-  const value = await call({ ...called, args: argumentsOf(headers, body, cbor), signal, ...targetOf(headers) })
+  const value = await call({ ...called, args: parseArguments(headers, body, cbor), signal, ...parseTarget(headers) })
   if (cbor !== undefined && prefersCbor(headers.accept)) return { type: CBOR, body: cbor.encode(value) }
   return { type: 'application/json', body: resultToJson(value) }
 }
@@ -86,7 +86,7 @@ function decodedKey(header: string | undefined): string | undefined {
   }
 }
 
-function targetOf(headers: IncomingHttpHeaders): CallTarget {
+function parseTarget(headers: IncomingHttpHeaders): CallTarget {
   const of = (name: keyof typeof CALL_HEADERS): string | undefined => headers[name] as string | undefined
   const [group, key, roster, peer, id, deadline] = [
     of('upstart-group'),
@@ -132,7 +132,7 @@ export async function readBody(request: IncomingMessage, refusal?: Error): Promi
   return Buffer.concat(chunks)
 }
 
-function argumentsOf(headers: IncomingHttpHeaders, body: Uint8Array, cbor?: Codec): Value[] {
+function parseArguments(headers: IncomingHttpHeaders, body: Uint8Array, cbor?: Codec): Value[] {
   if (body.length === 0) return []
   let args: unknown
   if (cbor !== undefined && headers['content-type']?.toLowerCase().startsWith(CBOR) === true) args = cbor.decode(body)

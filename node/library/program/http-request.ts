@@ -6,7 +6,7 @@ import { ServiceConnection } from '../../http1/service-connection.ts'
 import { ReusedConnections } from './reused-connections.ts'
 
 /** The maximum size of a response, which is the size limit of a call. */
-const MAX_ANSWER_BYTES = 8 * 1024 * 1024
+const MAX_RESPONSE_BYTES = 8 * 1024 * 1024
 
 export interface ProgramRequest {
   method: string
@@ -39,17 +39,17 @@ export async function sendRequest(
   try {
     for (let bytes = await answer.body?.read(); bytes != null; bytes = await answer.body!.read()) {
       size += bytes.length
-      if (size > MAX_ANSWER_BYTES) throw new Error(`the response is larger than ${MAX_ANSWER_BYTES} bytes`)
+      if (size > MAX_RESPONSE_BYTES) throw new Error(`the response is larger than ${MAX_RESPONSE_BYTES} bytes`)
       chunks.push(bytes)
     }
   } catch (cause) {
     answer.body!.cancel(cause as Error)
-    throw unanswered(method, path, cause)
+    throw noResponseError(method, path, cause)
   }
   return { status: answer.status, type, body: Buffer.concat(chunks) }
 }
 
-const unanswered = (method: string, target: string, cause: unknown): CallError =>
+const noResponseError = (method: string, target: string, cause: unknown): CallError =>
   new CallError('OutcomeUnknown', `the program did not respond to ${method} ${target}: ${(cause as Error).message}`, {
     cause
   })
@@ -67,7 +67,7 @@ export async function passRequest(
   try {
     return await (connections ?? new ServiceConnection((onRead) => connectTo(address, onRead))).request(received)
   } catch (cause) {
-    throw unanswered(received.method, received.target, cause)
+    throw noResponseError(received.method, received.target, cause)
   }
 }
 

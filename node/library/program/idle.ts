@@ -13,7 +13,7 @@ const BUSY = /^State:\s+[RDT]/m
 const SWITCHES = /ctxt_switches:\s+\d+/g
 
 /** Returns the context-switch counts of all threads of a process and its descendants, or undefined if any thread is busy. */
-function sleepersOf(pid: number): string | undefined {
+function snapshotIdleThreads(pid: number): string | undefined {
   let sleepers = ''
   for (const task of familyOf(pid).flatMap(tasksOf)) {
     const status = unlessGone(() => readFileSync(`/proc/${task}/status`, 'latin1'))
@@ -31,8 +31,8 @@ function sleepersOf(pid: number): string | undefined {
  */
 export async function untilIdle(pid: number, boundMs: number): Promise<boolean> {
   for (const end = performance.now() + boundMs; performance.now() < end; await delay(POLL_MS)) {
-    const sleepers = sleepersOf(pid)
-    if (sleepers !== undefined && sleepers === sleepersOf(pid)) return true
+    const sleepers = snapshotIdleThreads(pid)
+    if (sleepers !== undefined && sleepers === snapshotIdleThreads(pid)) return true
   }
   return false
 }

@@ -70,7 +70,7 @@ export const installerOf = (packed: PackedFiles, bundle: string): Installer => (
 /** The file in a service's directory that lists the installed files and their fingerprints. */
 export const RECORD = '.upstart-files.json'
 /** The number of files that are written concurrently. */
-const WIDTH = 16
+const CONCURRENCY = 16
 
 interface InstalledFiles {
   sha256: string
@@ -162,7 +162,7 @@ async function inParallel<T>(items: readonly T[], run: (item: T) => Promise<void
   const work = async () => {
     for (const item of next) await run(item)
   }
-  await Promise.all(Array.from({ length: WIDTH }, work))
+  await Promise.all(Array.from({ length: CONCURRENCY }, work))
 }
 
 /** Copies the unpacked files to a program's working directory, and symlinks the packages. */
@@ -177,11 +177,11 @@ async function linkTree(unpacked: string, tree: string, directory: string): Prom
   const path = join(directory, tree)
   await mkdir(dirname(path), { recursive: true })
   await removeTree(path)
-  await symlink(targetOf(unpacked, tree, directory), path)
+  await symlink(symlinkTarget(unpacked, tree, directory), path)
 }
 
 /** Returns the target for a package symlink. It is relative because the state directory moves with each upgrade. */
-const targetOf = (unpacked: string, tree: string, directory: string): string =>
+const symlinkTarget = (unpacked: string, tree: string, directory: string): string =>
   relative(dirname(join(directory, tree)), join(unpacked, tree))
 
 /** The changes that installing an archive makes to a directory. Paths are relative to that directory. */
@@ -209,10 +209,10 @@ export function installedLinks(directory: string): string[] {
 export function planInstallation(unpacked: string, { sha256, trees }: PackedFiles, directory: string): Installation {
   const before = readInstalled(directory)
   if (before.sha256 === sha256) return { directories: [], replaced: [], kept: [], removed: [], record: before }
-  const found = below(unpacked, new Set(trees))
+  const found = listTree(unpacked, new Set(trees))
   const files = found.filter((one) => !one.isDirectory).map(({ path }) => path)
   const wanted = Object.fromEntries(files.map((path) => [path, fingerprint(join(unpacked, path))!]))
-  for (const tree of trees) wanted[tree] = `link ${targetOf(unpacked, tree, directory)}`
+  for (const tree of trees) wanted[tree] = `link ${symlinkTarget(unpacked, tree, directory)}`
   const differing = files.flatMap((path) => {
     const present = fingerprint(join(directory, path))
     return present === wanted[path]
@@ -343,11 +343,11 @@ interface Found {
 }
 
 /** Lists a directory recursively, skipping the packages. Each directory comes before its entries. */
-function below(directory: string, trees: ReadonlySet<string>, prefix = ''): Found[] {
+function listTree(directory: string, trees: ReadonlySet<string>, prefix = ''): Found[] {
   return readdirSync(join(directory, prefix), { withFileTypes: true }).flatMap((entry) => {
     const path = `${prefix}${entry.name}`
     if (trees.has(path)) return []
     if (!entry.isDirectory()) return [{ path, isDirectory: false }]
-    return [{ path, isDirectory: true }, ...below(directory, trees, `${path}/`)]
+    return [{ path, isDirectory: true }, ...listTree(directory, trees, `${path}/`)]
   })
 }

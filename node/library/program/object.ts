@@ -126,7 +126,7 @@ class ProgramObject implements HostedObject {
       await this.#handOver(program)
     }
     void program.ended.then((ending) => {
-      if (!this.#stopping) void endWith(ending)
+      if (!this.#stopping) void exitWithProgram(ending)
     })
   }
 
@@ -216,7 +216,7 @@ class ProgramObject implements HostedObject {
     const headers = { 'content-type': 'application/json', 'upstart-call-id': callId }
     const body = toJson(args, 'arguments')
     const request = { method: 'POST', path: `/${method}`, headers, body }
-    return resultOf(
+    return parseResult(
       method,
       await this.#outgoing.during(callId, () => sendRequest(this.#address, request, this.#connections))
     )
@@ -272,7 +272,7 @@ class ProgramObject implements HostedObject {
 }
 
 /** Terminates the hosted process after its program has exited. Calls in progress fail with `OutcomeUnknown`, and the host restarts both. */
-async function endWith({ code, killer, reason }: Ending): Promise<void> {
+async function exitWithProgram({ code, killer, reason }: Ending): Promise<void> {
   // If a service exits with code 0, assume that it received a termination signal and handled it.
   const signal = killer ?? (code === 0 ? 'SIGTERM' : null)
   if (signal !== null) await endBy(signal, reason)
@@ -280,24 +280,24 @@ async function endWith({ code, killer, reason }: Ending): Promise<void> {
   process.exit(1)
 }
 
-function resultOf(method: string, { status, type, body }: ProgramResponse): Value {
+function parseResult(method: string, { status, type, body }: ProgramResponse): Value {
   if (status >= 200 && status < 300) {
     if (body.length === 0) return undefined
-    const text = inAnswer(method, () => textOf(body, type))
+    const text = withMethodName(method, () => textOf(body, type))
     try {
-      return inAnswer(method, () => fromJson(text))
+      return withMethodName(method, () => fromJson(text))
     } catch (cause) {
       if (!(cause instanceof SyntaxError)) throw cause
       throw new Error(`the program responded to POST /${method} with invalid JSON: ${text.slice(0, 100)}`, { cause })
     }
   }
   const text = new TextDecoder().decode(body)
-  const { detail, title } = /^application\/(problem\+)?json\b/.test(type) ? problemIn(text) : {}
+  const { detail, title } = /^application\/(problem\+)?json\b/.test(type) ? parseProblem(text) : {}
   throw new CallError('ApplicationError', String(detail ?? title ?? (text || `HTTP status ${status}`)))
 }
 
 /** Parses an error body leniently. Some services declare JSON for every response, but send plain text or HTML for errors. */
-function problemIn(text: string): { title?: unknown; detail?: unknown } {
+function parseProblem(text: string): { title?: unknown; detail?: unknown } {
   try {
     return Object(JSON.parse(text))
   } catch {
@@ -306,7 +306,7 @@ function problemIn(text: string): { title?: unknown; detail?: unknown } {
 }
 
 /** Runs `read`, and adds the method's name to the error if the response is rejected. */
-function inAnswer<Result>(method: string, read: () => Result): Result {
+function withMethodName<Result>(method: string, read: () => Result): Result {
   try {
     return read()
   } catch (cause) {
@@ -319,14 +319,14 @@ function inAnswer<Result>(method: string, read: () => Result): Result {
 
 /** Returns `wanted` if that port is free, and any free port otherwise. @param wanted the preferred port, or 0 for no preference */
 async function freePort(wanted: number): Promise<number> {
-  const found = await portAt('127.0.0.1', wanted)
+  const found = await tryPort('127.0.0.1', wanted)
   // Check IPv6 as well, because `localhost` may resolve to either address family.
-  if (found !== null && (await portAt('::1', found)) !== null) return found
+  if (found !== null && (await tryPort('::1', found)) !== null) return found
   return await freePort(0)
 }
 
 /** Returns the port if it can be bound on `host`, or null if it is in use. */
-async function portAt(host: string, wanted: number): Promise<number | null> {
+async function tryPort(host: string, wanted: number): Promise<number | null> {
   const found = await probePort(wanted, host)
   if (typeof found === 'number') return found
   if (wanted === 0) throw found

@@ -21,7 +21,7 @@ export class ReusedConnections {
   /** The idle shared connections, oldest first. */
   readonly #idle: { connection: ServiceConnection; since: number }[] = []
   /** The idle connections that are each dedicated to one client connection. */
-  readonly #ofClients = new Map<AbortSignal, { connection: ServiceConnection; since: number }>()
+  readonly #idleByClient = new Map<AbortSignal, { connection: ServiceConnection; since: number }>()
   readonly #all = new Set<ServiceConnection>()
   readonly #sweep: NodeJS.Timeout
   #isConcurrent = false
@@ -46,7 +46,7 @@ export class ReusedConnections {
   }
 
   /** Called when a response arrives. If a trial connection is idle at that moment, the service can serve connections concurrently. */
-  #onAnswer(): void {
+  #onResponse(): void {
     if (this.#trial === null) return
     this.#isConcurrent = true
     this.#trial = null
@@ -81,8 +81,8 @@ export class ReusedConnections {
    * client's is, as if the client had connected directly.
    */
   #acquireFor(client: AbortSignal): ServiceConnection {
-    const kept = this.#ofClients.get(client)
-    this.#ofClients.delete(client)
+    const kept = this.#idleByClient.get(client)
+    this.#idleByClient.delete(client)
     return kept?.connection ?? this.#openFor(client)
   }
 
@@ -90,12 +90,12 @@ export class ReusedConnections {
     const connection = this.#open({
       free: () => {
         // An adapter may turn one client request into several concurrent requests. Keep only one of their connections.
-        if (this.#ofClients.has(client)) connection.destroy()
-        else this.#ofClients.set(client, { connection, since: performance.now() })
+        if (this.#idleByClient.has(client)) connection.destroy()
+        else this.#idleByClient.set(client, { connection, since: performance.now() })
       },
       closed: () => {
         client.removeEventListener('abort', leave)
-        if (this.#ofClients.get(client)?.connection === connection) this.#ofClients.delete(client)
+        if (this.#idleByClient.get(client)?.connection === connection) this.#idleByClient.delete(client)
       }
     })
     const leave = (): void => connection.destroy(new Error('the client has disconnected'))
@@ -108,7 +108,7 @@ export class ReusedConnections {
   #open(owner: ConnectionOwner = {}): ServiceConnection {
     const connection = new ServiceConnection(this.#connect, {
       ...owner,
-      answers: () => this.#onAnswer(),
+      answers: () => this.#onResponse(),
       closed: () => {
         this.#all.delete(connection)
         owner.closed?.()
@@ -135,7 +135,7 @@ export class ReusedConnections {
   }
 
   #closeIdle(before: number): void {
-    for (const { connection, since } of [...this.#idle, ...this.#ofClients.values()])
+    for (const { connection, since } of [...this.#idle, ...this.#idleByClient.values()])
       if (since < before) connection.destroy()
   }
 }

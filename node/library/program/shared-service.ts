@@ -49,19 +49,19 @@ export function sharedService(Class: ServiceClass, like: readonly number[]): Ser
     }
 
     override async http(step: Handed | Question): Promise<Value> {
-      if (step.step === 'shares') return this.#isOf(step.versions) || (await this.#asksBelow(step.versions))
+      if (step.step === 'shares') return this.#hasSameCode(step.versions) || (await this.#isSharedBelow(step.versions))
       if (OWN_STEPS.has(step.step)) return await super.http(step)
       const { of, ...own } = step
-      if (of !== undefined && !this.#isOf(of)) return await this.#delegate!.http(step)
-      this.#isShared ??= await this.#asksBelow(this.#versions)
+      if (of !== undefined && !this.#hasSameCode(of)) return await this.#delegate!.http(step)
+      this.#isShared ??= await this.#isSharedBelow(this.#versions)
       return await (this.#isShared ? this.#delegate!.http({ ...own, of: this.#versions }) : super.http(own as Step))
     }
 
-    #isOf(versions: readonly number[]): boolean {
+    #hasSameCode(versions: readonly number[]): boolean {
       return versions.some((one) => this.#versions.includes(one))
     }
 
-    async #asksBelow(versions: readonly number[]): Promise<boolean> {
+    async #isSharedBelow(versions: readonly number[]): Promise<boolean> {
       const answer = this.#delegate?.http({ step: 'shares', versions })
       return (await Promise.resolve(answer).catch(() => false)) === true
     }

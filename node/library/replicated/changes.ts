@@ -61,7 +61,7 @@ export async function changedCells<E extends Entry>(
 ): Promise<ChangedCells<E>> {
   const { prefix = '', after } = query
   const members = port.members()
-  const known = positionsIn(after, prefix, members)
+  const known = decodePositions(after, prefix, members)
   const limit = Math.min(most, Math.max(1, Math.floor(MAX_CHANGES / members.length)))
   const asked = port.askNews({ prefix, after: known, limit })
   const heard: (News | undefined)[] = []
@@ -77,11 +77,15 @@ export async function changedCells<E extends Entry>(
       })
     // The reader now lists all keys, and may miss a value that has reached only one member. So positions that are still valid
     // are not advanced.
-    return { cells: undefined, more: false, after: textOf(prefix, { ...known, ...positionsOf(heard.filter(isNew)) }) }
+    return {
+      cells: undefined,
+      more: false,
+      after: encodePositions(prefix, { ...known, ...positionsOf(heard.filter(isNew)) })
+    }
   }
   // Take this snapshot now, because members that respond later may have changes that this call does not examine.
   const others = heard.filter(isNew)
-  const cells = await entriesOf(news, known, port)
+  const cells = await fetchAgreedEntries(news, known, port)
   // The response is too large. It cannot be truncated, because a position covers a member's whole response, so ask again for
   // fewer keys.
   if (limit > 1 && cells.length > 1 && serialize(cells).length > MAX_BYTES)
@@ -89,14 +93,14 @@ export async function changedCells<E extends Entry>(
   const more = news.some((one) => one.more)
   // Once the reader has seen every agreed change, it can also take positions in the logs that are new to it.
   const reached = more ? news : [...news, ...others]
-  return { cells, more, after: textOf(prefix, { ...known, ...positionsOf(reached) }) }
+  return { cells, more, after: encodePositions(prefix, { ...known, ...positionsOf(reached) }) }
 }
 
 /**
  * Returns the agreed entries for the keys that the members reported. It omits entries that the reader has already seen through
  * another member.
  */
-async function entriesOf<E extends Entry>(
+async function fetchAgreedEntries<E extends Entry>(
   news: readonly KnownNews[],
   known: Positions,
   port: ChangesPort<E>
@@ -135,10 +139,10 @@ const positionsOf = (news: readonly News[]): Positions =>
   Object.fromEntries(news.flatMap(({ peer, log }) => (log === null ? [] : [[peer, log]])))
 
 /** Encodes the positions. The prefix is included because the positions are valid only for keys with that prefix. */
-const textOf = (prefix: string, positions: Positions): string =>
+const encodePositions = (prefix: string, positions: Positions): string =>
   Buffer.from(JSON.stringify([prefix, positions])).toString('base64url')
 
-function positionsIn(text: string | undefined, prefix: string, members: readonly string[]): Positions {
+function decodePositions(text: string | undefined, prefix: string, members: readonly string[]): Positions {
   if (typeof text !== 'string' || text.length > MAX_POSITION_LENGTH) return {}
   try {
     const [known, positions] = JSON.parse(Buffer.from(text, 'base64url').toString())

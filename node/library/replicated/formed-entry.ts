@@ -49,7 +49,7 @@ function converted(form: Form, which: 'from' | 'to', value: Value, last?: Value)
   return result
 }
 
-/** Returns the values of the form `older` that the slot has not yet incorporated. @param history the result of `historyOf` for that form */
+/** Returns the values of the form `older` that the slot has not yet incorporated. @param history the result of `replayHistory` for that form */
 function missedBy(slot: Slot, older: string, history: Value[], { forms, passed }: FormedEntry): Value[] {
   return [
     ...(slot.passed ?? []),
@@ -62,10 +62,10 @@ function missedBy(slot: Slot, older: string, history: Value[], { forms, passed }
  * Returns the values that a key has had in a form, from the value in its slot up to the current value. Returns undefined if the
  * form cannot read the entry.
  */
-function historyOf(entry: FormedEntry, form: Form): Value[] | undefined {
+function replayHistory(entry: FormedEntry, form: Form): Value[] | undefined {
   const slot = entry.forms[keyOf(form)]
   if (slot?.stamp === entry.stamp) return [slot.value]
-  const older = form.older && historyOf(entry, form.older.form)
+  const older = form.older && replayHistory(entry, form.older.form)
   if (older === undefined) return undefined
   if (slot === undefined) return [converted(form, 'from', older.at(-1))]
   const history = [slot.value]
@@ -83,7 +83,7 @@ function historyOf(entry: FormedEntry, form: Form): Value[] | undefined {
 
 /** Returns an entry's value in the given form, or undefined if the key has no value. */
 export function valueIn<State>(entry: FormedEntry, form: Form<State>): State | undefined {
-  const history = historyOf(entry, form)
+  const history = replayHistory(entry, form)
   if (history !== undefined) return history.at(-1) as State | undefined
   const slots = Object.values(entry.forms)
   // The group may agree on an entry without slots, to override a first write that reached only a minority.
@@ -98,19 +98,19 @@ export function valueIn<State>(entry: FormedEntry, form: Form<State>): State | u
 }
 
 /** Builds the slots for a form and for all earlier forms. */
-function slotsOf(value: Value, stamp: Ballot, form: Form): Slots {
+function buildSlots(value: Value, stamp: Ballot, form: Form): Slots {
   if (form.older === undefined) return { [keyOf(form)]: { stamp, value } }
   const slot = { stamp, value, older: keyOf(form.older.form) }
-  return { [keyOf(form)]: slot, ...earlierSlotsOf(converted(form, 'to', value), stamp, form.older.form) }
+  return { [keyOf(form)]: slot, ...buildEarlierSlots(converted(form, 'to', value), stamp, form.older.form) }
 }
 
 /**
- * Like `slotsOf`, but records a conversion error instead of throwing it. The versions of much older forms may be retired, so a
+ * Like `buildSlots`, but records a conversion error instead of throwing it. The versions of much older forms may be retired, so a
  * value that they cannot represent must not make the change fail.
  */
-function earlierSlotsOf(value: Value, stamp: Ballot, form: Form): Slots {
+function buildEarlierSlots(value: Value, stamp: Ballot, form: Form): Slots {
   try {
-    return slotsOf(value, stamp, form)
+    return buildSlots(value, stamp, form)
   } catch (error) {
     return { [keyOf(form)]: { stamp, value, older: keyOf(form.older!.form), failure: String(error).slice(0, 300) } }
   }
@@ -118,7 +118,7 @@ function earlierSlotsOf(value: Value, stamp: Ballot, form: Form): Slots {
 
 /** Returns the slots that an entry has after a change. */
 export function slotsAfter(value: Value, stamp: Ballot, form: Form, found: FormedEntry | null): Slots {
-  const written = slotsOf(value, stamp, form)
+  const written = buildSlots(value, stamp, form)
   if (found === null || value === undefined) return written
   const lineage = new Map(lineageOf(form).map((one) => [keyOf(one), one]))
   const slots: Slots = {}
@@ -126,7 +126,7 @@ export function slotsAfter(value: Value, stamp: Ballot, form: Form, found: Forme
     if (lineage.has(key) || slot.value === undefined) continue
     const older = slot.older ?? String(Number(key) - 1)
     const olderForm = lineage.get(older)
-    const history = olderForm && historyOf(found, olderForm)
+    const history = olderForm && replayHistory(found, olderForm)
     const passed = history && thinned(missedBy(slot, older, history, found), written[older]?.value)
     slots[key] = passed === undefined || passed.length === 0 ? slot : { ...slot, passed }
   }
@@ -142,5 +142,5 @@ export function withAllForms<E extends FormedEntry>(entry: E, form: Form): E {
   const oldest = lineageOf(form).find((one) => entry.forms[keyOf(one)]?.stamp === entry.stamp)
   const slot = oldest && entry.forms[keyOf(oldest)]
   if (slot === undefined || slot.failure !== undefined) return entry
-  return { ...entry, forms: { ...entry.forms, ...earlierSlotsOf(slot.value, entry.stamp, oldest!) } }
+  return { ...entry, forms: { ...entry.forms, ...buildEarlierSlots(slot.value, entry.stamp, oldest!) } }
 }

@@ -154,7 +154,7 @@ export class Member<E extends Entry> {
   #raising: Promise<void> | undefined
   #attempts = 0
   /** The reason why this member does not vote yet. */
-  #waits = 'it has just started'
+  #notVotingReason = 'it has just started'
   /** Rows with ballots below this one contain no data that can expire. */
   #tidied: Ballot = NO_BALLOT
   readonly #arrivals: Arrivals
@@ -249,7 +249,7 @@ export class Member<E extends Entry> {
         this.#acceptor.refuse(write.ballot)
         return DONE
       case 'bound':
-        this.#keep({ [write.peer]: write.ballot })
+        this.#storeBounds({ [write.peer]: write.ballot })
         return DONE
       case 'reserve':
         if (write.ballot > this.#cells.reserved) this.#cells.reserve(write.ballot)
@@ -262,7 +262,7 @@ export class Member<E extends Entry> {
         for (const cell of write.cells) this.#tidyCell(cell)
         return DONE
       case 'enter':
-        this.#keep(write.bounds)
+        this.#storeBounds(write.bounds)
         this.#cells.enter(write.stage)
         return DONE
     }
@@ -280,7 +280,7 @@ export class Member<E extends Entry> {
     try {
       await this.#join()
     } catch (error) {
-      this.#waits = (error as Error).message
+      this.#notVotingReason = (error as Error).message
       throw error
     }
   }
@@ -308,7 +308,7 @@ export class Member<E extends Entry> {
     const needed = members.length - majority + 1
     if (others.length > 0 && helpers.length >= needed) {
       const since = isNewest ? horizonOf(reserved) : NO_BALLOT
-      await this.#fill(helpers, needed, since, higher(told, reserved))
+      await this.#recover(helpers, needed, since, higher(told, reserved))
     } else if (isNewest) {
       const copies = withState.length
       // Wait for a second attempt, because a member that is merely slow may be the only one that knows of a higher bound.
@@ -324,7 +324,7 @@ export class Member<E extends Entry> {
         throw unavailable(
           `this member has no state and cannot reach ${silent.join(', ')}, which may have some; start the missing members, or, only if the group never had any state, sign a roster without them (upstart roster --members)`
         )
-      if (!isNew || silent.length > 0 || !(await this.#found(standings)))
+      if (!isNew || silent.length > 0 || !(await this.#foundGroup(standings)))
         throw unavailable(
           isFirstStart
             ? 'all members are new and are still forming the group'
@@ -372,7 +372,7 @@ export class Member<E extends Entry> {
    * Founds a new group once all of its members are new (E5). Each member first records the stage `founding`, and joins only
    * when all have recorded it. An empty member that sees a joined member therefore knows that it has lost its state.
    */
-  async #found(others: readonly Standing[]): Promise<boolean> {
+  async #foundGroup(others: readonly Standing[]): Promise<boolean> {
     const isBegun = others.some(({ stage }) => stage === 'joined')
     if (this.#cells.stage === 'empty') {
       if (isBegun) return false
@@ -383,7 +383,7 @@ export class Member<E extends Entry> {
     return true
   }
 
-  async #fill(
+  async #recover(
     helpers: { peer: string; bounds: Bounds }[],
     needed: number,
     since: Ballot,
@@ -431,7 +431,7 @@ export class Member<E extends Entry> {
     this.#bound = higher(this.#bound, ballot)
   }
 
-  #keep(bounds: Bounds): void {
+  #storeBounds(bounds: Bounds): void {
     const { [this.#port.peer]: _, ...others } = bounds
     if (Object.entries(others).some(([peer, ballot]) => ballot > (this.#cells.bounds[peer] ?? NO_BALLOT)))
       this.#cells.keep(merged(this.#cells.bounds, others))
@@ -443,7 +443,8 @@ export class Member<E extends Entry> {
    * it has caught up.
    */
   #mustVote(): void {
-    if (!this.#votes) throw new CallError('NotCommitted', `${this.#port.peer} does not vote yet: ${this.#waits}`)
+    if (!this.#votes)
+      throw new CallError('NotCommitted', `${this.#port.peer} does not vote yet: ${this.#notVotingReason}`)
   }
 }
 

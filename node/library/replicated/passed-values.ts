@@ -31,9 +31,9 @@ export function thinned(values: Value[], present: Value): Value[] {
   if (fits(values)) return values
   const [first, ...later] = values
   // The parts of the first value that are present in every value kept so far.
-  const intact = partsOf(first)
+  const intact = listParts(first)
   const lacksMore = (value: Value): boolean => {
-    const [parts, { size }] = [partsOf(value), intact]
+    const [parts, { size }] = [listParts(value), intact]
     for (const part of intact) if (!parts.has(part)) intact.delete(part)
     return intact.size < size
   }
@@ -49,7 +49,7 @@ export function thinned(values: Value[], present: Value): Value[] {
  * Returns a signature for each field and element of a value. Array elements are listed both with and without their index,
  * because a conversion may match them either way.
  */
-function partsOf(value: Value): Set<string> {
+function listParts(value: Value): Set<string> {
   const parts = new Set<string>()
   const counts = new Map<string, number>()
   const add = (part: string): void => {

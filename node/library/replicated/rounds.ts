@@ -2,7 +2,7 @@
 
 export const IDLE_MS = 60_000
 const FIRST_RETRY_MS = 100
-const LOOK_MS = 1_000
+const POLL_MS = 1_000
 
 /**
  * Runs a task right after `start`, then once a minute, or sooner when it is due. A failed run is retried with exponential
@@ -31,7 +31,7 @@ export class Rounds {
 
   /** Schedules the first run. It is deferred because an object cannot make calls while it is starting. */
   start(): void {
-    this.#again(0, FIRST_RETRY_MS)
+    this.#schedule(0, FIRST_RETRY_MS)
   }
 
   stop(): void {
@@ -41,18 +41,18 @@ export class Rounds {
 
   #run(retryMs: number): void {
     this.#work().then(
-      () => this.#again(IDLE_MS, FIRST_RETRY_MS),
+      () => this.#schedule(IDLE_MS, FIRST_RETRY_MS),
       (error) => {
         if (!this.#stopped) this.#onFailure(error, retryMs)
-        this.#again(retryMs, Math.min(retryMs * 2, this.#maxRetryMs()))
+        this.#schedule(retryMs, Math.min(retryMs * 2, this.#maxRetryMs()))
       }
     )
   }
 
-  #again(ms: number, retryMs: number): void {
+  #schedule(ms: number, retryMs: number): void {
     if (this.#stopped) return
-    const next = () => (ms <= LOOK_MS || this.#isDue() ? this.#run(retryMs) : this.#again(ms - LOOK_MS, retryMs))
-    this.#timer = setTimeout(next, Math.min(ms, LOOK_MS))
+    const next = () => (ms <= POLL_MS || this.#isDue() ? this.#run(retryMs) : this.#schedule(ms - POLL_MS, retryMs))
+    this.#timer = setTimeout(next, Math.min(ms, POLL_MS))
     this.#timer.unref()
   }
 }
