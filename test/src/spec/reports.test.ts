@@ -104,7 +104,7 @@ describe('remedies (SPEC Q6)', () => {
     const setup = setupOf(times['minutes are passed on as seconds, and the specification has no time']!)
     const put = callStep({ side: 'old', method: 'put', args: ['a', 'one', 10] })
     const found = await judge(setup, [UPGRADE, put, { do: 'elapse', ms: 60_000 }, { ...getOld, args: ['a'] }])
-    assert.match(found!.remedy!, /name "durations"/)
+    assert.match(found!.remedy!, /"durations".*"elapse"/)
   })
 })
 
@@ -113,7 +113,7 @@ describe('names of exceptions in a specification without "errors" (SPEC Q6)', ()
 
   it('count where version 1 throws that of the model', async () => {
     const found = await afterUpgrade(specOf(named), named, renamed, [set])
-    assert.equal(found?.text, 'get()@1 throws Unknown: atlas, must throw NotFound: atlas')
+    assert.equal(found?.text, 'get()@1 throws Unknown: atlas, but must throw NotFound: atlas')
     assert.match(found.remedy!, /errors: 'any'/)
     assert.equal(await afterUpgrade(specOf(named), named, throwing('NotFound: the atlas')), undefined)
     assert.equal(await afterUpgrade(specOf(named, { errors: 'any' }), named, renamed), undefined)
