@@ -1,4 +1,4 @@
-/** The common part of the HTTP servers (SPEC W3, W11): which requests they accept, and the form of errors. */
+/** The Fastify setup that the dashboard and gateway servers share: origin checks, timeouts and error responses (SPEC W3, W11). */
 import { type FastifyInstance, type FastifyReply, type FastifyRequest, fastify } from 'fastify'
 import type { Logger } from 'pino'
 import type { Place } from '../config/http-address.ts'
@@ -7,16 +7,16 @@ import { originProblem } from './request-origin.ts'
 
 export interface ApplicationInit {
   place: Place
-  /** The flag that configured it. */
+  /** The command-line flag that configures the server. */
   flag: 'http' | 'gateway'
   log: Logger
-  /** From the first byte of a connection to the end of the headers of a request, ms. */
+  /** The time limit from the first byte of a connection to the end of the request headers, in milliseconds. */
   headersMs: number
-  /** To the last byte of the body, ms; 0: the handler sets the limit. */
+  /** The time limit for receiving a whole request, in milliseconds, or 0 if the handler enforces its own limit. */
   requestMs: number
 }
 
-/** Replaces fastify's compiler of schemas, which these servers do not use and which is slow to load. */
+/** Replaces Fastify's schema compiler, which is slow to load and which these servers do not use. */
 const NO_SCHEMAS = () => () => {
   throw new Error('there are no schemas here')
 }
@@ -24,11 +24,11 @@ const NO_SCHEMAS = () => () => {
 export function createApplication({ place, flag, log, headersMs, requestMs }: ApplicationInit): FastifyInstance {
   const answerError = (error: Error, request: FastifyRequest, reply: FastifyReply): void => {
     const problem = problemOf(error)
-    // A client that disconnects is no failure.
+    // Do not log an error if the client has disconnected.
     if (problem === INTERNAL_ERROR && !reply.raw.destroyed)
       log.error({ error, url: request.url }, 'a request could not be answered')
     const { connection, ...headers } = headersOf(problem)
-    // Fastify would add a charset to a string, which this content type does not have.
+    // Send a buffer. For a string, Fastify would add a charset parameter, which this content type does not allow.
     reply
       .code(problem.status)
       .headers(request.raw.complete ? headers : { ...headers, connection })
@@ -45,13 +45,13 @@ export function createApplication({ place, flag, log, headersMs, requestMs }: Ap
     const problem = originProblem(raw, place, flag)
     if (problem !== undefined) throw new HttpError(problem)
   })
-  // Handlers read bodies as streams, with limits of their own.
+  // Disable body parsing, because handlers read bodies as streams and enforce their own limits.
   app.removeAllContentTypeParsers()
   app.addContentTypeParser('*', async () => undefined)
   return app
 }
 
-/** Adds a path with one method. Other methods get 405 and the right one. */
+/** Registers a route for one HTTP method. Other methods get a 405 response that names the allowed method. */
 export function route(
   app: FastifyInstance,
   method: 'GET' | 'POST',

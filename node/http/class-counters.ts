@@ -1,15 +1,15 @@
-/** Counters that classes declare (SPEC W20), summed since the start of the peer. */
+/** Accumulates the custom counters that classes declare, and exports them as metrics (SPEC W20). They reset when the peer restarts. */
 import { BoundedCounts, type Count } from '../../src/versions/class-metrics.ts'
 
-/** BoxOffice → box_office */
+/** Converts to snake case, for example `BoxOffice` to `box_office`. */
 const words = (name: string): string => name.replaceAll(/(?<=[a-z0-9])(?=[A-Z])/g, '_').toLowerCase()
 
-/** Class and name of a counter → its name at `/metrics`. */
+/** Returns the name under which a class's counter appears at `/metrics`. */
 export const metricName = (className: string, name: string): string =>
   `app_${words(className)}_${name.replace(/_total$/, '')}_total`
 
 export class ClassCounters {
-  /** By class. All its versions share the bound on series. */
+  /** The counters of each class. All versions of a class share one limit on the number of series. */
   readonly #classes = new Map<string, BoundedCounts>()
 
   add(object: string, className: string, version: number, counts: readonly Count[]): void {
@@ -18,17 +18,17 @@ export class ClassCounters {
     for (const one of counts) sums.add({ ...one, source: { object, version: String(version) } })
   }
 
-  /** In the text format of Prometheus. */
+  /** Renders the counters in the Prometheus text format. */
   async text(): Promise<string> {
     const all = [...this.#classes].flatMap(([className, { sums }]) =>
       sums.map((one) => ({ ...one, name: metricName(className, one.name), labels: { ...one.source, ...one.labels } }))
     )
     if (all.length === 0) return ''
-    // Metrics of the peer itself have loaded it.
+    // This import is cheap, because the peer's own metrics have already loaded the library.
     const { Counter, Registry } = await import('prom-client')
     const registry = new Registry()
     for (const [name, some] of Map.groupBy(all, (one) => one.name)) {
-      // Versions of a class may give a counter other labels.
+      // Different versions of a class may use different labels for the same counter.
       const labelNames = [...new Set(some.flatMap(({ labels }) => Object.keys(labels)))]
       const counter = new Counter({ name, help: some.at(-1)!.help, labelNames, registers: [registry] })
       for (const { labels, by } of some) counter.inc(labels, by)

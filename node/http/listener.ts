@@ -1,6 +1,6 @@
 /**
- * The port of a peer's HTTP server (SPEC W). The server itself is loaded with the first connection, so that a peer without
- * connections does not spend memory on it.
+ * Opens the port of a peer's HTTP server (SPEC W). The server itself is loaded on the first connection, to save memory on peers
+ * that never get any.
  */
 import { type AddressInfo, connect, createServer, type Server, type ServerOpts } from 'node:net'
 import type { Logger } from 'pino'
@@ -13,9 +13,9 @@ import type { ObservedPeer } from './readiness.ts'
 import type { HttpServer, ServerLimits } from './server.ts'
 
 export interface Listener {
-  /** URL for a browser, or `unix:` and the path of the socket. */
+  /** The URL for a browser, or `unix:` followed by the socket path. */
   readonly url: string
-  /** The IP address that it is bound to. A Unix socket has none. */
+  /** The IP address that the listener is bound to, or undefined for a Unix socket. */
   readonly address?: string | undefined
   close(): Promise<void>
 }
@@ -29,7 +29,7 @@ export async function listen(
 ): Promise<Listener> {
   let loading: Promise<HttpServer> | undefined
   const listener = createServer((socket) => {
-    // Until the server has the connection and handles its errors.
+    // Handle errors until the HTTP server takes over the connection.
     socket.on('error', () => socket.destroy())
     loading ??= import('./server.ts').then((module) => module.createHttpServer(place, peer, log, limits))
     loading.then(
@@ -37,7 +37,7 @@ export async function listen(
       (error: unknown) => {
         log.error({ error }, 'the HTTP server could not be loaded')
         socket.destroy()
-        // At the limit on open files. The next connection tries again.
+        // The process may have run out of file descriptors, so let the next connection try again.
         loading = undefined
       }
     )
@@ -49,9 +49,9 @@ export async function listen(
     url: urlOf(listener, place),
     address: 'path' in place ? undefined : (listener.address() as AddressInfo).address,
     async close() {
-      // A connection accepted while the server closes would keep it open.
+      // Close the listeners first, because a connection accepted during shutdown would keep the server open.
       for (const one of [listener, ...others]) one.close()
-      // A failure to load is logged with its connection.
+      // A failure to load the server has already been logged.
       await loading?.then(
         (server) => server.close(),
         () => undefined
@@ -60,18 +60,18 @@ export async function listen(
   }
 }
 
-/** Whether a listener failed because the host lacks its address, or cannot resolve its name. Both may come late at a boot. */
+/** Returns true if listening failed because the host lacks the address or cannot resolve the name. Both can be temporary during boot. */
 export const isAddressMissing = ({ cause }: Refusal): boolean =>
   hasCode(cause, 'EADDRNOTAVAIL', 'ENOTFOUND', 'EAI_AGAIN')
 
-/** Connections that wait while this process is busy. Where there are more, the system lets a client try again after a second. */
+/** The size of the accept queue. If it overflows, clients have to wait a second for their connection attempt to be retransmitted. */
 const BACKLOG = 4096
 
 type Fields = Server & Required<ServerOpts>
 
 /**
- * Has a server listen. `localhost` has an address of each family, and clients use either.
- * @returns further servers that give it their connections, to be closed with it
+ * Makes a server listen. For `localhost` it listens on both IPv4 and IPv6, because clients may use either.
+ * @returns additional servers that pass their connections to `server`, and must be closed with it
  * @throws Refusal AddressInUse, Usage
  */
 export async function openPort(server: Server, place: Place, flag = 'http'): Promise<Server[]> {
@@ -81,7 +81,7 @@ export async function openPort(server: Server, place: Place, flag = 'http'): Pro
     return []
   }
   await listenAt(server, { ...place, host: '127.0.0.1' }, flag)
-  // Its connections have the same properties, which node keeps as fields.
+  // Give the IPv6 server the same socket options. Node stores them as fields of the server.
   const { allowHalfOpen, noDelay, keepAlive, keepAliveInitialDelay: seconds, highWaterMark } = server as Fields
   const other = createServer({
     ...{ allowHalfOpen, noDelay, keepAlive, highWaterMark },
@@ -92,7 +92,7 @@ export async function openPort(server: Server, place: Place, flag = 'http'): Pro
     await listenAt(other, { host: '::1', port: (server.address() as AddressInfo).port }, flag)
   } catch (error) {
     const { code } = (error as Refusal).cause as NodeJS.ErrnoException
-    // A system without this family.
+    // The system does not support IPv6.
     if (code === 'EADDRNOTAVAIL' || code === 'EAFNOSUPPORT') return []
     await new Promise((resolve) => server.close(resolve))
     throw error
@@ -117,7 +117,7 @@ async function listenAt(server: Server, place: Place, flag: string): Promise<voi
   })
 }
 
-/** Removes the socket file of a killed process. One that a process still serves stays. */
+/** Removes a socket file that a killed process left behind. A socket that is still in use is left alone. */
 async function removeStaleSocket(path: string): Promise<void> {
   const isStale = await new Promise<boolean>((resolve) => {
     const trial = connect(path)

@@ -1,16 +1,16 @@
-/** The status of the peer as Prometheus metrics (SPEC W9). */
+/** Exports the status of the peer as Prometheus metrics (SPEC W9). */
 import { Counter, collectDefaultMetrics, Gauge, type Metric, Registry } from 'prom-client'
 import { DURATION_BOUNDS_MS, type ServedCount } from '../operator/served-counts.ts'
 import type { Status, VersionHealth } from '../operator/status.ts'
 
 type Labels = Record<string, string | number>
-/** `suffix`: the part of a histogram that the value belongs to. */
+/** One sample of a metric. `suffix` identifies the part of a histogram that the sample belongs to. */
 type Reading = [labels: Labels, value: number, suffix?: '_bucket' | '_sum' | '_count']
 
 export interface Figure {
-  /** Ends in `_total` if the value only grows. */
+  /** The metric name. It ends in `_total` if the metric is a counter. */
   name: string
-  /** What it says, for the text format and for docs/signals.md. */
+  /** The description, which appears both in the metrics output and in docs/signals.md. */
   help: string
   labels: string[]
   isHistogram?: true
@@ -22,7 +22,7 @@ const ofObjects =
   (status: Status): Reading[] =>
     Object.entries(status.objects).flatMap(([name, object]) => read(object, name))
 
-/** Figures of each version that a known peer runs. */
+/** Builds a reader that yields samples for each version that a known peer runs. */
 const ofVersions =
   (read: (health: VersionHealth) => Reading[]) =>
   ({ health = [] }: Status): Reading[] =>
@@ -246,7 +246,7 @@ export const FIGURES: readonly Figure[] = [
   }
 ]
 
-/** A histogram whose buckets are already counted. The one of prom-client accepts only single observations. */
+/** A histogram whose buckets are already counted. The prom-client histogram accepts only individual observations. */
 class CountedHistogram {
   readonly name: string
   readonly help: string
@@ -274,7 +274,7 @@ export class Metrics {
   readonly #figures: { read: Figure['read']; metric: Counter | Gauge | CountedHistogram }[]
 
   constructor() {
-    // Sampling the event loop more often than every 50 ms would cost an idle peer processor time.
+    // Sampling the event loop more often than every 50 ms would waste CPU time on an idle peer.
     collectDefaultMetrics({ register: this.#registry, eventLoopMonitoringPrecision: 50 })
     this.#figures = FIGURES.map(({ name, help, labels: labelNames, isHistogram, read }) => {
       if (isHistogram) return { read, metric: new CountedHistogram(name, help, this.#registry) }
@@ -285,7 +285,7 @@ export class Metrics {
 
   async text(status: Status): Promise<{ type: string; text: string }> {
     for (const { read, metric } of this.#figures) {
-      // The status has the totals since the start.
+      // Reset the metric first, because the status contains totals since startup rather than increments.
       metric.reset()
       if (metric instanceof CountedHistogram) metric.readings = read(status)
       else for (const [labels, value] of read(status)) metric.inc(labels, value)

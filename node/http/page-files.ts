@@ -1,4 +1,4 @@
-/** The files of the page: built with the package, or in a checkout built from the sources at the first request. */
+/** Provides the dashboard's static files. They are prebuilt in the package. In a source checkout they are built on the first request. */
 import { readdir, readFile } from 'node:fs/promises'
 import { extname, join } from 'node:path'
 
@@ -31,7 +31,7 @@ async function filesOf(directory: string): Promise<Map<string, Uint8Array>> {
   return new Map(await Promise.all(names.map(async (name) => [name, await readFile(join(directory, name))] as const)))
 }
 
-/** Name → contents. The script includes all libraries. */
+/** Builds the dashboard, and returns the contents of each file by name. All libraries are bundled into the script. */
 export async function buildPage(): Promise<Map<string, Uint8Array>> {
   const { build } = await import('esbuild')
   const { outputFiles } = await build({

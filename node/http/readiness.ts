@@ -1,4 +1,4 @@
-/** The running peer as its HTTP server sees it, and whether it is ready for calls (SPEC W7). */
+/** Defines the view of the peer that its HTTP server uses, and the readiness check (SPEC W7). */
 import type { Peer } from '../../src/overlay/peer.ts'
 import type { Libp2pMetrics } from '../network/libp2p-metrics.ts'
 import type { PendingSubmissions } from '../operator/pending-submissions.ts'
@@ -11,15 +11,15 @@ export interface ObservedPeer {
   readonly timeline: RolloutTimeline
   readonly injection: PendingSubmissions
   readonly metering: Libp2pMetrics | undefined
-  /** What classes have counted; undefined if none of them counts. */
+  /** Returns the custom counters of classes, or undefined if no class has used any. */
   counters?(): ClassCounters | undefined
-  /** Why the peer has not joined its fleet yet; undefined if it has, or is the first peer. */
+  /** Returns the reason why the peer is not taking part in its fleet, or undefined if it is. */
   outside(): string | undefined
   status(): Status
   injectRoot(bytes: Uint8Array): Promise<string>
 }
 
-/** Why probes and load balancers should not send calls to the peer; undefined if they may. */
+/** Returns the reason why load balancers should not send calls to the peer, or undefined if it is ready. */
 export function unreadiness({ core, outside }: Pick<ObservedPeer, 'core' | 'outside'>): string | undefined {
   if (core.isAway) return `this peer takes no part in its fleet: ${core.leaving}`
   const obstacle = outside()

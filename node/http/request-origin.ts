@@ -1,4 +1,4 @@
-/** Which requests and how many connections the HTTP servers accept (SPEC W2, W3). */
+/** Origin checks and connection limits for the HTTP servers (SPEC W2, W3). */
 import type { IncomingHttpHeaders, IncomingMessage, Server, ServerResponse } from 'node:http'
 import { isIP, type Socket } from 'node:net'
 import type { Place } from '../config/http-address.ts'
@@ -6,8 +6,8 @@ import type { Problem } from '../http1/problem.ts'
 import { type SlotHolder, SlotPool } from '../network/slot-pool.ts'
 
 /**
- * Refuses requests that a browser sends for a page of another site. After DNS rebinding the name of such a page leads here, but
- * the header `host` has a foreign name; otherwise the header `origin` has one (SPEC W3).
+ * Refuses requests that a browser sends on behalf of another site (SPEC W3). A DNS rebinding attack shows up as a foreign name
+ * in the `host` header, and an ordinary cross-site request as a foreign `origin` header.
  */
 export function originProblem(
   { headers }: Pick<IncomingMessage, 'headers'>,
@@ -25,7 +25,7 @@ export function originProblem(
     const detail = `this listener has no name "${name.slice(0, 100)}"; use its address, or give the name with --${given}`
     return { status: 421, title: 'Usage', detail }
   }
-  // Behind a proxy the service itself decides which pages may use it (SPEC Y8).
+  // For `--proxy` listeners, the service itself decides which origins may use it (SPEC Y8).
   if (flag === 'proxy' || isOwnPage(headers)) return undefined
   return {
     status: 403,
@@ -35,8 +35,8 @@ export function originProblem(
 }
 
 /**
- * A proxy in front of the peer may use `https` and another name. So the browser's own verdict in `sec-fetch-site` counts, which
- * no page can change. Older browsers send only `origin`.
+ * Returns true for a same-origin request. A reverse proxy may change the scheme and the host name, so this prefers
+ * `sec-fetch-site`, which web pages cannot forge. Older browsers send only `origin`.
  */
 function isOwnPage({ host = '', origin, 'sec-fetch-site': site }: IncomingHttpHeaders): boolean {
   if (origin === undefined) return true
@@ -45,9 +45,9 @@ function isOwnPage({ host = '', origin, 'sec-fetch-site': site }: IncomingHttpHe
 }
 
 /**
- * Limits the connections of a server. When all are in use, a new one evicts the latest connection without a running request
- * (SPEC N20). A connection without any transfer is closed after `idleMs`, unless its client waits for the answer to a whole request: a
- * call has a time limit of its own.
+ * Limits a server's connections. At the limit, a new connection evicts a connection that has no running request (SPEC N20). A
+ * silent connection is closed after `idleMs`, unless its client is waiting for a response, because calls have their own
+ * timeouts.
  */
 export function limitConnections(server: Server, most: number, idleMs = 300_000): void {
   server.setTimeout(idleMs)

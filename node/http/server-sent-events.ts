@@ -1,4 +1,7 @@
-/** Server-sent events for the page (SPEC W8). All pages get the same text, and slow ones skip versions of it. */
+/**
+ * Streams the status to dashboards as server-sent events (SPEC W8). All subscribers get the same updates, and slow subscribers
+ * skip some.
+ */
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Peer } from '../../src/overlay/peer.ts'
 import { sendProblem } from '../http1/problem.ts'
@@ -7,25 +10,26 @@ import type { Status } from '../operator/status.ts'
 import type { ObservedPeer } from './readiness.ts'
 
 const MAX_SUBSCRIBERS = 32
-/** Making the status takes at most 1/50 of a processor, however large the fleet is. */
+/** The pause between updates is at least this many times the time that an update took. That caps CPU use at 2% for any fleet size. */
 const PAUSE_FACTOR = 50
 const HEARTBEAT_MS = 15_000
 
 export interface EventsLimits {
-  /** Shortest time between two events, ms. @default 1000 */
+  /** The minimum time between two updates, in milliseconds. @default 1000 */
   intervalMs?: number
-  /** A page that has not read its events for this time is disconnected, ms. It reconnects by itself. @default 30000 */
+  /** A subscriber that reads nothing for this many milliseconds is disconnected. It reconnects by itself. @default 30000 */
   timeoutMs?: number
 }
 
 interface Subscriber {
   response: ServerResponse
-  /** Start of the time in which the page has not read its events; undefined if it has read all. */
+  /** When the subscriber stopped keeping up, or undefined if it is keeping up. */
   blockedSince: number | undefined
-  /** It has missed events, so its history may be outdated. */
+  /** Whether the subscriber has missed events, in which case its history must be resent. */
   missed: boolean
 }
 
+/** Publishes changes to all subscribers. The status is polled only while there is at least one subscriber. */
 export class Events {
   readonly #peer: ObservedPeer
   readonly #intervalMs: number
@@ -60,7 +64,7 @@ export class Events {
     })
     response.once('close', () => this.#remove(subscriber))
     const { core, timeline } = this.#peer
-    // Before the other events, since making the status also updates the timeline.
+    // Get the status first, because doing so also updates the timeline.
     const status = this.#peer.status()
     const before = [event('course', timeline.samples), event('history', historyOf(core)), this.#schedule(status)]
     send(subscriber, `retry: 2000\n\n${before.join('')}${event('status', status)}`)
@@ -88,7 +92,7 @@ export class Events {
         subscriber.missed = false
         if (events !== '') send(subscriber, events)
       } else {
-        // The next status has everything.
+        // Skip this update. The next status event is complete in itself.
         subscriber.missed = true
         if (begun - subscriber.blockedSince > this.#timeoutMs) subscriber.response.destroy()
       }
@@ -101,7 +105,7 @@ export class Events {
     return event('schedule', status.rollouts ?? [])
   }
 
-  /** Events for what has changed; empty if nothing has. */
+  /** Returns the events for whatever has changed, or an empty string if there is nothing to send. */
   #changes(now: number): string {
     const { core } = this.#peer
     const { at, upMs, sent, ...status } = this.#peer.status()
@@ -127,7 +131,7 @@ function send(subscriber: Subscriber, text: string): void {
 
 const event = (name: string, value: unknown): string => `event: ${name}\ndata: ${JSON.stringify(value)}\n\n`
 
-/** Changes with the history. */
+/** Returns a key that changes whenever the history changes. */
 const historyKeyOf = ({ log, statements, roots, history: chronicle }: Peer): string =>
   [log.head.hash, log.fork.length, statements.digest, roots.trust.root.hash, chronicle.upgrades.at(-1)?.endedAt].join(
     ' '

@@ -1,4 +1,4 @@
-/** The HTTP server of a peer (SPEC W): its page, its JSON, its metrics and its probes. Loaded with the first connection. */
+/** A peer's HTTP server, with the dashboard, the JSON API, metrics and health probes (SPEC W). It is loaded on the first connection. */
 import type { Socket } from 'node:net'
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify'
 import type { Logger } from 'pino'
@@ -15,11 +15,11 @@ import { Events } from './server-sent-events.ts'
 import { uploadHandler } from './upload.ts'
 
 export interface ServerLimits {
-  /** Connections at once. When all are in use, an idle one is closed for a new one. @default 64 */
+  /** The maximum number of concurrent connections. At the limit, an idle connection is closed to make room. @default 64 */
   connections?: number
-  /** From the first byte of a connection to the end of the headers of a request, ms. @default 10000 */
+  /** The time limit from the first byte of a connection to the end of the request headers, in milliseconds. @default 10000 */
   headersMs?: number
-  /** A connection without any transfer is closed after this time, ms. @default 300000 */
+  /** A connection is closed after this many milliseconds without traffic. @default 300000 */
   idleMs?: number
 }
 
@@ -28,20 +28,20 @@ export interface HttpServer {
   close(): Promise<void>
 }
 
-/** A server that gets its connections from a listener. */
+/** Creates a server that does not listen itself, but receives its connections through `accept`. */
 export async function createHttpServer(
   place: Place,
   peer: ObservedPeer,
   log: Logger,
   { connections = 64, headersMs = 10_000, idleMs }: ServerLimits
 ): Promise<HttpServer> {
-  // The time for a body depends on its length, so the upload limits it.
+  // There is no fixed request timeout, because the upload handler enforces a minimum transfer rate instead.
   const app = createApplication({ place, flag: 'http', log, headersMs, requestMs: 0 })
   const { server } = app
   limitConnections(server, connections, idleMs)
   addRoutes(app, peer)
   await app.ready()
-  // Node starts to enforce the time limits of requests at this event.
+  // Node starts enforcing request timeouts only after this event.
   server.emit('listening')
   return {
     accept: (socket) => server.emit('connection', socket),
@@ -53,7 +53,7 @@ export async function createHttpServer(
   }
 }
 
-/** No resources from other hosts, no inline code, no embedding in frames (SPEC W4). */
+/** Forbids resources from other hosts, inline code, and embedding in frames (SPEC W4). */
 const CONTENT_POLICY = [
   "default-src 'none'",
   "script-src 'self'",
@@ -107,7 +107,7 @@ function addRoutes(app: FastifyInstance, peer: ObservedPeer): void {
   })
   get('/*', async (request, reply) => {
     files ??= pageFiles()
-    // In a checkout the sources of the page may have been corrected since.
+    // Do not cache a failed build, because in a source checkout the dashboard's code may be fixed before the next request.
     files.catch(() => {
       files = undefined
     })

@@ -1,6 +1,7 @@
 /**
- * Injects a file that an operator uploads (SPEC W5): an upgrade file, a statement or a root. The entry of an upgrade file comes
- * first and is checked at once. Its pieces are stored as they arrive, so the file is never in memory.
+ * Injects a file that an operator uploads: an upgrade file, a signed command or a trust root (SPEC W5). An upgrade file starts
+ * with its log entry, which is verified immediately. The bundle pieces are stored as they arrive, so the whole file is never in
+ * memory.
  */
 import type { IncomingMessage } from 'node:http'
 import { pipeline } from 'node:stream/promises'
@@ -13,14 +14,14 @@ import { pieceRange } from '../../src/upgrade/piece-lookup.ts'
 import { HttpError } from '../http1/problem.ts'
 import type { ObservedPeer } from './readiness.ts'
 
-/** @returns text of the peer */
+/** Handles an upload, and resolves with the peer's confirmation message. */
 export type Upload = (request: IncomingMessage) => Promise<string>
 
 const MAX_BYTES = MAX_BUNDLE_BYTES + 1024 * 1024
 /** Slower clients are disconnected. */
 const MIN_BYTES_PER_SECOND = 32 * 1024
 
-/** @param delayMs that a client may fall behind the slowest rate */
+/** @param delayMs how far a client may fall behind the minimum transfer rate */
 export function uploadHandler(peer: ObservedPeer, delayMs = 20_000): Upload {
   let isBusy = false
   return async (request) => {
@@ -54,7 +55,7 @@ export function uploadHandler(peer: ObservedPeer, delayMs = 20_000): Upload {
   }
 }
 
-/** Disconnects a slow client. Only the time counts in which the peer waits for the client. */
+/** Yields the request body, and disconnects a client that is too slow. Only the time spent waiting for the client counts. */
 async function* withMinimumRate(request: IncomingMessage, delayMs: number): AsyncGenerator<Uint8Array, undefined> {
   const chunks = request[Symbol.asyncIterator]() as AsyncIterator<Uint8Array>
   for (let leftMs = delayMs; ; ) {
@@ -68,7 +69,7 @@ async function* withMinimumRate(request: IncomingMessage, delayMs: number): Asyn
   }
 }
 
-/** Reads a refused file to its end: a browser reads the answer only after it has sent everything. */
+/** Reads the rest of a refused file, because a browser reads the response only after it has sent everything. */
 async function drain(chunks: AsyncIterator<Uint8Array>): Promise<void> {
   while ((await chunks.next()).done !== true);
 }
@@ -82,7 +83,7 @@ async function inject(peer: ObservedPeer, chunks: AsyncIterator<Uint8Array>): Pr
     yield first.value
     for (let next = await chunks.next(); next.done !== true; next = await chunks.next()) yield next.value
   })()
-  // Statements and roots are JSON. An upgrade file is a tar, which begins with a file name.
+  // Statements and roots are JSON. An upgrade file is a tar archive, which starts with a file name.
   if (first.value[0] !== '{'.charCodeAt(0)) return await injectUpgrade(peer, all)
   const bytes = await readAll(all, MAX_ENTRY_BYTES)
   return isRoot(bytes) ? await peer.injectRoot(bytes) : await peer.injection.statement(bytes)
@@ -98,7 +99,7 @@ async function injectUpgrade({ injection }: ObservedPeer, file: AsyncIterable<Ui
     const accepted = await injectParts(injection, extract)
     if (accepted !== undefined) return accepted
   } catch (error) {
-    // A damaged tar fails on both sides with the same error. Other errors are no fault of the file.
+    // A damaged archive fails both ends of the pipeline with the same error. Any other error is not caused by the file.
     if (error !== (await feeding)) throw error
   }
   const cause = await feeding
@@ -108,7 +109,7 @@ async function injectUpgrade({ injection }: ObservedPeer, file: AsyncIterable<Ui
   })
 }
 
-/** Undefined if the tar has other parts than an upgrade file. */
+/** Injects the entry and the bundle. Returns undefined if the archive does not have the layout of an upgrade file. */
 async function injectParts(injection: ObservedPeer['injection'], parts: Extract): Promise<string | undefined> {
   const session = {}
   let entry: Uint8Array | undefined

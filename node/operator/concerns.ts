@@ -1,6 +1,6 @@
 /**
- * What operators have to know first (SPEC C42): everything that needs an operator, the worst first.
- * Commands, the dashboard and the alert rules show the same list.
+ * Collects the concerns, the list of everything that needs an operator's attention, with the most severe first (SPEC C42). The
+ * CLI, the dashboard and the alert rules all use this list.
  */
 import { formatDuration } from '../../src/schedule/duration.ts'
 import { findDecisions } from './decision-concerns.ts'
@@ -13,7 +13,7 @@ import { findExpiringTickets } from './ticket-concerns.ts'
 import { findVersionConcerns } from './version-concerns.ts'
 
 const GRADES: readonly Grade[] = ['bad', 'poor', 'asks']
-/** In the order in which concerns of one grade are listed. */
+/** The order in which concerns of the same grade are listed. */
 const KINDS: readonly ConcernKind[] = [
   ...[
     'version',
@@ -74,7 +74,7 @@ function forkOf({ fork }: Known): Found[] {
   ]
 }
 
-/** Peers that cannot be reached, as far as the peer that was asked can tell. */
+/** Reports the peers that are unreachable from the queried peer's point of view. */
 function absencesOf(status: Known): Found[] {
   const others = status.peers.filter((one) => !one.self && !isGone(one))
   if (status.peers.length === 1) return lonelinessOf(status)
@@ -95,10 +95,10 @@ function absencesOf(status: Known): Found[] {
   return [{ kind: 'peer', grade: 'bad', text, cause, fix, peers, affectsClients }]
 }
 
-/** A peer that starts connects with others within this time, ms. */
+/** A peer normally connects to other peers within this many milliseconds of starting. */
 const JOINING_MS = 60_000
 
-/** The peer that was asked knows no other, though its group has more members: what it says of the fleet is only of itself. */
+/** Reports a queried peer that knows no other peer although its group has more members. Its status then covers only itself. */
 function lonelinessOf({ peers, rosters, peer, upMs }: Known): Found[] {
   const group = peers[0]?.group
   const others = rosters.find((one) => one.group === group)?.members.filter((member) => member !== peer) ?? []
@@ -145,9 +145,9 @@ function rootOf({ root, at, log }: Known): Found[] {
   return found
 }
 
-/** Problems of hosts. A problem that makes an object fail is as bad as that failure, and names it. */
+/** Turns host problems into concerns. A problem that makes an object fail is graded `bad`, and its concern mentions the failure. */
 function hostsOf(status: Known, problems: readonly HostProblem[]): Found[] {
-  // One cause may be on every host, such as an address that all of them are given.
+  // Merge identical problems, because one cause can affect every host, such as a wrong address in a shared configuration.
   const alike = Map.groupBy(problems, ({ concern, grade, text, isLocal }) => `${concern} ${grade} ${isLocal} ${text}`)
   return [...alike.values()].map((some) => {
     const { concern: kind, grade, text, cause, fix, object, affectsClients, isLocal } = some[0]!
@@ -161,7 +161,7 @@ function hostsOf(status: Known, problems: readonly HostProblem[]): Found[] {
   })
 }
 
-/** How objects fail on the host because of a problem, each as a clause. */
+/** Describes each object failure that a host problem explains, one clause per object. */
 function failuresBy(problem: HostProblem, { peers }: Known): string[] {
   const host = peers.find(({ peer }) => peer === problem.peer)
   return Object.entries(host?.objects ?? {}).flatMap(([object, record]) => {

@@ -10,7 +10,7 @@ import { isGone, namesIn } from './peer-status.ts'
 import { fixForServer, REPLACE_IT } from './remedies.ts'
 import { endOf } from './upgrade-end.ts'
 
-/** An object of a known peer, with what it waits for. */
+/** An object on a known peer, together with what it is waiting for. */
 interface Wait extends ObjectRecord {
   peer: string
   group: string | null
@@ -18,7 +18,7 @@ interface Wait extends ObjectRecord {
   kind: string | undefined
 }
 
-/** A request for a permit names the members that it waits for within this time, if any member can help. */
+/** If any member could grant a permit, the permit request lists the members that it is waiting for within this time. */
 const ASKING_MS = 60_000
 
 export const findDecisions = (status: Known): Found[] => [...decisionsOf(status), ...findServerWaits(status)]
@@ -32,18 +32,18 @@ const waitsIn = ({ peers }: Known): Wait[] =>
 
 const countPeers = (waits: readonly Wait[]): string => formatCount(new Set(waits.map(({ peer }) => peer)).size, 'peer')
 
-/** Whether an object waits for something that neither another peer nor time will bring. */
+/** Returns true if only an operator can end the object's wait, because neither time nor another peer will. */
 function isHeld({ peer, group, kind, why, since }: Wait, { rosters, at }: Known): boolean {
   if (kind === 'label' || kind === 'unknown' || kind === 'allow') return true
   if (kind !== 'permit' || why!.peers.length > 0) return false
   const roster = rosters.find((one) => one.group === group)
   if (roster === undefined || roster.disputed === true) return true
   if (!roster.members.includes(peer) || roster.excluded?.includes(peer) === true) return true
-  // For example, so many members are excluded that the rest cannot grant a permit.
+  // The request has waited too long, for example because so many members are excluded that the rest cannot grant a permit.
   return since !== undefined && Date.parse(at) - since * 1000 >= ASKING_MS
 }
 
-/** This release words the fix, because operators run what they read, and the reason comes from another peer. */
+/** Builds the fix locally. The reason comes from another peer and cannot be trusted, and operators run the commands that they read. */
 function endOfHold({ kind, group }: Wait, { rosters }: Known): string {
   if (kind === 'label') return 'give it to the peers that upgrade first (upstart-peer --label)'
   if (kind === 'unknown') return 'install a newer release of upstart-peer there'
@@ -57,7 +57,7 @@ function endOfHold({ kind, group }: Wait, { rosters }: Known): string {
   return roster === undefined ? `if its --group is wrong, start it with the right one; else ${sign}` : sign
 }
 
-/** What goes on only when an operator says so. */
+/** Reports the aborts, pending approvals, holds, adoptions and pauses that are waiting for an operator. */
 function decisionsOf(status: Known): Found[] {
   const { log, pauses } = status
   const found: Found[] = []
@@ -92,7 +92,7 @@ function decisionsOf(status: Known): Found[] {
   )) {
     const { target: version, kind } = some[0]!
     const ids = [...new Set(some.map(({ peer }) => peer))]
-    // The schedule is not in question where a host withholds a permission.
+    // If a host withholds a permission, the schedule is not the problem.
     const isOfHosts = kind === 'allow'
     const otherwise = isOfHosts ? [] : [`if its schedule is wrong: upstart abort ${version}`, REPLACE_IT]
     found.push({
@@ -129,7 +129,7 @@ function decisionsOf(status: Known): Found[] {
   return found
 }
 
-/** Members of clusters that wait for an operator: a hook fails, a rollback is refused, or an upgrade is not finished. */
+/** Reports cluster members that need an operator because a hook fails, a rollback is refused, or an upgrade is unfinished. */
 function findServerWaits(status: Known): Found[] {
   const waits = waitsIn(status).filter((one) => fixForServer(one) !== undefined)
   return [...Map.groupBy(waits, ({ object, kind }) => `${object} ${kind}`).values()].map((some) => {

@@ -1,15 +1,19 @@
-/** Reads the reasons in the records of earlier releases (SPEC J3). */
+/** Interprets the wait reasons in records from peers that run earlier releases (SPEC J3). */
 import { findPhrase } from '../../src/earlier-releases.ts'
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import { withoutDeadline } from '../../src/schedule/verdict.ts'
 
-/** What an object waits for. Earlier releases give no kind for a missing `--allow`, so only their sentence shows it (SPEC H11). */
+/**
+ * Returns the kind of an object's wait. Earlier releases give no kind for a missing `--allow`, so it is inferred from the text
+ * (SPEC H11).
+ */
 export const waitKindOf = ({ why, reason }: Pick<ObjectRecord, 'why' | 'reason'>): string | undefined =>
   why?.kind ?? (findPhrase(reason, 'notAllowed') === undefined ? undefined : 'allow')
 
 /**
- * Earlier releases say what time was left when a reason arose, which is not repeated while that passes. And a failed canary stops the others
- * by their guards, whatever the deadline of the schedule is.
+ * Removes misleading times from a reason. Earlier releases state the time that was left when the wait began, and never update
+ * it. They also mention the schedule's deadline after a canary has failed, although the guards then stop the roll-out
+ * regardless.
  */
 export function lastingReason(reason: string): string {
   const whole = reason.replace(/\banother \w+ of (\w+)/, 'for $1')

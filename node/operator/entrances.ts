@@ -1,4 +1,4 @@
-/** How clients reach each object of a peer (SPEC J15), so that `upstart doctor` can report a service that no client can reach. */
+/** Determines how clients reach each object, so that `upstart doctor` can report a service that no client can reach (SPEC J15). */
 import { HTTP_METHOD } from '../../src/http-method.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
 import { findServer } from '../../src/upgrade/server.ts'
@@ -16,7 +16,7 @@ export function entranceOf(peer: Peer, object: string, version: number, listener
   const isCalledByClass = [...schema.lineages].some(
     ([other, versions]) => other !== object && Object.keys(versions.at(-1)!.upgrade.interface.calls).some(isOfObject)
   )
-  // A peer that hosts the object itself passes the requests of its listeners to its own object only.
+  // Only peers that do not host the object forward requests. A peer that hosts it always uses its own object.
   const isForwardedTo = peer.view
     .all()
     .filter(({ record }) => (record.objects[object]?.version ?? 0) === 0 && !peer.isGone(record))

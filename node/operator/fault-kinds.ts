@@ -1,6 +1,7 @@
 /**
- * The kinds of problems that a peer reports about itself in its annex (SPEC O31, C50), and the fix for each kind. The reader makes the
- * fix, because operators run the commands that they read. Only fields that pass the schema of their kind become part of a fix.
+ * Defines the kinds of faults that a peer reports about itself in its annex, and the fix for each kind (SPEC O31, C50). The
+ * peer that reads a fault builds the fix, because operators run the suggested commands and the reporting peer is not trusted.
+ * Only fields that pass validation appear in a fix.
  */
 import { z } from 'zod'
 import { nameSchema, versionSchema } from '../../src/names.ts'
@@ -13,19 +14,19 @@ import type { ConcernKind } from './status.ts'
 export interface FaultAdvice {
   concern: ConcernKind
   fix: string
-  /** The object that the fault concerns; null if it concerns the whole peer. */
+  /** The affected object, or null if the fault affects the whole peer. */
   object: string | null
-  /** Whether requests of clients fail because of the fault. */
+  /** Whether client requests fail because of the fault. */
   affectsClients: boolean
   /** Whether the fault is a likely cause when that object fails on this host. The version is then not blamed. */
   explainsFailures: boolean
-  /** Whether the status of the peer itself lists the problem in full, among its settings or its alarms. */
+  /** Whether the faulty peer's own status already lists the problem in full, as a settings problem or an alarm. */
   isListedLocally: boolean
 }
 
 interface FaultKind<Fields> {
   concern: ConcernKind
-  /** A field `object` names the object that the fault concerns. */
+  /** The schema of the fault's fields. A field named `object` identifies the affected object. */
   fields: z.ZodType<Fields>
   fix(fields: Fields, peer: string): string
   /** @default never */
@@ -111,7 +112,7 @@ const FAULT_KINDS: Readonly<Record<string, FaultKind<unknown>>> = {
   })
 }
 
-/** A fault of an unknown kind, or with fields that do not fit its kind, gets a fix that is right for every fault. */
+/** Returns the advice for a fault. A fault with an unknown kind or invalid fields gets a generic fix. */
 export function adviseOn({ kind: name, fields = {} }: Pick<Fault, 'kind' | 'fields'>, peer: string): FaultAdvice {
   const known = Object.hasOwn(FAULT_KINDS, name) ? FAULT_KINDS[name] : undefined
   const parsed = known?.fields.safeParse(fields)

@@ -1,4 +1,7 @@
-/** How each version of each object does on all known peers, after its commit too (SPEC C41): from their records and annexes. */
+/**
+ * Assesses the health of each version of each object across all known peers, using their records and annexes (SPEC C41). The
+ * assessment continues after an upgrade has been committed.
+ */
 import type { ObjectHealth } from '../../src/overlay/protocol/annex.ts'
 import type { TrafficReport } from '../../src/overlay/protocol/traffic-report.ts'
 import {
@@ -14,19 +17,19 @@ import { isDown, isGone } from './peer-status.ts'
 import type { ObjectTally } from './rollout-timeline.ts'
 import type { Case, LineageHealth, Origin, PeerStatus, Symptom, VersionHealth } from './status.ts'
 
-/** What is wrong with an object on one peer, the worst first. */
+/** The symptoms that an object can have on one peer, most severe first. */
 export const SYMPTOMS: readonly Symptom[] = ['down', 'crashing', 'worse', 'restarting', 'failing', 'slow']
 
 const MAX_CASES = 8
-/** Restarts within a day from which on an object is not well: one or two may have any cause. */
+/** An object is unhealthy if it restarts this many times in a day. One or two restarts could have any cause. */
 export const MANY_RESTARTS = 3
-/** Percent of failed calls from which on an object is not well. */
+/** An object is unhealthy if at least this percentage of its calls fail. */
 const MANY_FAILED = 10
 
 /** A peer has shown that a version can handle calls once it has served this many. */
 const ENOUGH_CALLS = 100
 
-/** The worst that is known of an object; undefined if it is well. */
+/** Returns the most severe symptom of an object on one peer, or undefined if the object is healthy. */
 export function caseOf(
   { peer, health, traffic }: Pick<PeerStatus, 'peer' | 'health' | 'traffic'>,
   object: string,
@@ -34,10 +37,10 @@ export function caseOf(
 ): Case | undefined {
   const { version, crashes, calls, reason } = record
   const known = healthAt(health?.[object], version)
-  // While it serves in between, the record has no reason.
+  // Fall back to the annex, because the record has no reason while the object is serving between crashes.
   const why = reason !== '' ? reason : (known?.reason ?? '')
   const because = why === '' ? '' : `: ${why}`
-  // While it serves, the reason is how its calls fail, unless it says what the next upgrade waits for.
+  // For a serving object, the reason describes its failing calls, unless `why` shows that it describes a waiting upgrade.
   const failures = reason === '' || record.why !== undefined ? '' : `: ${reason}`
   if (isDown(record) && reason !== '') return { peer, symptom: 'down', reason: `does not serve${because}` }
   if (crashes !== undefined) return { peer, symptom: 'crashing', reason: `crashed ${crashes} times in a row${because}` }
@@ -63,7 +66,7 @@ export function caseOf(
   return slownessOf(peer, traffic?.[object])
 }
 
-/** The percentage of failed calls, rounded down; 0 if there were too few calls to tell. */
+/** Returns the percentage of failed calls, rounded down, or 0 if there were too few calls to tell. */
 const failingPercent = (recent: CallCounts): number =>
   isConclusive(recent) ? Math.floor(100 * failureRate(recent)) : 0
 
@@ -84,7 +87,10 @@ export const healthOfVersion = (
 ): VersionHealth | undefined =>
   health.find((one) => one.object === object)?.versions.find((one) => one.version === version)
 
-/** What is known against a version on any peer, as a clause; undefined: nothing that must keep others from it. */
+/**
+ * Describes the evidence that a version is faulty, as a clause. Returns undefined if nothing should keep other peers from
+ * installing it.
+ */
 export function faultOf(known: VersionHealth): string | undefined {
   const { failed, run, well, cases } = known
   if (failed > 0) return `${failed} peer${failed === 1 ? '' : 's'} rolled back from it`
@@ -92,7 +98,7 @@ export function faultOf(known: VersionHealth): string | undefined {
   return isSick ? `it has a fault on ${run - well} of the ${run} peers that run it` : undefined
 }
 
-/** What an annex tells of the version that the object runs: it may be of an earlier one. */
+/** Returns the health from an annex only if it is about the running version. The annex may still describe an earlier version. */
 const healthAt = (known: ObjectHealth | undefined, version: number): ObjectHealth | undefined =>
   known?.version === version ? known : undefined
 
@@ -100,8 +106,8 @@ const shareOf = ({ calls, failed }: { calls: number; failed: number }): string =
   `${Math.round((1000 * failed) / calls) / 10} %`
 
 /**
- * @param objects of the tally, which has the versions that anybody runs, simulates or failed
- * @param problems of the peers' hosts, which may explain why an object fails there
+ * @param objects the tally, which lists the versions that any peer runs, simulates or failed to install
+ * @param problems the problems of the peers' hosts, which may explain why an object fails there
  */
 export function healthOf(
   peers: readonly PeerStatus[],
@@ -124,7 +130,7 @@ function versionHealth(
 ): VersionHealth {
   const hosting = peers.filter(({ objects }) => objects[object] !== undefined)
   const installed = hosting.filter(({ objects }) => objects[object]!.version === version)
-  // The last record of a dead host still says that it serves.
+  // Exclude unreachable peers, because the last record of a dead host still says that it is serving.
   const running = installed.filter(({ missed }) => !missed)
   const isExplained = (peer: string): boolean => problems.some((one) => explains(one, peer, object))
   const cases = running
@@ -166,8 +172,8 @@ const rankOf = ({ symptom, isExplained }: Case): number =>
   SYMPTOMS.indexOf(symptom) + (isExplained === true ? SYMPTOMS.length : 0)
 
 /**
- * Where the fault most likely lies (SPEC C53). A healthy peer speaks for the version only if it did what the unhealthy peer fails at:
- * every healthy peer has started the version, but an idle peer says nothing about how the version handles calls.
+ * Estimates where a fault lies (SPEC C53). A healthy peer counts in the version's favour only if it did what the unhealthy peer
+ * fails at. Every healthy peer has started the version, but an idle peer proves nothing about how the version handles calls.
  */
 function originOf(affected: readonly Affected[], healthy: readonly PeerStatus[], object: string): Origin {
   const [first, second] = affected
@@ -180,7 +186,7 @@ function originOf(affected: readonly Affected[], healthy: readonly PeerStatus[],
   return affected.every(workedBefore) ? 'changed' : 'version'
 }
 
-/** A peer on which a version is unhealthy or was rolled back, for a reason that its host does not report. */
+/** A peer on which a version is unhealthy or was rolled back, and whose host reports no problem that would explain it. */
 interface Affected {
   peer: PeerStatus
   /** Whether the version fails to start there. */

@@ -1,7 +1,7 @@
 /** The input and the output of the functions that look for concerns. */
 import type { Concern, LineageHealth, Status } from './status.ts'
 
-/** The status from which the concerns follow. */
+/** The part of the status from which concerns are derived. */
 export type Known = Omit<Status, 'concerns' | 'headline'> & { health: LineageHealth[] }
-/** A concern in which the fields that are empty may be missing. */
+/** A concern whose empty fields may be omitted. */
 export type Found = Omit<Concern, 'peers' | 'object' | 'version'> & Partial<Concern>

@@ -5,7 +5,7 @@ import { isCatchingUp, isGone, namesIn } from './peer-status.ts'
 import { byUrgency } from './service-summary.ts'
 import type { Concern, Headline, Status } from './status.ts'
 
-/** Phases in which an object is on its way, rather than waits. */
+/** The phases in which an object is actively upgrading rather than waiting. */
 const MOVING = new Set(['fetching', 'warming', 'draining', 'transforming', 'proving', 'activating', 'returning'])
 
 export function headlineOf(status: Omit<Status, 'concerns' | 'headline'>, [worst]: readonly Concern[]): Headline {
@@ -15,7 +15,7 @@ export function headlineOf(status: Omit<Status, 'concerns' | 'headline'>, [worst
   }
   const calm = { cause: null, fix: null, leftMs: null }
   const { tally, peers } = status
-  // A class may have no object yet, and a peer may name a version that was never signed.
+  // Skip classes that no peer hosts yet, and versions that a peer claims but that were never signed.
   const signed = new Set(status.log.map(({ version }) => version))
   const hosted = tally.objects
     .filter((one) => one.peers > 0)

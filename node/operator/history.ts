@@ -1,17 +1,20 @@
-/** The history that a peer knows (SPEC O26, C18): entries, statements and roots in order, and its own upgrades. Plain JSON. */
+/** Builds the history that a peer reports as JSON: log entries, statements, trust roots and its own upgrades (SPEC O26, C18). */
 import type { UpgradeNote } from '../../src/overlay/gossip/peer-history.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
 import type { Statement, StatementBody } from '../../src/statements/statement.ts'
 import { finishTarget } from '../../src/upgrade/server.ts'
 import type { SignedItem } from '../network/operator-protocol.ts'
 
-/** Only the newest statements are reported, and older rosters, by which clients find the member of a key (SPEC N27). */
+/**
+ * Only this many of the newest statements are reported. Older rosters are added, because clients need them to find the member
+ * that owns a key (SPEC N27).
+ */
 const MAX_STATEMENTS = 256
-/** An answer has at most 8 MiB. */
+/** The size limit for older rosters, which helps to keep the response below its limit of 8 MiB. */
 const MAX_OLDER_ROSTERS_BYTES = 2 * 1024 * 1024
 
 export type HistoryItem = {
-  /** When this peer first received it, or ended its upgrade; null: longer ago than it remembers. */
+  /** When this peer first received the item or finished the upgrade, or null if it no longer remembers. */
   at: string | null
 } & (
   | { kind: 'entry'; version: number; hash: string; description: string; keys: string[] }
@@ -20,7 +23,7 @@ export type HistoryItem = {
       hash: string
       keys: string[]
       statement: StatementBody
-      /** For the `approve` of `upstart finish`, the version that it finishes. */
+      /** If this is the `approve` statement that `upstart finish` signs, the version that it finishes. */
       finishes?: number
     }
   | { kind: 'root'; version: number; hash: string; keys: string[] }
@@ -29,7 +32,7 @@ export type HistoryItem = {
 
 export interface History {
   peer: string
-  /** The oldest first. */
+  /** The items, oldest first. */
   items: HistoryItem[]
 }
 
@@ -72,7 +75,7 @@ export function historyOf({ id, log, statements, roots, history }: Peer): Histor
   return { peer: id, items }
 }
 
-/** @param sorted the oldest first */
+/** Selects the statements to report. @param sorted all statements, oldest first */
 function reported(sorted: readonly Statement[]): Statement[] {
   const older = sorted.slice(0, -MAX_STATEMENTS).filter(({ body }) => body.what === 'roster')
   let free = MAX_OLDER_ROSTERS_BYTES
@@ -84,7 +87,7 @@ function reported(sorted: readonly Statement[]): Statement[] {
   return [...older.slice(first), ...sorted.slice(-MAX_STATEMENTS)]
 }
 
-/** All stored entries, then all statements by their sequence: an order that does not change between pages. */
+/** Returns all stored entries, followed by all statements in sequence order. The order is stable, so the list can be paginated. */
 export function signedIn({ log, statements }: Peer): SignedItem[] {
   const entries = [...log.entries()].map(({ hash, bytes }) => ({
     what: 'upgrade' as const,
@@ -97,7 +100,7 @@ export function signedIn({ log, statements }: Peer): SignedItem[] {
 
 const timeOf = (ms: number | undefined): string | null => (ms === undefined ? null : new Date(ms).toISOString())
 
-/** The bytes were verified when the entry was received. */
+/** Returns the ids of the signing keys without verifying the signatures, which was done when the item was received. */
 function signersOf(bytes: Uint8Array): string[] {
   const { signatures } = JSON.parse(new TextDecoder().decode(bytes)) as { signatures: { keyid: string }[] }
   return signatures.map((one) => one.keyid)

@@ -1,4 +1,4 @@
-/** The problems that known peers have with their own hosts and settings (SPEC C50), in one form for the asked peer and for all others. */
+/** Collects the host and settings problems of the queried peer and of all other known peers in one common format (SPEC C50). */
 import { splitReason } from '../../src/errors.ts'
 import type { Fault } from '../../src/overlay/protocol/annex.ts'
 import { adviseOn, type FaultAdvice } from './fault-kinds.ts'
@@ -10,11 +10,11 @@ export interface HostProblem extends Omit<FaultAdvice, 'isListedLocally'> {
   grade: Fault['grade']
   text: string
   cause: string | null
-  /** Whether the problem comes from the settings or alarms of the asked peer, and not from an annex. */
+  /** Whether the problem comes from the queried peer's own settings or alarms rather than from an annex. */
   isLocal: boolean
 }
 
-/** Alarms that no other concern shows, and that an operator can do something about. */
+/** The alarms that an operator can act on and that no other concern covers. */
 const REPORTED_ALARMS = new Set([
   'Equivocation',
   'SimulationFailed',
@@ -27,7 +27,7 @@ const REPORTED_ALARMS = new Set([
 /** An alarm counts as a problem for this long. */
 const ALARM_MS = 3_600_000
 
-/** The newest alarm of each name that counts as a problem now. */
+/** Returns the newest alarm of each name that still counts as a problem. */
 export function recentAlarms(alarms: readonly Alarm[], now: number): Alarm[] {
   const recent = alarms.filter(({ name, at }) => REPORTED_ALARMS.has(name) && now - Date.parse(at) < ALARM_MS)
   return [...new Map(recent.map((one) => [one.name, one])).values()]

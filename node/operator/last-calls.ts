@@ -3,14 +3,15 @@ import { HOUR_MS } from '../../src/overlay/gossip/census-line.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
 import { MAX_OLD_CALLS } from '../../src/overlay/protocol/annex.ts'
 
-/** An hour that is further ahead comes from a wrong clock. */
+/** A reported time that is more than this far in the future must come from a wrong clock, and is ignored. */
 const MAX_SKEW_MS = 24 * HOUR_MS
 
 /**
- * The start of the last hour with a call at this version of an object or at an older one, Unix ms; 0 if no call is known.
+ * Returns the start of the last hour in which this version or an older one was called, as Unix time in milliseconds. Returns 0
+ * if no call is known.
  *
- * The census knows this for the newest versions, and the annexes of the peers know it for the older ones. Where annexes are missing or
- * full, the result is the hour of the oldest line of the census. That hour may be too late, but it is never too early.
+ * The census covers the newest versions, and the peers' annexes cover older versions. If annexes are missing or full, the
+ * census's oldest version is included too. The result may then be too late, but it is never too early.
  */
 export function lastCallAt(peer: Peer, object: string, version: number): number {
   const { census, log } = peer

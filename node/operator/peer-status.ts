@@ -1,4 +1,4 @@
-/** What follows from the status of one peer: how texts name it (SPEC C40), and whether it is gone or down. */
+/** Helpers that interpret a peer's status: how messages name the peer (SPEC C40), and whether it is gone or its objects are down. */
 
 import { shortPeer } from '../../src/format.ts'
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
@@ -7,33 +7,33 @@ import { lastingReason } from './earlier-releases.ts'
 import type { PeerStatus, Status } from './status.ts'
 import type { HaltStatus } from './traffic-status.ts'
 
-/** Whether a peer is not expected to return: it left, or was excluded or ordered to leave and is not connected. */
+/** Returns true if a peer is not expected to return. It has left, or it is disconnected and was excluded or told to leave. */
 export const isGone = ({
   left,
   excluded,
   gone,
   connected
 }: Pick<PeerStatus, 'left' | 'excluded' | 'gone' | 'connected'>): boolean =>
-  // Earlier releases do not tell it.
+  // Earlier releases do not report `gone`.
   gone ?? (left || (excluded && !connected))
 
-/** Whether a server runs, and is not ready yet within the time that its author allows. */
+/** Returns true if a server is running but not ready yet, and is still within its configured time to become ready. */
 export const isCatchingUp = ({ why }: Pick<ObjectRecord, 'why'>): boolean => why?.kind === 'ready'
 
-/** Whether an object does not serve although no upgrade has stopped it. A reason of its schedule does not say why. */
+/** Returns true if an object is not serving although no upgrade has stopped it. Objects that are waiting on their schedule are excluded. */
 export const isDown = (record: Pick<ObjectRecord, 'version' | 'phase' | 'serving' | 'why'>): boolean => {
   const { version, phase, serving, why } = record
   const isInPlace = phase === 'idle' || (phase === 'waiting' && (why === undefined || why.kind === 'downgrade'))
   return isInPlace && version > 0 && !serving && !isCatchingUp(record)
 }
 
-/** Whether failed or slow calls halt a roll-out. The other causes of a halt show in the records of the peers that have them. */
+/** Returns true if failed or slow calls caused a halt. The other causes already show up in the records of the affected peers. */
 export const isAboutCalls = ({ cause }: HaltStatus): boolean => cause !== 'rolled-back' && cause !== 'unhealthy'
 
-/** The command that ends the wait for a peer that will not return: only members of a roster can be excluded from it. */
+/** Returns the command that stops the fleet from waiting for a lost peer: `exclude` for a roster member, and `leave` otherwise. */
 export function exclusionOf(peer: string, rosters: Status['rosters']): string {
   const group = rosters.find(({ members }) => members.includes(peer))?.group
-  // A whole id would be broken at the edge of a terminal, and then is no command.
+  // Use the short id, because a full id would wrap in a terminal and break the command when it is copied.
   const end = peer.slice(-8)
   return group === undefined ? `upstart leave ${end}` : `upstart exclude ${end} --group ${group}`
 }
@@ -41,14 +41,14 @@ export function exclusionOf(peer: string, rosters: Status['rosters']): string {
 export const ROOM_FIX = 'free some: an upgrade needs space for a second copy of the state and for its bundle'
 export const CLOCK_FIX = 'synchronize the clock of its host (chrony, systemd-timesyncd)'
 
-/** Adds to each moment that a reason names how long it is until then. Earlier releases say that themselves. */
+/** Appends the remaining time to each future timestamp in a reason. Reasons from earlier releases already include it. */
 const withTimeLeft = (reason: string, now: number): string =>
   reason.replace(/\b\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ(?!, in )/g, (moment) => {
     const leftMs = Date.parse(moment) - now
     return leftMs > 0 ? `${moment} (in ${formatDuration(leftMs)})` : moment
   })
 
-/** Reasons as operators read them beside the name of the object, which failures begin with. */
+/** Prepares reasons for display next to the object's name. It removes the redundant name prefix and adds the remaining times. */
 export function readableObjects(
   objects: Readonly<Record<string, ObjectRecord>>,
   now = Date.now()
@@ -72,23 +72,23 @@ export function readableObjects(
 
 type Named = Pick<PeerStatus, 'peer' | 'name'>
 
-/** 'web-1 …rQQozyQt', or the end of the id alone: several peers may have one name. */
+/** Formats a peer as 'web-1 …rQQozyQt', or as the short id if it has no name. The id is always shown, since names are not unique. */
 export const nameOf = ({ peer, name }: Named): string => `${name == null ? '' : `${name} `}${shortPeer(peer)}`
 
 const MAX_NAMED = 3
 
-/** The names of the first few of these peers, and the number of the others. */
+/** Lists the first few of these peers by name, followed by the number of remaining peers. */
 export function namesIn({ peers }: Pick<Status, 'peers'>, ids: readonly string[]): string {
   const names = ids.slice(0, MAX_NAMED).map((id) => nameOf(peers.find(({ peer }) => peer === id) ?? { peer: id }))
   const more = ids.length - names.length
   return more > 0 ? `${names.join(', ')} and ${more} more` : names.join(', ')
 }
 
-/** The ends of ids that texts of the core have. */
+/** Matches the short peer ids in the core's messages. */
 const SHORT = /…([1-9A-HJ-NP-Za-km-z]{6,8})(?![1-9A-HJ-NP-Za-km-z])/g
 const SHORTEST = 6
 
-/** A function that writes the names of these peers before the ends of their ids in a text. */
+/** Returns a function that inserts each peer's name before its short id in a message. */
 export function namer(peers: Iterable<Named>): (text: string) => string {
   const known = new Map<string, Named[]>()
   for (const one of peers) {

@@ -1,6 +1,6 @@
 /**
- * Receives what operators inject (SPEC D25). An entry is accepted only when its bundle is complete, verified and durable at
- * this peer; until then the answer names the pieces that are missing.
+ * Receives the upgrades and statements that operators inject (SPEC D25). An upgrade's log entry is accepted only once its
+ * bundle is complete, verified and durable on this peer. Until then, the response lists the missing pieces.
  */
 import { Refusal } from '../../src/errors.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
@@ -8,21 +8,21 @@ import type { BundleTable } from '../../src/upgrade/manifest.ts'
 import type { Bundles } from '../bundles/bundles.ts'
 import type { EntryAnswer } from '../network/operator-protocol.ts'
 
-/** Upgrades for which one connection may send pieces at the same time. */
+/** The maximum number of upgrades that one connection may upload at the same time. */
 const MAX_PENDING = 4
 
 export interface PendingSubmissionsInit {
   peer: Pick<Peer, 'checkEntry'>
   bundles: Bundles
-  /** Passes an entry, whose bundle is complete, or a statement to the core; resolves when it is durable. @throws Refusal */
+  /** Passes a statement, or an entry with a complete bundle, to the core. Resolves when it is durable. @throws Refusal */
   inject(topic: 'entry' | 'statement', bytes: Uint8Array): Promise<string>
 }
 
 export class PendingSubmissions {
   readonly #init: PendingSubmissionsInit
   /**
-   * Bundles whose entry the core would accept and whose pieces are expected, by connection. Entries that were signed once can
-   * be sent by any client, so each connection has a bound of its own.
+   * For each connection, the bundles whose entry is valid and whose pieces are still expected. Any client can replay a signed
+   * entry, so the limit applies per connection.
    */
   readonly #pending = new WeakMap<object, Map<string, BundleTable>>()
 
@@ -30,15 +30,15 @@ export class PendingSubmissions {
     this.#init = init
   }
 
-  /** @param from stands for the connection that sent it. @throws Refusal */
+  /** @param from identifies the connection that sent the entry @throws Refusal */
   async entry(bytes: Uint8Array, from: object): Promise<EntryAnswer> {
     const { peer, bundles, inject } = this.#init
-    // Before any byte of the bundle is stored.
+    // Validate the entry before storing any part of its bundle.
     const entry = peer.checkEntry(bytes)
     if (entry instanceof Refusal) throw entry
     const table = entry.manifest.bundle
     let need = missing(table, bundles.has(table.sha256))
-    // Pieces that other bundles on this disk have in common with it are not sent again.
+    // Reuse identical pieces from other bundles on this disk, so that they need not be uploaded.
     if (need.length > 0) need = missing(table, await bundles.reuse(table))
     if (need.length > 0) {
       const pending = this.#pending.get(from) ?? new Map<string, BundleTable>()
@@ -74,7 +74,7 @@ export class PendingSubmissions {
   }
 }
 
-/** Indices of the pieces that the bit field lacks. */
+/** Returns the indices of the pieces that are not set in the bit field. */
 function missing(table: BundleTable, held: Uint8Array): number[] {
   return table.pieces.flatMap((_, index) => ((held[index >> 3] ?? 0) & (1 << (index & 7)) ? [] : [index]))
 }

@@ -1,4 +1,4 @@
-/** What an operator can do about a peer that waits or has failed (SPEC C14): commands for the terminal and the page. */
+/** Suggests commands for a peer that is waiting or has failed (SPEC C14). Both the CLI and the dashboard show them. */
 import { shortPeer } from '../../src/format.ts'
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import { endOfPause, isHold } from '../../src/statements/describe.ts'
@@ -6,7 +6,7 @@ import { faultOf, healthOfVersion } from './fleet-health.ts'
 import { isDown } from './peer-status.ts'
 import type { PauseStatus, PeerStatus, Status } from './status.ts'
 
-/** What `hasten` does not let nodes ignore. */
+/** The kinds of waits that `upstart hasten` cannot skip. */
 const CONSTRAINTS = new Set([
   ...['pause', 'permit', 'turn', 'guard', 'notWhile', 'rolling', 'bundle', 'allow'],
   ...['check', 'ready', 'leader', 'beforeStop', 'finish', 'hook', 'unfinished', 'downgrade']
@@ -14,32 +14,32 @@ const CONSTRAINTS = new Set([
 
 export const REPLACE_IT = 'inject a version that replaces it: upstart init --running'
 
-/** What to do about an object that fails on one host for a reason that its peer does not know. */
+/** Returns the fix for an object that fails on one host for a reason that its peer does not know. */
 export const fixForHost = (object: string, peerName: string): string =>
   `look for the cause on the host of ${peerName}: upstart logs ${object} --data DIR, and: upstart doctor --data DIR; remove the cause, and restart that peer if the object does not recover`
 
 /** A peer that others cannot reach, with cause and fix. */
 export interface Unreachable {
   peer: string
-  /** The cause, as a clause after the peer's name. */
+  /** The cause, worded to follow the peer's name. */
   text: string
   fix: string
 }
 
-/** A version that is faulty on some peer, and is this one's next. */
+/** The next version of an object, if that version is faulty on some peer. */
 export interface FaultyNext {
   version: number
-  /** What is known against it, as a clause. */
+  /** The evidence that the version is faulty, as a clause. */
   fault: string
-  /** The newest version, which waits behind it. */
+  /** The newest version, which the faulty version may be blocking. */
   newest: number
   /** Whether the fault most likely lies with the hosts on which the version failed. */
   isOfHost: boolean
 }
 
-/** The version that the object is to run next, if other peers or this one have shown that it is faulty. */
+/** Returns the object's next version if it has proved faulty on any peer, and undefined otherwise. */
 export function faultyNext({ health = [], log }: Status, object: string, record: ObjectRecord): FaultyNext | undefined {
-  // Earlier releases do not tell it.
+  // Earlier releases do not report health.
   if (health.length === 0) return undefined
   const { version: current } = record
   const next = log.find(
@@ -51,7 +51,7 @@ export function faultyNext({ health = [], log }: Status, object: string, record:
   return { version: known.version, fault, newest: log.at(-1)!.version, isOfHost: known.origin === 'host' }
 }
 
-/** To install it faster would spread the fault; what comes after it is held up by it, and aborted with it. */
+/** Never suggests hastening, which would spread the fault. The faulty version blocks later versions, and aborting it aborts them too. */
 function fixForFaultyNext({ version, fault, newest, isOfHost }: FaultyNext): string {
   if (isOfHost)
     return `the roll-out of version ${version} is held up by a problem of a host (${fault}); see its fix: upstart status`
@@ -60,7 +60,7 @@ function fixForFaultyNext({ version, fault, newest, isOfHost }: FaultyNext): str
   return `version ${version} is faulty (${fault})${behind}: upstart abort ${version}; then make an upgrade that \`replaces\` ${all}: upstart init --running`
 }
 
-/** What ends a wait of a server that does not end by itself; undefined for all other waits. */
+/** Returns the fix for a server whose wait needs an operator, or undefined for any other wait. */
 export function fixForServer({ why, version }: Pick<ObjectRecord, 'why' | 'version'>): [string] | undefined {
   if (why?.kind === 'unfinished') return [`give up the rollback and finish the upgrade: upstart finish ${version}`]
   if (why?.kind === 'downgrade') return [`keep the newer server, and ${REPLACE_IT}`]
@@ -70,14 +70,17 @@ export function fixForServer({ why, version }: Pick<ObjectRecord, 'why' | 'versi
   ]
 }
 
-/** @param unreachable the unreached peers according to several peers; undefined: only one was asked */
+/**
+ * Returns the suggested fixes for one object.
+ * @param unreachable the unreachable peers according to several peers, or undefined if only one peer was queried
+ */
 export function remediesOf(
   { peer, group, missed }: PeerStatus,
   about: Pick<ObjectRecord, 'version' | 'target' | 'phase' | 'serving' | 'why'> & {
     failed: { version: number }[]
     statement: PauseStatus | null
     faulty?: FaultyNext | undefined
-    /** The fix that the status has for a fault of this object on this peer. */
+    /** The fix that the status already suggests for this object's fault on this peer. */
     faultFix?: string | undefined
   },
   unreachable?: readonly Unreachable[]
@@ -85,7 +88,7 @@ export function remediesOf(
   const { version: current, phase, target, failed, statement, faulty, faultFix } = about
   const kind = about.why?.kind
   const why = `upstart explain ${peer.slice(-8)}`
-  // One peer cannot tell a member that is down from one that only others reach.
+  // A single peer cannot tell whether a member is down or is reachable only by others.
   const remedies = missed && unreachable === undefined ? [`start it again; if it runs, see the cause with: ${why}`] : []
   for (const one of unreachable ?? [])
     if (one.peer === peer) remedies.push(`it ${one.text}; ${one.fix}`)
@@ -102,7 +105,7 @@ export function remediesOf(
     if (faulty === undefined) remedies.push(`if the version is faulty, stop it everywhere: upstart abort ${version}`)
   }
   if (faulty !== undefined) remedies.push(fixForFaultyNext(faulty))
-  // A TF has no time limit, since it may have a large state.
+  // A migration has no time limit, because the state may be large.
   if (phase === 'transforming' && !missed) remedies.push(`if it does not end, roll back: upstart abort ${target}`)
   if (statement !== null)
     remedies.push(`${isHold(statement) ? 'end the hold' : 'lift the pause'}: ${endOfPause(statement)}`)

@@ -1,4 +1,7 @@
-/** Progress of a roll-out (SPEC C8): how many peers run, simulate or failed each version, the rate, and the time left. */
+/**
+ * Tracks the progress of a roll-out (SPEC C8): how many peers run, simulate or failed to install each version, how fast peers
+ * are upgrading, and how much time is left.
+ */
 import type { CensusReading } from '../../src/overlay/gossip/census.ts'
 import { countsOf } from '../../src/overlay/gossip/census-line.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
@@ -6,17 +9,17 @@ import type { PeerRecord } from '../../src/overlay/protocol/record.ts'
 import { abortOf } from '../../src/overlay/rollout/target.ts'
 import { type ObjectTally, RolloutTimeline, type Tally, type VersionTally } from './rollout-timeline.ts'
 
-/** Changes of a count that are remembered, and the time over which the rate is taken. */
+/** The number of samples to keep, and the window over which the rate is computed. */
 const MAX_SAMPLES = 64
 const WINDOW_MS = 3_600_000
 const POLL_MS = 1_000
 const LEAST_STEP_MS = 10_000
 
-/** The rate at which a count grows. */
+/** Measures how fast the number of upgraded peers grows. The samples are discarded when the version changes. */
 export class Pace {
   #samples: { at: number; version: number; run: number }[] = []
 
-  /** @param run number of peers that run the newest version */
+  /** @param run the number of peers that run the newest version */
   note(version: number, run: number, now: number): void {
     const last = this.#samples.at(-1)
     if (last?.version === version && last.run === run) return
@@ -24,7 +27,7 @@ export class Pace {
     this.#samples = [...kept, { at: now, version, run }].slice(-MAX_SAMPLES)
   }
 
-  /** Whether the count grew so recently that it is likely to go on: within three times what a step took on average. */
+  /** Returns true if the count is likely to keep growing, because it last changed within three times the average interval. */
   isGrowing(now: number): boolean {
     const [first, last] = [this.#samples[0], this.#samples.at(-1)]
     if (first === undefined || last === undefined || last.run <= first.run) return false
@@ -32,7 +35,7 @@ export class Pace {
     return now - last.at <= 3 * Math.max(stepMs, LEAST_STEP_MS)
   }
 
-  /** Peers a minute over at most the last hour; null if the count did not grow. */
+  /** Returns the peers upgraded per minute over the last hour at most, or null if the count did not grow. */
   perMinute(now: number): number | null {
     const recent = this.#samples.filter((one) => one.at >= now - WINDOW_MS)
     const [first, last] = [recent[0], recent.at(-1)]
@@ -41,12 +44,13 @@ export class Pace {
   }
 }
 
-/** Phases of a known peer in which the roll-out goes on. */
+/** The phases that show that a roll-out is making progress. */
 const MOVING = ['fetching', 'warming', 'draining', 'transforming', 'proving', 'activating']
 
-/** Reasons to wait that end for one peer after another. */
+/** The kinds of waits that end for one peer after another, so that the past rate still predicts the future. */
 const STEADY = new Set(['permit', 'turn', 'gradual', 'random'])
 
+/** Computes the tally of peers by version, and keeps the rate and the timeline up to date as a side effect. */
 export class RolloutProgress {
   readonly timeline = new RolloutTimeline()
   readonly #paces = new Map<string, Pace>()
@@ -91,7 +95,7 @@ export class RolloutProgress {
     const left = isAborted ? 0 : Math.max(0, peers - run - failed - unreachable)
     const perMinute = left === 0 ? null : pace.perMinute(now)
     const phases = versions.find((one) => one.version === newest?.version)?.phases ?? {}
-    // A pace of the past says nothing of an upgrade that failed, or that waits for canaries, a time or an operator.
+    // The past rate predicts nothing if the upgrade has failed, or is waiting for canaries, a set time or an operator.
     const isHeld = hosting.some(({ objects }) => {
       const { phase, why } = objects[object]!
       return phase === 'waiting' && why !== undefined && !STEADY.has(why.kind)
@@ -108,7 +112,7 @@ export class RolloutProgress {
   }
 }
 
-/** The census of the newest version of an object up to this one. */
+/** Returns the census reading for an object's newest version that is not above `version`. */
 function readingOf(peer: Peer, object: string, version: number): CensusReading | undefined {
   const found = peer.log.schema.versions(object).findLast((one) => one.version <= version)
   return found === undefined ? undefined : peer.census.read(found.entry, object, peer.now)
@@ -134,7 +138,7 @@ function tallied(
     if (reading !== undefined && reading.run + reading.simulate + reading.failed > 0) counted.set(one.version, reading)
   }
   for (const record of records) {
-    // The last record of a dead host still says that it serves.
+    // Count unreachable peers separately, because the last record of a dead host still says that it is serving.
     const isDead = isUnreachable(record.peer)
     for (const { version, what } of countsOf(record, log).filter((one) => one.object === object)) {
       const tally = at(version)

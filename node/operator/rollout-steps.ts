@@ -1,4 +1,4 @@
-/** The steps of the schedule by which the newest upgrade goes through the fleet, and where the fleet is in them (SPEC W13). */
+/** Lists the steps of the newest upgrade's schedule, and determines which step the fleet has reached (SPEC W13). */
 import { formatCount } from '../../src/format.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
@@ -10,29 +10,29 @@ import type { LineageVersion } from '../../src/upgrade/version-schema.ts'
 import { isGone } from './peer-status.ts'
 import type { RolloutStep, RolloutSteps, Status } from './status.ts'
 
-/** Why the peers that still have to upgrade wait. */
+/** The reasons why the peers that have not upgraded yet are waiting. */
 interface Waiting {
   /** For each kind of wait, the reason of the peer whose wait ends first. */
   reasons: ReadonlyMap<string, string>
-  /** Some peer has evaluated the schedule. */
+  /** Whether any peer has evaluated the schedule. */
   isDecided: boolean
 }
 
 interface CohortCounts {
   known: number
   run: number
-  /** One of its peers has tried the version. */
+  /** Whether any peer of the cohort has tried the version. */
   hasBegun: boolean
   isMet: boolean
-  /** More of its peers failed than the next step allows, or no peer has the label that names them. */
+  /** Whether more peers failed than the next step allows, or no peer has the label that defines the cohort. */
   isHalted: boolean
 }
 
-/** Kinds of waits that end only when somebody does something. */
+/** The kinds of waits that end only when an operator acts. */
 const HALTS: ReadonlySet<string> = new Set(['guard', 'pause', 'manual', 'label'])
 const BEFORE_SCHEDULE: ReadonlySet<string> = new Set(['idle', 'fetching'])
 
-/** Of each object whose newest upgrade is under way. */
+/** Returns the steps for each object whose newest upgrade is in progress. */
 export function rolloutSteps(
   core: Pick<Peer, 'log' | 'view'>,
   status: Pick<Status, 'tally' | 'log' | 'peers' | 'halts'>
@@ -56,7 +56,7 @@ function waitingOf({ peers }: Pick<Status, 'peers'>, object: string, version: nu
   const reasons = new Map<string, string>()
   for (const { phase, target, why, reason } of known)
     if (phase === 'waiting' && target === version && why !== undefined) {
-      // Only domains wait for a label that no peer has.
+      // Only a `domains` step can wait for a label that no peer has.
       const kind = why.kind === 'label' ? 'domains' : why.kind
       if (!reasons.has(kind) || endsEarlier(reason, reasons.get(kind)!)) reasons.set(kind, reason)
     }
@@ -103,7 +103,7 @@ function placed(
     const reason = reasons.get(kind) ?? ''
     const standing = standings[at]
     if (standing == null) return [place({ text, peers: null, reason }, reason === '' && isDecided, HALTS.has(kind))]
-    // All waves wait with the same kind, so only the next wave shows that the wait for this one is over.
+    // All waves use the same kind of wait, so only the start of the next wave shows that the wait for this wave is over.
     const isOver = reason === '' || (steps[at + 1]?.kind === kind && standings[at + 1]?.hasBegun === true)
     const { known, run, isMet, isHalted } = standing
     const soak = describeSoak(soakMs, cohort?.minimumCalls)

@@ -1,48 +1,50 @@
-/** Counts of a fleet by version and phase, and how they have changed during a roll-out (SPEC W6). */
+/** Counts of peers by version and phase, and the history of these counts during a roll-out (SPEC W6). */
 
 export interface VersionTally {
   version: number
   run: number
-  /** Known peers that ran it when they were last heard from, and are unreachable now. Missing if there are none. */
+  /** The number of unreachable peers that were last seen running this version. Omitted if there are none. */
   unreachable?: number
   simulate: number
   failed: number
-  /** Phase → known peers that are in it during their upgrade to this version. */
+  /** For each phase, the number of known peers that are in that phase of their upgrade to this version. */
   phases: Record<string, number>
 }
 
 export interface ObjectTally {
   object: string
-  /** Name of the class in the newest version. */
+  /** The name of the class in the newest version. */
   className: string
   peers: number
-  /** Newest first. */
+  /** The versions, newest first. */
   versions: VersionTally[]
-  /** Peers that reach the newest version, a minute, according to this peer; null while there are none. */
+  /** The number of peers per minute that reach the newest version, as seen by this peer, or null if none do. */
   perMinute: number | null
-  /** Time until all run it at that rate, ms. Peers that rolled back are not waited for, and none are after an abort. */
+  /** The estimated milliseconds until all peers run the newest version. Peers that rolled back are ignored. It is null after an abort. */
   leftMs: number | null
 }
 
 export interface Tally {
   /**
-   * `records`: exact, since every peer is known. `census`: `run`, `simulate` and `failed` are estimates for the whole fleet, within
-   * some percent. `sample`: they count the known peers only, since there is no census yet.
+   * The source of the counts:
+   * - `records`: the counts are exact, because every peer is known.
+   * - `census`: `run`, `simulate` and `failed` are estimates for the whole fleet, accurate to a few percent.
+   * - `sample`: the counts cover only the known peers, because there is no census yet.
    */
   by: 'records' | 'census' | 'sample'
-  /** Age of the census, ms: peers that stopped within this time may count. */
+  /** The age of the census in milliseconds. Peers that stopped within this time may still be counted. */
   ageMs: number
-  /** Upgrades of the last so many ms may be missing in it. Absent from peers of earlier releases. */
+  /** Upgrades that happened within this many milliseconds may be missing from the census. Peers of earlier releases omit this field. */
   newsMs?: number
-  /** Peers whose records are known, without those that left. */
+  /** The number of peers whose records are known, excluding peers that have left. */
   known: number
   objects: ObjectTally[]
 }
 
 export interface Sample {
-  /** Unix ms. */
+  /** Unix time in milliseconds. */
   at: number
-  /** Object → number of peers by the version that they run, and by the phase of those that upgrade. */
+  /** For each object, the number of peers that run each version, and the number of upgrading peers in each phase. */
   objects: Record<string, { versions: Record<number, number>; phases: Record<string, number> }>
 }
 
@@ -60,6 +62,7 @@ export function countsOf({ objects }: Tally): Sample['objects'] {
 
 const MAX_SAMPLES = 512
 
+/** Records a sample whenever the counts change. The number of samples is bounded, at the cost of resolution for older data. */
 export class RolloutTimeline {
   #samples: Sample[] = []
   #lastText = ''
@@ -70,7 +73,7 @@ export class RolloutTimeline {
     if (text === this.#lastText) return
     this.#lastText = text
     this.#samples.push({ at, objects })
-    // Older samples are thinned out each time; the first one stays.
+    // Drop every second sample from the older half, always keeping the first sample.
     if (this.#samples.length > MAX_SAMPLES)
       this.#samples = this.#samples.filter((_, index) => index % 2 === 0 || index >= MAX_SAMPLES / 2)
   }

@@ -1,18 +1,18 @@
-/** What the objects of a peer have served since its start, as `status` and the metrics report it (SPEC Y25). */
+/** The traffic that a peer's objects have served since startup, in the form that `status` and the metrics report (SPEC Y25). */
 
-/** The upper bounds of the buckets for durations, ms. One more bucket holds everything above the last bound. */
+/** The upper bounds of the duration buckets, in milliseconds. One more bucket holds everything above the last bound. */
 export const DURATION_BOUNDS_MS: readonly number[] = [
   0.5, 1, 2.5, 5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000, 10_000, 30_000
 ]
 
-/** Calls of methods, HTTP requests, and connections to the `ports` of a server. */
+/** Counts of method calls, HTTP requests, and connections to the `ports` of a server. */
 export interface ServedCount {
   object: string
   /** The version that the clients called. */
   version: number
   /** The version that the object ran. */
   running: number
-  /** Calls that their clients cancelled early are not included. */
+  /** The number of calls, excluding calls that the client cancelled early. */
   calls: number
   failed: number
   /** The number of calls in each bucket of `DURATION_BOUNDS_MS`. Connections to `ports` have no duration. */

@@ -1,24 +1,24 @@
 /**
- * Whether the authors of servers still allow the rollback of a version, as far as one peer knows (SPEC X12). Each member checks the same
- * before it stops, because this view may be stale.
+ * Determines whether a server's `undo` and `finish` rules still allow a version to be rolled back (SPEC X12). The result
+ * reflects one peer's view, which may be stale, so each member repeats the check before it stops.
  */
 import { isGone } from './peer-status.ts'
 import type { LoggedUpgrade, PeerStatus, Status } from './status.ts'
 
 type Known = Pick<Status, 'log' | 'peers'>
 
-/** The peers that count and have installed an object. */
+/** Returns the peers that have the object installed and are still part of the fleet. */
 export const findMembers = ({ peers }: Pick<Status, 'peers'>, object: string): PeerStatus[] =>
   peers.filter((one) => !isGone(one) && (one.objects[object]?.version ?? 0) > 0)
 
-/** The version, and the versions that it replaced. Its rollback brings back the code before all of them. */
+/** Returns an upgrade and the upgrades that it replaced. Rolling it back restores the code from before all of them. */
 const listUndone = ({ log }: Known, upgrade: LoggedUpgrade): LoggedUpgrade[] =>
   log.filter(({ hash }) => hash === upgrade.hash || upgrade.replaces.includes(hash))
 
 /** Whether a version is the rollback of a server. */
 const isDowngrade = ({ servers = [] }: LoggedUpgrade): boolean => servers.some((one) => one.downgradeTo !== null)
 
-/** For each server that can be undone only while its cluster is mixed: the groups in which no member runs an older version any more. */
+/** For each server that can be rolled back only while its cluster runs mixed versions, returns the groups that have fully upgraded. */
 function findCompleteGroups(status: Known, upgrade: LoggedUpgrade) {
   return listUndone(status, upgrade).flatMap(({ version, servers = [] }) =>
     servers
@@ -32,7 +32,7 @@ function findCompleteGroups(status: Known, upgrade: LoggedUpgrade) {
   )
 }
 
-/** Why members would refuse the rollback of a version, as a sentence without its full stop; undefined if some would accept it. */
+/** Returns the reason why all members would refuse a rollback, as a sentence without a full stop, or undefined if some would accept it. */
 export function forbidRollback(status: Known, upgrade: LoggedUpgrade): string | undefined {
   if (isDowngrade(upgrade)) return undefined
   const never = upgrade.servers?.find(({ undo }) => undo === 'never')
@@ -46,7 +46,7 @@ export function forbidRollback(status: Known, upgrade: LoggedUpgrade): string | 
   return `version ${complete.version} of ${complete.object} can be undone only while some member runs the previous version (undo: 'while-mixed'), and all members have upgraded`
 }
 
-/** Names the groups that will refuse a rollback which other groups accept. */
+/** Returns warnings about the groups that will refuse a rollback although other groups accept it. */
 export function listRefusingGroups(status: Known, upgrade: LoggedUpgrade): string[] {
   return findCompleteGroups(status, upgrade).map(
     ({ version, object, groups }) =>

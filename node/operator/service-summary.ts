@@ -5,7 +5,7 @@ import type { ObjectTally } from './rollout-timeline.ts'
 import type { Concern, RolloutStep, Status } from './status.ts'
 import type { Figures, VersionTraffic } from './traffic-status.ts'
 
-/** The objects of the worst concerns come first, then those that are upgrading, then those that were upgraded most recently. */
+/** Sorts objects for display: first by the severity of their concerns, then upgrading objects, then the most recently upgraded. */
 export function byUrgency(objects: readonly ObjectTally[], concerns: readonly Concern[] = []): ObjectTally[] {
   const concernRank = ({ object }: ObjectTally): number => {
     const at = concerns.findIndex((one) => one.object === object)
@@ -33,20 +33,20 @@ export interface TrafficTexts {
 const formatLatency = (ms: number | undefined): string =>
   ms === undefined ? '-' : ms < 1000 ? `${Number(ms.toPrecision(2))} ms` : `${Number((ms / 1000).toPrecision(2))} s`
 
-/** Without calls there is no error rate, and "0%" would claim one. */
+/** Formats the error rate and latencies. Without calls it shows "no calls", because "0%" would be misleading. */
 export function formatFigures({ calls, failed, p50Ms, p99Ms }: Figures): Omit<TrafficTexts, 'rate'> {
   const errors = calls === 0 ? 'no calls' : formatPercent(failed / calls)
   return { errors, p50: formatLatency(p50Ms), p99: formatLatency(p99Ms) }
 }
 
-/** Peers of earlier releases do not report their calls. */
+/** Formats a version's traffic. It is "unknown" if all peers run earlier releases, which do not report their calls. */
 export function formatTraffic({ reporting, peers, perSecond, recent }: VersionTraffic): TrafficTexts {
   if (reporting === 0) return { rate: 'unknown', errors: 'unknown', p50: 'unknown', p99: 'unknown' }
   const part = reporting < peers ? ` at ${reporting} of ${peers} peers` : ''
   return { rate: `${perSecond.toLocaleString('en')}/s${part}`, ...formatFigures(recent) }
 }
 
-/** @param now Unix ms */
+/** @param now Unix time in milliseconds */
 export function describeDue({ dueAt }: RolloutStep, now: number): string | undefined {
   if (dueAt == null) return undefined
   const leftMs = Date.parse(dueAt) - now

@@ -1,4 +1,4 @@
-/** The status of a peer (SPEC C8), derived from its core and its driver. */
+/** Builds a peer's status from the state of its core and its daemon (SPEC C8). */
 
 import { attempt, Refusal } from '../../src/errors.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
@@ -56,22 +56,22 @@ export interface StatusInit
     | 'expiring'
   > {
   peer: Peer
-  /** The time of day by which the peer acts, Unix ms. */
+  /** The wall-clock time that the peer acts on, as Unix time in milliseconds. */
   now: number
   sandbox: Sandbox
   problems: SettingProblem[]
   joined: boolean
   served?: readonly ServedCount[]
-  /** The values of its `--gateway`. */
+  /** The values of `--gateway`. */
   gateways?: readonly string[]
-  /** @default only the dials of this peer decide */
+  /** Returns true if a peer is unreachable. @default based only on this peer's own dials */
   isUnreachable?(peer: string): boolean
-  /** Why the last dial of a peer failed. */
+  /** Returns the reason why the last dial to a peer failed. */
   failure(peer: string): FailedAddress | undefined
   alarms: readonly Alarm[]
   sent: Readonly<Record<string, number>>
   relaying: RelaysReport | undefined
-  /** The rollback that was packed with an upgrade; null: there is none; undefined: its bundle is not here. */
+  /** Returns the rollback that was packed with an upgrade, null if it has none, or undefined if its bundle is not on this peer. */
   rollbackIn(upgrade: { content: Manifest }): string | null | undefined
   unavailable(object: string): Pick<ObjectStatus, 'unavailableMs' | 'unavailableAt' | 'cutCalls'>
   progress(object: string): number
@@ -92,14 +92,14 @@ export function statusOf(init: StatusInit): Status {
   }
 }
 
-/** A rollback that was packed is of no use once the members of a cluster would refuse it. */
+/** Marks the newest version as having no rollback if the members of a cluster would refuse the rollback. */
 function applyUndoRules(status: Status): Status {
   const newest = status.log.at(-1)
   if (newest === undefined || forbidRollback(status, newest) === undefined) return status
   return { ...status, log: status.log.with(-1, { ...newest, rollback: false }) }
 }
 
-/** Reasons name peers by the ends of their ids. */
+/** Adds peer names to messages, which otherwise contain only short peer ids. */
 function withNames(status: Status): Status {
   const named = namer(status.peers)
   const inObjects = <One extends ObjectRecord>(objects: Record<string, One>): Record<string, One> =>
@@ -205,7 +205,7 @@ function rootStatus(peer: Peer): RootStatus {
   }
 }
 
-/** The status is asked for often, and roots never change. */
+/** Caches parsed roots, because the status is requested often and roots never change. */
 const PARSED = new WeakMap<TrustedRoot, ParsedRoot>()
 
 function parsed(root: TrustedRoot): ParsedRoot {
@@ -269,7 +269,7 @@ function ordersFor(statements: Peer['statements'], { hash, manifest }: Entry): N
 function pausesOf(peer: Peer): PauseStatus[] {
   const { log, statements } = peer
   const time = peer.timeAt(peer.now)
-  // No peer begins an upgrade that was replaced or aborted, so a pause of it is none.
+  // Ignore pauses of replaced or aborted upgrades, because no peer starts those upgrades anyway.
   const open = log.chain.filter((entry) => !log.schema.replaced.has(entry.hash) && abortOf(peer, entry) === undefined)
   const pauses = [...open, ...log.fork].flatMap((entry) => statements.pauses(entry.hash, time))
   const waits = presentRecords(peer).flatMap(({ objects }) => Object.values(objects).map((one) => one.why?.statement))
@@ -284,7 +284,7 @@ function pausesOf(peer: Peer): PauseStatus[] {
   }))
 }
 
-/** @param own present records of this peer's own objects */
+/** @param own the up-to-date records of this peer's own objects */
 function peerStatus(
   { peer, failure, relaying, isUnreachable }: StatusInit,
   record: PeerRecord,
@@ -330,11 +330,11 @@ function ticketNumberOf({ roots }: Peer, { ticket }: PeerRecord): number | null 
   return opened === undefined || opened instanceof Refusal ? null : opened.number
 }
 
-/** A peer without an address is not even dialled. */
+/** A peer without an address is never dialled, so there is no recorded failure and one is synthesized. */
 const failureOf = (record: PeerRecord, failure: FailedAddress | undefined): FailedAddress | undefined =>
   record.addresses.length === 0 && !hasLeft(record) ? mostTelling([]) : failure
 
-/** Present records, since the signed record of this peer may have older figures in its reasons. */
+/** Returns up-to-date records of this peer's objects. The reasons in its signed record may contain older figures. */
 function ownObjects(peer: Peer): Record<string, ObjectRecord> {
   const objects: Record<string, ObjectRecord> = {}
   for (const [name, object] of peer.objects) {
@@ -356,7 +356,7 @@ function rostersOf(peer: Peer): Status['rosters'] {
   })
 }
 
-// ---- what still uses a version
+// ---- What still uses a version
 
 const MAX_BEHIND = 8
 
@@ -373,7 +373,7 @@ export function versionUsage(peer: Peer, entry: Entry): VersionUsage {
   }
 }
 
-/** The view always contains the peers of the fleet that are furthest behind. */
+/** Lists the peers that run this version or an older one. The view always includes the peers that are furthest behind. */
 function behind(peer: Peer, objects: readonly string[], version: number): VersionUsage['behind'] {
   const { view } = peer
   const found = presentRecords(peer).flatMap((record) =>
@@ -387,7 +387,7 @@ function behind(peer: Peer, objects: readonly string[], version: number): Versio
   return found.sort((a, b) => a.version - b.version).slice(0, MAX_BEHIND)
 }
 
-/** Versions in force are those from the oldest that a known peer runs to the newest. */
+/** Lists the classes that call this version or an older one. It considers each class from its oldest running version to its newest. */
 function callers(peer: Peer, objects: readonly string[], version: number): VersionUsage['callers'] {
   const { log } = peer
   const records = presentRecords(peer)

@@ -1,4 +1,4 @@
-/** What a peer tells operators: of itself, and of every peer that it knows. Plain JSON. */
+/** The types of the JSON status that a peer reports about itself and about every peer that it knows. */
 import type { Fault, FinishStep, ObjectHealth, ReportedListener } from '../../src/overlay/protocol/annex.ts'
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import type { StatementBody } from '../../src/statements/statement.ts'
@@ -10,17 +10,17 @@ import type { Tally } from './rollout-timeline.ts'
 import type { ServedCount } from './served-counts.ts'
 import type { CanaryStatus, HaltStatus, TrafficReport, VersionTraffic } from './traffic-status.ts'
 
-/** Calls of other nodes and clients that this node answered, by the version called and by the versions that both ran. */
+/** The number of calls from other nodes and clients that this node served, for one combination of versions. */
 export interface AnsweredCount {
   object: string
   version: number
   running: number
-  /** The version that the caller's node ran; null: a client, or a peer that is not known to host the object. */
+  /** The version that the caller's node was running, or null if the caller is a client or a peer that is not known to host the object. */
   caller: number | null
   count: number
 }
 
-/** Calls that this node answered itself, by SOs for objects of other nodes (SPEC G10). */
+/** The number of calls to other nodes' objects that this node translated with local adapters (SPEC G10). */
 export interface GuestCount {
   object: string
   class: string
@@ -30,7 +30,7 @@ export interface GuestCount {
   count: number
 }
 
-/** A problem that an operator should know of, with the time of day at which it was found. */
+/** A problem that an operator should know about, with the time at which it was detected. */
 export interface Alarm {
   at: string
   name: string
@@ -38,101 +38,119 @@ export interface Alarm {
 }
 
 /**
- * How clients reach an object. `listener`: through a `--proxy` or `--gateway` of its peer. `server`: directly. `calls`: only through
- * other peers or a client library. `none`: it is an HTTP service, and nothing passes requests to it.
+ * How clients reach an object:
+ * - `listener`: through a `--proxy` or `--gateway` listener of its peer.
+ * - `server`: directly.
+ * - `calls`: only through other peers or a client library.
+ * - `none`: not at all, because it is an HTTP service and nothing forwards requests to it.
  */
 export type Entrance = 'listener' | 'server' | 'calls' | 'none'
 
 export interface ObjectStatus extends ObjectRecord {
   className: string
-  /** Missing in earlier releases. */
+  /** How clients reach the object. Peers of earlier releases omit this field. */
   entrance?: Entrance
   futures: number[]
-  /** Why the next scheduled future SO has not started yet; empty if none is scheduled. */
+  /** The reason why the next scheduled adapter for a newer version has not started, or an empty string if none is scheduled. */
   futureReason: string
-  /** Share of the state that a running TF has transformed, 0 to 1. */
+  /** The progress of the running migration, from 0 to 1. */
   progress: number
-  /** For each upgrade since the start, how long the object did not serve, ms. */
+  /** The downtime of each upgrade since the peer started, in milliseconds. */
   unavailableMs: readonly number[]
-  /** When each of these times began, Unix ms. */
+  /** The start of each downtime, as Unix time in milliseconds. */
   unavailableAt: readonly number[]
-  /** Calls that upgrades have cut since the start, because they ran longer than the drain allows. */
+  /** The number of calls that upgrades have aborted since the peer started, because they exceeded the drain timeout. */
   cutCalls: number
 }
 
 export interface PeerStatus {
   peer: string
-  /** What operators call it: `--name`, or its host's name. Not unique; null: it has none. Missing in earlier releases. */
+  /**
+   * The value of `--name` or the host name, or null if there is neither. Names are not unique. Peers of earlier releases omit
+   * this field.
+   */
   name?: string | null
-  /** What it was called until its last start under another name; null: nothing else. Missing in earlier releases. */
+  /** The peer's previous name, or null if it was never renamed. Peers of earlier releases omit this field. */
   formerName?: string | null
-  /** The release of upstart-peer that it runs, with its commit: `0.2.0+1a2b3c4d`. It is null if the peer does not state it, like release 0.1.0. */
+  /** The peer's release of upstart-peer, such as `0.2.0+1a2b3c4d`, or null if the peer does not report it, as in release 0.1.0. */
   release?: string | null
   self: boolean
   connected: boolean
-  /** It is unreachable: the reporting peer tries to connect to it without success, or its neighbours have lost it. */
+  /** Whether the peer is unreachable, because the reporting peer cannot connect to it or its neighbours have lost contact with it. */
   missed: boolean
-  /** The relay through which it is connected; null: it is connected directly, or not at all. */
+  /** The relay through which the peer is connected, or null if it is connected directly or not at all. */
   via?: string | null
-  /** It has left the fleet. */
+  /** Whether the peer has left the fleet. */
   left: boolean
-  /** It has the order to leave, and has not left yet. Missing in earlier releases. */
+  /** Whether the peer has been told to leave but has not left yet. Peers of earlier releases omit this field. */
   leaving?: boolean
-  /** An operator excluded it, and no newer roster names it. */
+  /** Whether an operator has excluded the peer, and no newer roster lists it. */
   excluded: boolean
-  /** The fleet no longer counts it: it left, or an operator excluded it and it does not answer. Missing in earlier releases. */
+  /**
+   * Whether the fleet no longer counts the peer, because it has left, or is excluded and does not respond. Peers of earlier
+   * releases omit this field.
+   */
   gone?: boolean
   group: string | null
-  /** Number of its ticket in a private fleet. Missing in earlier releases. */
+  /** The number of the peer's ticket in a private fleet. Peers of earlier releases omit this field. */
   ticket?: number | null
   labels: Record<string, string>
   addresses: string[]
-  /** Addresses of other live processes with its identity (SPEC I9); null: none is known. Missing in earlier releases. */
+  /**
+   * The addresses of other live processes with the same identity, or null if none are known (SPEC I9). Peers of earlier
+   * releases omit this field.
+   */
   duplicates?: string[] | null
-  /** Why the last dial of the reporting peer failed; null if it is connected or was not dialled. */
+  /** The reason why the reporting peer's last dial failed, or null if the peer is connected or was not dialled. */
   unreached?: Unreached | null
   head: { version: number; hash: string }
   objects: Record<string, ObjectRecord>
-  /** Object → more on its health than its record has: restarts within a day, failing calls. Missing in earlier releases. */
+  /** Additional health data for each object: its restarts within a day and its failure rate. Peers of earlier releases omit this field. */
   health?: Record<string, ObjectHealth>
-  /** Faults that the peer reports of its host: disk, clock, settings; with the fix that the reporting peer knows. Missing in earlier releases. */
+  /**
+   * The disk, clock and settings faults that the peer reports, each with a fix added by the reporting peer. Peers of earlier
+   * releases omit this field.
+   */
   faults?: (Fault & { fix: string })[]
-  /** Its `--proxy` and `--gateway` listeners. Missing if it, or the reporting peer, runs an earlier release. */
+  /** The peer's `--proxy` and `--gateway` listeners. Omitted if that peer or the reporting peer runs an earlier release. */
   listeners?: ReportedListener[]
-  /** Whether `faults` and `listeners` are complete. Missing if it, or the reporting peer, runs an earlier release. */
+  /** Whether `faults` and `listeners` are complete. Omitted if that peer or the reporting peer runs an earlier release. */
   reportsAll?: boolean
-  /** Server → how far it is with `upstart finish`: `agreed` (it has given up the rollback) or `done`. Missing in earlier releases. */
+  /**
+   * The progress of `upstart finish` for each server: `agreed` (rollback is no longer possible) or `done`. Peers of earlier
+   * releases omit this field.
+   */
   finish?: Record<string, FinishStep>
-  /** Object → its calls. An object has no entry if its peer does not report them. Missing in earlier releases. */
+  /** The traffic of each object for which the peer reports it. Peers of earlier releases omit this field. */
   traffic?: Record<string, TrafficReport>
 }
 
 export interface Unreached {
   cause: DialCause
-  /** One clause, with the address. */
+  /** A one-clause description that includes the address. */
   text: string
 }
 
 /** What still uses a version (SPEC R7): peers that run it or an older one, classes whose code calls it, and the last call. */
 export interface VersionUsage {
-  /** The known peers furthest behind that run this version, or an older one, of an object in its upgrade. */
+  /** The known peers that still run this version or an older one, starting with the peer that is furthest behind. */
   behind: { peer: string; object: string; version: number; heardAt: string }[]
-  /** Classes in force whose code, SOs included, calls this version or an older one. */
+  /** The active classes whose code or adapters call this version or an older one. */
   callers: { class: string; version: number; peer: string | null; calls: string; at: number }[]
-  /** Hour in which a call at this version, or at an older one, was last answered in the fleet; null: none is known. */
+  /** The last hour in which any peer served a call to this version or an older one, or null if no call is known. */
   lastCall: string | null
 }
 
-/** A class of an upgrade that is a server. */
+/** A class in an upgrade that runs as a server. */
 export interface LoggedServer {
   object: string
-  /** Each port that the peer holds, with the port of the server that it leads to. */
+  /** Each port that the peer holds, paired with the server port that it forwards to. */
   ports: [outer: number, inner: number][]
   /** Whether it has a `finish` hook. */
   finish: boolean
-  /** How its author has restricted the rollback; null: not at all. */
+  /** The restriction that the server's author has placed on rollbacks, or null if there is none. */
   undo: 'never' | 'while-mixed' | null
-  /** For a rollback, the version whose code it brings back; otherwise null. */
+  /** If the upgrade is a rollback, the version whose code it restores, and otherwise null. */
   downgradeTo: number | null
 }
 
@@ -143,19 +161,28 @@ export interface LoggedUpgrade {
   /** Hashes of the entries that it replaces. */
   replaces: string[]
   aborted: boolean
-  /** No peer hosts past SOs of this version or older ones any more. */
+  /** Whether this version is retired, so that no peer hosts adapters for it or for older versions. */
   retired: boolean
-  /** Of the newest version: whether `upstart undo` can roll it back. Missing if the peer does not have its bundle, and in earlier releases. */
+  /**
+   * Whether `upstart undo` can roll this version back. It is set only for the newest version, and only if the peer has its
+   * bundle. Peers of earlier releases omit this field.
+   */
   rollback?: boolean
-  /** Orders about it that are in force; `retire` only if callers may not run it for themselves either. Missing in earlier releases. */
+  /**
+   * The operator commands in effect for this version. `retire` is listed only if callers may not run its adapters either. Peers
+   * of earlier releases omit this field.
+   */
   ordered?: ('approve' | 'hasten' | 'forget' | 'retire' | 'finish')[]
-  /** Its classes that are servers. Missing in earlier releases. */
+  /** The classes that run as servers. Peers of earlier releases omit this field. */
   servers?: LoggedServer[]
-  /** Results of its rehearsals, by object; empty if none is recorded. */
+  /** The rehearsal results by object. It is empty if none were recorded. */
   rehearsed: NonNullable<Manifest['rehearsed']>
-  /** What still uses its version or an older one; null for the newest version, which cannot be retired. */
+  /** What still uses this version or an older one. It is null for the newest version, which cannot be retired. */
   evidence: VersionUsage | null
-  /** `object`: the name of the class's objects in all versions; `calls`: class → the version that its code calls. */
+  /**
+   * The classes in the upgrade. `object` is the name that stays the same across versions. `calls` maps each called class to the
+   * version called.
+   */
   classes: { name: string; object: string; calls: Record<string, number> }[]
 }
 
@@ -163,15 +190,15 @@ type PausedOf = NonNullable<Extract<StatementBody, { what: 'pause' }>['of']>
 
 export interface PauseStatus {
   hash: string
-  /** Hash of the paused entry; null: all. */
+  /** The hash of the paused log entry, or null if all upgrades are paused. */
   target: string | null
-  /** Only this peer, peers with these labels, objects of this class; null: all. */
+  /** Limits the pause to one peer, to peers with certain labels, or to one class. It is null if the pause applies everywhere. */
   of: PausedOf | null
   note: string
   expires: string
   /** Ids of the keys that signed it. */
   keys: string[]
-  /** Number of known peers that wait only for the end of this pause. */
+  /** The number of known peers that are waiting only for this pause to end. */
   holds: number
 }
 
@@ -180,9 +207,9 @@ export interface RosterStatus {
   group: string
   number: number
   members: string[]
-  /** Two statements name different members for this number. Missing in earlier releases. */
+  /** Whether two statements list different members for this roster number. Peers of earlier releases omit this field. */
   disputed?: boolean
-  /** Members that are excluded under it. Missing in earlier releases. */
+  /** The members that are excluded from this roster. Peers of earlier releases omit this field. */
   excluded?: string[]
 }
 
@@ -191,19 +218,23 @@ export interface RootStatus {
   version: number
   hash: string
   expires: string
-  /** Hashes of stored entries and statements that no root covers any more, without those that a root lets lapse on purpose (SPEC T14). */
+  /** The hashes of stored entries and statements that no root vouches for any more, except those dropped on purpose (SPEC T14). */
   lapsed: string[]
   /**
-   * Of a private fleet: ids of holders whose keys have no role any more, and whose tickets were not revoked. Missing in earlier
-   * releases.
+   * In a private fleet, the ids of key holders who no longer have a role but whose tickets were not revoked. Peers of earlier
+   * releases omit this field.
    */
   replaced?: string[]
 }
 
 /**
- * `down`: it does not serve, and no upgrade is under way. `crashing`: it crashed several times in a row. `worse`: more of its calls
- * fail than before the upgrade. `restarting`: its process ended several times within a day. `failing`: many of its calls fail,
- * or more than usually. `slow`: its latency is several times what it was.
+ * A symptom of an unhealthy object:
+ * - `down`: it is not serving, and no upgrade is in progress.
+ * - `crashing`: it has crashed several times in a row.
+ * - `worse`: more of its calls fail than before the upgrade.
+ * - `restarting`: its process has exited several times within a day.
+ * - `failing`: many of its calls fail, or more than usual.
+ * - `slow`: its latency is several times higher than before.
  */
 export type Symptom = 'down' | 'crashing' | 'worse' | 'restarting' | 'failing' | 'slow'
 
@@ -211,57 +242,64 @@ export type Symptom = 'down' | 'crashing' | 'worse' | 'restarting' | 'failing' |
 export interface Case {
   peer: string
   symptom: Symptom
-  /** In one clause, such as "crashed 3 times in a row: out of memory". */
+  /** A one-clause description, such as "crashed 3 times in a row: out of memory". */
   reason: string
-  /** A problem that the peer reports of its host is the likely cause, such as a missing `--allow`. */
+  /** Whether the likely cause is a problem that the peer reports about its host, such as a missing `--allow`. */
   isExplained?: boolean
 }
 
 /**
- * Where the fault of a version most likely lies. `host`: the hosts report the cause, or only one peer has the fault while others do the
- * same work. `unclear`: only one peer has the fault, but the others are idle. `changed`: the version worked on all affected peers
- * before. `version`: all other cases.
+ * The most likely origin of a fault:
+ * - `host`: the hosts report a cause, or only one peer has the fault while others do the same work.
+ * - `unclear`: only one peer has the fault, but the others are idle.
+ * - `changed`: the version used to work on all affected peers.
+ * - `version`: any other case.
  */
 export type Origin = 'host' | 'unclear' | 'changed' | 'version'
 
-/** How one version does, after its commit too. */
+/** The health of one version across all known peers. */
 export interface VersionHealth {
   version: number
-  /** Known peers that run it, and those of them that nothing is known against. */
+  /** `run` is the number of known peers that run this version, and `well` is how many of them have no known fault. */
   run: number
   well: number
-  /** Peers that ran it when they were last heard from, and are unreachable now. `run` does not count them. Missing in earlier releases. */
+  /**
+   * The number of unreachable peers that were last seen running this version. They are not included in `run`. Peers of earlier
+   * releases omit this field.
+   */
   unreachable?: number
-  /** Missing if no peer has a fault or rolled back, and in earlier releases. */
+  /** The likely origin of the fault. Omitted if no peer has a fault or has rolled back, and by earlier releases. */
   origin?: Origin
-  /** Known peers that rolled back from it, and have not upgraded past it since. */
+  /** The number of known peers that rolled back from this version and have not moved past it since. */
   failed: number
-  /** Ends of its processes within a day, on all known peers together, at least so many. */
+  /** A lower bound for the number of restarts within a day, summed over all known peers. */
   restarts: number
-  /** Share of its calls that fail through its fault, the mean of the peers that run it, in steps of a percent. */
+  /** The fraction of calls that fail because of this version, averaged over the peers that run it. Each peer reports whole percents. */
   failing: number
-  /** Symptom → number of peers that have it as their worst one. */
+  /** For each symptom, the number of peers for which it is the most severe symptom. */
   unwell: Partial<Record<Symptom, number>>
-  /** Calls that peers report for a guard of its schedule, and how many of them failed; null: none are reported. */
+  /** The total and failed calls that peers report for a guard of the schedule, or null if they report none. */
   calls: { calls: number; failed: number } | null
-  /** The same peers before they upgraded to it. */
+  /** The same counts for the same peers before they upgraded. */
   before: { calls: number; failed: number } | null
-  /** Peers with a fault, the worst first, at most 8; `run - well` counts all. */
+  /** Up to 8 peers with a fault, most severe first. The total number is `run - well`. */
   cases: Case[]
 }
 
-/** How each version of one object does on all known peers. */
+/** The health of each version of one object across all known peers. */
 export interface LineageHealth {
   object: string
-  /** Name of the class in the newest version. */
+  /** The name of the class in the newest version. */
   className: string
-  /** Newest first. */
+  /** The versions, newest first. */
   versions: VersionHealth[]
 }
 
 /**
- * `bad`: something does not work. `poor`: it works, and will not for long, or less well than it should. `asks`: nothing is wrong, and
- * an upgrade waits for the decision of an operator.
+ * The severity of a concern:
+ * - `bad`: something does not work.
+ * - `poor`: something is degraded, or will stop working soon.
+ * - `asks`: nothing is wrong, but an upgrade is waiting for an operator's decision.
  */
 export type Grade = 'bad' | 'poor' | 'asks'
 
@@ -285,55 +323,62 @@ export type ConcernKind =
   | 'held'
   | 'pause'
 
-/** Something that needs an operator. */
+/** Something that needs an operator's attention. */
 export interface Concern {
   /**
-   * What it is about. `version`: peers have a fault at the version that they run. `failed`: peers rolled back from a version. `peer`: peers cannot be
-   * reached. `isolated`: the peer that was asked reaches no other one. `host`: faults that peers of later releases report of their hosts.
-   * `halt`: a guard halts a roll-out because calls fail or are slow.
-   * `held`: peers wait for what only an operator can change, such as a label that no peer has.
+   * The subject of the concern. The less obvious kinds are:
+   * - `version`: peers have a fault in the version that they run.
+   * - `failed`: peers have rolled back from a version.
+   * - `peer`: peers are unreachable.
+   * - `isolated`: the queried peer cannot reach any other peer.
+   * - `host`: other faults of a host, such as kinds that only later releases know.
+   * - `halt`: a guard has halted a roll-out because calls fail or are slow.
+   * - `held`: peers are waiting for something that only an operator can change, such as a label that no peer has.
    */
   kind: ConcernKind
   grade: Grade
-  /** What is so, as a sentence without its full stop. */
+  /** The description, as a sentence without a full stop. */
   text: string
-  /** Why, as one clause; null: the text has it, or it is not known. */
+  /** The cause, as one clause, or null if it is unknown or already part of `text`. */
   cause: string | null
   /** What to do, with the command. */
   fix: string
-  /** Ids of the peers concerned, at most 8. */
+  /** The ids of up to 8 affected peers. */
   peers: string[]
   object: string | null
   version: number | null
-  /** Whether requests of clients fail or are slow because of it. Missing in earlier releases. */
+  /** Whether client requests fail or are slow as a result. Peers of earlier releases omit this field. */
   affectsClients?: boolean
 }
 
-/** A part of the fleet whose problems the peer that was asked cannot know. */
+/** A part of the fleet whose problems the queried peer cannot see. */
 export interface Unobserved {
   /**
-   * `release`: peers of earlier releases. `overflow`: peers that have more to report than their annex holds. `view`: the fleet is larger
-   * than the view of one peer. `unseen`: peers of which no record has arrived.
+   * The reason for the gap:
+   * - `release`: some peers run earlier releases.
+   * - `overflow`: some peers have more to report than fits in their annex.
+   * - `view`: the fleet has more peers than one peer keeps records for.
+   * - `unseen`: no record has arrived from some peers.
    */
   kind: 'release' | 'overflow' | 'view' | 'unseen'
-  /** What is not known and why, as a sentence without its full stop. */
+  /** What is unknown and why, as a sentence without a full stop. */
   text: string
-  /** How to find out. */
+  /** How to get the missing information. */
   fix: string
-  /** Ids of the peers concerned, if they are known. */
+  /** The ids of the affected peers, if they are known. */
   peers: string[]
 }
 
-/** One step of a schedule: a set of peers, their soak, or another condition. */
+/** One step of a schedule: upgrading a set of peers, their soak time, or another condition. */
 export interface RolloutStep {
   text: string
-  /** `halted`: the roll-out does not continue by itself. */
+  /** `halted` means that the roll-out will not continue by itself. */
   state: 'done' | 'now' | 'halted' | 'next'
-  /** The peers that the step is about, as far as they are known, and those of them that run the version; null: it is about none. */
+  /** The number of known peers in this step and how many of them run the version, or null if the step does not upgrade peers. */
   peers: { known: number; run: number } | null
-  /** Why a peer waits at this step, in its own words; empty if none does. */
+  /** The reason that a waiting peer gives for this step, or an empty string if no peer is waiting. */
   reason: string
-  /** When the next step is due, ISO 8601; null unless this is the current step and it ends at a known time. */
+  /** When the next step is due, in ISO 8601 format. It is null unless this is the current step and its end time is known. */
   dueAt: string | null
 }
 
@@ -348,16 +393,16 @@ export interface RolloutSteps {
 /** The state of the fleet in one sentence. */
 export interface Headline {
   /**
-   * The grade of the worst concern. Without one: `moving`, while some peer is upgrading; `waiting`, while an upgrade waits for something
-   * that comes by itself; `done`.
+   * The grade of the most severe concern. If there are no concerns, it is `moving` while a peer is upgrading, `waiting` while
+   * an upgrade waits for something that needs no operator, and `done` otherwise.
    */
   state: Grade | 'moving' | 'waiting' | 'done'
-  /** The worst thing known, or how far the newest upgrade is, as a sentence without its full stop. */
+  /** The most severe concern or the progress of the newest upgrade, as a sentence without a full stop. */
   text: string
   cause: string | null
-  /** What to do; null: nothing needs an operator. */
+  /** What to do, or null if nothing needs an operator's attention. */
   fix: string | null
-  /** Time until all peers run the newest version at the present pace, ms; null unless something moves. */
+  /** The estimated milliseconds until all peers run the newest version, or null unless the roll-out is progressing. */
   leftMs: number | null
 }
 
@@ -370,34 +415,37 @@ export interface ExpiringTicket {
 }
 
 export interface Status {
-  /** The worst thing known of the fleet, or how far its newest upgrade is. Missing in earlier releases. */
+  /** The fleet's most severe concern, or the progress of its newest upgrade. Peers of earlier releases omit this field. */
   headline?: Headline
-  /** The steps of each upgrade that is under way. Missing in earlier releases. */
+  /** The steps of each upgrade in progress. Peers of earlier releases omit this field. */
   rollouts?: RolloutSteps[]
-  /** All that needs an operator, the worst first. Missing in earlier releases. */
+  /** Everything that needs an operator's attention, most severe first. Peers of earlier releases omit this field. */
   concerns?: Concern[]
-  /** What `concerns` may lack. The fleet is known to be healthy only if both lists are empty. Missing in earlier releases. */
+  /**
+   * The blind spots of `concerns`. The fleet is known to be healthy only if both lists are empty. Peers of earlier releases
+   * omit this field.
+   */
   unobserved?: Unobserved[]
-  /** Object by object, how each version does on all known peers. Missing in earlier releases. */
+  /** The health of each version of each object across all known peers. Peers of earlier releases omit this field. */
   health?: LineageHealth[]
-  /** The calls of each object by the version that runs, the newest first. Missing in earlier releases. */
+  /** The traffic of each object by running version, newest first. Peers of earlier releases omit this field. */
   traffic?: VersionTraffic[]
-  /** How many calls the canaries of each version in use have served. Missing in earlier releases. */
+  /** How many calls the canaries of each active version have served. Peers of earlier releases omit this field. */
   canaries?: CanaryStatus[]
-  /** The guards that hold peers back. Missing in earlier releases. */
+  /** The guards that are holding peers back. Peers of earlier releases omit this field. */
   halts?: HaltStatus[]
   fleet: string
   peer: string
-  /** What operators call this peer. Missing in earlier releases. */
+  /** The name of this peer. Peers of earlier releases omit this field. */
   name?: string | null
   release: string
-  /** The time of day by which the peer acts. */
+  /** The wall-clock time that the peer acts on. */
   at: string
   upMs: number
   addresses: string[]
-  /** Address of its page; null: none. */
+  /** The URL of the dashboard, or null if there is none. */
   http: string | null
-  /** Its `--proxy` listeners, as the flag has them. Missing in earlier releases. */
+  /** The values of `--proxy`. Peers of earlier releases omit this field. */
   proxies?: readonly string[]
   head: { version: number; hash: string }
   root: RootStatus
@@ -406,41 +454,50 @@ export interface Status {
   pauses: PauseStatus[]
   /** Progress of the roll-out in the fleet. */
   tally: Tally
-  /** Locks of programs on its host; upgrades whose schedule respects locks wait for them. */
+  /** The locks that local programs hold. Upgrades wait for them if their schedule respects locks. */
   locks: { name: string; reason: string; until: string }[]
   rosters: RosterStatus[]
   objects: Record<string, ObjectStatus>
   neighbours: string[]
-  /** Whether it has joined its fleet, or is the first peer of it. Missing in earlier releases. */
+  /** Whether the peer has joined its fleet, or is its first peer. Peers of earlier releases omit this field. */
   joined?: boolean
   /** The ticket that admits this peer, and when it expires; null in an open fleet. */
   ticket: { number: number; expires: string; isGood: boolean } | null
-  /** Operators whose tickets it has accepted since its start; none in an open fleet. Missing in earlier releases. */
+  /**
+   * The operators whose tickets the peer has accepted since startup. It is empty in an open fleet. Peers of earlier releases
+   * omit this field.
+   */
   operators?: { peer: string; ticket: number }[]
-  /** The tickets of known members and operators that expire soon, the earliest first. Missing in earlier releases. */
+  /** The tickets of known members and operators that expire soon, earliest first. Peers of earlier releases omit this field. */
   expiring?: ExpiringTicket[]
-  /** Why this peer has not left yet despite a statement to leave; null without such a statement. */
+  /** The reason why this peer has not left yet although it was told to, or null if it was not told to leave. */
   leaving: string | null
   peers: PeerStatus[]
-  /** Traffic that it relays for members that cannot reach each other directly; null: none. */
+  /** The traffic that this peer relays for members that cannot reach each other directly, or null if there is none. */
   relayed?: Relayed | null
-  /** Messages sent to other peers since the start, by kind. */
+  /** The number of messages sent to other peers since startup, by kind. */
   sent: Record<string, number>
-  /** Disk space that bundles take, and may take; and bytes of pieces sent to other peers since the start. */
+  /** The disk space that bundles use, their quota, and the bytes uploaded to other peers since startup. */
   bundles: { usedBytes: number; quotaBytes: number; sentBytes: number }
   /** Calls made by this node. */
   calls: { class: string; version: number; method: string; outcome: string; count: number }[]
-  /** Calls of other nodes and of clients that this node answered. */
+  /** The calls from other nodes and clients that this node has served. */
   answered: AnsweredCount[]
-  /** What the objects of this node have served since its start, with estimates of the durations. Missing in earlier releases. */
+  /**
+   * The traffic that this node's objects have served since startup, with estimated latencies. Peers of earlier releases omit
+   * this field.
+   */
   served?: (ServedCount & { p50Ms: number | null; p99Ms: number | null })[]
-  /** Calls made by this node and answered by SOs on it, because the other node does not serve the version. */
+  /** The calls from this node that local adapters translated, because the other node does not serve the version. */
   guests: GuestCount[]
   /** How hosted code is confined: `bwrap` or `none`. */
   sandbox: string
-  /** Why hosted code is not confined, and the fix; null if it is. Missing in earlier releases. */
+  /**
+   * The reason why hosted code is not confined and how to fix that, or null if it is confined. Peers of earlier releases omit
+   * this field.
+   */
   unconfined?: { reason: string; fix: string } | null
-  /** Settings that do not work (SPEC J9). Missing in earlier releases. */
+  /** The settings that do not work (SPEC J9). Peers of earlier releases omit this field. */
   problems?: SettingProblem[]
   alarms: Alarm[]
 }

@@ -23,7 +23,7 @@ export function findExpiringTickets(status: Known): TicketConcern[] {
   ]
 }
 
-/** The status of an earlier release only has the ticket of the peer itself. */
+/** The fallback for a status from an earlier release, which includes only the peer's own ticket. */
 function findOwn({ ticket, at, peer }: Known): ExpiringTicket[] {
   if (ticket?.isGood !== true) return []
   const leftMs = Date.parse(ticket.expires) - Date.parse(at)

@@ -1,4 +1,7 @@
-/** What the status says about the calls that objects serve: by peer, by version, for canaries, and where a guard halts (SPEC S52, S53). */
+/**
+ * Builds the traffic part of the status: the calls served per peer, per version and by canaries, and the guards that have
+ * halted a roll-out (SPEC S52, S53).
+ */
 import { formatCount, shortPeer } from '../../src/format.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
 import type { PeerRecord } from '../../src/overlay/protocol/record.ts'
@@ -11,23 +14,23 @@ import type { LineageVersion } from '../../src/upgrade/version-schema.ts'
 
 export type { Figures, HaltCause, TrafficReport }
 
-/** The calls of all known peers that run one version of an object. */
+/** The combined traffic of all known peers that run one version of an object. */
 export interface VersionTraffic {
   object: string
   version: number
-  /** The known peers that run it, and how many of them report their calls. Peers of earlier releases do not. */
+  /** The number of known peers that run the version, and how many of them report traffic. Peers of earlier releases do not. */
   peers: number
   reporting: number
-  /** A lower bound for the calls since these peers began to run it. */
+  /** A lower bound for the number of calls since these peers started running the version. */
   served: number
   perSecond: number
   /** The failure rate and `p50Ms` are averages, weighted by the peers' request rates. `p99Ms` is that of the slowest peer. */
   recent: Figures
-  /** The same peers before they upgraded to it; null if none of them had calls then. */
+  /** The figures of the same peers before they upgraded, or null if none of them had any calls then. */
   baseline: Figures | null
 }
 
-/** The peers that a schedule sends first and that run the version. Of several waves or domains it is the latest one that has begun. */
+/** The canaries that run a version. If the schedule has several waves or domains, these are the peers of the latest one to have started. */
 export interface CanaryStatus {
   object: string
   version: number
@@ -36,22 +39,22 @@ export interface CanaryStatus {
   served: number
   /** How many of the peers do not report their calls. */
   unreported: number
-  /** The schedule's `minimumCalls`; null if it has none. */
+  /** The schedule's `minimumCalls`, or null if it has none. */
   required: number | null
-  /** The same as one clause. */
+  /** A one-clause summary of these fields. */
   text: string
 }
 
-/** A guard that holds peers back from a version. It shows as soon as its evidence is known, even while those peers still soak. */
+/** A guard that holds peers back from a version. It is reported as soon as its evidence is known, even during the soak time. */
 export interface HaltStatus {
   object: string
   version: number
   cause: HaltCause
-  /** False if the old version suffers too, or if there is nothing to compare with. A rollback may not help then. */
+  /** False if the old version is affected too, or if there is no baseline to compare with. A rollback may not help in those cases. */
   blamesVersion: boolean
   /** The finding as a sentence without its full stop. */
   text: string
-  /** Some of the peers on which the version does badly. */
+  /** Some of the peers on which the version is performing badly. */
   peers: string[]
   /** The number of known peers that it holds back. */
   waiting: number
@@ -63,7 +66,7 @@ export interface TrafficStatus {
   halts: HaltStatus[]
 }
 
-/** This peer's own figures are as of the last few seconds. Those of other peers are as they were last published. */
+/** Returns an object's traffic on a peer. This peer's own figures are seconds old, while other peers' figures are as last published. */
 function reportOf(peer: Peer, record: PeerRecord, object: string): TrafficReport | undefined {
   const version = record.objects[object]?.version ?? 0
   const own = record.peer === peer.id ? peer.objects.get(object)?.traffic?.report(peer.now) : undefined
@@ -122,7 +125,10 @@ function versionTraffic(peer: Peer, object: string, version: number, records: re
   }
 }
 
-/** The figures of peers cover periods of different lengths, so their numbers of calls are the right weights only if no rate is known. */
+/**
+ * Merges the figures of several peers. They cover periods of different lengths, so they are weighted by request rate, and by
+ * number of calls only if no rate is known.
+ */
 function combine(all: readonly (Figures & { perSecond?: number | undefined })[]): Figures {
   const mean = (some: typeof all, pick: (one: Figures) => number): number => {
     const hasRates = some.some(({ perSecond = 0 }) => perSecond > 0)

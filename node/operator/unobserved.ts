@@ -1,11 +1,11 @@
-/** What the asked peer cannot know about its fleet (SPEC C51). A verdict that finds no problem has to name these gaps. */
+/** Lists what the queried peer cannot know about its fleet (SPEC C51). A report that finds no problems must mention these gaps. */
 import { formatCount } from '../../src/format.ts'
 import { isGone, namesIn } from './peer-status.ts'
 import type { Status, Unobserved } from './status.ts'
 
 const INSTALL = 'install the newest release of upstart-peer there'
 
-/** For commands, which may have asked a peer of an earlier release. */
+/** Returns the gaps in a status. If the status comes from an earlier release that does not report gaps, that is itself a gap. */
 export const unobservedIn = ({ unobserved, peer }: Pick<Status, 'unobserved' | 'peer'>): Unobserved[] =>
   unobserved ?? [
     {
@@ -52,7 +52,7 @@ function beyondView({ tally }: Status): Unobserved[] {
   return [{ kind: 'view', text, fix: 'scrape the metrics of every peer, and use the alert rules', peers: [] }]
 }
 
-/** In a fleet larger than the view most members of rosters are unknown, which `beyondView` says. */
+/** Reports peers without a known record. If the fleet is larger than the view, that is normal, and `beyondView` reports it instead. */
 function unseenPeers(status: Status): Unobserved[] {
   const { joined, tally, rosters, peers } = status
   if (joined === false) {

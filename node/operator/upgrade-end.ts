@@ -1,13 +1,13 @@
-/** Why no further peer begins an upgrade (SPEC L11, R1): commands say so before somebody waits for it in vain. */
+/** Determines why no more peers will start an upgrade, so that commands can say so instead of waiting forever (SPEC L11, R1). */
 import type { LoggedUpgrade, Status } from './status.ts'
 
 export type UpgradeEnd =
-  /** A later version takes its place on all peers. */
+  /** A later version replaces the upgrade on all peers. */
   | { by: 'replacement'; version: number }
-  /** It is aborted, or an earlier version that it follows and does not replace is. */
+  /** The upgrade was aborted, or it builds on an aborted version without replacing that version. */
   | { by: 'abort'; version: number }
 
-/** Undefined while peers may begin it. */
+/** Returns the reason why an upgrade is over, or undefined if peers may still start it. */
 export function endOf({ log }: Pick<Status, 'log'>, { version, hash }: LoggedUpgrade): UpgradeEnd | undefined {
   const successor = log.find((one) => one.replaces.includes(hash))
   if (successor !== undefined) return { by: 'replacement', version: successor.version }
@@ -20,7 +20,7 @@ export function endOf({ log }: Pick<Status, 'log'>, { version, hash }: LoggedUpg
   return undefined
 }
 
-/** The same as a sentence without its full stop; undefined while peers may begin it. */
+/** Like `endOf`, but returns a sentence without a full stop. */
 export function endText(status: Pick<Status, 'log'>, upgrade: LoggedUpgrade): string | undefined {
   const end = endOf(status, upgrade)
   if (end === undefined) return undefined

@@ -11,7 +11,7 @@ import { fixForHost, REPLACE_IT } from './remedies.ts'
 import type { Case, LineageHealth, Origin, Symptom, VersionHealth } from './status.ts'
 import type { HaltStatus } from './traffic-status.ts'
 
-/** Symptoms that are no failure by themselves: most calls may still succeed. */
+/** Symptoms that do not amount to an outage, because most calls may still succeed. */
 const MILD: ReadonlySet<Symptom> = new Set(['failing', 'slow'])
 /** Symptoms that something outside of the object can cause, such as a database that is down. */
 const OF_CALLS: ReadonlySet<Symptom> = new Set(['worse', 'failing', 'slow'])
@@ -25,13 +25,13 @@ export const findVersionConcerns = (status: Known, problems: readonly HostProble
     ])
   )
 
-/** Where a problem of the host explains a case, the concern about that host shows it. */
+/** Omits the cases that a host problem explains, because the concern about that host already covers them. */
 const unexplained = ({ cases }: VersionHealth): Case[] => cases.filter(({ isExplained }) => isExplained !== true)
 
 const haltOf = ({ halts = [] }: Known, object: string, version: number): HaltStatus | undefined =>
   halts.find((one) => one.object === object && one.version === version)
 
-/** Peers that run a version and are unhealthy. */
+/** Reports the peers that run a version and are unhealthy. */
 function faultConcern(status: Known, lineage: LineageHealth, health: VersionHealth): Found[] {
   const cases = unexplained(health)
   const [worst] = cases
@@ -56,7 +56,7 @@ function faultConcern(status: Known, lineage: LineageHealth, health: VersionHeal
   ]
 }
 
-/** A guard halts a roll-out. That needs a concern of its own unless another concern has the same finding. */
+/** Reports a roll-out that a guard has halted, unless another concern already reports the same finding. */
 function haltConcern(status: Known, lineage: LineageHealth, health: VersionHealth): Found[] {
   const { object, className } = lineage
   const { version, cases } = health
@@ -79,7 +79,7 @@ function haltConcern(status: Known, lineage: LineageHealth, health: VersionHealt
   ]
 }
 
-/** @param peer one on which the version does badly */
+/** @param peer a peer on which the version is performing badly */
 function chooseFix(status: Known, lineage: LineageHealth, health: VersionHealth, peer: string | undefined): string {
   const { object } = lineage
   const { version, origin = 'version' } = health
@@ -98,19 +98,19 @@ function chooseFix(status: Known, lineage: LineageHealth, health: VersionHealth,
   return fixes[origin]
 }
 
-/** Whether calls go badly at this version and at another one. A guard that blames this version has already considered that. */
+/** Returns true if calls are failing or slow in both this version and another. If a guard has halted the version, its verdict is used. */
 function isShared(status: Known, { object, versions }: LineageHealth, health: VersionHealth): boolean {
   const halt = haltOf(status, object, health.version)
   if (halt !== undefined) return halt.cause === 'shared-errors' || halt.cause === 'shared-latency'
   const suffers = (one: VersionHealth): boolean => unexplained(one).some(({ symptom }) => OF_CALLS.has(symptom))
-  // After a rollback the peers that still run the faulty version say nothing about the others.
+  // Ignore aborted versions. After a rollback, the peers that still run the faulty version say nothing about other versions.
   const isInForce = ({ version }: VersionHealth): boolean =>
     status.log.some((one) => one.version === version && !one.aborted)
   const suffering = versions.filter((one) => suffers(one) && isInForce(one))
   return suffering.length > 1 && suffering.includes(health)
 }
 
-/** What to do about a faulty version that has served: only a later version ends it. */
+/** Returns the fix for a faulty version that is already serving. Only a later version, such as a rollback, can replace it. */
 function fixForFaulty(version: number, { log }: Known): string {
   const faulty = log.find((one) => one.version === version)
   const successor = log.findLast(({ aborted, replaces }) => !aborted && replaces.includes(faulty?.hash ?? ''))
@@ -123,7 +123,7 @@ function fixForFaulty(version: number, { log }: Known): string {
   return `roll back: upstart undo; if it was packed without a rollback: ${stop}${REPLACE_IT}`
 }
 
-/** Peers that rolled back from a version that is still to be installed. */
+/** Reports the peers that rolled back from a version that has not been aborted. */
 function rollbackConcern(
   status: Known,
   { object, className }: LineageHealth,

@@ -1,4 +1,4 @@
-/** The routes of a `--gateway` listener (SPEC Y7): calls to its class at its version, and their description in OpenAPI. */
+/** The routes of a `--gateway` listener (SPEC Y7): method calls to one version of a class, and their OpenAPI description. */
 import type { FastifyInstance } from 'fastify'
 import type { CallError } from '../../../src/errors.ts'
 import type { Interface } from '../../../src/upgrade/manifest.ts'
@@ -23,11 +23,11 @@ export interface CallingPeer {
   call(request: CallRequest): Promise<Value>
   interfaceOf(className: string, version: number): Interface | undefined
   readonly id: string
-  /** How a raw request reaches the object now. */
+  /** Returns the current route for an HTTP request to the object. */
   route(className: string, version: number): Route
-  /** The same, after the object has changed version if it does so now. */
+  /** Like `route`, but waits if the object is currently changing versions. */
   settledRoute(className: string, version: number, waitMs: number, signal: AbortSignal): Promise<SettledRoute>
-  /** Counts a raw request that its route has refused. */
+  /** Counts an HTTP request whose route was a refusal. */
   countRefusal(className: string, version: number, refusal: CallError): void
 }
 
@@ -47,7 +47,7 @@ export function addCalls(
   route(app, 'POST', `/call/${className}/:method(^\\w+$)`, async ({ raw, headers, params }, reply) => {
     const { method } = params as { method: string }
     const signal = disconnectSignal(reply.raw)
-    // Without a length the largest body is assumed.
+    // If a chunked body has no declared length, assume the maximum.
     const { 'content-length': length = headers['transfer-encoding'] === undefined ? 0 : MAX_BODY_BYTES } = headers
     const body = await readBody(raw, budget.reserve(reply.raw, Math.min(Number(length), MAX_BODY_BYTES)))
     const answer = await performCall({ class: className, version, method }, call, { headers, body, signal }, CBOR)
@@ -63,7 +63,7 @@ export function addCalls(
 
 const CBOR = { decode: decodeForeign, encode: encodeValue }
 
-/** Arguments and results have no types in an interface. */
+/** Builds the OpenAPI document. Arguments and results are untyped, because a class interface does not record their types. */
 function openApi(className: string, version: number, { methods }: Interface): Record<string, unknown> {
   const parameters = Object.entries(CALL_HEADERS).map(([name, description]) => ({
     name,

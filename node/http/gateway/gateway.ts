@@ -1,6 +1,6 @@
 /**
- * HTTP listeners for local programs that are no peers (SPEC Y7, Y8). Each serves one class at one version. They follow the configuration
- * file while the peer runs.
+ * Manages the HTTP listeners through which ordinary programs reach objects (SPEC Y7, Y8). Each listener serves one version of
+ * one class. Listeners are opened and closed as the configuration changes.
  */
 import type { Server as HttpServer } from 'node:http'
 import type { Server } from 'node:net'
@@ -22,24 +22,24 @@ const FLAGS = ['gateway', 'proxy'] as const
 export type Addresses = Readonly<Record<Flag, readonly string[]>>
 
 export interface Gateway {
-  /** Listeners that wait for their port, with the reason. */
+  /** Returns the listeners that are waiting for their port, each with the reason. */
   closed(): { flag: Flag; text: string; refusal: Refusal }[]
-  /** Listeners that have a client now, or had one since the last call of this method. */
+  /** Returns the listeners that have a client now, or have had one since this method was last called. */
   visited(): Listed[]
-  /** Opens and closes listeners until they are the given ones. */
+  /** Opens and closes listeners to match the given addresses. */
   update(addresses: Addresses): Promise<void>
-  /** Accepts no more requests, and waits at most `timeoutMs` for the running ones. */
+  /** Stops accepting requests, and waits up to `timeoutMs` for running requests to finish. */
   close(timeoutMs: number): Promise<void>
 }
 
-/** Enough for clients whose calls wait for an object that is overloaded: at the limit a new connection is reset. */
+/** The limit is generous, because clients pile up while an object is overloaded, and connections above the limit are reset. */
 const MAX_CONNECTIONS = 8192
 const HEADERS_MS = 10_000
-/** Time between two attempts to open a port that another program uses. */
+/** The delay between attempts to open a port that is in use. */
 const RETRY_MS = 5_000
-/** Time to receive a `POST /call`. */
+/** The time limit for receiving a `POST /call` request. */
 const CALL_REQUEST_MS = 60_000
-/** Time for the running requests of a listener that is no longer configured. */
+/** How long running requests may continue after their listener has been removed from the configuration. */
 const REMOVED_MS = 60_000
 const DEFAULT_WAIT_MS = 300_000
 
@@ -50,11 +50,11 @@ export interface GatewayOptions extends Addresses {
   proxyWaitMs?: number | null
   /** Value of `--record-requests`. @default none */
   recordRequests?: string | null
-  /** Retry a port that another program uses, or an address that the host lacks, instead of throwing. @default false */
+  /** Whether to keep retrying instead of throwing if a port is in use or the host lacks the address. @default false */
   awaitsPorts?: boolean
 }
 
-/** What a port leads to. */
+/** The server behind a listener's port. */
 interface Endpoint {
   readonly server: Server
   close(timeoutMs: number): Promise<void>
@@ -71,7 +71,7 @@ export async function openGateway(
   const { awaitsPorts = false, proxyNames: names = [], proxyWaitMs, recordRequests: record = null } = options
   let recorder: RequestRecorder | undefined
   const waitMs = proxyWaitMs ?? DEFAULT_WAIT_MS
-  /** Updates run one after another, so that the last one counts. */
+  /** Serializes updates, so that the last update wins. */
   let updating: Promise<unknown> = Promise.resolve()
   let isClosed = false
   const endpointOf = async (flag: Flag, pinned: Pinned): Promise<Endpoint> => {
@@ -87,7 +87,7 @@ export async function openGateway(
       listeners.delete(one)
       void one.close(REMOVED_MS)
     }
-    // A new listener may have the port of a removed one, which is free after this turn.
+    // Wait one turn for removed listeners to release their ports, because a new listener may need the same port.
     await setImmediate()
     for (const one of wanted) {
       if (isClosed) return
@@ -105,7 +105,7 @@ export async function openGateway(
     update(addresses) {
       const before = updating
       const updated = before.then(() => update(addresses, always))
-      // A failure is reported by the caller of this update.
+      // Ignore failures here, because the caller receives them through the returned promise.
       updating = updated.catch(() => undefined)
       return updated
     },
@@ -135,7 +135,7 @@ async function recorderFor(path: string, log: Logger): Promise<RequestRecorder> 
   }
 }
 
-/** Whether a listener that cannot be opened is tried again later. Else the refusal is thrown. */
+/** Returns true if a listener that cannot be opened should be retried later. Otherwise the error is thrown. */
 type IsAwaited = (refusal: Refusal) => boolean
 
 const always: IsAwaited = () => true
@@ -146,16 +146,17 @@ export interface Listed {
   readonly text: string
 }
 
+/** One listener, bound to a single class and version. It can keep retrying its port, and it tracks whether it has clients. */
 class PinnedListener implements Listed {
   readonly flag: Flag
   readonly text: string
-  /** Why the port is not open; null if it is. */
+  /** The reason why the port could not be opened, or null if it is open. */
   refusal: Refusal | null = null
   readonly #pinned: Pinned
   readonly #endpoint: Endpoint
   readonly #log: Logger
   #retry: NodeJS.Timeout | undefined
-  /** Listen for the same endpoint. */
+  /** Additional servers that feed the same endpoint, such as the IPv6 side of `localhost`. */
   #others: Server[] = []
   #isClosed = false
   #clients = 0
@@ -176,7 +177,7 @@ class PinnedListener implements Listed {
     })
   }
 
-  /** Whether a client is connected, or has connected since the last call. */
+  /** Returns true if a client is connected, or has connected since this method was last called. */
   takeVisit(): boolean {
     const hadClient = this.#hadClient || this.#clients > 0
     this.#hadClient = false

@@ -1,7 +1,7 @@
 /**
- * One connection of a client of `--proxy` (SPEC Y8). This is the only code that reads what a client sends, whichever path a request takes
- * afterwards. The bytes of requests and responses pass between the client and a service, and only their framing is followed. Each request
- * is routed by itself.
+ * Handles one client connection to a `--proxy` listener (SPEC Y8). This is the only code that parses client input, whichever
+ * route a request then takes. It forwards the bytes of requests and responses between the client and a service, and tracks only
+ * their framing. Each request is routed separately.
  */
 
 import { Socket } from 'node:net'
@@ -26,75 +26,76 @@ import {
 import { type Problem, problemOf, problemResponse } from '../../http1/problem.ts'
 import { ignoreFailedWrites } from '../../http1/service-address.ts'
 
-/** What responds to requests on a connection: a program, the adapters in the process of an object, or calls to another peer. */
+/** The upstream that handles requests: a program, the adapters in an object's process, or calls to another peer. */
 export interface Service {
   connect(): Promise<Connection>
-  /** It closes no connection that waits for a next request. */
+  /** True if the service never closes an idle keep-alive connection. */
   readonly leavesOpen?: boolean
   /**
-   * The process does not stop before the request has ended, as long as the drain allows.
-   * @returns what counts the request; undefined if it is not counted
+   * Registers a request, so that a drain waits for it before stopping the process.
+   * @returns the watch that counts the request, or undefined if it is not counted
    */
   begin(request: PassedRequest, now: number): RequestWatch | undefined
   end(request: PassedRequest): void
 }
 
-/** A request under way, as the process that stops sees it. */
+/** The interface through which a stopping process ends a request that is in progress. */
 export interface PassedRequest {
-  /** Ends the request if it has no end of its own, or if its client stands still. @returns whether an answer was cut */
+  /** Ends the request if it would never end by itself, or if its client has stalled. Returns true if a response was cut short. */
   onStopping(): boolean
-  /** Ends the request at once. */
+  /** Aborts the request immediately. */
   cut(): void
 }
 
-/** How a request of a listener reaches its object now. */
+/** Describes how a request currently reaches its object. */
 export type Route =
   | { by: 'connection'; service: Service }
-  /** By calls of the method `http`. `peer`: the only one that may answer; null: any. */
+  /** Through calls to the `http` method. `peer` is the only peer that may respond, or null if any peer may. */
   | { by: 'calls'; peer: string | null }
-  /** The object changes version or restarts. `refusal` is the answer after `maxMs`. */
+  /** The object is changing versions or restarting. If that takes longer than `maxMs`, the client gets `refusal`. */
   | { by: 'waiting'; maxMs: number; refusal: CallError }
   | { by: 'refusal'; refusal: CallError }
 
 export type SettledRoute = Exclude<Route, { by: 'waiting' }>
 
-/** Sees the bodies of a request and its answer, without their framing. The buffers are used again. */
+/** Observes the unframed bodies of a request and its response. The buffers are reused, so a tap must copy what it keeps. */
 export interface Tap {
   readonly sent: (data: Buffer) => void
   readonly received: (data: Buffer) => void
-  /** Called if both have come to their ends. */
+  /** Called if both the request and the response were complete. */
   end(response: ResponseHead): void
-  /** Called last, whatever became of them. */
+  /** Always called last, regardless of the outcome. */
   close(): void
 }
 
 export interface ProxyListener {
-  /** Only where requests are recorded. */
+  /** Defined only if requests are being recorded. */
   readonly tap?: ((head: RequestHead) => Tap | undefined) | undefined
-  /** Why a request is not passed on. */
+  /** Returns the error response for a request that must not be forwarded, or undefined if it is acceptable. */
   problemOf(head: Pick<RequestHead, 'method' | 'host'>): Problem | undefined
   route(): Route
-  /** Waits while the object changes version. */
+  /** Returns the route, waiting while the object is changing versions. */
   settled(signal: AbortSignal): Promise<SettledRoute>
-  /** Counts a request that reached no object. */
+  /** Counts a request that was refused before it reached an object. */
   countRefusal(refusal: CallError): void
-  /** The service for a route by calls. */
+  /** Returns the service for a `calls` route. */
   calledService(peer: string | null): Service
   onForeignProtocol(protocol: ForeignProtocol, client: Socket): void
-  /** An internal error has closed a connection. */
+  /** Called when a connection is closed because of an internal error. */
   onFault(error: unknown): void
-  /** The listener closes, and each connection after its running request. */
+  /** Whether the listener is closing, in which case each connection closes after its current request. */
   readonly isClosing: boolean
 }
 
-/** A request and its answer. */
+/** A request and its response. */
 interface Exchange {
   readonly is: 'passing'
   /**
-   * - connecting: the service gets the request when it has accepted a connection
-   * - asked: the head of the answer has not arrived
-   * - answering: the answer passes, and perhaps the rest of the request
-   * - tunnel: the protocol was changed, so that bytes have no framing
+   * The phase of the exchange:
+   * - `connecting`: waiting for the service to accept a connection.
+   * - `asked`: waiting for the response head.
+   * - `answering`: forwarding the response, and possibly the rest of the request.
+   * - `tunnel`: the protocol has been switched, so bytes are forwarded without framing.
    */
   phase: 'connecting' | 'asked' | 'answering' | 'tunnel'
   readonly service: Service
@@ -103,23 +104,27 @@ interface Exchange {
   readonly watch: RequestWatch | undefined
   /** Null while connecting. */
   socket: Connection | null
-  /** Part of the head of the answer. */
+  /** The part of the response head that has arrived so far. */
   partial: Buffer
-  /** Null until the answer begins. */
+  /** Null until the response head has arrived. */
   response: ResponseHead | null
-  /** The response is in chunks, which its client does not know. The client gets the data, and then the end of the connection. */
+  /**
+   * Whether the response is chunked but the client speaks HTTP/1.0. The client then gets the plain data, ended by closing the
+   * connection.
+   */
   isUnchunked: boolean
-  /** The client connection ends with the answer. */
+  /** Whether the client connection is closed after the response. */
   closes: boolean
-  /** The request can be sent again if a reused connection turns out to be closed. */
+  /** Whether the request can be resent if a reused connection turns out to be closed. */
   isRepeatable: boolean
 }
 
 /**
- * What the connection of a client does.
- * - reading: it waits for a request, or for the rest of a head
- * - waiting: its object changes version
- * - refused: the last answer is on its way, and what the client still sends is discarded
+ * The state of a client connection:
+ * - `reading`: waiting for a request, or for the rest of its head.
+ * - `waiting`: waiting for the object to change versions.
+ * - `passing`: forwarding a request and its response.
+ * - `refused`: the final response is being sent, and further input is discarded.
  */
 type State = { is: 'reading' } | { is: 'waiting'; abandoned: AbortController } | Exchange | { is: 'refused' }
 
@@ -127,29 +132,33 @@ const READING: State = { is: 'reading' }
 const REFUSED: State = { is: 'refused' }
 const CLIENT_LEFT = new CallError('Cancelled', 'the client has disconnected')
 const EMPTY = Buffer.alloc(0)
-/** Bytes of later requests that are read before the running one is answered. */
+/** The maximum number of pipelined bytes to read before the current request has been completed. */
 const MAX_UNREAD_BYTES = MAX_HEAD_BYTES
 const SAFE_METHODS = new Set(['GET', 'HEAD', 'OPTIONS'])
-/** A connection to a service is reused within this time, which is shorter than services wait for a next request. */
+/** An idle upstream connection is reused only within this time, which is shorter than common keep-alive timeouts. */
 const REUSE_MS = 1_000
-/** Time for the head of a request, time that a refused client may still send, and longest pause of a client. */
+/** Timeouts for a request head, for further input from a refused client, and for an idle client. */
 const [HEAD_MS, REFUSED_MS, IDLE_MS] = [10_000, 10_000, 300_000]
-/** A larger piece is not copied behind the head. */
+/** Body data up to this size is copied into one buffer with the response head, to save a write. */
 const MAX_COPIED_BYTES = 16 * 1024
 
+/**
+ * The state machine for one client connection. It handles one request at a time, keeps at most one upstream connection, and
+ * applies backpressure in both directions.
+ */
 export class ProxyConnection implements PassedRequest {
   readonly #client: Socket
   readonly #listener: ProxyListener
   #state: State = READING
-  /** Bytes of the client that belong to a head, or that the service cannot take yet. */
+  /** Buffered client input: part of a request head, or data that the service cannot accept yet. */
   #unread: Buffer = EMPTY
   /** The connection to the service, which the next request may reuse. */
   #kept: { service: Service; socket: Connection; usedAt: number } | null = null
-  /** The client has sent its last byte. */
+  /** Whether the client has closed its side of the connection. */
   #hasEnded = false
   #isServiceFull = false
   #isPaused = false
-  /** Since the client began a head, or within its request. */
+  /** Measures how long the client has been stalling, either since it started a request head or within a request. */
   #pauses = new ClientPauses(performance.now())
 
   constructor(client: Socket, listener: ProxyListener) {
@@ -191,12 +200,12 @@ export class ProxyConnection implements PassedRequest {
   }
 
   get #maxIdleMs(): number {
-    // A slow client still takes the end of its answer.
+    // Give a slow client time to read the end of its response.
     if (this.#client.writableLength > 0) return IDLE_MS
     return this.#state.is === 'refused' ? REFUSED_MS : this.#unread.length > 0 ? HEAD_MS : IDLE_MS
   }
 
-  /** Ends the connection, after the running request if there is one. */
+  /** Closes the connection if it is idle. A busy connection closes itself after its current request. */
   close(): void {
     if (!this.isBusy) this.#client.destroy()
   }
@@ -205,7 +214,7 @@ export class ProxyConnection implements PassedRequest {
     this.#client.destroy()
   }
 
-  // ---- the object stops
+  // ---- Draining when the object stops
 
   onStopping(): boolean {
     const exchange = this.#exchange!
@@ -213,7 +222,7 @@ export class ProxyConnection implements PassedRequest {
     const isAnswered = phase === 'answering' && response!.body.isOver
     if (phase === 'tunnel' || isAnswered || (phase === 'answering' && isEventStream(response!))) {
       const ending = phase === 'tunnel' || isAnswered ? '' : response!.body.ending
-      // Between two chunks a stream can end as if the service had ended it.
+      // Between two chunks, a stream can be terminated cleanly, as if the service had ended it.
       if (ending !== undefined) this.#endEarly(exchange, exchange.isUnchunked ? '' : ending)
       return false
     }
@@ -236,12 +245,12 @@ export class ProxyConnection implements PassedRequest {
 
   #waitsForClient({ phase, head }: Exchange): boolean {
     if (phase === 'tunnel') return false
-    // A client that asked whether it may continue waits for the service.
+    // A client that sent `Expect: 100-continue` is waiting for the service, not the other way round.
     const isSending = !head.body.isOver && !head.expects && !this.#isServiceFull
     return this.#client.writableNeedDrain || isSending
   }
 
-  // ---- from the client
+  // ---- Input from the client
 
   readonly #onData = (bytes: Buffer): void => {
     try {
@@ -251,7 +260,7 @@ export class ProxyConnection implements PassedRequest {
     }
   }
 
-  /** An exception that left an event handler would end the peer, with all its clients. */
+  /** Handles unexpected exceptions. If one escaped from an event handler, it would crash the peer and disconnect all clients. */
   readonly #onFault = (error: unknown): void => {
     this.#listener.onFault(error)
     this.#reset()
@@ -273,7 +282,7 @@ export class ProxyConnection implements PassedRequest {
   readonly #onEnd = (): void => {
     this.#hasEnded = true
     if (this.#state.is === 'passing') {
-      // A client that only closes its own half does so directly after the request, so a late end means that it has given up.
+      // A client that merely half-closes does so right after its request, so a late close means that it has given up.
       this.#noteAbandoned(this.#state)
       this.#passEnd(this.#state)
     } else if (!this.isBusy) this.#client.end()
@@ -302,11 +311,11 @@ export class ProxyConnection implements PassedRequest {
   #move(): void {
     const now = performance.now()
     if (this.#state.is === 'passing') this.#pauses.move(now)
-    // The time for a head begins with its first byte.
+    // The timeout for a request head starts with its first byte.
     else if (this.#unread.length === 0) this.#pauses.restart(now)
   }
 
-  /** Reads from the client only what can be passed on, or is needed to notice its end. */
+  /** Applies backpressure. While a request is running, some input is still read, so that a disconnect is noticed. */
   #regulate(): void {
     const mustPause = this.#isServiceFull || (this.isBusy && this.#unread.length >= MAX_UNREAD_BYTES)
     if (mustPause === this.#isPaused) return
@@ -315,7 +324,7 @@ export class ProxyConnection implements PassedRequest {
     else this.#client.resume()
   }
 
-  /** Routes the next request, if its head is there. */
+  /** Routes the next request if its head has arrived. */
   #next(): void {
     this.#unread = withoutEmptyLines(this.#unread)
     try {
@@ -335,7 +344,7 @@ export class ProxyConnection implements PassedRequest {
     }
   }
 
-  /** @param length of the head, bytes */
+  /** @param length the length of the request head in bytes */
   #follow(route: Route, head: RequestHead, length: number): void {
     switch (route.by) {
       case 'connection':
@@ -362,7 +371,7 @@ export class ProxyConnection implements PassedRequest {
     this.#regulate()
   }
 
-  /** Answers with a problem, and discards what the client still sends: many read the answer only after they have sent everything. */
+  /** Sends an error response and discards further input. Many clients read the response only after sending the whole request. */
   #refuse(problem: Problem, method = ''): void {
     this.#client.end(problemResponse(problem, method))
     this.#discardRest()
@@ -376,7 +385,7 @@ export class ProxyConnection implements PassedRequest {
     this.#regulate()
   }
 
-  // ---- one request and its answer
+  // ---- Forwarding a request and its response
 
   #begin(service: Service, head: RequestHead, tap?: Tap): void {
     const now = performance.now()
@@ -398,7 +407,7 @@ export class ProxyConnection implements PassedRequest {
     this.#pauses = new ClientPauses(now)
     const kept = this.#kept
     const isRepeatable = head.body.isOver && SAFE_METHODS.has(head.method)
-    // A service may close a connection at any time between two requests, and nothing would tell whether it has read the second.
+    // A service may close an idle connection at any time, and it would then be unknown whether it had read the new request.
     const isReusable = isRepeatable || service.leavesOpen === true
     if (kept !== null && kept.service === service && isReusable && now - kept.usedAt < REUSE_MS) {
       exchange.isRepeatable = isRepeatable
@@ -431,7 +440,7 @@ export class ProxyConnection implements PassedRequest {
     socket.on('error', ignore)
     socket.on('drain', () => {
       this.#isServiceFull = false
-      // From now on the client is the one that is waited for.
+      // The service has caught up, so any stall from now on is the client's.
       this.#pauses.restart(performance.now())
       this.#regulate()
     })
@@ -458,18 +467,18 @@ export class ProxyConnection implements PassedRequest {
       return this.#fail(exchange, error)
     }
     this.#unread = end === bytes.length ? EMPTY : bytes.subarray(end)
-    // After an early answer the service may be gone; the rest of the body is discarded.
+    // If the service responded early, it may have closed the connection. The rest of the body is then discarded.
     if (socket!.writable) this.#isServiceFull = !socket!.write(bytes.subarray(0, end)) && socket!.writableLength > 0
     this.#regulate()
     this.#endIfOver(exchange)
   }
 
-  /** The service sees the end of the client's data as if it were connected directly. */
+  /** Forwards the client's half-close, so that the service sees it just as it would on a direct connection. */
   #passEnd({ socket }: Exchange): void {
     if (this.#unread.length === 0) socket?.end()
   }
 
-  /** @returns whether the client has yet to take some of `bytes` */
+  /** Returns true if some of `bytes` is still queued for the client. */
   readonly #onServiceData = (socket: Connection, bytes: Buffer): boolean => {
     try {
       this.#onAnswer(socket, bytes)
@@ -481,7 +490,7 @@ export class ProxyConnection implements PassedRequest {
 
   #onAnswer(socket: Connection, bytes: Buffer): void {
     const exchange = this.#exchange
-    // A service has nothing to say without a request.
+    // Drop the connection if the service sends data without a request.
     if (exchange === null || exchange.socket !== socket) return void socket.destroy()
     if (exchange.phase === 'tunnel') return this.#write(socket, bytes)
     if (exchange.response?.body.isOver === true) return void socket.destroy()
@@ -500,7 +509,7 @@ export class ProxyConnection implements PassedRequest {
     for (let at = 0; ; ) {
       const found = readResponseHead(bytes, at, method)
       if (found === undefined) {
-        // The buffer is used again.
+        // Copy the bytes, because the buffer is reused.
         exchange.partial = Buffer.from(bytes.subarray(at))
         return
       }
@@ -508,7 +517,7 @@ export class ProxyConnection implements PassedRequest {
       at = found.end
       if (response.status === 101) return this.#beginTunnel(exchange, response, bytes.subarray(at))
       if (response.status >= 200) return this.#answer(exchange, response, bytes.subarray(at))
-      // HTTP/1.0 has no interim answers.
+      // HTTP/1.0 has no interim responses.
       if (!isOld) this.#client.write(`${response.text}\r\n`, 'latin1')
       if (response.status === 100) exchange.head.expects = false
     }
@@ -520,7 +529,7 @@ export class ProxyConnection implements PassedRequest {
     exchange.response = response
     exchange.partial = EMPTY
     watchResponse(exchange, response)
-    // A client that was not told to continue does not send its body.
+    // A client that has not received `100 Continue` will not send its body.
     const isUnsent = head.expects && !head.body.isOver
     // HTTP/1.0 has no transfer codings (RFC 9112, 6.1).
     const hidesChunks = head.isOld && response.coding === 'chunked'
@@ -563,7 +572,7 @@ export class ProxyConnection implements PassedRequest {
     this.#onAnswered(exchange, response, end < bytes.length)
   }
 
-  /** @param hasMore the service sent more than its answer */
+  /** @param hasMore whether the service sent extra bytes after its response */
   #onAnswered(exchange: Exchange, response: ResponseHead, hasMore: boolean): void {
     if (!response.body.isOver) return
     if (hasMore || !response.keepsAlive) {
@@ -573,7 +582,7 @@ export class ProxyConnection implements PassedRequest {
     this.#endIfOver(exchange)
   }
 
-  /** Passes bytes to the client. The service waits while the client does not take them. */
+  /** Writes to the client, and pauses the service if the client is not keeping up. */
   #write(socket: Connection, bytes: Buffer): void {
     if (this.#client.write(bytes) || this.#client.writableLength === 0) return
     socket.pause()
@@ -590,7 +599,7 @@ export class ProxyConnection implements PassedRequest {
     if (this.#unread.length > 0) this.#passRequest(exchange, this.#unread)
   }
 
-  /** @param isClean the service ended its data, and did not reset the connection */
+  /** @param isClean whether the service closed the connection normally rather than resetting it */
   #onServiceEnd(socket: Connection, isClean: boolean): void {
     if (this.#kept?.socket === socket) this.#kept = null
     const exchange = this.#exchange
@@ -617,7 +626,10 @@ export class ProxyConnection implements PassedRequest {
     else this.#discardBody()
   }
 
-  /** After its answer the service takes no more of the request, and no event says so: many clients send it to its end all the same. */
+  /**
+   * Resumes reading, so that the rest of the request body is discarded. The service has responded and will never emit `drain`,
+   * but many clients still send the whole body.
+   */
   #discardBody(): void {
     this.#isServiceFull = false
     this.#regulate()
@@ -636,10 +648,7 @@ export class ProxyConnection implements PassedRequest {
     this.#regulate()
   }
 
-  /**
-   * Ends the request without its whole response.
-   * @param counted the error as which the request counts, where the service is not at fault
-   */
+  /** Aborts a request before its response is complete. @param counted the error to count instead, if the service is not at fault */
   #fail(exchange: Exchange, error: CallError | FramingError, counted?: CallError): void {
     const isCall = error instanceof CallError
     this.#end(exchange, counted ?? (isCall ? error : CLIENT_LEFT))
@@ -651,7 +660,7 @@ export class ProxyConnection implements PassedRequest {
     this.#reset()
   }
 
-  /** For HTTP/1.0 the end of the connection ends the answer, so a failure must reset it. Unix sockets have no reset. */
+  /** Resets the connection, because an HTTP/1.0 client would take a normal close for a complete response. Unix sockets cannot be reset. */
   #reset(): void {
     if (this.#client.remoteAddress === undefined) this.#client.destroy()
     else this.#client.resetAndDestroy()

@@ -10,15 +10,15 @@ import { originProblem } from '../request-origin.ts'
 import { ProxyConnection, type ProxyListener, type Route, type Service, type SettledRoute } from './passthrough.ts'
 import { CalledService, type ProxyServerInit } from './proxy.ts'
 
-/** Connections at once. When all are in use, an idle one is closed for a new one. */
+/** The maximum number of concurrent connections. At the limit, an idle connection is closed to make room for a new one. */
 const MAX_CONNECTIONS = 8192
 const TICK_MS = 1_000
-/** Methods that are about the connection to the proxy itself, or that would show headers to scripts. */
+/** Methods that address the proxy itself, or that would reveal request headers to scripts. */
 const REFUSED_METHODS = new Set(['CONNECT', 'TRACE', 'TRACK'])
-/** Bytes that node queues for one client before the service has to wait. */
+/** The number of bytes that Node buffers for one client before the service is paused. */
 const CLIENT_BUFFER_BYTES = 16 * 1024
 const KEEP_ALIVE_MS = 60_000
-/** Clients retry, so the same cause is logged at most once in this time, ms. */
+/** Clients retry, so each cause is logged at most once per this many milliseconds. */
 const LOG_AGAIN_MS = 60_000
 
 export class ProxyServer implements ProxyListener {
@@ -29,11 +29,11 @@ export class ProxyServer implements ProxyListener {
   readonly #slots = new SlotPool(MAX_CONNECTIONS)
   readonly #connections = new Set<ProxyConnection>()
   readonly #timer: NodeJS.Timeout
-  /** By the only peer that may respond. */
+  /** The services for `calls` routes, keyed by the peer that must respond, or by null for any peer. */
   readonly #called = new Map<string | null, Service>()
   /** When each cause was last logged. */
   readonly #loggedAt = new Map<string, number>()
-  /** The last accepted `host`, since most clients always send the same. */
+  /** Caches the last accepted `host` header, since most clients always send the same value. */
   #knownHost: string | undefined
 
   constructor(init: ProxyServerInit) {
@@ -54,7 +54,7 @@ export class ProxyServer implements ProxyListener {
     }, TICK_MS).unref()
   }
 
-  /** Lets running requests end within the time, and closes all connections. */
+  /** Gives running requests up to `timeoutMs` to finish, and then closes all connections. */
   async close(timeoutMs: number): Promise<void> {
     this.isClosing = true
     const closed = new Promise((resolve) => this.server.close(resolve))
@@ -68,7 +68,7 @@ export class ProxyServer implements ProxyListener {
   problemOf({ method, host = '' }: Pick<RequestHead, 'method' | 'host'>): Problem | undefined {
     if (REFUSED_METHODS.has(method)) return { status: 501, title: 'Usage', detail: `${method} is not passed on` }
     const { pinned, names } = this.#init
-    // The names by which other hosts reach a service are not known here.
+    // Only loopback listeners check the header, because the names by which other hosts reach a service are unknown.
     if (host === this.#knownHost || host === '' || !isOwnHost(pinned.place)) return undefined
     const name = host.replace(/:\d+$/, '').toLowerCase()
     const problem = names.includes(name) ? undefined : originProblem({ headers: { host } }, pinned.place, 'proxy')

@@ -18,20 +18,20 @@ import type { RequestRecorder } from './request-recorder.ts'
 
 export interface ProxyServerInit {
   pinned: Pinned
-  /** Further names in the header `host` that a listener on the loopback accepts. */
+  /** Additional values of the `host` header that a loopback listener accepts. */
   names: readonly string[]
-  /** Longest wait of a request while its object changes version, ms. */
+  /** How long a request may wait while its object changes versions, in milliseconds. */
   waitMs: number
   peer: CallingPeer
   budget: MemoryBudget
   log: Logger
-  /** For requests that this peer's own object answers. @default none */
+  /** Records the requests that this peer's own object serves. @default none */
   recorder?: RequestRecorder | undefined
 }
 
-/** Time in which the service must begin its answer, at least. */
+/** The minimum time that the service gets to start its response. */
 const MIN_CALL_MS = 300_000
-/** How long a cancellation is retried. The object drops an abandoned request by itself, and retries keep a closed peer running. */
+/** How long a cancellation is retried. It is short, because the object drops abandoned requests anyway and retries delay shutdown. */
 const CANCEL_MS = 5_000
 
 export class CalledService implements Service {
@@ -57,7 +57,7 @@ export class CalledService implements Service {
 
   async #answer(request: HttpRequest, respond: Respond): Promise<void> {
     const { budget, log } = this.#init
-    // More of a body is read only where there is room for it.
+    // Reserve memory for one piece only, because more of the body is read only when there is room for it.
     const reservedBytes = request.body === null || request.body.length === 0 ? 0 : MIN_PIECE_BYTES
     const refusal = budget.refusalOf(reservedBytes)
     if (refusal !== undefined) throw refusal
@@ -91,7 +91,7 @@ export class CalledService implements Service {
   }
 }
 
-/** @param track receives the length of the piece that is in memory now */
+/** Wraps a body to track its memory use. @param track receives the length of the piece that is currently in memory */
 function withTracking(body: Body, track: (bytes: number) => void): Body {
   const whole = bytesOf(body)
   if (whole !== undefined) {

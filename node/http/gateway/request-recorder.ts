@@ -1,6 +1,6 @@
 /**
- * Records the requests of clients of `--proxy`, with the status of their answers (SPEC Y24). The file is bounded, and only the peer's user
- * reads it: bodies and addresses stand in it as they were sent.
+ * Records the requests to `--proxy` listeners, together with their response status (SPEC Y24). The file has a size limit. Only
+ * the peer's user can read it, because it contains request bodies and URLs exactly as they were sent.
  */
 import { createHmac, randomBytes } from 'node:crypto'
 import { chmodSync, createWriteStream, openSync, statSync, type WriteStream } from 'node:fs'
@@ -19,28 +19,32 @@ import {
 } from '../../http1/recorded-request.ts'
 import type { Tap } from './passthrough.ts'
 
-/** Bounds of the file, of a request's body, and of an answer in which tokens are looked for. */
+/** Size limits for the file, for a request body, and for a response that is searched for tokens. */
 const [MAX_FILE_BYTES, MAX_BODY_BYTES, MAX_ANSWER_BYTES] = [64 * 1024 * 1024, 1024 * 1024, 64 * 1024]
-/** Bytes that wait for a slow disk. Requests are left out meanwhile. */
+/** The maximum backlog of unwritten bytes. While a slow disk causes a larger backlog, requests are not recorded. */
 const MAX_WAITING_BYTES = 8 * 1024 * 1024
-/** Bodies of running requests and their answers. Requests that find no room are left out. */
+/** The memory limit for the bodies of all running requests and responses. Requests that do not fit are not recorded. */
 const MAX_RUNNING_BYTES = 32 * 1024 * 1024
-/** Values of answers that a client may send as a credential later. */
+/** The maximum number of remembered response values that a client might later send as credentials. */
 const MAX_GIVEN = 10_000
 const [LEAST_TOKEN, LONGEST_TOKEN] = [8, 8 * 1024]
-/** Fields within fields of an answer in which tokens are looked for. A service may answer what any client has sent. */
+/** The maximum JSON nesting depth to search for tokens. A limit is needed because a service may echo any client input. */
 const MAX_DEPTH = 16
 const CREDENTIAL = /auth|token|secret|session|credential|passw|jwt|signature|csrf|xsrf|(?<!idempotency-)key\b/i
 const SCHEME = /^(Basic|Bearer|Digest|Negotiate|Token) +/i
 
+/**
+ * Appends one JSON line per request. Credentials in headers are replaced with placeholders. If a credential came from an
+ * earlier response, the line records which response that was.
+ */
 export class RequestRecorder {
   readonly #path: string
   readonly #log: Logger
   readonly #file: WriteStream
-  /** Names of credentials depend on it, and so do not give them away. */
+  /** The HMAC key for placeholder names, so that the names reveal nothing about the credentials. */
   readonly #key = randomBytes(16)
   readonly #run = randomBytes(3).toString('hex')
-  /** Value → the answer that had it. */
+  /** Maps each possible credential to the response that contained it. */
   readonly #given = new Map<string, CredentialSource>()
   readonly #room: Room = { bytes: MAX_RUNNING_BYTES }
   #bytes: number
@@ -52,7 +56,7 @@ export class RequestRecorder {
     this.#path = path
     this.#log = log
     const descriptor = openSync(path, 'a', 0o600)
-    // An earlier file keeps its mode.
+    // `openSync` does not change the mode of an existing file.
     chmodSync(path, 0o600)
     this.#bytes = statSync(path).size
     this.#file = createWriteStream(path, { fd: descriptor })
@@ -118,7 +122,7 @@ export class RequestRecorder {
     }
     return headers.map(([name, value]) => {
       if (/^cookie$/i.test(name))
-        // One without "=" has a value only.
+        // A cookie without "=" is treated as a value with no name.
         return [
           name,
           value.replaceAll(
@@ -132,7 +136,7 @@ export class RequestRecorder {
     })
   }
 
-  /** Keeps what the client may send as a credential. */
+  /** Remembers the cookies and tokens in a response, which the client may later send as credentials. */
   #note(answer: string, headers: Headers, body: Buffer | undefined): void {
     const set = headers.filter(([name]) => /^set-cookie$/i.test(name)).map(([, value]) => value)
     for (const [cookie, value] of cookiesIn(set)) this.#give(value, { answer, cookie })
@@ -152,7 +156,7 @@ export class RequestRecorder {
   }
 
   #give(value: string, source: CredentialSource): void {
-    // The newest answer counts, and is forgotten last.
+    // Reinsert the value, so that the newest response wins and is evicted last.
     this.#given.delete(value)
     this.#given.set(value, source)
     if (this.#given.size > MAX_GIVEN) this.#given.delete(this.#given.keys().next().value!)
@@ -161,23 +165,23 @@ export class RequestRecorder {
 
 const DECODERS = { gzip: gunzipSync, deflate: inflateSync, br: brotliDecompressSync, zstd: zstdDecompressSync }
 
-/** As most clients ask for it, an answer is compressed. */
+/** Decompresses a response body, since most clients ask for compression. */
 function expanded(body: Buffer, encoding: string): Buffer {
   const decode = DECODERS[encoding.trim().toLowerCase() as keyof typeof DECODERS]
   try {
     return decode?.(body, { maxOutputLength: MAX_ANSWER_BYTES }) ?? body
   } catch {
-    // It is longer, or broken: nothing is looked for there.
+    // The body is too large or corrupt, so it is not searched.
     return Buffer.of()
   }
 }
 
-/** What is left for all that is collected at a time. */
+/** The remaining memory budget that all collectors share. */
 interface Room {
   bytes: number
 }
 
-/** Bytes up to a limit. */
+/** Collects a body in memory, and gives up if it exceeds its own limit or the shared budget. */
 class Collected {
   readonly #most: number
   readonly #room: Room
@@ -190,7 +194,7 @@ class Collected {
     this.#room = room
   }
 
-  /** Copies the data, whose buffer is used again. */
+  /** Copies the data, because its buffer is reused. */
   readonly add = (data: Buffer): void => {
     if (!this.#isWhole) return
     if (this.#length + data.length > this.#most || data.length > this.#room.bytes) return this.drop()

@@ -1,4 +1,4 @@
-/** Calls of this peer by version and outcome, and the versions that it ran when it answered calls. */
+/** Shows the calls that this peer has made, by version and outcome, and the calls that it has served, by version. */
 import type { Status } from '../../operator/status.ts'
 import { Card, Version } from './parts.tsx'
 

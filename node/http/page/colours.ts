@@ -1,20 +1,20 @@
-/** Colours of versions, the same in every view. page.css defines them for the light and the dark theme. */
+/** Assigns each version a colour that all views share. page.css defines the colours for the light and dark themes. */
 import { useEffect, useState } from 'preact/hooks'
 
 const COLOURS = 8
 
 const nameOf = (version: number): string => (version === 0 ? '--none' : `--v${((version - 1) % COLOURS) + 1}`)
 
-/** A CSS value. */
+/** Returns a version's colour as a CSS variable reference. */
 export const colourOf = (version: number): string => `var(${nameOf(version)})`
 
-/** The colour itself, for canvases, which do not know CSS variables. */
+/** Resolves a colour to its actual value, because a canvas does not understand CSS variables. */
 export function painted(name: string | number): string {
   const variable = typeof name === 'number' ? nameOf(name) : name
   return getComputedStyle(document.documentElement).getPropertyValue(variable).trim()
 }
 
-/** Changes with the theme, so that canvases are painted again. */
+/** Returns the current theme, and triggers a render when it changes so that canvases are repainted. */
 export function useTheme(): string {
   const dark = matchMedia('(prefers-color-scheme: dark)')
   const [theme, setTheme] = useState(dark.matches ? 'dark' : 'light')
@@ -26,7 +26,7 @@ export function useTheme(): string {
   return theme
 }
 
-/** The current width of an element, px. */
+/** Returns the current width of an element in pixels. */
 export function useWidth(element: { current: HTMLElement | null }): number {
   const [width, setWidth] = useState(0)
   useEffect(() => {

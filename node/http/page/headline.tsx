@@ -1,4 +1,4 @@
-/** The state of the fleet in one sentence, a bar for each object, and all that needs an operator. */
+/** The top of the dashboard: a one-sentence summary, a version bar for each object, and everything that needs an operator's attention. */
 
 import { meaningOf } from '../../../src/overlay/protocol/alarms.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
@@ -12,7 +12,7 @@ import { peers, shortHash } from './status-summary.ts'
 
 const DECISION = 'asks'
 
-/** The worst thing known, or how far the newest upgrade is: as the status says it first (SPEC C42). */
+/** Shows the most severe concern, or otherwise the progress of the newest upgrade (SPEC C42). */
 export function Headline({ status }: { status: Status }) {
   const { tally, log, concerns = [] } = status
   const { text, cause, leftMs } = headlineOf(status)
@@ -43,17 +43,17 @@ export function Headline({ status }: { status: Status }) {
   )
 }
 
-/** The page comes with its peer, whose status has a headline. */
+/** The headline is always present, because the dashboard is served by the same release that produces the status. */
 export const headlineOf = ({ headline }: Status): NonNullable<Status['headline']> => headline!
 
-/** "Nothing needs you" is said only if every peer has reported on itself. */
+/** Shows "Nothing needs you" only if every peer has reported on itself. */
 function Verdict({ status: { concerns = [], unobserved = [] } }: { status: Status }) {
   const count = concerns.length
   if (count > 0) return <span class="wrong">{count === 1 ? '1 thing needs you' : `${count} things need you`}</span>
   return unobserved.length === 0 ? <span class="calm">Nothing needs you</span> : <span>No problem is known</span>
 }
 
-/** Shares of the versions of one object. */
+/** A bar that shows the share of peers running each version of an object. */
 function Bar({ object: { object, peers: all, versions } }: { object: ObjectTally }) {
   const running = versions.filter(({ run }) => run > 0).sort((a, b) => a.version - b.version)
   const counted = running.reduce((sum, { run }) => sum + run, 0)
@@ -93,7 +93,7 @@ function Bar({ object: { object, peers: all, versions } }: { object: ObjectTally
   )
 }
 
-/** Pauses in force, which operators easily forget. */
+/** Lists the active pauses, which are easy to forget. */
 export function Pauses({ pauses, log }: Pick<Status, 'pauses' | 'log'>) {
   if (pauses.length === 0) return null
   return (
@@ -116,11 +116,11 @@ export function Pauses({ pauses, log }: Pick<Status, 'pauses' | 'log'>) {
   )
 }
 
-/** What needs an operator, the worst first, each with its cause and its commands. */
+/** Lists the concerns, most severe first, each with its cause and its fix. */
 export function Concerns({ concerns = [] }: Pick<Status, 'concerns'>) {
   const [wrong, decisions] = [
     concerns.filter(({ grade }) => grade !== DECISION),
-    // Pauses have a list of their own.
+    // Pauses are listed separately.
     concerns.filter(({ grade, kind }) => grade === DECISION && kind !== 'pause')
   ]
   return (
@@ -131,7 +131,7 @@ export function Concerns({ concerns = [] }: Pick<Status, 'concerns'>) {
   )
 }
 
-/** The parts of the fleet whose problems this peer cannot know. */
+/** Lists the parts of the fleet whose problems this peer cannot see. */
 export function Unobserved({ status }: { status: Status }) {
   const gaps = (status.unobserved ?? []).map(({ text, fix }) => ({ text, fix, cause: null }))
   return <ConcernList id="unobserved" title="Not known here" concerns={gaps} />

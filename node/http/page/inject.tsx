@@ -1,4 +1,4 @@
-/** Uploads a signed file that is dropped on the page or chosen. The peer checks its signatures, so the page needs no login. */
+/** Uploads a signed file that the user selects or drops on the dashboard. The peer verifies the signatures, so no login is needed. */
 import { useEffect, useRef, useState } from 'preact/hooks'
 
 type Upload = { name: string; share: number } | { name: string; accepted: string } | { name: string; refused: string }

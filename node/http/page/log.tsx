@@ -1,4 +1,4 @@
-/** Upgrades, statements and roots, and the upgrades of this peer, newest first. */
+/** Shows the history, newest first: signed upgrades, operator commands, trust roots, and the upgrades that this peer has performed. */
 import { useState } from 'preact/hooks'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { describeStatement } from '../../../src/statements/describe.ts'

@@ -1,4 +1,4 @@
-/** Positions on the map: a field for each group, with an area by the number of its members, and a spot for each member. */
+/** Lays out the fleet map. Each group gets a field whose area is proportional to its size, and each member gets a spot in that field. */
 import { hierarchy, treemap } from 'd3-hierarchy'
 
 export interface Spot {
@@ -18,7 +18,7 @@ export interface Field {
 export interface Places {
   fields: Field[]
   spots: Spot[]
-  /** Of each spot. */
+  /** The radius of each spot, in pixels. */
   radius: number
   /** The room for the name below each spot, in pixels; 0 if the spots are too close for names. */
   nameWidth: number
@@ -35,14 +35,14 @@ export interface Member {
 const TITLE_PX = 20
 const MAX_CELL_PX = 110
 const MAX_RADIUS_PX = 22
-/** A smaller cell has no room for a name below its spot. */
+/** The minimum cell size that leaves room for a name below the spot. */
 const MIN_NAMED_PX = 48
 const MIN_TITLED_PX = 56
 
 const byName = (a: Member, b: Member): number =>
   (a.name ?? '').localeCompare(b.name ?? '', 'en', { numeric: true }) || (a.key < b.key ? -1 : 1)
 
-/** The same members always get the same positions, in whatever order they are given. */
+/** Computes the layout. The same members always get the same positions, regardless of their order. */
 export function placesOf(members: readonly Member[], width: number, height: number): Places {
   const groups = [...Map.groupBy(members, (one) => one.group)].sort(([a], [b]) => (a < b ? -1 : 1))
   const root = hierarchy<{ name: string; keys: string[]; children?: { name: string; keys: string[] }[] }>({
@@ -95,10 +95,10 @@ function cellOf(count: number, { width, height }: Room): number {
   return widest
 }
 
-/** Rows of spots in the middle of the field. */
+/** Arranges spots in rows, centred in the field. */
 function spotsIn(keys: readonly string[], { left, top, width, height }: Room, cell: number): Spot[] {
   const most = Math.max(1, Math.floor(width / cell + 1e-6))
-  // A few spots form a square, not one long row.
+  // Prefer a square to one long row.
   const columns = Math.min(
     most,
     Math.max(Math.ceil(Math.sqrt(keys.length)), Math.ceil(keys.length / Math.max(1, Math.floor(height / cell + 1e-6))))

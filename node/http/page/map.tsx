@@ -1,4 +1,4 @@
-/** A map of the peers in their groups, coloured by version, with lines to the neighbours of this peer. The table has the same data as text. */
+/** A map of the peers by group, coloured by version, with lines to this peer's neighbours. The peer table shows the same data as text. */
 
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks'
 import { shortPeer } from '../../../src/format.ts'
@@ -14,7 +14,7 @@ const TURN = 2 * Math.PI
 interface MapProps {
   rows: readonly Row[]
   neighbours: readonly string[]
-  /** Number of peers in the fleet, by the census. */
+  /** The number of peers in the whole fleet, which is an estimate for large fleets. */
   all: number
 }
 
@@ -132,7 +132,7 @@ function paintLinks(
     const [acrossX, acrossY] = [one.x - self.x, one.y - self.y]
     brush.beginPath()
     brush.moveTo(self.x, self.y)
-    // Curved, since straight lines through a row of peers would cover each other.
+    // Draw curves, because straight lines through a row of peers would overlap.
     brush.quadraticCurveTo(self.x + acrossX / 2 + acrossY * 0.15, self.y + acrossY / 2 - acrossX * 0.15, one.x, one.y)
     brush.stroke()
   }
@@ -147,12 +147,12 @@ function paintName(
   brush.textAlign = 'center'
   brush.fillStyle = painted(peer.missed ? '--wrong' : '--text')
   let name = peer.name ?? shortPeer(peer.peer)
-  // Host names usually differ at their ends.
+  // Truncate the start of the name, because host names usually differ at the end.
   while (name.length > 2 && brush.measureText(name).width > nameWidth) name = `…${name.slice(2)}`
   brush.fillText(name, x, y + radius + 17)
 }
 
-/** A crossed circle without the colour of a version, because nobody knows what the peer runs now. */
+/** Draws a crossed-out circle. It has no version colour, because the peer's current version is unknown. */
 function paintUnreachable(brush: CanvasRenderingContext2D, { x, y }: Spot, radius: number): void {
   const arm = radius / 2
   brush.beginPath()
@@ -166,7 +166,7 @@ function paintUnreachable(brush: CanvasRenderingContext2D, { x, y }: Spot, radiu
   brush.stroke()
 }
 
-/** A disc in the colour of its version, with the target version inside. Peers with problems, and this peer, have a ring. */
+/** Draws a disc in the current version's colour, with the target version's colour inside. This peer and peers with problems get a ring. */
 function paintPeer(
   brush: CanvasRenderingContext2D,
   { x, y }: Spot,

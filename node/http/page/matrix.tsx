@@ -1,4 +1,4 @@
-/** How each method is served during the newest upgrade, on peers before and after it. */
+/** Shows how each method is served during the newest upgrade, both on peers that have upgraded and on peers that have not. */
 import { useEffect, useState } from 'preact/hooks'
 import type { Status } from '../../operator/status.ts'
 import type { ClassMatrix } from '../matrix-endpoint.ts'
@@ -90,7 +90,7 @@ function Methods({ matrix: { object, from, to, rows }, refused }: MethodsProps) 
   )
 }
 
-/** @param refused number of refused calls of this peer */
+/** @param refused the number of this peer's calls that were refused */
 function Served({ cell, refused }: { cell: Cell | undefined; refused: number }) {
   if (cell === undefined) return <td />
   const [kind, words] = CELLS[cell]

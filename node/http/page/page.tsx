@@ -1,4 +1,4 @@
-/** The page of a peer (SPEC W): its layout, and the live data of its parts. */
+/** The dashboard's entry point: its layout and its live connection to the peer (SPEC W). */
 
 import { render } from 'preact'
 import { useEffect, useState } from 'preact/hooks'
@@ -106,7 +106,7 @@ function Fleet({ live: { history, samples }, status }: { live: Live; status: Sta
 
 const TICK_MS = 1_000
 
-/** Time by the clock of the peer, which may differ from that of the browser. */
+/** Returns the current time on the peer's clock, which may differ from the browser's clock. */
 function useNow({ at }: Status): number {
   const reported = Date.parse(at)
   const [ahead, setAhead] = useState(0)
@@ -130,12 +130,12 @@ const NOTHING: Live = { status: null, history: null, samples: [], isConnected: f
 const RECONNECT_MS = 3_000
 const MAX_SAMPLES = 2_000
 
-/** Characters with which a text of one peer could change the order of the text around it. */
+/** Unicode bidirectional control characters, with which a string from another peer could reorder the surrounding text. */
 const DIRECTING = /[\u202a-\u202e\u2066-\u2069]/g
 const parse = (text: string): unknown =>
   JSON.parse(text, (_, value) => (typeof value === 'string' ? value.replace(DIRECTING, '\ufffd') : value))
 
-/** Receives the events of the peer while the page is visible (SPEC W8). */
+/** Subscribes to the peer's events while the browser tab is visible (SPEC W8). */
 function useLive(): Live {
   const [live, setLive] = useState<Live>(NOTHING)
   useEffect(() => {

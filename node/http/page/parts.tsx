@@ -1,9 +1,9 @@
-/** Components of several views. */
+/** Components that several views share. */
 import type { ComponentChildren } from 'preact'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { colourOf } from './colours.ts'
 
-/** Time since a moment, with the moment itself as a tooltip. */
+/** Shows a relative time, with the absolute time as a tooltip. */
 export function Ago({ at, now }: { at: number; now: number }) {
   const moment = new Date(at)
   const ms = Math.max(0, now - at)
@@ -14,13 +14,13 @@ export function Ago({ at, now }: { at: number; now: number }) {
   )
 }
 
-/** With a capital, unless it begins with the name of a peer: 'web-1 …rQQozyQt'. */
+/** Capitalizes a sentence, unless it starts with a peer name such as 'web-1 …rQQozyQt'. */
 export const sentence = (text: string): string =>
   /^\S+ …/.test(text) ? text : text.charAt(0).toUpperCase() + text.slice(1)
 
 const COMMAND = /(\bupstart(?:-peer)? [a-z-].*?(?=, then |, or |\)|$))/
 
-/** What to do, a line for each way, with the commands set apart. */
+/** Shows a fix with one line per clause, and formats its commands as code. */
 export function Fix({ text }: { text: string }) {
   return (
     <ul class="fix">

@@ -1,4 +1,4 @@
-/** Numbers of peers over time: by version as areas, and below them those that wait and those that upgrade. */
+/** Charts the roll-out over time: peers by version as stacked areas, and below that the numbers of waiting and upgrading peers. */
 import { useEffect, useRef } from 'preact/hooks'
 import uPlot from 'uplot'
 import type { Sample } from '../../operator/rollout-timeline.ts'
@@ -14,7 +14,7 @@ interface OverTimeProps {
   samples: readonly Sample[]
   object: string
   now: number
-  /** Arrival of the newest upgrade, Unix ms, where the plot begins. */
+  /** When the newest upgrade arrived, as Unix time in milliseconds. The chart starts shortly before that. */
   since: number | null
 }
 
@@ -75,7 +75,7 @@ export function OverTime({ samples, object, now, since }: OverTimeProps) {
 
 type Counts = [at: number, counts: Sample['objects'][string]]
 
-/** From shortly before the newest upgrade to now. */
+/** Returns the samples from shortly before the newest upgrade until now. */
 function countsSince(samples: readonly Sample[], object: string, now: number, since: number | null): Counts[] {
   const known = samples.flatMap(({ at, objects }): Counts[] => {
     const counts = objects[object]
@@ -85,13 +85,13 @@ function countsSince(samples: readonly Sample[], object: string, now: number, si
   if (last === undefined) return []
   const start = since === null ? 0 : since - Math.max(10_000, 0.08 * (now - since))
   const before = known.findLast(([at]) => at <= start)
-  // Ends after now, since the last sample would otherwise have no width.
+  // Extend the range slightly past the present, because the last sample would otherwise have no width.
   const end = Math.max(now, last[0]) + 0.03 * (now - Math.max(start, known[0]![0])) + 1
   const rest = known.filter(([at]) => at > start)
   return [...(before === undefined ? [] : [[start, before[1]] as Counts]), ...rest, [end, last[1]]]
 }
 
-/** Each area includes those of newer versions, which are painted over it. */
+/** Stacks the series. Each area includes all newer versions, whose areas are then painted on top of it. */
 const stacked = (counts: readonly Counts[], versions: readonly number[]): number[][] =>
   versions.map((from) =>
     counts.map(([, { versions: known }]) =>
@@ -99,7 +99,7 @@ const stacked = (counts: readonly Counts[], versions: readonly number[]): number
     )
   )
 
-/** Labels with seconds, minutes or days, by the distance of the ticks. */
+/** Formats the time axis with seconds, minutes or days, depending on the spacing of the ticks. */
 function timesOf(_: uPlot, ticks: number[]): string[] {
   const apart = (ticks[1] ?? 0) - (ticks[0] ?? 0)
   const format: Intl.DateTimeFormatOptions =

@@ -1,4 +1,4 @@
-/** Derives the rows of the page from the status of its peer: what each object of each peer does, why it waits, and what to do. */
+/** Derives the dashboard's peer rows from the status: what each object on each peer is doing, why it is waiting, and what to do. */
 import { caseOf } from '../../operator/fleet-health.ts'
 import { isGone } from '../../operator/peer-status.ts'
 import { faultyNext, remediesOf } from '../../operator/remedies.ts'
@@ -17,13 +17,13 @@ export interface Row {
   phase: string
   standing: Standing
   why: string
-  /** A problem that an operator must fix; empty without one. */
+  /** A problem that an operator must fix, or an empty string if there is none. */
   trouble: string
   sinceMs: number | null
   mends: string[]
 }
 
-/** Phases in which an object upgrades, rather than waits. */
+/** The phases in which an object is actively upgrading rather than waiting. */
 const MOVING = new Set(['warming', 'draining', 'transforming', 'proving', 'activating', 'returning'])
 const ORDER: readonly Standing[] = ['trouble', 'moving', 'waiting', 'through', 'left']
 
@@ -46,7 +46,7 @@ export function rowsOf(status: Status): Row[] {
   // Failures of aborted versions no longer matter.
   const aborted = new Set(status.log.filter((one) => one.aborted).map((one) => one.version))
   const rows = status.peers.flatMap((peer) =>
-    // A peer without objects has a row, too.
+    // A peer without objects still gets a row.
     (Object.keys(peer.objects).length === 0 ? [['', NO_OBJECT] as const] : Object.entries(peer.objects)).map(
       ([object, record]): Row => {
         const { version, target, phase, reason, why, since, lowest, highest } = record

@@ -1,4 +1,4 @@
-/** The versions of one service side by side: what clients experience at each, and how its peers do. */
+/** Compares the versions of one service side by side, by traffic and by the health of their peers. */
 import { formatFigures, formatTraffic, type TrafficTexts, trafficOf } from '../../operator/service-summary.ts'
 import type { Status, VersionHealth } from '../../operator/status.ts'
 import { Card, Version } from './parts.tsx'
@@ -75,7 +75,7 @@ interface FigureProps {
   figure: keyof TrafficTexts
 }
 
-/** A figure, followed by that of the same peers before their upgrade. It is red if it halts the roll-out. */
+/** Shows a measurement, followed by its value on the same peers before their upgrade. It is red if it has halted the roll-out. */
 function Figure({ status, object, version, figure }: FigureProps) {
   const traffic = trafficOf(status, object).find((one) => one.version === version)
   if (traffic === undefined) return <td>-</td>

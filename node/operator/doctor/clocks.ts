@@ -1,22 +1,22 @@
-/** Which of several clocks is wrong (SPEC J4): those that differ from the time that most of them show. */
+/** Finds wrong clocks by comparing each peer's clock with the time that the majority shows (SPEC J4). */
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { CLOCK_FIX, nameOf } from '../peer-status.ts'
 import type { Status } from '../status.ts'
 import { bad, type Finding, good, poor } from './finding.ts'
 
-/** From this difference on, schedules that name times wait. */
+/** If a clock is off by more than this, time-based schedules wait. */
 const BAD_MS = 5 * 60_000
 const POOR_MS = 30_000
 
 export interface Clock {
   status: Status
-  /** How far it is ahead of the clock of this host. */
+  /** How far the peer's clock is ahead of this host's clock. */
   aheadMs: number
 }
 
 /**
- * The time that most clocks agree on, as how far it is ahead of this host's clock. Where as many agree on another time, this host
- * decides: it has no vote otherwise, since it may be the host of the peer that is examined.
+ * Returns the majority's time as an offset from this host's clock. This host only breaks ties. It has no vote of its own,
+ * because it may be the host of the examined peer.
  */
 function agreedMs(clocks: readonly Clock[]): { aheadMs: number; votes: number } {
   const near = ({ aheadMs }: Clock): Clock[] => clocks.filter((one) => Math.abs(one.aheadMs - aheadMs) <= POOR_MS)
@@ -41,7 +41,7 @@ export function clockFindings(own: Clock, neighbours: readonly Clock[]): Finding
     const name = nameOf(peers.find((known) => known.peer === peer) ?? { peer })
     found.push(finding(off(one), `the clock of ${name}`, whom))
   }
-  // Peers go by their own clocks, but what is signed here gets the time of this one.
+  // Peers use their own clocks, but commands that are signed on this host are timestamped with this host's clock.
   if (agreed.votes > 1 && Math.abs(agreed.aheadMs) > POOR_MS) {
     const text = `the clock of this host is ${offText(-agreed.aheadMs)} ${whom}: pauses that are signed here end at another time`
     found.push(poor('clock', text, 'synchronize it (chrony, systemd-timesyncd)'))

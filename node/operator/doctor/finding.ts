@@ -1,14 +1,14 @@
-/** What `upstart doctor` finds (SPEC J4). */
+/** The result of one `upstart doctor` check (SPEC J4). */
 import { causeOf, type Problem } from '../../config/setting-problems.ts'
 import { KEPT_STATE } from '../../daemon/kept-states.ts'
 
 export interface Finding {
   /** The subject, in one or two words. */
   about: string
-  /** `poor`: it works, but needs attention; `bad`: it does not work, or will soon stop working. */
+  /** `poor` means that it works but needs attention. `bad` means that it does not work, or will stop working soon. */
   grade: 'good' | 'poor' | 'bad'
   text: string
-  /** What to do; null if the grade is `good`. */
+  /** The suggested fix, or null if the grade is `good`. */
   mend: string | null
 }
 
@@ -16,7 +16,7 @@ export const good = (about: string, text: string): Finding => ({ about, grade: '
 export const poor = (about: string, text: string, mend: string): Finding => ({ about, grade: 'poor', text, mend })
 export const bad = (about: string, text: string, mend: string): Finding => ({ about, grade: 'bad', text, mend })
 
-/** Settings that do not work, as the peer itself reports them (SPEC J9). */
+/** Converts the settings problems that a peer reports into findings (SPEC J9). */
 export const settingFindings = (problems: readonly Problem[]): Finding[] => problems.map(problemFinding)
 
 export function problemFinding(problem: Problem): Finding {

@@ -1,4 +1,4 @@
-/** Checks of a data directory on its host, whether the peer runs or not (SPEC J4). */
+/** The `upstart doctor` checks of a local data directory. They work whether or not the peer is running (SPEC J4). */
 import { closeSync, existsSync, fsyncSync, openSync, statSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
@@ -20,14 +20,14 @@ import { serverFindings } from './server-checks.ts'
 
 const GIB = 2 ** 30
 const SYNCS = 16
-/** Every acknowledged write waits for a sync. */
+/** A slower fsync is reported, because every acknowledged write waits for one. */
 const SLOW_SYNC_MS = 50
-/** Code of SQLite: another process holds the lock. */
+/** SQLITE_BUSY, which means that another process holds the lock. */
 const BUSY = 5
 
-/** @param asked a peer whose status the caller has. If it is the peer of this directory, its older report there is left out. */
+/** @param asked a peer whose live status the caller already has. If it owns this directory, its older report on disk is skipped. */
 export async function hostFindings(data: string, asked?: string): Promise<Finding[]> {
-  // By this path a file is not there.
+  // The trailing "/." makes the check fail if the path is a regular file.
   if (!existsSync(`${data}/.`))
     return [bad('data', `there is no directory ${data}`, 'name the --data directory of the peer')]
   const daemon = ownershipOf(data)
@@ -57,7 +57,7 @@ function rightsOf(data: string): Finding {
   }
 }
 
-/** A peer needs no rights of root: services on low ports can have a listener of the peer on another one, or its capability. */
+/** Warns if the peer runs as root. Root is never required, not even for a service on a low port. */
 function userOf(data: string): Finding {
   if (statSync(data).uid !== 0) return good('user', 'the peer has a user of its own')
   return poor(
@@ -67,7 +67,7 @@ function userOf(data: string): Finding {
   )
 }
 
-/** The daemon holds the lock of its store as long as it lives (SPEC D3). */
+/** Checks whether a daemon is running, by testing the store lock that a daemon holds for its whole life (SPEC D3). */
 function ownershipOf(data: string): Finding {
   const file = storeFile(data)
   if (!existsSync(file))
@@ -95,9 +95,9 @@ function ownershipOf(data: string): Finding {
   }
 }
 
-/** The problems that the peer wrote to its directory, since its port may be unreachable. */
+/** Reads the problems that the peer wrote to its data directory, which works even if its port is unreachable. */
 function settingsOf(data: string, isRunning: boolean): Finding[] {
-  // Kept states are read from the disk, because an operator may have deleted them since.
+  // Skip kept states here. They are checked directly on disk, because an operator may have deleted them since.
   const problems = readProblems(data).filter(({ source }) => source !== KEPT_STATE)
   if (isRunning) return settingFindings(problems)
   const refused = problems.find(({ source }) => source === 'start')
@@ -105,7 +105,7 @@ function settingsOf(data: string, isRunning: boolean): Finding[] {
   return settingFindings(problems).map((one) => ({ ...one, text: `when it last ran: ${one.text}` }))
 }
 
-/** What the running peer has written about its objects and its fleet. */
+/** Returns findings from the report that the running peer has written about its objects and its fleet. */
 async function reportedBy(data: string, asked: string | undefined): Promise<Finding[]> {
   const report = await readConcerns(data)
   if (report === undefined) {
@@ -119,14 +119,14 @@ async function reportedBy(data: string, asked: string | undefined): Promise<Find
 }
 
 function roomOf(data: string): Finding {
-  // As the peer itself tells it to others.
+  // Use the same thresholds as the peer uses when it reports its disk to the fleet.
   const { grade, freeBytes, allBytes } = roomIn(data)
   const text = `${(freeBytes / GIB).toFixed(1)} GiB of ${(allBytes / GIB).toFixed(1)} GiB are free`
   if (grade === 'good') return good('disk', text)
   return grade === 'bad' ? bad('disk', text, ROOM_FIX) : poor('disk', text, ROOM_FIX)
 }
 
-/** Only if something is missing. */
+/** Warns if the optional native library for copying files is missing. */
 function copiesOf(): Finding[] {
   if (fileCalls() !== undefined) return []
   const text = `copies of state lack extended attributes and access lists (ACL), and read holes like data: ${MISSING_LIBRARY}`

@@ -1,4 +1,7 @@
-/** Checks of the objects of a peer and of its fleet (SPEC J15). They work on the status, and on the part of it that the data directory has. */
+/**
+ * The `upstart doctor` checks of a peer's objects and its fleet (SPEC J15). They work on either a live status or the report in
+ * the data directory.
+ */
 import type { ConcernsReport, ExaminedObject } from '../../daemon/concerns-file.ts'
 import { isDown } from '../peer-status.ts'
 import type { Concern } from '../status.ts'
@@ -8,7 +11,7 @@ import { bad, type Finding, good, poor } from './finding.ts'
 export function objectFindings(report: ConcernsReport): Finding[] {
   const { peer, objects, concerns = [] } = report
   return Object.entries(objects).flatMap(([name, object]) => {
-    // Servers have checks of their own.
+    // Servers are checked in `server-checks.ts`.
     if (object.entrance === 'server') return []
     const isReported = concerns.some((one) => one.affectsClients && one.object === name && one.peers.includes(peer))
     return [...(isReported ? [] : serviceOf(name, object)), ...listenerOf(name, object)]
@@ -39,10 +42,10 @@ function listenerOf(name: string, { className, version, entrance }: ExaminedObje
   return [bad(name, 'it is an HTTP service without a listener, so no client can reach it on this host', fix)]
 }
 
-/** Kinds of concerns that doctor checks by itself for the peer that it examines. */
+/** The kinds of concerns for which `doctor` has its own checks on the examined peer. */
 const CHECKED_LOCALLY: ReadonlySet<string> = new Set(['setting', 'ticket', 'alarm'])
 
-/** @param isCovered whether another finding says the same */
+/** @param isCovered returns true if another finding already reports the concern */
 export function fleetFindings(report: ConcernsReport, isCovered: (concern: Concern) => boolean): Finding[] {
   const { peer, concerns = [] } = report
   const isLocal = ({ kind, peers }: Concern): boolean => CHECKED_LOCALLY.has(kind) && peers.join() === peer

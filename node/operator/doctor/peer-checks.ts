@@ -1,4 +1,4 @@
-/** Checks of a running peer, by its status and those of its neighbours (SPEC J4). */
+/** The `upstart doctor` checks of a running peer, based on its status and the statuses of its neighbours (SPEC J4). */
 
 import { once } from 'node:events'
 import { connect as dial } from 'node:net'
@@ -20,13 +20,13 @@ const DAY_MS = 24 * 3_600_000
 const DIAL_MS = 3_000
 const MAX_ALARMS = 5
 const MAX_FINDINGS = 5
-/** Causes that several members can share; their findings are joined. */
+/** Causes that several members can have in common. Their findings are merged. */
 const ANNOUNCING = new Set(['no-address', 'loopback', 'shared-address'])
 
 export interface Asked {
   own: Clock
   neighbours: readonly Clock[]
-  /** Statuses of members that the peer does not reach, but that answered this program. */
+  /** The statuses of members that the peer cannot reach, but that responded to this command. */
   found?: readonly Status[]
   /** The release of this program. */
   release: string
@@ -72,7 +72,10 @@ function neighboursOf({ neighbours, peers, joined }: Status): Finding {
   return bad('neighbours', text, 'make the ports of other peers reachable from its host')
 }
 
-/** Permits are granted by the roster of a group: a peer that runs in another group makes its members wait, or is not counted. */
+/**
+ * Checks each peer's group against the rosters. Permits depend on the roster, so a peer in the wrong group blocks others or is
+ * not counted.
+ */
 function groupsOf({ peers, rosters }: Status): Finding[] {
   const here = peers.filter((one) => !isGone(one) && one.group !== null)
   const wrong = here.flatMap(({ peer, group }): [text: string, mend: string][] => {
@@ -93,7 +96,7 @@ function groupsOf({ peers, rosters }: Status): Finding[] {
   return [...new Map(wrong)].slice(0, MAX_FINDINGS).map(([text, mend]) => poor('groups', text, mend))
 }
 
-/** Whether this host can connect to an address of the peer. */
+/** Checks that this host can connect to an address of the peer. */
 async function portOf(address: string): Promise<Finding> {
   const [, host, port] = /^\/(?:ip[46]|dns[46]?)\/([^/]+)\/tcp\/(\d+)/.exec(address) ?? []
   if (host === undefined)
@@ -111,9 +114,9 @@ async function portOf(address: string): Promise<Finding> {
   }
 }
 
-/** Whether other peers can dial this one. */
+/** Checks that peers on other hosts can dial the examined peer. */
 function reachOf({ addresses, peers, problems }: Status): Finding | null {
-  // The peer has reported it with its settings, with the address to give.
+  // Skip the check if the peer already reports this as a settings problem, which also suggests an address.
   if (problems?.some(({ cause }) => cause === ONLY_INWARD) === true) return null
   const isFar = peers.some((one) => !one.self && one.addresses.some(isBeyondLoopback))
   if (!isFar || addresses.some(isBeyondLoopback)) return null
@@ -122,7 +125,7 @@ function reachOf({ addresses, peers, problems }: Status): Finding | null {
   return bad('reach', `${text}, so that peers on other hosts cannot dial it`, fix)
 }
 
-/** Members that run but cannot be reached by others, which make their group wait (SPEC J12). */
+/** Reports the members that other peers cannot reach, which makes their group wait (SPEC J12). */
 function membersOf(unreached: readonly UnreachedMember[]): Finding[] {
   const alike = Map.groupBy(unreached, ({ peer, cause, text }) => (ANNOUNCING.has(cause) ? text : peer))
   return [...alike.values()].slice(0, MAX_FINDINGS).map((members) => {
@@ -177,7 +180,7 @@ function bundlesOf({ bundles: { usedBytes, quotaBytes } }: Status): Finding {
     : poor('bundles', text, 'raise it (--bundle-quota), or remove old bundles: upstart forget')
 }
 
-/** The concerns that have no finding of their own here, and those that unreachable members report to this program directly. */
+/** Reports the concerns that no other check covers, and the concerns that unreachable members reported directly to this command. */
 function fleetOf(status: Status, members: readonly UnreachedMember[], found: readonly Status[]): Finding[] {
   const isCovered = ({ kind, peers, object }: Concern): boolean => {
     if (kind === 'peer' || kind === 'isolated') return peers.every((id) => members.some(({ peer }) => peer === id))
@@ -192,7 +195,7 @@ function fleetOf(status: Status, members: readonly UnreachedMember[], found: rea
   return [...fleetFindings(status, isCovered), ...direct]
 }
 
-/** The newest alarm of each name. */
+/** Reports the newest alarm of each name. */
 function alarmsOf({ alarms }: Status): Finding[] {
   const newest = new Map(alarms.map((alarm) => [alarm.name, alarm]))
   if (newest.size === 0) return [good('alarms', 'none since it started')]

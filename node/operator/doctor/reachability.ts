@@ -1,7 +1,7 @@
 /**
- * Members that some peer cannot reach, and why (SPEC J12). This takes the statuses of several peers, since a single peer cannot
- * distinguish a member that is down from one that only others reach. Where earlier releases report no cause, the announced
- * addresses tell it.
+ * Finds the members that some peer cannot reach, and explains why (SPEC J12). This needs the statuses of several peers, because
+ * one peer cannot tell whether a member is down or is reachable only by others. If an earlier release reports no cause, the
+ * cause is inferred from the announced addresses.
  */
 import { findPhrase } from '../../../src/earlier-releases.ts'
 import { peersInReason } from '../../../src/format.ts'
@@ -14,11 +14,11 @@ export interface UnreachedMember {
   peer: string
   /** Peers that cannot reach it. */
   missedBy: string[]
-  /** Whether some peer, or this program, is connected with it: it runs. */
+  /** Whether some peer or this command is connected to the member, which proves that it is running. */
   isReached: boolean
-  /** Findings of members with the same cause can be joined. */
+  /** Findings for members with the same cause can be merged. */
   cause: 'no-address' | 'loopback' | 'shared-address' | 'never-seen' | Unreached['cause']
-  /** The cause, as a clause after the member's name. */
+  /** The cause, worded to follow the member's name. */
   text: string
   fix: string
 }
@@ -26,10 +26,10 @@ export interface UnreachedMember {
 type Explanation = Pick<UnreachedMember, 'cause' | 'text' | 'fix'>
 
 const LISTEN = '--listen /ip4/ADDRESS/tcp/PORT'
-/** The form in which reasons of permits name peers. */
+/** Formats a peer id the way it appears in the reason for a permit wait. */
 const reasonName = (peer: string): string => peersInReason(peer)
 
-/** @param statuses of all peers that answered, that of the examined peer first */
+/** @param statuses the statuses of all peers that responded, starting with the examined peer */
 export function unreachedMembers(statuses: readonly Status[]): UnreachedMember[] {
   const known = new Map<string, PeerStatus>()
   for (const one of statuses.flatMap(({ peers }) => peers))
@@ -48,7 +48,7 @@ export function unreachedMembers(statuses: readonly Status[]): UnreachedMember[]
   return [...found, ...neverSeen(statuses, known)]
 }
 
-/** Peers that miss a member, by their own status or by the reason in a record why an upgrade waits. */
+/** Returns the peers that cannot reach a member, according to their own status or to the reason why their upgrade is waiting. */
 function missing(statuses: readonly Status[], member: string): string[] {
   const missers = statuses.filter(({ peer, peers }) => {
     const seen = peers.find((one) => one.peer === member)
@@ -62,7 +62,7 @@ function missing(statuses: readonly Status[], member: string): string[] {
 
 const clausesAbout = (member: string, reason: string): string[] => reason.split(`${reasonName(member)} `).slice(1)
 
-/** Peers whose upgrade waits for a member for this reason. */
+/** Returns the peers whose upgrade is waiting for a member for this reason. */
 const waitingFor = (statuses: readonly Status[], member: string, reason: 'unreachable' | 'noRecord'): PeerStatus[] =>
   statuses
     .flatMap(({ peers }) => peers)
@@ -74,7 +74,7 @@ const waitingFor = (statuses: readonly Status[], member: string, reason: 'unreac
       )
     )
 
-/** A member's own status proves that it runs, too. */
+/** Returns true if a status proves that the member is running: it is the member's own status, or it shows a connection to the member. */
 const reaches = ({ peer, peers }: Status, member: string): boolean =>
   peer === member || peers.some((one) => one.peer === member && one.connected)
 
@@ -85,12 +85,12 @@ function failureOf(statuses: readonly Status[], missedBy: readonly string[], mem
   return reported.find((one) => one != null) ?? undefined
 }
 
-/** Whether enough peers answered to conclude that a member is down: a single one may itself be cut off. */
+/** Returns true if enough peers responded to conclude that a member is down. A single peer might itself be cut off. */
 function areJudges(statuses: readonly Status[], known: number): boolean {
   return known <= 2 || statuses.filter(({ neighbours }) => neighbours.length > 0).length > 1
 }
 
-/** Explains a member that runs: only the way to it is at fault. */
+/** Explains why a member is unreachable although it is running, so the fault must be in its addresses or the network. */
 function explainReached(
   { peer, addresses }: PeerStatus,
   others: readonly PeerStatus[],
@@ -139,7 +139,7 @@ function explainDown(
   return { cause, text, fix: `start it again; ${isCertain ? gone : others}` }
 }
 
-/** Members of a roster whose records no peer has. */
+/** Returns the roster members for which no peer has a record. */
 function neverSeen(statuses: readonly Status[], known: ReadonlyMap<string, PeerStatus>): UnreachedMember[] {
   const awaited = statuses.flatMap(({ peers }) =>
     peers.flatMap(({ objects }) => Object.values(objects).flatMap((one) => one.why?.peers ?? []))

@@ -1,4 +1,4 @@
-/** Checks of the servers of a peer, and of the states that it has kept (SPEC X18). */
+/** The `upstart doctor` checks of a peer's servers, and of the states that it has kept from failed upgrades (SPEC X18). */
 import { join, resolve } from 'node:path'
 import { splitReason } from '../../../src/errors.ts'
 import { KeptStates } from '../../daemon/kept-states.ts'
@@ -12,7 +12,7 @@ import { bad, type Finding, good, poor, problemFinding } from './finding.ts'
 
 type Member = Omit<ReportedServer, 'ports'>
 
-/** By the data directory. Of a peer that is not running only the kept states are known. */
+/** Checks the servers using the data directory. If the peer is not running, only its kept states are reported. */
 export async function serverFindings(data: string): Promise<Finding[]> {
   const kept = [...new KeptStates(join(resolve(data), 'kept'), () => undefined).problems()].map(problemFinding)
   const report = await readServerReport(data)
@@ -20,13 +20,16 @@ export async function serverFindings(data: string): Promise<Finding[]> {
   const findings: Finding[] = []
   for (const [name, server] of Object.entries(report.servers)) {
     findings.push(...readinessOf(name, server), ...obstacleOf(name, server))
-    // Until its adoption the old service has the ports.
+    // Until the adoption, the original service is expected to hold the ports.
     if (server.why?.kind !== 'adoption') findings.push(...(await takenPorts(name, server.ports, report.pid)))
   }
   return [...findings, ...kept]
 }
 
-/** By the status of a peer, which does not say which objects are servers. Those that are down are among the faults of the fleet. */
+/**
+ * Checks the waiting objects in a peer's status, which does not say which objects are servers. Objects that are down are
+ * reported as fleet concerns.
+ */
 export const waitFindings = ({ objects }: Status): Finding[] =>
   Object.entries(objects).flatMap(([name, record]) => [
     ...(isCatchingUp(record) ? readinessOf(name, record) : []),
@@ -43,7 +46,7 @@ function readinessOf(name: string, member: Member): Finding[] {
   return [poor(name, text, 'stop no other member until it is ready; "upstart ready --data DIR" waits for that')]
 }
 
-/** What keeps the next version from this host until an operator acts, such as a missing `--allow` or a port that is in use. */
+/** Reports what blocks the next version on this host until an operator acts, such as a missing `--allow` or a port that is in use. */
 function obstacleOf(name: string, member: Member): Finding[] {
   const { target, phase, reason, why } = member
   const [ofServer] = fixForServer(member) ?? []
@@ -55,7 +58,7 @@ function obstacleOf(name: string, member: Member): Finding[] {
 }
 
 async function takenPorts(name: string, ports: readonly number[], peer: number): Promise<Finding[]> {
-  // Other systems do not show who has a port.
+  // The owner of a port can be determined only on Linux.
   if (process.platform !== 'linux') return []
   const findings: Finding[] = []
   for (const port of ports) {
