@@ -75,7 +75,7 @@ export class Submissions {
 
 /** A repeated submission changes nothing, and the response says so. */
 const becomes = (isNew: boolean): string =>
-  isNew ? 'is accepted and on its way' : 'was known here already, and is sent again'
+  isNew ? 'is accepted and being distributed' : 'was known here already, and is being sent again'
 
 const leaves = (): Refusal =>
-  new Refusal('Unreachable', 'this peer is leaving the fleet, or has left it', { fix: 'inject at another one' })
+  new Refusal('Unreachable', 'this peer is leaving the fleet, or has left it', { fix: 'send it to another peer' })

@@ -82,8 +82,8 @@ function evaluateLeader(kind: Waves['kind'], { progress, now }: Evaluation, sett
   if (settledMs !== undefined && settledMs >= SETTLE_MS) return { go: true, progress }
   const leftMs = settledMs === undefined ? undefined : SETTLE_MS - settledMs
   const when = leftMs === undefined ? 'when it has a neighbour' : `at ${formatTime(now + leftMs)}`
-  const wave = kind === 'canary' ? 'is a canary' : 'is in the first wave'
-  const sentence = `${wave}, as one of the lowest known; goes ${when}, unless it learns of lower ones`
+  const wave = kind === 'canary' ? 'is chosen as a canary' : 'is chosen for the first wave'
+  const sentence = `${wave}; the upgrade starts ${when}, unless a peer that it does not know yet takes its place`
   return { ...wait(kind, progress, sentence, leftMs), unsure: true }
 }
 

@@ -170,7 +170,7 @@ function evaluateByClock(
   { now, clockError }: Facts
 ): Verdict {
   const error = clockError()
-  if (error !== undefined) return { ...wait('clock', progress, `${error}; set it right`), unsure: true }
+  if (error !== undefined) return { ...wait('clock', progress, `${error}; correct the clock`), unsure: true }
   if (condition.kind === 'at') {
     const inMs = condition.timeMs - now
     if (inMs <= 0) return { go: true, progress }

@@ -24,7 +24,7 @@ const answerSchema = z.union([
 export function readAnswer(value: unknown): ScheduleAnswer {
   const parsed = answerSchema.safeParse(value)
   if (!parsed.success)
-    throw new Error('its answer is neither { go: true } nor { wait: "because …" }, perhaps with inMs, a whole number')
+    throw new Error('it must return { go: true } or { wait: "because …" }, optionally with a whole number inMs')
   const answer = parsed.data
   const next = answer.inMs === undefined ? {} : { inMs: Math.max(MIN_INTERVAL_MS, answer.inMs) }
   return 'go' in answer ? { go: true, ...next } : { wait: answer.wait.slice(0, MAX_REASON_LENGTH), ...next }

@@ -35,7 +35,7 @@ export function durationMs(duration: Duration, of?: string): number {
   if (typeof ms !== 'number' || !Number.isInteger(ms) || ms < 0 || ms > MAX_DELAY_MS) {
     throw new Refusal(
       'Malformed',
-      `${of === undefined ? '' : `${of}: `}"${duration}" is no duration: write ${DURATION_FORM}, at most 366d`
+      `${of === undefined ? '' : `${of}: `}"${duration}" is not a duration: write ${DURATION_FORM}, at most 366d`
     )
   }
   return ms
@@ -55,7 +55,7 @@ export function manual(): Condition {
 function millionths(share: number, what: string): number {
   const perMillion = Math.round(share * MILLION)
   if (!(perMillion >= 1 && perMillion <= MILLION))
-    throw new Refusal('Malformed', `${what} is a share above 0 and at most 1 (like 0.05), not ${share}`)
+    throw new Refusal('Malformed', `${what} must be above 0 and at most 1 (like 0.05), not ${share}`)
   return perMillion
 }
 
@@ -65,7 +65,7 @@ function checkOptions<T extends object>(options: T, what: string, ...names: stri
     throw new Refusal('Malformed', `${what} takes an object with ${names.join(', ')}`)
   const unknown = Object.keys(options).find((name) => !names.includes(name))
   if (unknown === undefined) return options
-  throw new Refusal('Malformed', `${what}: there is no "${unknown}"; there are ${names.join(', ')}`)
+  throw new Refusal('Malformed', `${what}: unknown option "${unknown}"; the options are ${names.join(', ')}`)
 }
 
 /** Validates a condition with the schema for signed schedules, so that an error is reported where the condition is written. */
@@ -111,17 +111,17 @@ export function canary(
   const success = few.success === undefined ? {} : { success: millionths(few.success, 'canary: success') }
   if ('count' in few) {
     if (!Number.isInteger(few.count) || few.count < 1 || few.count > MAX_JUDGED)
-      throw new Refusal('Malformed', `canary: count is a whole number from 1 to ${MAX_JUDGED}, not ${few.count}`)
+      throw new Refusal('Malformed', `canary: count must be a whole number from 1 to ${MAX_JUDGED}, not ${few.count}`)
     return { kind: 'canary', share: { count: few.count }, soakMs, ...success, ...minimum }
   }
   if (typeof few.fraction !== 'number')
     throw new Refusal(
       'Malformed',
-      'canary: name the peers: { fraction: 0.05 }, { count: 3 } or { where: { ring: "early" } }'
+      'canary: select the canaries with { fraction: 0.05 }, { count: 3 } or { where: { ring: "early" } }'
     )
   const perMillion = Math.round(few.fraction * MILLION)
   if (!(perMillion >= 1 && perMillion < MILLION))
-    throw new Refusal('Malformed', `canary: a fraction lies between 0 and 1 (like 0.05), not ${few.fraction}`)
+    throw new Refusal('Malformed', `canary: fraction must be between 0 and 1 (like 0.05), not ${few.fraction}`)
   return { kind: 'canary', share: { perMillion }, soakMs, ...success, ...minimum }
 }
 
@@ -146,7 +146,7 @@ function labelledFirst(
 ): Condition {
   const [first, ...more] = Object.entries(labels)
   if (first === undefined || more.length > 0)
-    throw new Refusal('Malformed', 'canary: where names one label, like { ring: "early" }')
+    throw new Refusal('Malformed', 'canary: "where" must name exactly one label, like { ring: "early" }')
   const [by, values] = first
   return domains({ by, order: [[values].flat()], every, ...(success === undefined ? {} : { success }), ...minimum })
 }
@@ -161,7 +161,7 @@ export function waves(
   soak: { every: Duration; success?: number; minimumCalls?: number }
 ): Condition {
   const { every, success = 1 } = checkOptions(soak, 'waves', 'every', 'success', 'minimumCalls')
-  const ends = shares.map((share) => millionths(share, 'waves: each one'))
+  const ends = shares.map((share) => millionths(share, 'waves: each fraction'))
   return checked(
     {
       kind: 'waves',
@@ -239,7 +239,7 @@ export function never(): Condition {
 /** Holds on all nodes from the given time on, for example at('2026-12-01T02:00:00Z'). */
 export function at(time: string): Condition {
   const timeMs = parseTime(String(time))
-  if (timeMs === undefined) throw new Refusal('Malformed', `at: "${time}" is no time: write ${TIME_FORM}`)
+  if (timeMs === undefined) throw new Refusal('Malformed', `at: "${time}" is not a time: write ${TIME_FORM}`)
   return { kind: 'at', timeMs }
 }
 
@@ -269,7 +269,7 @@ export function window(times: { cron: string; duration: Duration; timezone?: str
 export function quiet(load: { loadBelow: number; for: Duration }): Condition {
   const { loadBelow, for: duration } = checkOptions(load, 'quiet', 'loadBelow', 'for')
   if (!Number.isInteger(loadBelow) || loadBelow < 1 || loadBelow > 1_000_000)
-    throw new Refusal('Malformed', `quiet: loadBelow is a whole number of calls a second, from 1, not ${loadBelow}`)
+    throw new Refusal('Malformed', `quiet: loadBelow must be a whole number of calls per second from 1 to 1000000, not ${loadBelow}`)
   return { kind: 'quiet', loadBelow, forMs: durationMs(duration, 'quiet: for') }
 }
 
@@ -410,15 +410,15 @@ function comparisonOf(
   checkOptions(given, `guard: ${name}`, 'factor', 'difference', 'calls')
   const { factor = defaults.factorPercent / 100, calls = defaults.calls } = given
   if (!(factor >= 1 && factor <= 10_000))
-    throw new Refusal('Malformed', `guard: ${name}.factor is from 1 to 10000 (like 2), not ${factor}`)
+    throw new Refusal('Malformed', `guard: ${name}.factor must be from 1 to 10000 (like 2), not ${factor}`)
   if (!(Number.isInteger(calls) && calls >= 32 && calls <= mostCalls))
-    throw new Refusal('Malformed', `guard: ${name}.calls is a whole number from 32 to ${mostCalls}, not ${calls}`)
+    throw new Refusal('Malformed', `guard: ${name}.calls must be a whole number from 32 to ${mostCalls}, not ${calls}`)
   return { factorPercent: Math.round(factor * 100), calls }
 }
 
 function perMillionOf(name: string, share: number): number {
   if (!(share >= 0 && share <= 1))
-    throw new Refusal('Malformed', `guard: ${name} is a share from 0 to 1 (like 0.05), not ${share}`)
+    throw new Refusal('Malformed', `guard: ${name} must be a fraction from 0 to 1 (like 0.05), not ${share}`)
   return Math.round(share * 1_000_000)
 }
 

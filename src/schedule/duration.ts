@@ -31,7 +31,7 @@ export function parseDuration(text: string): number | undefined {
 
 /** The description of the format of times, for error messages. */
 export const TIME_FORM =
-  'a date like 2030-01-31 (its beginning in UTC), or a time with its zone, like 2030-01-31T12:00Z or 2030-01-31T12:00+01:00'
+  'a date like 2030-01-31 (midnight UTC), or a time with its zone, like 2030-01-31T12:00Z or 2030-01-31T12:00+01:00'
 
 /** Parses a date, or a time with a zone, to Unix milliseconds. Returns undefined for other strings and for dates such as 30 February. */
 export function parseTime(text: string): number | undefined {

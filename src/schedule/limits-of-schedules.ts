@@ -24,11 +24,11 @@ export function blindSpots({ when, constraints }: Schedule): string[] {
     spots.push('peers that roll back')
   if (soakMs === undefined && !guards.some((one) => one.unhealthyPerMillion !== undefined))
     spots.push('peers that crash repeatedly')
-  if (hasUnguardedWaves({ when, constraints })) spots.push('peers that roll back, after the 64 lowest of each wave')
+  if (hasUnguardedWaves({ when, constraints })) spots.push('peers that roll back, other than the first 64 of each wave')
   if (!guards.some((one) => one.worse !== undefined)) spots.push('calls that fail more often than before')
   if (soakMs === undefined) spots.push('faults that show after all peers have begun')
   else spots.push(`faults that take longer than ${formatDuration(soakMs)} to show, such as a leak`)
-  return [...spots, 'wrong answers']
+  return [...spots, 'wrong responses']
 }
 
 /** A set of peers that a schedule selects by the values of a label. */

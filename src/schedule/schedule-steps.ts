@@ -138,7 +138,7 @@ function conditionText(condition: Condition, classes: readonly string[]): string
     case 'gradual':
       return `peer by peer over ${formatDuration(condition.overMs)}`
     case 'random':
-      return `each peer at a moment within ${formatDuration(condition.withinMs)}`
+      return `each peer at a random time within ${formatDuration(condition.withinMs)}`
     case 'window':
       return `in a window: ${condition.cron} ${condition.timezone}, for ${formatDuration(condition.durationMs)}`
     case 'quiet':
@@ -150,7 +150,7 @@ function conditionText(condition: Condition, classes: readonly string[]): string
         .map(([label, values]) => `${label}=${values.join('|')}`)
         .join(', ')}`
     case 'signalled':
-      return `${formatPercent(condition.share / 1e6)} of the peers hold it ready`
+      return `${formatPercent(condition.share / 1e6)} of the peers are ready to upgrade`
     case 'custom':
       return `when the code of ${condition.module} allows it`
     case 'unknown':
@@ -183,7 +183,7 @@ function constraintText(constraint: Constraint): string {
     case 'notWhile':
       return `not while: ${conditionText(constraint.condition, [])}`
     case 'server':
-      return `each member until it is ready${constraint.leader === true ? ', the leader last' : ''}`
+      return `each member must become ready again${constraint.leader === true ? ', the leader last' : ''}`
     case 'downgrade':
       return 'only where the server allows the downgrade'
     case 'unknown':

@@ -119,8 +119,8 @@ const peerConditions = [
       .array(shareSchema)
       .min(1)
       .max(MAX_PANELS + 1)
-      .refine((ends) => ends.every((end, at) => at === 0 || end > ends[at - 1]!), 'shares of waves ascend')
-      .refine((ends) => ends.at(-1) === MILLION, 'the last wave is all: 1'),
+      .refine((ends) => ends.every((end, at) => at === 0 || end > ends[at - 1]!), 'the fractions of the waves must be ascending')
+      .refine((ends) => ends.at(-1) === MILLION, 'the last fraction must be 1, which covers all peers'),
     everyMs: z.int().min(0).max(MAX_DELAY_MS),
     /** The fraction of each wave that must run the version, in millionths. */
     success: shareSchema,
@@ -134,7 +134,7 @@ const peerConditions = [
       .array(z.array(labelSchema.min(1)).min(1).max(MAX_CONDITIONS))
       .min(1)
       .max(MAX_PANELS)
-      .refine((order) => new Set(order.flat()).size === order.flat().length, 'each value is in one domain, once'),
+      .refine((order) => new Set(order.flat()).size === order.flat().length, 'each value may appear in only one domain, and only once'),
     everyMs: z.int().min(0).max(MAX_DELAY_MS),
     success: shareSchema,
     minimumCalls: minimumCallsSchema
@@ -173,7 +173,7 @@ const leaf = [
       .string()
       .refine(
         (module) => pathSchema.safeParse(module.replace(/^\.\//, '')).success,
-        'a module is named by its path beside upgrade.ts: "./schedule.ts"'
+        'the module must be a path relative to upgrade.ts, like "./schedule.ts"'
       )
   }),
   z.strictObject({ kind: z.literal('manual') }),
@@ -289,7 +289,7 @@ export const constraintSchema: z.ZodType<Constraint> = z.discriminatedUnion(
           })
           .optional()
       })
-      .refine((guard) => Object.keys(guard).length > 1, 'a guard names at least one share that halts'),
+      .refine((guard) => Object.keys(guard).length > 1, 'a guard needs at least one limit'),
     z.strictObject({
       kind: z.literal('server'),
       ports: z
@@ -306,7 +306,7 @@ export const constraintSchema: z.ZodType<Constraint> = z.discriminatedUnion(
   unknownKind('constraint')
 )
 
-const TOO_MANY_PANELS = `it looks at more than ${MAX_PANELS} sets of other peers (waves, domains, classes); name fewer`
+const TOO_MANY_PANELS = `the schedule depends on more than ${MAX_PANELS} sets of other peers (waves, domains, classes); name fewer`
 
 export const whenSchema: z.ZodType<Condition> = conditionSchema.refine(
   (when) => panelsOf(when).length <= MAX_PANELS,

@@ -181,8 +181,8 @@ export class ClockSkew {
     this.#isReported = true
     const by = `${formatDuration(Math.round(Math.abs(aheadMs) / 60_000) * 60_000)} ${aheadMs > 0 ? 'forward' : 'back'}`
     const isSigned = this.hostTimeAt(now) < this.#context.signedAt
-    const cause = isSigned ? 'something known here was signed later than it shows' : 'the neighbours do not agree'
-    const text = `the host's clock went ${by}, and ${cause}: this peer ignores the change; set the host's clock right`
+    const cause = isSigned ? 'it now shows a time before a known signature' : 'the neighbours do not agree'
+    const text = `the host's clock went ${by}, and ${cause}: this peer ignores the change; correct the host's clock`
     this.#context.outbox.send({ type: 'alarm', name: 'ClockJumped', text })
   }
 }

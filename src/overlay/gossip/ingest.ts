@@ -114,7 +114,7 @@ export class Ingest {
       return new Refusal(
         'Expired',
         `the entry of version ${entry.version}, or root ${this.#roots.head.version}, has expired`,
-        { fix: 'sign it again with a later expiry, or make the next root' }
+        { fix: 'sign it again with a later expiry, or create the next root with "upstart root rotate"' }
       )
     }
     const leads = attempt(() => this.#context.log.wouldBecomeHead(entry))
@@ -134,7 +134,7 @@ export class Ingest {
 
   #lapsed(what: string): Refusal {
     const text = `${what} is signed by keys of an earlier root, which root ${this.#roots.head.version} does not cover`
-    return new Refusal('Lapsed', text, { fix: 'make it again, and sign that with keys of that root' })
+    return new Refusal('Lapsed', text, { fix: 'create it again, and sign it with keys of the newest root' })
   }
 
   /** Returns the manifests of all ancestors of an entry, oldest first. */
@@ -156,13 +156,13 @@ export class Ingest {
     if (fork.length > 0) {
       const branches = fork.map((one) => one.hash.slice(0, 12)).join(' and ')
       const text = `${on}the log forks into ${branches} at version ${fork[0]!.version}`
-      return new Refusal('StaleParent', text, { fix: 'pack one on a branch that replaces both' })
+      return new Refusal('StaleParent', text, { fix: 'pack an upgrade on one branch that replaces both entries' })
     }
     const newest = `the newest entry is version ${head.version} (${head.hash.slice(0, 12)})`
     const fix =
       entry.version > head.version + 1
         ? `inject version ${head.version + 1} first`
-        : `pack it again as version ${head.version + 1}, on that one`
+        : `pack it again as version ${head.version + 1}, on top of the newest entry`
     const text = `${on}${newest}`
     return new Refusal('StaleParent', text, { fix })
   }
@@ -174,9 +174,9 @@ export class Ingest {
     if (!this.#trust.covers('statement', bytes)) return this.#lapsed('the statement')
     const { body } = statement
     if (body.what === 'pause' && statement.expires <= this.#context.unixTime())
-      return new Refusal('Expired', 'the pause has expired', { fix: 'sign a new one' })
+      return new Refusal('Expired', 'the pause has expired', { fix: 'sign a new pause' })
     if (body.what === 'pause' && this.#context.statements.lifted(statement.hash))
-      return new Refusal('Expired', 'the pause was lifted, and each statement counts once', { fix: 'sign a new one' })
+      return new Refusal('Expired', 'this pause was already lifted, and cannot be used again', { fix: 'sign a new pause' })
     if (this.#context.statements.has(statement.hash)) return statement
     if (body.what === 'roster') {
       const newest = this.#context.statements.newestRoster(body.group)
@@ -190,7 +190,7 @@ export class Ingest {
     }
     if (body.what === 'resume' && this.#context.statements.get(body.lifts)?.body.what !== 'pause') {
       return new Refusal('Malformed', `no pause ${body.lifts.slice(0, 12)} is known here`, {
-        fix: 'name the hash of a pause that status shows'
+        fix: 'give the hash of a pause that "upstart status" shows'
       })
     }
     const added = this.#addStatement(statement)
@@ -205,7 +205,7 @@ export class Ingest {
     this.#context.outbox.persist(entryKey(entry), entry.bytes)
     this.#history.addReceived(entry.hash)
     if (addition === 'fork') {
-      const text = `two upgrades of version ${entry.version} have the same parent; peers that run neither wait until an entry replaces both`
+      const text = `two upgrades of version ${entry.version} have the same parent; peers that run neither of them wait until an upgrade replaces both`
       this.#context.outbox.send({ type: 'alarm', name: 'Fork', text })
     }
     return { what: 'new' }
@@ -223,7 +223,7 @@ export class Ingest {
     this.#history.addReceived(statement.hash)
     if (statement.body.what === 'leave' || statement.body.what === 'exclude') this.#view.onWrittenOff()
     if (addition === 'equivocation') {
-      const text = `key ${statement.keys.join()} signed two different statements with sequence ${statement.body.sequence}; the more cautious one counts`
+      const text = `key ${statement.keys.join()} signed two different statements with sequence ${statement.body.sequence}; the more cautious statement applies`
       this.#context.outbox.send({ type: 'alarm', name: 'Equivocation', text })
     }
     return { what: 'new' }

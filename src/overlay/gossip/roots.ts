@@ -121,9 +121,9 @@ export class Roots {
       const next = this.#trust.withRoot(bytes)
       const { root } = next
       if (next === this.#trust)
-        return `root ${root.version} (${root.hash.slice(0, 12)}) is the newest here, and the one given was known before`
+        return `root ${root.version} (${root.hash.slice(0, 12)}) is the newest root on this peer, which already knew the given root`
       if (root.expires <= this.#context.unixTime() && root.version > this.#trust.root.version)
-        return new Refusal('Expired', `root ${root.version} has expired`, { fix: 'make one with a later expiry' })
+        return new Refusal('Expired', `root ${root.version} has expired`, { fix: 'create a root with a later expiry' })
       this.receive(bytes)
       return `root ${root.version} (${root.hash.slice(0, 12)}) is accepted and being distributed`
     } catch (error) {
@@ -175,8 +175,8 @@ export class Roots {
     this.#warned = warning
     const text =
       time >= expires
-        ? `root ${version} has expired: peers accept no new upgrade until the holders of its keys make the next root; objects still serve`
-        : `root ${version} expires at ${new Date(expires).toISOString()}: its holders must make the next root before ("upstart root rotate"), or no new upgrade is accepted after it`
+        ? `root ${version} has expired: objects keep serving, but peers accept no new upgrade until its key holders sign the next root ("upstart root rotate")`
+        : `root ${version} expires at ${new Date(expires).toISOString()}: after that, peers accept no new upgrade; have its key holders sign the next root ("upstart root rotate")`
     this.#context.outbox.send({ type: 'alarm', name: time >= expires ? 'RootExpired' : 'RootExpires', text })
     return next
   }
@@ -192,7 +192,7 @@ export class Roots {
     const lapsed = this.lapsed()
     if (lapsed.length === 0) return
     const named = lapsed.slice(0, MAX_NAMED).map((hash) => hash.slice(0, 12))
-    const text = `root ${this.#trust.root.version} does not cover ${lapsed.length} stored entries or statements (${named.join(', ')}): they stay in force here, and are not passed on until a later root vouches for them`
+    const text = `root ${this.#trust.root.version} does not cover ${lapsed.length} stored entries or statements (${named.join(', ')}): they stay in force on this peer, but are not forwarded until a later root vouches for them`
     this.#context.outbox.send({ type: 'alarm', name: 'Lapsed', text })
   }
 }

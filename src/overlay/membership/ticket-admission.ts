@@ -161,7 +161,7 @@ export class TicketAdmission implements Admission {
     const { init } = this.#context
     const objects = Object.keys(this.#gossip.ownRecord.objects)
     if (text === undefined) {
-      const fix = `let "upstart admit ${init.peer}" write one, and give it with --ticket`
+      const fix = `create a ticket with "upstart admit ${init.peer}", and pass it with --ticket`
       throw new Refusal('NotAdmitted', `this fleet is private, and peer ${init.peer} has no ticket`, { fix })
     }
     const ticket = this.#open(text, { peer: init.peer, labels: init.labels, objects })
@@ -187,7 +187,7 @@ export class TicketAdmission implements Admission {
     const state = isInvalid ? cause : `${now >= expires ? 'expired' : 'expires'} at ${until}`
     if ((!isInvalid && now < expires - TICKET_WARNING_MS) || state === this.#warned) return
     this.#warned = state
-    const text = `the ticket of this peer ${state}; without a valid one no peer serves it: renew it with "upstart ${isInvalid ? `admit ${peer}` : 'renew'}"`
+    const text = `the ticket of this peer ${state}; other peers refuse a peer without a valid ticket, so renew it with "upstart ${isInvalid ? `admit ${peer}` : 'renew'}"`
     this.#context.outbox.send({ type: 'alarm', name: 'NotAdmitted', text })
   }
 }

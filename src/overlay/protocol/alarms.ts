@@ -5,70 +5,70 @@ export type AlarmMeaning = Omit<ErrorMeaning, 'retry'>
 
 const OWN_ALARMS = {
   UpgradeFailed: {
-    meaning: 'An object rolled back to its old version, which serves. The peer does not retry the upgrade by itself.',
-    fix: 'Fix the cause and give `upstart retry VERSION`, or stop the version on all peers: `upstart abort VERSION`.'
+    meaning: 'An object rolled back, and its old version is serving. The peer does not retry the upgrade by itself.',
+    fix: 'Fix the cause and run `upstart retry VERSION`, or stop the rollout on all peers with `upstart abort VERSION`.'
   },
   UpgradePostponed: {
-    meaning: 'The host cannot install the upgrade now, usually for lack of disk space. The old version serves.',
+    meaning: 'The host cannot install the upgrade now, usually for lack of disk space. The old version keeps serving.',
     fix: 'Free the resource that the alarm names. The peer retries every 30 seconds.'
   },
   UpgradeInterrupted: {
     meaning: 'Another program killed a step of an upgrade. The peer repeats the step from its unchanged inputs.',
-    fix: 'Nothing. If it repeats, find what kills processes on the host, such as a memory limit.'
+    fix: 'No action is needed. If it happens again, find out what is killing processes on the host, such as a memory limit.'
   },
   StateKept: {
     meaning:
       'A version failed after it had run with network access and changed its state. If clients connect to it directly, that state may hold acknowledged writes, so the peer keeps it.',
-    fix: 'Recover those writes from the directory that the alarm names, and then delete it. Make such a program a server.'
+    fix: 'Recover those writes from the directory that the alarm names, and then delete it. To prevent this, declare the program as a server.'
   },
   ObjectFailing: {
-    meaning: 'An object crashed or did not start, so it does not serve. The peer restarts it, with growing delays.',
-    fix: '`upstart logs CLASS --data DIR` shows its last output. If the version is faulty: `upstart abort VERSION`, and replace it.'
+    meaning: 'An object crashed or did not start, so it is not serving. The peer restarts it with increasing delays.',
+    fix: '`upstart logs CLASS --data DIR` shows its last output. If the version is faulty, run `upstart abort VERSION` and replace it.'
   },
   SimulationFailed: {
-    meaning: 'A future simulation object did not start. Calls at its version fail here until the peer has upgraded.',
-    fix: 'Fix the reason that the alarm gives. Other peers serve these calls if theirs started.'
+    meaning: 'The adapter for a newer version did not start. Calls to that version fail on this peer until it has upgraded.',
+    fix: 'Fix the cause that the alarm names. Other peers serve these calls if their adapters started.'
   },
   SimulationWithheld: {
     meaning:
-      'The object serves without a future simulation object, since the two crashed together, or the fleet abandoned that version.',
-    fix: '`upstart retry VERSION --discard-future` starts it again without its state.'
+      'The object is serving without the adapter for a newer version, because it kept crashing with that adapter or the fleet abandoned that version.',
+    fix: 'Run `upstart retry VERSION --discard-future` to discard the state of the adapter and start it again.'
   },
   SimulationQuarantined: {
-    meaning: 'A simulation object broke a rule and was stopped permanently. The object itself serves.',
-    fix: 'Replace the version that contains it. `upstart retry VERSION --discard-future` restarts a future one without its state.'
+    meaning: 'An adapter broke a rule and was stopped permanently. The object itself keeps serving.',
+    fix: 'Replace the version that contains the adapter. If it serves a newer version, `upstart retry VERSION --discard-future` restarts it without its state.'
   },
   DiscardFailed: {
-    meaning: 'The state of a discarded simulation object could not be deleted.',
-    fix: 'Fix the reason that the alarm gives, usually the disk, and repeat the `upstart retry`.'
+    meaning: 'The state of a discarded adapter could not be deleted.',
+    fix: 'Fix the cause that the alarm names, usually a disk problem, and run `upstart retry` again.'
   },
   RetireFailed: {
-    meaning: 'Simulation objects of a retired version could not be stopped.',
-    fix: 'If the reason persists, restart the peer.'
+    meaning: 'The adapters of a retired version could not be stopped.',
+    fix: 'If the problem persists, restart the peer.'
   },
   CleanFailed: {
-    meaning: 'Files of an earlier attempt to upgrade could not be deleted. They only take disk space.',
-    fix: 'Fix the reason that the alarm gives, usually file permissions, and restart the peer.'
+    meaning: 'The files of an earlier upgrade attempt could not be deleted. They are harmless, but use disk space.',
+    fix: 'Fix the cause that the alarm names, usually file permissions, and restart the peer.'
   },
   StoreFailed: {
     meaning: 'A piece of a bundle could not be written. The peer fetches it again.',
     fix: 'Check the disk of the host: `upstart doctor --data DIR`.'
   },
   UnpackFailed: {
-    meaning: 'A complete bundle could not be unpacked, so its upgrade waits.',
+    meaning: 'A complete bundle could not be unpacked, so its upgrade is waiting.',
     fix: 'Check the disk of the host: `upstart doctor --data DIR`.'
   },
   RemoveFailed: {
-    meaning: 'The bundle of a forgotten version could not be deleted. It only takes disk space.',
-    fix: 'Fix the reason that the alarm gives, usually file permissions.'
+    meaning: 'The bundle of a forgotten version could not be deleted. It is harmless, but uses disk space.',
+    fix: 'Fix the cause that the alarm names, usually file permissions.'
   },
   RootExpires: {
-    meaning: 'The root expires soon. After that peers accept no new upgrades.',
-    fix: 'The holders of its keys make the next root: `upstart root rotate`.'
+    meaning: 'The trust root expires soon. After that, peers accept no new upgrades.',
+    fix: 'Have the holders of the root keys sign the next root with `upstart root rotate`.'
   },
   RootExpired: {
-    meaning: 'The root has expired. Objects still serve, but peers accept no new upgrades.',
-    fix: 'The holders of its keys make the next root: `upstart root rotate`.'
+    meaning: 'The trust root has expired. Objects keep serving, but peers accept no new upgrades.',
+    fix: 'Have the holders of the root keys sign the next root with `upstart root rotate`.'
   },
   ClockJumped: {
     meaning: 'The clock of the host jumped relative to those of other peers. The peer ignores the jump.',
@@ -80,8 +80,8 @@ const OWN_ALARMS = {
   },
   Restored: {
     meaning:
-      'The data of this peer was restored from a backup. The alarm stays for a day, with the time of the backup.',
-    fix: 'Nothing, if you restored it. Writes since the backup are lost, unless the group of the peer has them.'
+      'The data of this peer was restored from a backup. The alarm shows the time of the backup, and clears after a day.',
+    fix: 'No action is needed if you restored it. Writes since the backup are lost, unless another member of its group has them.'
   }
 } as const satisfies Record<string, AlarmMeaning>
 

@@ -113,7 +113,7 @@ export class AdoptedClasses {
         if (step === 'given') return undefined
         if (step === 'prepared') return order === 'install' ? this.#set(name, { step: 'given' }) : undefined
         if (object?.awaitsData !== true)
-          return `${name} cannot be installed yet: ${object?.reason ?? 'no upgrade has it'}`
+          return `${name} cannot be installed yet: ${object?.reason ?? 'no upgrade contains this class'}`
         return this.#set(name, { step: order === 'install' ? 'given' : 'prepared' })
       case 'cancel': {
         if (current !== null)
@@ -143,7 +143,7 @@ export class AdoptedClasses {
     if (step === undefined) return notAwaited(name)
     if (object === undefined && hasData(this.#adoptions.get(name))) return notHosted(name)
     if (step === 'returned') return undefined
-    if (object === undefined || object.state.current === null) return `${name} has no data here that could go back`
+    if (object === undefined || object.state.current === null) return `${name} has no data on this peer to give back to the service`
     const { current, phase, futures } = object.state
     const first = adoptedVersion(this.#log, object.state.object)
     if (current.entry !== first?.entry.hash && !this.#isRolledBack(object.state, first))
@@ -151,7 +151,7 @@ export class AdoptedClasses {
     if ('attempt' in phase)
       return `version ${phase.target} of ${name} is being installed; stop that first: upstart abort ${phase.target}`
     if (futures.length > 0 && !discardsFuture)
-      return `callers of version ${futures.at(-1)} may have written what the service does not know; to lose that: --discard-future`
+      return `callers of version ${futures.at(-1)} may have written data that the service cannot read; to discard that data, add --discard-future`
     this.#set(name, { step: 'returned' })
     object.stop()
     return undefined
@@ -189,7 +189,7 @@ export const notHosted = (name: string): string =>
   `this peer may have the data of ${name}, but does not host it; start the peer with --class ${name}, and repeat the command`
 
 const notAwaited = (name: string): string =>
-  `this peer does not wait for the data of ${name}; start one that has no state of it with --adopt ${name}`
+  `this peer is not set up to adopt ${name}; start a peer that has no data of this class with --adopt ${name}`
 
 /** Returns the version that reads the service's data, which is the first version that has not been replaced. */
 export const adoptedVersion = ({ schema }: UpgradeLog, object: string): LineageVersion | undefined =>

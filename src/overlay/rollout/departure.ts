@@ -82,7 +82,7 @@ export class Departure {
     // No other member remains that could need this peer's grant.
     if (others.length === 0) return undefined
     if (others.length < members.length)
-      return `waits for a roster of group ${this.#context.group} without it; "upstart leave" or "upstart roster" states one`
+      return `waits for a roster of group ${this.#context.group} without it; sign one with "upstart leave" or "upstart roster"`
     const successors = others.filter((peer) => this.#hasTakenOver(peer, newest))
     if (permit.adopted < newest || successors.length === 0)
       return `waits until a member of roster ${newest} of group ${this.#context.group} has adopted it: ${peersInReason(...others)}`

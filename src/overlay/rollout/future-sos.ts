@@ -62,8 +62,8 @@ export class FutureSos {
 
   /** The reason why the object must not stop now, or undefined if it may. */
   get obstacle(): string | undefined {
-    if (this.#simulating > 0) return `the future SO of version ${this.#simulating} is starting`
-    return this.#discarding.length > 0 ? 'future SOs are being discarded' : undefined
+    if (this.#simulating > 0) return `the adapter for version ${this.#simulating} is starting`
+    return this.#discarding.length > 0 ? 'adapters for newer versions are being discarded' : undefined
   }
 
   /** Returns the versions whose future simulation objects are started with the object. */
@@ -113,7 +113,7 @@ export class FutureSos {
         this.want(one.version)
         continue
       }
-      if (this.reason === '') this.reason = `the future SO of version ${one.version}: ${verdict.reason}`
+      if (this.reason === '') this.reason = `the adapter for version ${one.version}: ${verdict.reason}`
       next = Math.min(next, now + (verdict.inMs ?? Number.POSITIVE_INFINITY))
     }
     return next
@@ -165,7 +165,7 @@ export class FutureSos {
     if (event.again === true) this.#againAt = now + AGAIN_MS
     else this.#wanted = 0
     this.#without([event.version], event.again === true || event.interrupted === true)
-    const reason = `the future SO of version ${event.version} did not start: ${event.reason}`
+    const reason = `the adapter for version ${event.version} did not start: ${event.reason}`
     this.#owner.reason = reason
     this.#alarm('SimulationFailed', reason)
   }
@@ -183,7 +183,7 @@ export class FutureSos {
     const loaded = this.loaded()
     if (loaded.length === 0) return
     this.#keepWithheld(this.#owner.state.futures)
-    const text = `crashed ${deaths} times; it is started without the future SO of version ${loaded.join(', ')}`
+    const text = `crashed ${deaths} times; it is started without the adapter for version ${loaded.join(', ')}`
     this.#alarm('SimulationWithheld', text)
   }
 
@@ -202,13 +202,13 @@ export class FutureSos {
     const stray = this.loaded().find(isStray)
     if (stray === undefined) return
     this.#keepWithheld(state.futures.filter((one) => one >= stray))
-    this.#alarm('SimulationWithheld', `the future SO of version ${stray} is of a fork that the fleet abandoned`)
+    this.#alarm('SimulationWithheld', `the adapter for version ${stray} belongs to a fork that the fleet abandoned`)
   }
 
   /** Handles a simulation object that the host has quarantined. The simulation objects above it have stopped too (V10). */
   onQuarantined(version: number, reason: string): void {
     const { futures, withheld, current } = this.#owner.state
-    this.#alarm('SimulationQuarantined', `the SO of version ${version} was stopped permanently: ${reason}`)
+    this.#alarm('SimulationQuarantined', `the adapter for version ${version} was stopped permanently: ${reason}`)
     if (version <= (current?.version ?? 0)) return
     if (futures.includes(version)) this.#keepWithheld([...withheld, ...futures.filter((one) => one >= version)])
   }

@@ -498,10 +498,10 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   obstacle(target: number): string | undefined {
     if (this.service === 'starting') return 'the current object is starting'
     if (this.#futures.obstacle !== undefined) return this.#futures.obstacle
-    if (this.#current.isRetiring) return 'past SOs are being removed'
+    if (this.#current.isRetiring) return 'adapters for retired versions are being removed'
     const stale = this.#futures.stale(target)
     if (stale > 0)
-      return `the future SO of version ${stale} missed calls; "upstart retry --discard-future" starts it again without its state`
+      return `the adapter for version ${stale} missed calls; "upstart retry --discard-future" starts it again without its state`
     return this.host.isOtherBusy(this.state.object) ? 'another object of this node is upgrading' : undefined
   }
 
@@ -572,13 +572,13 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   #resume(now: number): number {
     const isAllowed = this.state.current === null || this.host.permit.mayGoOn(now)
     if (typeof isAllowed === 'number') {
-      this.reason = 'waits until members of its group confirm the permit that it held when its process ended'
+      this.reason = 'waits until members of its group confirm the permit that it held before it restarted'
       return isAllowed
     }
     this.#preparation = UNPREPARED
     this.reason = ''
     if (isAllowed) this.#transform()
-    else this.#rollBack('members of its group do not confirm the permit that it held when its process ended')
+    else this.#rollBack('members of its group do not confirm the permit that it held before it restarted')
     return Number.POSITIVE_INFINITY
   }
 

@@ -348,7 +348,7 @@ const sayMissing = ({ group, number }: Roster, missing: readonly string[]): stri
   `roster ${number} of group ${group} was disputed, so roster ${number + 1} waits until ${peersInReason(...missing)} adopted it; exclude members that are gone for good: upstart exclude`
 
 const sayUnreported = (missing: readonly string[]): string =>
-  `waits for reports of ${peersInReason(...missing)}: after a start a peer does not know all that it granted`
+  `waits for reports of ${peersInReason(...missing)}: after a restart, this peer has to confirm which permits it has granted`
 
 /** Returns a sentence that says why no permit can be requested now, or undefined if one can. */
 export function permitObstacle(state: PermitState, view: PermitView): string | undefined {

@@ -138,7 +138,7 @@ function nextTarget(state: ObjectState, held: { version: number; entry: string }
   if (way === undefined) {
     // The object runs an abandoned or disputed branch of a fork (T6). The entry that ended the fork may not cover that branch.
     const isOnChain = knowledge.log.at(held.version)?.hash === held.entry
-    const reason = `version ${target.version} brings no way from version ${held.version} (${held.entry.slice(0, 12)}) that runs here; replace it with one that does`
+    const reason = `version ${target.version} has no upgrade path from version ${held.version} (${held.entry.slice(0, 12)}), which runs here; replace it with a version that has one`
     return { target: undefined, reason: isOnChain || knowledge.log.fork.length === 0 ? reason : '' }
   }
   const obstacle = obstacleTo(target, state, knowledge)

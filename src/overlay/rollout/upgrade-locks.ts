@@ -63,7 +63,7 @@ export class UpgradeLocks {
     const others = held.filter((one) => one.name !== name)
     if (others.length === held.length) {
       const names = held.map((one) => one.name).join(', ') || 'none'
-      return new Refusal('Usage', `no lock ${name} is held; held: ${names}`)
+      return new Refusal('Usage', `there is no lock named ${name}; current locks: ${names}`)
     }
     this.#persist(others)
     return `lock ${name} is released`
