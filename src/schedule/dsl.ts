@@ -269,7 +269,10 @@ export function window(times: { cron: string; duration: Duration; timezone?: str
 export function quiet(load: { loadBelow: number; for: Duration }): Condition {
   const { loadBelow, for: duration } = checkOptions(load, 'quiet', 'loadBelow', 'for')
   if (!Number.isInteger(loadBelow) || loadBelow < 1 || loadBelow > 1_000_000)
-    throw new Refusal('Malformed', `quiet: loadBelow must be a whole number of calls per second from 1 to 1000000, not ${loadBelow}`)
+    throw new Refusal(
+      'Malformed',
+      `quiet: loadBelow must be a whole number of calls per second from 1 to 1000000, not ${loadBelow}`
+    )
   return { kind: 'quiet', loadBelow, forMs: durationMs(duration, 'quiet: for') }
 }
 

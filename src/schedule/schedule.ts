@@ -119,7 +119,10 @@ const peerConditions = [
       .array(shareSchema)
       .min(1)
       .max(MAX_PANELS + 1)
-      .refine((ends) => ends.every((end, at) => at === 0 || end > ends[at - 1]!), 'the fractions of the waves must be ascending')
+      .refine(
+        (ends) => ends.every((end, at) => at === 0 || end > ends[at - 1]!),
+        'the fractions of the waves must be ascending'
+      )
       .refine((ends) => ends.at(-1) === MILLION, 'the last fraction must be 1, which covers all peers'),
     everyMs: z.int().min(0).max(MAX_DELAY_MS),
     /** The fraction of each wave that must run the version, in millionths. */
@@ -134,7 +137,10 @@ const peerConditions = [
       .array(z.array(labelSchema.min(1)).min(1).max(MAX_CONDITIONS))
       .min(1)
       .max(MAX_PANELS)
-      .refine((order) => new Set(order.flat()).size === order.flat().length, 'each value may appear in only one domain, and only once'),
+      .refine(
+        (order) => new Set(order.flat()).size === order.flat().length,
+        'each value may appear in only one domain, and only once'
+      ),
     everyMs: z.int().min(0).max(MAX_DELAY_MS),
     success: shareSchema,
     minimumCalls: minimumCallsSchema

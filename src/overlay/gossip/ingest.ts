@@ -176,7 +176,9 @@ export class Ingest {
     if (body.what === 'pause' && statement.expires <= this.#context.unixTime())
       return new Refusal('Expired', 'the pause has expired', { fix: 'sign a new pause' })
     if (body.what === 'pause' && this.#context.statements.lifted(statement.hash))
-      return new Refusal('Expired', 'this pause was already lifted, and cannot be used again', { fix: 'sign a new pause' })
+      return new Refusal('Expired', 'this pause was already lifted, and cannot be used again', {
+        fix: 'sign a new pause'
+      })
     if (this.#context.statements.has(statement.hash)) return statement
     if (body.what === 'roster') {
       const newest = this.#context.statements.newestRoster(body.group)

@@ -26,7 +26,8 @@ const OWN_ALARMS = {
     fix: '`upstart logs CLASS --data DIR` shows its last output. If the version is faulty, run `upstart abort VERSION` and replace it.'
   },
   SimulationFailed: {
-    meaning: 'The adapter for a newer version did not start. Calls to that version fail on this peer until it has upgraded.',
+    meaning:
+      'The adapter for a newer version did not start. Calls to that version fail on this peer until it has upgraded.',
     fix: 'Fix the cause that the alarm names. Other peers serve these calls if their adapters started.'
   },
   SimulationWithheld: {

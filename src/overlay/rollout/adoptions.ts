@@ -143,7 +143,8 @@ export class AdoptedClasses {
     if (step === undefined) return notAwaited(name)
     if (object === undefined && hasData(this.#adoptions.get(name))) return notHosted(name)
     if (step === 'returned') return undefined
-    if (object === undefined || object.state.current === null) return `${name} has no data on this peer to give back to the service`
+    if (object === undefined || object.state.current === null)
+      return `${name} has no data on this peer to give back to the service`
     const { current, phase, futures } = object.state
     const first = adoptedVersion(this.#log, object.state.object)
     if (current.entry !== first?.entry.hash && !this.#isRolledBack(object.state, first))

@@ -42,7 +42,7 @@ describe('code as a schedule (SPEC S60 to S62; real peers)', function () {
     )
     await says('wait', /^schedule\.js says: \S+ drew 0\.\d+$/)
     await says('throw', /^schedule\.js failed: no idea; it runs again after \d+s$/)
-    await says('rubbish', /^schedule\.js failed: its answer is neither/)
+    await says('rubbish', /^schedule\.js failed: it must return/)
     await says('loop', /^schedule\.js has not answered yet$/)
     const looping = fleet.peers[MOODS.indexOf('loop')]!
     const insert = { class: 'IntSet', version: 1, method: 'insert', args: [7], to: { peer: looping.id } }
@@ -68,6 +68,6 @@ describe('code as a schedule (SPEC S60 to S62; real peers)', function () {
     await writeFile(join(source, 'schedule.ts'), 'export default { go: true }\n')
     await assert.rejects(fleet.pack('', source), { name: 'Malformed', message: /must be the schedule function/ })
     await writeFile(upgrade, (await readFile(upgrade, 'utf8')).replace('./schedule.ts', './../schedule.ts'))
-    await assert.rejects(fleet.pack('', source), { name: 'Malformed', message: /custom: .*beside upgrade\.ts/ })
+    await assert.rejects(fleet.pack('', source), { name: 'Malformed', message: /custom: .*relative to upgrade\.ts/ })
   })
 })

@@ -59,6 +59,6 @@ describe('locks of programs on a peer’s host (SPEC S26, N19; real peers)', fun
       () => object(held)
     )
     const [again, none] = await upstart('held', 'unlock', 'backup')
-    assert.deepEqual([again, /no lock backup is held; held: none/.test(none)], [2, true])
+    assert.deepEqual([again, /no lock named backup; current locks: none/.test(none)], [2, true])
   })
 })

@@ -18,7 +18,7 @@ describe('a future SO that its upgrade wants started (SPEC L21; real peers)', fu
       ['schedule: { when: immediately()', 'simulate: manual(), schedule: { when: never()']
     ]
     await client.injectUpgrade(await fleet.pack('', await fleet.variant('v2', 'v2', changes)))
-    const waits = 'the future SO of version 2: waits for an approval'
+    const waits = 'the adapter for version 2: waits for an approval'
     await until('it waits for its condition', () => object().futureReason === waits, 30_000, object)
     assert.deepEqual([object().highest, object().futures], [1, []])
 

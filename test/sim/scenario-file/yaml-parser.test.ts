@@ -80,7 +80,7 @@ describe('sim/document', () => {
     [
       'a bad argument',
       'upgrades:\n  - schedule:\n      sequence:\n        - canary: { fraction: 5, soak: 1h }',
-      /line 4, column 11: upgrades\.0\.schedule\.sequence\.0\.canary: canary: a fraction lies between 0 and 1/
+      /line 4, column 11: upgrades\.0\.schedule\.sequence\.0\.canary: canary: fraction must be between 0 and 1/
     ],
     [
       'a time alone, where a field is needed',

@@ -20,10 +20,8 @@ describe('injections', () => {
     const answer = () => again().find((effect) => effect.type === 'answer')!
     assert.match(answer().text, / was known here already/)
     lone.state({ what: 'resume', lifts: pause!.hash })
-    assert.deepEqual(
-      [answer().ok, answer().text],
-      [false, 'the pause was lifted, and each statement counts once; sign a new one']
-    )
+    assert.deepEqual([answer().ok, answer().refusal], [false, 'Expired'])
+    assert.match(answer().text, /lifted/)
     lone.state({ what: 'pause', target: null })
     assert.equal(lone.peer.statements.pauses('', lone.now).length, 1)
   })

@@ -150,7 +150,12 @@ describe('schedules (SPEC S)', () => {
   it('S11: at is one moment for all; never is never; where is for labels', () => {
     const time = at('2026-11-23T12:10:00Z')
     const early = verdictAt(time, '2026-11-23T12:00:00Z')
-    assert.ok(!early.go && early.inMs === 600_000 && /^waits until 2026-11-23T12:10:00Z$/.test(early.reason.sentence))
+    assert.ok(
+      !early.go &&
+        early.inMs === 600_000 &&
+        early.reason.kind === 'at' &&
+        early.reason.sentence.endsWith('2026-11-23T12:10:00Z')
+    )
     assert.ok(verdictAt(time, '2026-11-23T12:10:00Z').go)
     assert.equal(evaluate(never(), {}, 1e9, FACTS).go, false)
     assert.ok(evaluate(where({ region: ['us', 'eu'] }), {}, 0, FACTS).go)
@@ -214,9 +219,12 @@ describe('schedules (SPEC S)', () => {
     const zone = { cron: '0 2 * * *', duration: '1h', timezone: 'Europe/Berlni' } as const
     assert.throws(() => window(zone), { message: /^window: there is no time zone "Europe\/Berlni"; name one like / })
     assert.throws(() => window({ cron: '61 * * * *', duration: '1h' }), {
-      message: /the cron expression "61 \* \* \* \*" is wrong: Invalid value for minute: 61; write minute, hour, /
+      message: /the cron expression "61 \* \* \* \*" is invalid: Invalid value for minute: 61; write minute, hour, /
     })
-    assert.throws(() => canary({ soak: '1h' } as never), { message: /^canary: name the peers: / })
+    assert.throws(() => canary({ soak: '1h' } as never), {
+      code: 'Malformed',
+      message: /^canary: .*fraction.*count.*where/
+    })
     const [issue] = constraintSchema.safeParse({ kind: 'roling' }).error!.issues
     assert.match(issue!.message, /no constraint "roling"; there are rolling, notWhile, guard/)
   })

@@ -25,7 +25,7 @@ describe('schedule/combinators', () => {
     it(`${name}: an option that is misspelt is refused by name, not left out`, () => {
       assert.throws(() => written[name]!(...options), {
         code: 'Malformed',
-        message: new RegExp(`^${name}: there is no "${option}"; there are `)
+        message: new RegExp(`^${name}: .*"${option}"`)
       })
     })
 

@@ -20,7 +20,7 @@ describe('what a schedule cannot notice (SPEC S48)', () => {
     assert.equal(blindSpots(freely(immediately(), [rolling({ by: 'group', unavailable: 1 })])).length, 5)
     assert.deepEqual(blindSpots(defaultSchedule()), [
       'faults that take longer than 60s to show, such as a leak',
-      'wrong answers'
+      'wrong responses'
     ])
     const guarded = freely(immediately(), [guard({ failedAbove: 0 })])
     assert.deepEqual(blindSpots(guarded).slice(0, 2), [

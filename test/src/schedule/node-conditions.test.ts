@@ -84,7 +84,7 @@ describe('conditions on the node itself (SPEC S25 to S27)', () => {
     for (const condition of [past, not(past), open, not(open), not(not(open)), sequence(immediately(), open)]) {
       const verdict = evaluate(condition, {}, 0, wrong)
       assert.ok(!verdict.go && verdict.unsure === true && verdict.reason.kind === 'clock' && verdict.inMs === undefined)
-      assert.match(verdict.reason.sentence, /8m behind; set it right$/)
+      assert.match(verdict.reason.sentence, /8m behind; correct the clock$/)
     }
     const busy = [{ kind: 'notWhile' as const, condition: open }]
     const held = evaluateConstraints(busy, {}, 0, wrong, true)

@@ -26,7 +26,7 @@ describe('canary schedules (SPEC S7 to S9)', () => {
       ]
       peer.settledMs = 0
       const early = peer.after(0)
-      assert.ok(!early.go && early.inMs === SETTLE_MS && /lowest known/.test(early.reason.sentence))
+      assert.ok(!early.go && early.inMs === SETTLE_MS && /chosen as a canary/.test(early.reason.sentence))
       peer.settledMs = undefined
       assert.match(peer.says(HOUR_MS), /when it has a neighbour/)
       peer.settledMs = SETTLE_MS

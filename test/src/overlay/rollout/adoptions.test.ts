@@ -35,7 +35,7 @@ describe('classes that begin with the data of a service (SPEC Z)', () => {
     assert.equal(step(later), 'awaited')
     const installed = new LonePeer({ adopt: ['Other'] })
     installed.installed()
-    assert.match(order(installed, 'install'), /does not wait for the data/)
+    assert.match(order(installed, 'install'), /--adopt /)
   })
 
   it('Z2: the first version is installed on it, though there is a later one', () => {
@@ -137,8 +137,7 @@ describe('classes that begin with the data of a service (SPEC Z)', () => {
     const peer = adopted({ classes })
     classes[0] = 'Other'
     peer.restart()
-    for (const what of ['cancel', 'stop', 'release'] as const)
-      assert.match(order(peer, what), /start the peer with --class/)
+    for (const what of ['cancel', 'stop', 'release'] as const) assert.match(order(peer, what), /--class /)
     assert.equal(step(peer), 'given')
   })
 

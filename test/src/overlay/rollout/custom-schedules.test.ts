@@ -124,7 +124,7 @@ describe('questions to the code of custom schedules (SPEC S60 to S63)', () => {
       const asking = new Asking()
       asking.says(rubbish)
       assert.ok(!asking.begins)
-      assert.match(asking.reason, /^schedule\.js failed: its answer is neither/)
+      assert.match(asking.reason, /^schedule\.js failed: it must return/)
     })
 
   it('S62: what is not known is not known of its opposite either', () => {

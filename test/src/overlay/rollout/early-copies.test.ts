@@ -46,7 +46,7 @@ describe('copies of states before their permit (SPEC L6)', () => {
     const entry = member.inject(rolling)
     member.answer('copy')
     member.state({ what: 'pause', target: null, of: { peer: 'peer-a' } })
-    assert.match(object(member).reason, /^paused/)
+    assert.equal(object(member).record().why?.kind, 'pause')
     assert.deepEqual(names(member), [])
     member.state({ what: 'abort', target: entry.hash })
     assert.deepEqual([names(member), attempts(member)], [['abandon'], [2]])

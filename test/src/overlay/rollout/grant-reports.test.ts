@@ -87,7 +87,7 @@ describe('a member that started (SPEC P12)', () => {
     member.answer('copy')
     assert.equal(
       member.reason,
-      'waits for reports of …peer-b, …peer-c: after a start a peer does not know all that it granted'
+      'waits for reports of …peer-b, …peer-c: after a restart, this peer has to confirm which permits it has granted'
     )
     member.reports('peer-b')
     assert.match(member.reason, /^waits for reports of …peer-c: /)

@@ -75,7 +75,7 @@ describe('constraints and nothing overrides them (SPEC S5, S22)', () => {
   it('S5: hasten, any, not and deadline do not pass a constraint', () => {
     const { peer, entry } = halted([careful])
     peer.state({ what: 'hasten', target: entry.hash })
-    assert.match(object(peer).reason, /^halted/)
+    assert.equal(object(peer).record().why?.kind, 'guard')
     const conditions: Condition[] = [
       { kind: 'any', of: [IMMEDIATELY, { kind: 'manual' }] },
       { kind: 'not', of: { kind: 'manual' } },
@@ -93,7 +93,7 @@ describe('constraints and nothing overrides them (SPEC S5, S22)', () => {
         one.state({ what: 'hasten', target: second.hash })
         one.passes(10_000)
         assert.deepEqual(names(one), [])
-        assert.match(object(one).reason, constraint === careful ? /^halted/ : /^waits while this condition holds/)
+        assert.equal(object(one).record().why?.kind, constraint === careful ? 'guard' : 'notWhile')
       }
   })
 
@@ -107,7 +107,7 @@ describe('constraints and nothing overrides them (SPEC S5, S22)', () => {
     assert.equal(object(peer).state.phase.name, 'waiting')
     assert.equal(object(peer).service, 'serving')
     peer.answer('copy')
-    assert.match(object(peer).reason, /^halted/)
+    assert.equal(object(peer).record().why?.kind, 'guard')
     hear(peer, 'peer-2', 4, { version: 2 })
     peer.answerAll('warm', 'drain', 'transform', 'prove', 'serve', 'clean')
     assert.equal(peer.record?.objects[OBJECT]?.version, 2)

@@ -10,6 +10,7 @@ const MINUTE = 60_000
 const HOUR_MS = 60 * MINUTE
 /** As long as the statements of a lone peer hold. */
 const PAUSE_MS = 1e9
+const waitKind = (peer: LonePeer) => peer.peer.objects.get(OBJECT)!.record().why?.kind
 const reason = (peer: LonePeer) => peer.peer.objects.get(OBJECT)!.reason
 const names = (peer: LonePeer) => peer.commands.map(({ command }) => command)
 const answers = (effects: Effect[]) => effects.flatMap((one) => (one.type === 'answer' ? [one] : []))
@@ -140,7 +141,7 @@ describe("the host's clock, set while the peer runs (SPEC D21)", () => {
     for (let minute = 1; minute <= 10; minute++)
       assert.equal(clock.tick(NOW + minute * MINUTE), NOW + (minute + 1) * MINUTE)
     assert.deepEqual(alarms(), [
-      "the host's clock went 60m forward, and the neighbours do not agree: this peer ignores the change; set the host's clock right"
+      "the host's clock went 60m forward, and the neighbours do not agree: this peer ignores the change; correct the host's clock"
     ])
     const later = NOW + 11 * MINUTE
     for (const peer of ['peer-0', 'peer-1']) clock.onPeerTime(peer, later + 60 * MINUTE, later)
@@ -169,7 +170,7 @@ describe('a peer whose clock was wrong at the start, or is set (SPEC D21, S27)',
     assert.equal(lone.peer.timeAt(lone.now), lone.now + RIGHT)
     assert.match(reason(lone), /^waits until 2027-06-01T00:20:00Z, 20m in all/)
     lone.passes(10 * MINUTE)
-    assert.match(reason(lone), /waits for lock "backup"/)
+    assert.match(reason(lone), /"backup"/)
     assert.deepEqual(
       lone.peer.locks.map(({ until }) => until),
       [5 * MINUTE + 3_600_000 + RIGHT]
@@ -188,7 +189,7 @@ describe('a peer whose clock was wrong at the start, or is set (SPEC D21, S27)',
     lone.inject({ when: at('2027-06-01T01:00:00Z'), constraints: [] })
     assert.match(reason(lone), /shows 1970-01-01/)
     lone.step({ type: 'clock', aheadMs: RIGHT })
-    assert.match(reason(lone), /^waits until 2027-06-01T01:00:00Z/)
+    assert.match(reason(lone), /2027-06-01T01:00:00Z/)
     lone.passes(61 * MINUTE)
     assert.deepEqual(names(lone), ['warm'])
   })
@@ -233,7 +234,7 @@ describe('a peer whose clock was wrong at the start, or is set (SPEC D21, S27)',
     lone.state({ what: 'pause', target: null })
     lone.inject()
     lone.passes(PAUSE_MS + MINUTE)
-    assert.match(reason(lone), /^paused by statement/)
+    assert.equal(waitKind(lone), 'pause')
     leave()
     assert.deepEqual(names(lone), ['warm'])
   })
@@ -258,19 +259,19 @@ describe('a peer whose clock was wrong at the start, or is set (SPEC D21, S27)',
     lone.inject()
     // The host's clock runs ahead: not taken over, for two neighbours stand by the time so far.
     lone.step({ type: 'clock', aheadMs: 2 * PAUSE_MS })
-    assert.match(reason(lone), /^paused by statement/)
+    assert.equal(waitKind(lone), 'pause')
     // Nor does a new process, which begins with it, skip the pause.
     lone.now += 2 * PAUSE_MS
     lone.restart()
     lone.answerAll('clean', 'start')
-    assert.match(reason(lone), /^paused by statement/)
+    assert.equal(waitKind(lone), 'pause')
     for (const from of ['peer-m', 'peer-n']) {
       lone.step({ type: 'connected', peer: from })
       lone.step({ type: 'message', from, message: { kind: 'neighbour', what: 'ask', urgent: true } })
       summary(from, lone.now - 2 * PAUSE_MS)
     }
     lone.passes(MINUTE)
-    assert.match(reason(lone), /^paused by statement/)
+    assert.equal(waitKind(lone), 'pause')
     lone.passes(PAUSE_MS)
     assert.deepEqual(names(lone), ['warm'])
   })
@@ -285,7 +286,7 @@ describe('locks of local programs (SPEC S26)', () => {
     assert.equal(reason(peer), 'waits for lock "backup" (a backup runs), until 2027-01-01T02:00:00Z at the latest')
     peer.restart()
     peer.answerAll('clean', 'start')
-    assert.match(reason(peer), /^waits for lock "backup"/)
+    assert.equal(waitKind(peer), 'lock')
     const [unknown] = answers(peer.step({ type: 'unlock', request: 6, name: 'other' }))
     assert.ok(unknown?.ok === false && unknown.refusal === 'Usage' && /held: backup/.test(unknown.text))
     assert.equal(answers(peer.step({ type: 'unlock', request: 7, name: 'backup' }))[0]?.ok, true)

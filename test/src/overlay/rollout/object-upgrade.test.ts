@@ -234,7 +234,7 @@ describe('one object of a peer (SPEC L)', () => {
     const peer = new LonePeer()
     peer.installed()
     const entry = peer.inject({ when: { kind: 'never' }, constraints: [] })
-    assert.match(object(peer)!.reason, /never/)
+    assert.equal(object(peer)!.record().why?.kind, 'never')
     peer.state({ what: 'pause', target: null, of: { peer: 'peer-a' } })
     peer.state({ what: 'pause', target: null, of: { peer: 'peer-b' } })
     peer.state({ what: 'hasten', target: entry.hash })
@@ -253,9 +253,9 @@ describe('one object of a peer (SPEC L)', () => {
     const when = { kind: 'window' as const, cron: `${minute} ${hour} * * *`, timezone: 'UTC', durationMs: 600_000 }
     peer.inject({ when, constraints: [{ kind: 'rolling', by: 'group', unavailable: 1 }] })
     peer.answer('copy')
-    assert.match(object(peer)!.reason, /has no group/)
+    assert.match(object(peer)!.reason, /--group/)
     peer.passes(700_000)
-    assert.match(object(peer)!.reason, /waits for its window/)
+    assert.equal(object(peer)!.record().why?.kind, 'window')
   })
 
   it('S10: an object without state that waits for the newest version takes an older one when the window of that opens', () => {
@@ -314,6 +314,6 @@ describe('one object of a peer (SPEC L)', () => {
       return met
     }
     assert.deepEqual(names(upgrading(false)), ['warm'])
-    assert.match(object(upgrading(true))!.reason, /has no group/)
+    assert.match(object(upgrading(true))!.reason, /--group/)
   })
 })
