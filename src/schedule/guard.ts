@@ -31,7 +31,7 @@ export interface Evidence {
    * The number of further peers that are known only because they failed. They would bias a fraction, so they count only if the
    * limit is 0.
    */
-  readonly failedBeside: number
+  readonly failedOutsideSample: number
   /** The number of peers that run the version or a later one. */
   readonly run: number
   readonly unhealthy: number
@@ -141,7 +141,7 @@ const isAbove = (bad: number, all: number, limit: number): boolean =>
 /** Failures become known before successes, so `mayRun` is added to the total. Otherwise a few failures would halt any large fleet. */
 function tooManyFailed(evidence: Evidence, limit: number | undefined): Halt | undefined {
   const { of, mayRun } = evidence
-  const beside = limit === 0 ? evidence.failedBeside : 0
+  const beside = limit === 0 ? evidence.failedOutsideSample : 0
   const [failed, tried] = [evidence.failed + beside, evidence.tried + beside]
   if (limit === undefined || !isAbove(failed, tried + mayRun, limit)) return undefined
   const others = mayRun === 0 ? '' : `, and ${mayRun} others may have tried it`

@@ -91,7 +91,7 @@ export interface Bundle {
 /** The bundles, by hash. */
 export type Bundles = SmallMap<string, Bundle>
 
-export function bundleOf(table: BundleTable, version: number, stored: Stored | undefined): Bundle {
+export function createBundle(table: BundleTable, version: number, stored: Stored | undefined): Bundle {
   const count = table.pieces.length
   const none = PieceSet.none(count)
   const held = stored === undefined ? none : stored.unpacked ? PieceSet.all(count) : PieceSet.of(stored.pieces, count)
@@ -121,7 +121,7 @@ export function bundleOf(table: BundleTable, version: number, stored: Stored | u
   }
 }
 
-export const requestOf = (from: string, requestedAt: number, deadline: number): PieceRequest => ({
+export const createRequest = (from: string, requestedAt: number, deadline: number): PieceRequest => ({
   from,
   requestedAt,
   deadline,

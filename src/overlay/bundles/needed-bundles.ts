@@ -20,7 +20,7 @@ const [CURRENT_UPGRADE, OTHERS] = [0, 1_000_000]
 const NONE: readonly LineageVersion[] = []
 
 /** Returns the version that an object is upgrading to, or 0 if there is none or the upgrade is already committed. */
-export function wayOf({ current, phase }: ObjectState): number {
+export function pendingVersion({ current, phase }: ObjectState): number {
   // Compare entries, because a version on another branch of a fork may have the same number.
   return 'entry' in phase && phase.entry !== current?.entry ? phase.target : 0
 }
@@ -38,7 +38,7 @@ export function neededBundles(log: UpgradeLog, objects: Iterable<NeedingObject>)
   for (const object of objects) {
     const { current, futures, simulated } = object.state
     const lineage = object.state.object
-    const target = log.schema.at(lineage, wayOf(object.state))
+    const target = log.schema.at(lineage, pendingVersion(object.state))
     if (target !== undefined) for (const one of upgradePath(object, target, log)) add(one.entry, CURRENT_UPGRADE)
     const newest = log.schema.versions(lineage).at(-1)
     if (newest !== undefined) for (const one of upgradePath(object, newest, log)) add(one.entry, OTHERS)

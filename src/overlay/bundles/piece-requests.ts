@@ -13,12 +13,12 @@ import {
   type Bundles,
   type Choice,
   countInFlight,
+  createRequest,
   holds,
   isWanted,
   noteMissing,
   noteSent,
   type PieceRequest,
-  requestOf,
   unrequested
 } from './bundle-state.ts'
 import { type Searcher, searchHolder } from './holder-search.ts'
@@ -255,7 +255,7 @@ export class PieceRequests {
   /** Sends a request and returns its deadline. */
   #request({ requests, table }: Bundle, { index, from }: Choice, now: number): number {
     const deadline = now + this.#responses.patienceMs(from, this.#context.limits.pieceTimeoutMs)
-    requests.set(index, requestOf(from, now, deadline))
+    requests.set(index, createRequest(from, now, deadline))
     this.#context.outbox.send({ type: 'send', to: from, message: { kind: 'want', bundle: table.sha256, index } })
     return deadline
   }

@@ -8,7 +8,7 @@ import type { View } from '../gossip/view.ts'
 import type { Membership } from '../membership/membership.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { isKeeper } from './keepers.ts'
-import { neededBundles, wayOf } from './needed-bundles.ts'
+import { neededBundles, pendingVersion } from './needed-bundles.ts'
 import { PieceTransfer } from './transfer.ts'
 
 /** The minimum time between two assignments of bundles to keep, if only the view has changed. */
@@ -26,7 +26,7 @@ export class BundleRetention {
   readonly #context: PeerContext
   readonly #view: View
   /** The inputs of the last assignment, which are used to detect changes, and the time of that assignment. */
-  #seenWords = -1
+  #seenCounters = -1
   #seenObjects: readonly unknown[] = NOTHING
   #seenView = -1
   #assignedAt = 0
@@ -55,7 +55,7 @@ export class BundleRetention {
 
   /** Makes the next `tick` redo the assignment, unless one is already scheduled for a change of the view (SPEC M76). */
   recheck(): void {
-    if (this.#view.changes === this.#seenView) this.#seenWords = -1
+    if (this.#view.changes === this.#seenView) this.#seenCounters = -1
   }
 
   /** Registers the bundles of new entries. The next `tick` decides whether to fetch them. */
@@ -175,14 +175,14 @@ export class BundleRetention {
   #hasMoved(): boolean {
     const { log, statements, hosted } = this.#context
     // All three numbers only grow, so their sum changes whenever one of them does.
-    const words = log.size + statements.size + this.pieces.arrivals
+    const counters = log.size + statements.size + this.pieces.arrivals
     // States are immutable, so an unchanged part is the same object.
     const parts: unknown[] = []
-    for (const { state } of hosted) parts.push(state.current, wayOf(state), state.futures)
+    for (const { state } of hosted) parts.push(state.current, pendingVersion(state), state.futures)
     const seen = this.#seenObjects
-    if (words === this.#seenWords && parts.length === seen.length && parts.every((part, at) => part === seen[at]))
+    if (counters === this.#seenCounters && parts.length === seen.length && parts.every((part, at) => part === seen[at]))
       return false
-    this.#seenWords = words
+    this.#seenCounters = counters
     this.#seenObjects = listOf(parts)
     return true
   }

@@ -16,10 +16,10 @@ import { announcementAt, EarlyAnnouncements, hasNews, needsNews } from './announ
 import {
   type Bundle,
   type Bundles,
-  bundleOf,
   countHoldersOf,
+  createBundle,
+  createRequest,
   lengthOf,
-  requestOf,
   type Stored,
   superSeed
 } from './bundle-state.ts'
@@ -131,7 +131,7 @@ export class PieceTransfer {
   register(table: BundleTable, version: number): void {
     if (this.#bundles.has(table.sha256)) return
     this.#reportBundles()
-    const bundle = bundleOf(table, version, this.#stored.get(table.sha256))
+    const bundle = createBundle(table, version, this.#stored.get(table.sha256))
     this.#stored.delete(table.sha256)
     this.#early?.moveTo(bundle)
     this.#bundles.set(table.sha256, bundle)
@@ -198,7 +198,7 @@ export class PieceTransfer {
         return
       }
       // All neighbours share one message object, so it is encoded only once.
-      const message = haveOf(bundle)
+      const message = createHaveMessage(bundle)
       for (const to of neighbours)
         if (this.#maySend(to, bundle) && needsNews(bundle, added, to, statements.leaveOrders(to).length > 0))
           outbox.send({ type: 'send', to, message })
@@ -222,7 +222,7 @@ export class PieceTransfer {
       const hasAll = entry?.manifest.bundle.sha256 === bundle.table.sha256 && showsBundle(theirs, entry, log)
       if (hasAll) this.noteSeeder(peer, bundle.table.sha256)
       if (bundle.held.size === 0 || (hasAll && !isLeaving && showsBundle(own, entry, log))) continue
-      if (this.#maySend(peer, bundle)) outbox.send({ type: 'send', to: peer, message: haveOf(bundle) })
+      if (this.#maySend(peer, bundle)) outbox.send({ type: 'send', to: peer, message: createHaveMessage(bundle) })
     }
   }
 
@@ -332,7 +332,7 @@ export class PieceTransfer {
     }
     if (outcome === 'failed') {
       // The write failed. This placeholder request delays the next request for the piece until its deadline.
-      bundle.requests.set(index, requestOf(from, now, now + this.#context.limits.pieceTimeoutMs))
+      bundle.requests.set(index, createRequest(from, now, now + this.#context.limits.pieceTimeoutMs))
       return undefined
     }
     bundle.held = bundle.held.with(index)
@@ -442,7 +442,7 @@ export class PieceTransfer {
   }
 }
 
-const haveOf = ({ table, held }: Bundle): MessageOf<'have'> => ({
+const createHaveMessage = ({ table, held }: Bundle): MessageOf<'have'> => ({
   kind: 'have',
   bundle: table.sha256,
   pieces: held.bits

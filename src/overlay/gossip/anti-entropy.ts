@@ -17,7 +17,7 @@ import type { PeerContext } from '../protocol/peer-context.ts'
 import { isNewer, type SignedRecord, type Stamp } from '../protocol/record.ts'
 import type { Census } from './census.ts'
 import type { ClockSkew } from './clock-skew.ts'
-import { deltaOf, type Missing } from './delta.ts'
+import { buildDelta, type Missing } from './delta.ts'
 import { ExchangeSchedule } from './exchange-schedule.ts'
 import { PendingUpdates } from './pending-updates.ts'
 import type { Roots } from './roots.ts'
@@ -310,7 +310,7 @@ export class AntiEntropy {
   }
 
   #sendDelta(to: string, missing: Missing): void {
-    const delta = deltaOf(missing)
+    const delta = buildDelta(missing)
     if (delta !== undefined) this.#send(to, delta)
   }
 

@@ -141,7 +141,7 @@ function unionOf(a: Sketch | undefined, b: Sketch | undefined): Sketch | undefin
 }
 
 /** Returns a 32-bit checksum of a line. The digest of the census is the sum of these checksums. */
-export function checksumOf(key: string, line: Line): number {
+export function lineChecksum(key: string, line: Line): number {
   // FNV-1a.
   let sum = 0x811c9dc5
   for (let at = 0; at < key.length; at++) sum = Math.imul(sum ^ key.charCodeAt(at), FNV_PRIME)

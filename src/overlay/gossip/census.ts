@@ -18,17 +18,17 @@ import {
   type Counted,
   type CountedVersion,
   type CountedVersions,
-  checksumOf,
   countedVersions,
   HOUR_MS,
   keyOf,
   type Line,
+  lineChecksum,
   mergeLines,
   mostUrgentNew
 } from './census-line.ts'
 import { CensusPace } from './census-pace.ts'
 import { countHosts, countPeers, type PeerCounts, type Sketches } from './census-reading.ts'
-import { leastNews } from './watched-upgrades.ts'
+import { urgentGrowthShare } from './watched-upgrades.ts'
 
 const NONE: readonly Count[] = []
 const NOT_COUNTED: CountedVersions = { byKey: new Map(), byObject: new Map() }
@@ -96,7 +96,7 @@ export class Census {
     if (this.#digest !== undefined) return this.#digest
     let sum = 0
     this.#lines.forEach((line, key) => {
-      sum = (sum + checksumOf(key, line)) % 2 ** 32
+      sum = (sum + lineChecksum(key, line)) % 2 ** 32
     })
     this.#digest = this.#lines.size === 0 ? '' : `${this.#epoch}.${sum.toString(16)}`
     return this.#digest
@@ -205,7 +205,7 @@ export class Census {
 
   /** Speeds up exchanges if schedules may be waiting for the changed count. @param before the line's `run` sketch before the change */
   #noteNews(key: string, before: Sketch | undefined, now: number): void {
-    const share = leastNews(this.#context.log.schema, key)
+    const share = urgentGrowthShare(this.#context.log.schema, key)
     if (share === undefined) return
     if (share === 0 || this.#hasGrown(key, before ?? EMPTY, share)) this.#pace.onUrgentNews(now)
   }
@@ -227,7 +227,7 @@ export class Census {
     return {
       ...countPeers(sketches, entry.version),
       ageMs: now - this.#enteredAt + (isSettled ? 0 : this.#epochMs),
-      newsMs: this.#pace.spreadMs(countHosts(sketches), leastNews(this.#context.log.schema, key) === 0)
+      newsMs: this.#pace.spreadMs(countHosts(sketches), urgentGrowthShare(this.#context.log.schema, key) === 0)
     }
   }
 

@@ -18,7 +18,7 @@ const NOTHING: never[] = []
  * Returns undefined if there is nothing to send. Entries and statements are included only if all roots fit, because the receiver verifies
  * them with the roots. If something is left out, `more` makes the receiver send another digest.
  */
-export function deltaOf(missing: Missing): MessageOf<'delta'> | undefined {
+export function buildDelta(missing: Missing): MessageOf<'delta'> | undefined {
   let bytesLeft = MAX_DELTA_BYTES
   let more = false
   const fit = (all: Uint8Array[] = NOTHING, maxCount: number): Uint8Array[] => {

@@ -33,7 +33,7 @@ export const evictionRankOf = (signed: SignedRecord, salt: number): number =>
   preferringFailures(rankOf(signed.record.peer, salt), signed)
 
 /** Returns undefined if the view has only the peer's own record. */
-export function victimOf(records: Records, salt: number, roles: Roles): SignedRecord | undefined {
+export function chooseVictim(records: Records, salt: number, roles: Roles): SignedRecord | undefined {
   // The choice within a role is fixed, so that a record that was refused is not accepted later in place of another record.
   const last = (role: Role): SignedRecord | undefined =>
     records.values.findLast(({ record }) => roles.of(record) === role)

@@ -15,7 +15,7 @@ import type { PeerContext } from '../protocol/peer-context.ts'
 import { hasLeft, isNewer, type PeerRecord, type SignedRecord, type Stamp } from '../protocol/record.ts'
 import { Annexes, type AnnexStamp, NO_ANNEXES } from './annexes.ts'
 import type { Census } from './census.ts'
-import { evictionRankOf, type Role, type Roles, rankOf, victimOf, worstStranger } from './eviction.ts'
+import { chooseVictim, evictionRankOf, type Role, type Roles, rankOf, worstStranger } from './eviction.ts'
 import { JudgedPeers } from './judged-peers.ts'
 import type { NamedSets } from './named-sets.ts'
 import { hashOf, PeerTable } from './peer-table.ts'
@@ -311,7 +311,7 @@ export class View {
   }
 
   #evict(): void {
-    const victim = victimOf(this.#records, this.#salt, this.#roles)
+    const victim = chooseVictim(this.#records, this.#salt, this.#roles)
     if (victim !== undefined) this.#remove(victim)
   }
 

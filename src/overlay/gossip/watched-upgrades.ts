@@ -44,7 +44,7 @@ interface Watched {
 const WATCHED_BY = new WeakMap<Schema, Watched>()
 
 /** Returns the fraction by which a census line must grow to spread quickly, or undefined if it never spreads quickly. */
-export const leastNews = (schema: Schema, key: string): number | undefined => watchedBy(schema).lines.get(key)
+export const urgentGrowthShare = (schema: Schema, key: string): number | undefined => watchedBy(schema).lines.get(key)
 
 /** Whether a record shows a failure that may trigger a guard. */
 export function isAlarming(schema: Schema, record: PeerRecord): boolean {

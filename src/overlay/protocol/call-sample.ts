@@ -51,7 +51,7 @@ export const scaleSample = ({ calls, failed, durations }: CallSample, factor: nu
 })
 
 /** Counts the timed calls, and treats those in `bucket` or above as failed. Two latency tails can then be compared like failure rates. */
-export function tailOf({ durations }: CallSample, bucket: number): CallCounts {
+export function countTail({ durations }: CallSample, bucket: number): CallCounts {
   let [calls, failed] = [0, 0]
   for (const [at, count] of durations.entries()) {
     calls += count
@@ -76,7 +76,7 @@ const atMost = (expected: number): number => expected + LATENCY_DEVIATIONS * (Ma
 /** @param comparedCalls the number of calls in the baseline that the p99 will be compared with, if there is one */
 export function figuresOf(sample: CallSample, comparedCalls = 0): Figures {
   const counts = { calls: Math.round(sample.calls), failed: Math.round(Math.min(sample.failed, sample.calls)) }
-  const timed = tailOf(sample, 0).calls
+  const timed = countTail(sample, 0).calls
   if (timed === 0) return counts
   const figures = { ...counts, p50Ms: exceededBy(sample, timed / 2), p99Ms: exceededBy(sample, timed / 100) }
   if (comparedCalls === 0) return figures

@@ -190,7 +190,7 @@ export const notHosted = (name: string): string =>
   `this peer may have the data of ${name}, but does not host it; start the peer with --class ${name}, and repeat the command`
 
 const notAwaited = (name: string): string =>
-  `this peer is not set up to adopt ${name}; start a peer that has no data of this class with --adopt ${name}`
+  `this peer does not wait for the data of ${name}; start a peer that has no data of this class with --adopt ${name}`
 
 /** Returns the version that reads the service's data, which is the first version that has not been replaced. */
 export const adoptedVersion = ({ schema }: UpgradeLog, object: string): LineageVersion | undefined =>

@@ -13,7 +13,7 @@ import type { ObjectState } from '../protocol/lifecycle.ts'
 import type { ObjectHost } from './rollout-components.ts'
 import type { ServerMember } from './server-member.ts'
 import { SoakTimer } from './soak-timer.ts'
-import { pauseOf } from './target.ts'
+import { findPause } from './target.ts'
 
 /** How long to wait after a failure that is not the version's fault. */
 const TRY_AGAIN_MS = 30_000
@@ -104,7 +104,7 @@ export class Decision {
       inMs: earlier(inMs, dueMs)
     })
     if (host.duplicates !== undefined) return wait('turn', describeDuplicates(host.duplicates))
-    const pause = pauseOf(target, host, now)
+    const pause = findPause(target, host, now)
     if (pause !== undefined) {
       const note = pause.body.note === '' ? '' : ` (${pause.body.note})`
       const paused = wait(

@@ -12,7 +12,7 @@ import type { Event, HostCommand } from '../protocol/events.ts'
 import type { ObjectState } from '../protocol/lifecycle.ts'
 import type { ObjectHost } from './rollout-components.ts'
 import { SoakTimer } from './soak-timer.ts'
-import { forbidden, pauseOf } from './target.ts'
+import { findPause, forbidden } from './target.ts'
 
 type Done = Extract<Event, { type: 'done' }>
 
@@ -302,7 +302,7 @@ class FutureSoSchedule {
       (passedMs) => evaluate(simulate, known, passedMs, facts),
       (progress, durable) => this.#keep(one, progress, durable)
     )
-    const pause = pauseOf(one, host, now)
+    const pause = findPause(one, host, now)
     if (pause !== undefined)
       return {
         go: false,

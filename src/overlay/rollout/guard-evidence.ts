@@ -118,13 +118,23 @@ export class Guards {
     const { culprits } = known
     return [
       known,
-      { of, tried: reached + failed, mayRun: 0, failed, failedBeside: 0, run: reached, unhealthy: 0, calls, culprits }
+      {
+        of,
+        tried: reached + failed,
+        mayRun: 0,
+        failed,
+        failedOutsideSample: 0,
+        run: reached,
+        unhealthy: 0,
+        calls,
+        culprits
+      }
     ]
   }
 
   /** @param except a peer to omit, because it is the peer that the evidence is for */
   #count(entry: Entry, object: string, except: string | undefined): Evidence {
-    const counts = { tried: 0, mayRun: 0, failed: 0, failedBeside: 0, run: 0, unhealthy: 0 }
+    const counts = { tried: 0, mayRun: 0, failed: 0, failedOutsideSample: 0, run: 0, unhealthy: 0 }
     const culprits: Culprit[] = []
     const [upgraded, behind]: [PeerTraffic[], PeerTraffic[]] = [[], []]
     const calls = { calls: 0, failed: 0, expected: 0, before: 0 }
@@ -152,7 +162,7 @@ export class Guards {
         continue
       }
       if (!runs && beside.has(record.peer)) {
-        counts.failedBeside += 1
+        counts.failedOutsideSample += 1
         blame(record.peer, 'failed', reason)
         continue
       }

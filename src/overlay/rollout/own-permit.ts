@@ -60,7 +60,7 @@ export class OwnPermit {
   /** The cached permit record for `state`. */
   #record: { readonly of: PermitState; readonly said: PermitRecord } | undefined
   /** The deadline for the members to confirm a permit that was held at startup, or undefined if no confirmation is needed. */
-  #provedBy: number | undefined
+  #confirmationDeadline: number | undefined
 
   /** @param kept the value that an earlier run stored under the key `permit` */
   constructor(context: PeerContext, view: View, membership: Membership, kept: unknown) {
@@ -77,7 +77,7 @@ export class OwnPermit {
   start(begun: boolean, now: number): void {
     if (this.#permitView === undefined) return
     this.#persist(startPermits(this.state, this.#permitView.self, begun, now))
-    if (this.state.holding) this.#provedBy = now + PROOF_MS
+    if (this.state.holding) this.#confirmationDeadline = now + PROOF_MS
   }
 
   /** Handles a record that a member of the group has sent about itself. */
@@ -110,10 +110,11 @@ export class OwnPermit {
    * returns the time at which the object will roll back if no confirmation has arrived.
    */
   mayGoOn(now: number): boolean | number {
-    if (this.#provedBy === undefined || this.#permitView === undefined) return true
-    const isProven = provesPermit(this.state, this.#permitView) ?? (now >= this.#provedBy ? false : undefined)
-    if (isProven === true) this.#provedBy = undefined
-    return isProven ?? this.#provedBy!
+    if (this.#confirmationDeadline === undefined || this.#permitView === undefined) return true
+    const isProven =
+      provesPermit(this.state, this.#permitView) ?? (now >= this.#confirmationDeadline ? false : undefined)
+    if (isProven === true) this.#confirmationDeadline = undefined
+    return isProven ?? this.#confirmationDeadline!
   }
 
   get record(): PermitRecord | null {
@@ -186,8 +187,8 @@ export class OwnPermit {
     this.#owner = owner?.state.object ?? ''
     const wish = owner?.wish ?? { unavailable: null, begun: false }
     // A permit that the members did not confirm cannot be used for the next upgrade.
-    if (this.#provedBy !== undefined && !wish.begun) {
-      this.#provedBy = undefined
+    if (this.#confirmationDeadline !== undefined && !wish.begun) {
+      this.#confirmationDeadline = undefined
       this.#persist(endAttempt(this.state, this.#permitView.self))
     }
     if (this.#isSettled(wish)) return moved && this.state.holding

@@ -23,7 +23,7 @@ export class RestartBackoff {
   /** The number of consecutive crashes and kills. */
   count = 0
   /** The number of consecutive exits that happened soon after a start. */
-  #promptEnds = 0
+  #earlyExits = 0
   #kills = 0
   #servingSince = 0
 
@@ -35,10 +35,10 @@ export class RestartBackoff {
   add(wasServing: boolean, cause: Cause, now: number): number {
     const servedMs = wasServing ? now - this.#servingSince : 0
     if (servedMs > STEADY_MS) this.count = this.#kills = 0
-    if (servedMs > PROMPT_MS) this.#promptEnds = 0
+    if (servedMs > PROMPT_MS) this.#earlyExits = 0
     const waitMs =
-      this.#promptEnds === 0 ? 0 : Math.min(LAST_RESTART_MS, FIRST_RESTART_MS * 2 ** Math.min(this.#promptEnds - 1, 10))
-    this.#promptEnds += 1
+      this.#earlyExits === 0 ? 0 : Math.min(LAST_RESTART_MS, FIRST_RESTART_MS * 2 ** Math.min(this.#earlyExits - 1, 10))
+    this.#earlyExits += 1
     if (cause === 'space') return waitMs
     this.count += 1
     if (cause === 'kill') this.#kills += 1

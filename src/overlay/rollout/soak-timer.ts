@@ -5,7 +5,7 @@
  */
 import type { Progress, Verdict } from '../../schedule/verdict.ts'
 
-const KEEP_MS = 15 * 60_000
+const PERSIST_INTERVAL_MS = 15 * 60_000
 
 const countOf = (progress: Progress): number => {
   let count = 0
@@ -22,19 +22,19 @@ function hasMoved(known: Progress, progress: Progress): boolean {
 export class SoakTimer {
   /** The time of the last evaluation. It is undefined at first, because time while the peer was down does not count. */
   #lookedAt: number | undefined
-  #keptAt = 0
+  #persistedAt = 0
   /**
    * Whether the last evaluation accumulated time. If it did not, there is no need to evaluate again just to persist the
    * progress. After a restart, this is not known until the second evaluation.
    */
   #counts = true
   /** Whether the latest progress has not been persisted yet. */
-  #isUnkept = false
+  #isDirty = false
 
   /** Starts counting from now. */
   begin(now: number): void {
     this.#lookedAt = now
-    this.#isUnkept = false
+    this.#isDirty = false
   }
 
   /** @param keep stores the changed progress, and writes it to disk if `durable` is true */
@@ -51,10 +51,10 @@ export class SoakTimer {
     const grown = progress !== known && countOf(progress) !== countOf(known)
     const changed = grown || hasMoved(known, progress)
     if (grown || passedMs > 0) this.#counts = changed
-    if (changed || this.#isUnkept) {
-      const durable = grown || now - this.#keptAt >= KEEP_MS
-      if (durable) this.#keptAt = now
-      this.#isUnkept = !durable
+    if (changed || this.#isDirty) {
+      const durable = grown || now - this.#persistedAt >= PERSIST_INTERVAL_MS
+      if (durable) this.#persistedAt = now
+      this.#isDirty = !durable
       if (changed || durable) keep(progress, durable)
     }
     return verdict
@@ -62,7 +62,7 @@ export class SoakTimer {
 
   /** Returns the delay until the next evaluation. It is the verdict's delay, unless the progress has to be persisted sooner. */
   nextEvaluation({ inMs }: Extract<Verdict, { go: false }>, now: number): number | undefined {
-    if (inMs === undefined || !(this.#counts || this.#isUnkept)) return inMs
-    return Math.min(inMs, Math.max(0, this.#keptAt + KEEP_MS - now))
+    if (inMs === undefined || !(this.#counts || this.#isDirty)) return inMs
+    return Math.min(inMs, Math.max(0, this.#persistedAt + PERSIST_INTERVAL_MS - now))
   }
 }

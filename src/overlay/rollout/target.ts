@@ -106,7 +106,7 @@ function firstTarget(state: ObjectState, knowledge: ScheduleContext, now: number
 }
 
 /** Returns the pause that keeps this object on this peer from an upgrade, if there is one. */
-export function pauseOf(
+export function findPause(
   { upgrade, entry }: LineageVersion,
   context: Pick<ScheduleContext, 'statements' | 'self' | 'labels' | 'fleetTime'>,
   now: number
@@ -122,7 +122,7 @@ export function pauseOf(
 
 /** Returns how long pauses and the schedule delay a version. 0 means that it may be installed now, and Infinity that no end is known. */
 function waitFor(one: LineageVersion, object: string, context: ScheduleContext, now: number): number {
-  const pause = pauseOf(one, context, now)
+  const pause = findPause(one, context, now)
   if (pause !== undefined) return pause.expires - context.fleetTime(now)
   const { when, constraints } = one.upgrade.schedule
   const facts = context.facts(one.entry, object)

@@ -16,7 +16,7 @@ import {
   MOST_WEIGHT,
   mostlyFails
 } from '../../schedule/traffic-comparison.ts'
-import { addSamples, type CallSample, figuresOf, NO_CALLS, scaleSample, tailOf } from '../protocol/call-sample.ts'
+import { addSamples, type CallSample, countTail, figuresOf, NO_CALLS, scaleSample } from '../protocol/call-sample.ts'
 import type { Baseline } from '../protocol/traffic-report.ts'
 
 const MINUTE_MS = 60_000
@@ -104,7 +104,7 @@ function differ(a: CallSample, b: CallSample): boolean {
   if (isAbove(a, b) || isAbove(b, a)) return true
   // Tails are compared two buckets apart, so that a shift of less than 40% is no change.
   for (let at = 0; at < Math.max(a.durations.length, b.durations.length); at++)
-    if (isAbove(tailOf(a, at + 2), tailOf(b, at)) || isAbove(tailOf(b, at + 2), tailOf(a, at))) return true
+    if (isAbove(countTail(a, at + 2), countTail(b, at)) || isAbove(countTail(b, at + 2), countTail(a, at))) return true
   return false
 }
 

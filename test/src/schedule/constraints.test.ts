@@ -12,7 +12,7 @@ const sentence = (verdict: Verdict): string => (verdict.go ? 'goes' : verdict.re
 
 const known = (counts: Partial<Evidence>): Partial<ConstraintFacts> => {
   const calls = { calls: 0, failed: 0, expected: 0, before: 0 }
-  const peers = { tried: 0, mayRun: 0, failed: 0, failedBeside: 0, run: 0, unhealthy: 0 }
+  const peers = { tried: 0, mayRun: 0, failed: 0, failedOutsideSample: 0, run: 0, unhealthy: 0 }
   const none = { of: 'known peers', ...peers, calls, culprits: [] }
   return { evidence: () => [{ ...none, ...counts }] }
 }
@@ -88,7 +88,7 @@ describe('constraints (SPEC S5, S20 to S22)', () => {
     const halted = 'halted: 8 of 20 known peers that tried the version rolled back, and 60 others may have tried it'
     assert.equal(sentence(judge([guard({ failedAbove: 0.09 })], outdated)), `${halted} (limit 9%)`)
     assert.ok(!judge([guard({ failedAbove: 0 })], known({ tried: 1, failed: 1, mayRun: 200 })).go)
-    const beside = known({ tried: 20, failedBeside: 15 })
+    const beside = known({ tried: 20, failedOutsideSample: 15 })
     assert.ok(judge([guard({ failedAbove: 0.1 })], beside).go)
     assert.match(sentence(judge([guard({ failedAbove: 0 })], beside)), /^halted: 15 of 35 known peers/)
   })

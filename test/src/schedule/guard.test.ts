@@ -22,7 +22,7 @@ function causeOf(limits: Constraint, upgraded: Seen[], behind: Seen[] = [], more
     compared.expected += (recent.calls * baseline.failed) / baseline.calls
     compared.before += baseline.calls
   }
-  const counts = { tried: 1, mayRun: 0, failed: 0, failedBeside: 0, run: 1, unhealthy: 0 }
+  const counts = { tried: 1, mayRun: 0, failed: 0, failedOutsideSample: 0, run: 1, unhealthy: 0 }
   const traffic = { calls: compared, upgraded: named(upgraded), behind: named(behind) }
   const evidence = { of: 'known peers', ...counts, ...traffic, culprits: [], ...more }
   return findHalt(limits as Extract<Constraint, { kind: 'guard' }>, [evidence])?.cause

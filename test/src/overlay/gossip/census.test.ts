@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { shortHash } from '../../../../src/names.ts'
 import { Census } from '../../../../src/overlay/gossip/census.ts'
 import { type Count, type Counted, keyOf } from '../../../../src/overlay/gossip/census-line.ts'
-import { leastNews } from '../../../../src/overlay/gossip/watched-upgrades.ts'
+import { urgentGrowthShare } from '../../../../src/overlay/gossip/watched-upgrades.ts'
 import { BEYOND_VIEW } from '../../../../src/overlay/protocol/fleet-size.ts'
 import { EMPTY, withElement } from '../../../../src/overlay/protocol/hyperloglog.ts'
 import { type MessageOf, messageSchema } from '../../../../src/overlay/protocol/messages.ts'
@@ -279,7 +279,7 @@ describe('census (SPEC O21 to O24)', () => {
   it('O21: those of earlier ones do not, since peers that join may pass through them at any time', () => {
     const { schema } = new Fleet(3, [], immediately()).log
     const isFast = ({ entry }: { entry: Entry }) =>
-      leastNews(schema, keyOf(OBJECT, shortHash(entry.hash))) !== undefined
+      urgentGrowthShare(schema, keyOf(OBJECT, shortHash(entry.hash))) !== undefined
     assert.deepEqual(schema.versions(OBJECT).map(isFast), [false, false, true])
   })
 

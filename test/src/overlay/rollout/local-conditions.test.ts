@@ -288,7 +288,7 @@ describe('locks of local programs (SPEC S26)', () => {
     peer.answerAll('clean', 'start')
     assert.equal(waitKind(peer), 'lock')
     const [unknown] = answers(peer.step({ type: 'unlock', request: 6, name: 'other' }))
-    assert.ok(unknown?.ok === false && unknown.refusal === 'Usage' && /held: backup/.test(unknown.text))
+    assert.ok(unknown?.ok === false && unknown.refusal === 'Usage' && /: backup$/.test(unknown.text))
     assert.equal(answers(peer.step({ type: 'unlock', request: 7, name: 'backup' }))[0]?.ok, true)
     assert.deepEqual(names(peer), ['warm'])
   })
