@@ -1,6 +1,7 @@
 /**
- * SOs that run in the process of the object that calls them (SPEC G11), which saves the way through another process. The daemon gives
- * them here after one of its own processes has run them. Whatever does not go this way goes through the daemon, as every other call.
+ * Runs simulation objects inside the process of the object that calls them (SPEC G11), which saves a round trip through another
+ * process. The daemon places a simulation object here only after it has run in one of the daemon's own processes. Any call that
+ * cannot take this shortcut goes through the daemon as usual.
  */
 import { CallError } from '../../src/errors.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
@@ -12,9 +13,9 @@ import { countdown, within } from '../host-protocol/deadlines.ts'
 import type { GuestPlan } from '../host-protocol/host.ts'
 import { makeGuest, type RuntimeOutward } from './object-runtime.ts'
 
-/** How long callees that serve the version called are called directly, ms. */
+/** How long to bypass the simulation objects for a callee that serves the requested version itself, in milliseconds. */
 const DIRECT_MS = 10_000
-/** Targets that are remembered. */
+/** The maximum number of such callees to remember. */
 const MAX_DIRECT = 1_000
 
 interface Placed {
@@ -26,17 +27,24 @@ interface Run {
   readonly call: OutwardCall
   readonly delegate: GuestPlan['delegate']
   sent: boolean
-  /** An error of the delegate call that ends the call. */
+  /** The error of the delegate call, if that error also fails the original call. */
   failure: CallError | undefined
 }
 
+/**
+ * The simulation objects placed in this process. Only stateless methods run here, and a call is retried through the daemon only
+ * if it was certainly not executed.
+ */
 export class CallerSideObjects {
   readonly #outward: Pick<RuntimeOutward, 'call' | 'log'>
   readonly #placed = new Map<string, Placed>()
   readonly #runs = new Map<number, Run>()
-  /** Methods that are declared stateless and are not. */
+  /** Methods that are declared stateless but have turned out to use state. */
   readonly #refuted = new Set<string>()
-  /** Targets whose callees serve the version called → until when. Others may not, in the middle of a roll-out. */
+  /**
+   * Maps each target that serves the requested version itself to the time until which it is called directly. During a rollout,
+   * targets may serve different versions.
+   */
   readonly #direct = new Map<string, number>()
   #lastRun = 0
 
@@ -44,7 +52,7 @@ export class CallerSideObjects {
     this.#outward = outward
   }
 
-  /** Imports and constructs the SOs. */
+  /** Imports and constructs the simulation objects. */
   async add(plan: GuestPlan): Promise<void> {
     const { log } = this.#outward
     const links = await makeGuest(plan, { log, delegate: (call) => this.#delegate(call) })
@@ -52,7 +60,7 @@ export class CallerSideObjects {
     this.#placed.set(keyOf(className, version), { plan, links })
   }
 
-  /** Calls an object of another node, through SOs in this process if there are any for it. */
+  /** Calls an object on another node, through simulation objects in this process if there are any for that class and version. */
   async call(call: OutwardCall): Promise<Value> {
     const key = keyOf(call.class, call.version)
     const placed = this.#placed.get(key)
@@ -68,7 +76,8 @@ export class CallerSideObjects {
       const { failure = error, sent } = run
       const { name } = failure as Error
       if (name === 'NotStateless') this.#refuted.add(claim)
-      // Not executed: the callee serves other versions by now, or the code is not stateless. The daemon finds out what is right.
+      // These errors mean that the call was not executed: the callee now serves other versions, or the code is not stateless.
+      // The call is then retried through the daemon.
       const isRefused = name === 'Misplaced' || name === 'Retired' || (name === 'NotStateless' && !sent)
       if (!isRefused) throw failure
       if (name === 'Misplaced') this.#callDirectly(target)
@@ -100,7 +109,7 @@ export class CallerSideObjects {
     }
   }
 
-  /** The one delegate call of a run, to the callee of its call. */
+  /** Sends the single delegate call of a run to the callee of the original call. */
   async #delegate({ run: number, method, args, timeoutMs }: DelegateCall): Promise<Value> {
     const run = this.#runs.get(number)
     if (run === undefined) throw new CallError('Cancelled', 'the call that made this one has ended')
@@ -120,7 +129,7 @@ export class CallerSideObjects {
 
 const keyOf = (className: string, version: number): string => `${className} ${version}`
 
-/** Of a link without code every method is. */
+/** Returns whether the method is stateless. A link without code only forwards calls, so all of its methods are stateless. */
 function isStateless({ links }: GuestPlan, method: string): boolean {
   const { module, interface: type } = links.at(-1)!
   return module === null ? Object.hasOwn(type.methods, method) : type.methods[method]?.stateless === true

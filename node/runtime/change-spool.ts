@@ -1,6 +1,7 @@
 /**
- * Holds changes of an object's store on the disk while its copy is made and converted for the first time (SPEC H15). They cannot be
- * applied before that is done, and the object has little memory to list them. Only the last change of each entry is kept.
+ * Buffers the changes to an object's store on disk while the store is first copied and converted (SPEC H15). The changes cannot
+ * be applied until that has finished, and the object has too little memory to keep track of them for so long. Only the latest
+ * change to each entry is kept.
  */
 import { join } from 'node:path'
 import type { DatabaseSync, StatementSync } from 'node:sqlite'
@@ -8,11 +9,11 @@ import { removeFile } from '../files/removed-trees.ts'
 import type { StateChanges } from '../sqlite/object-state.ts'
 import { openDatabase } from '../sqlite/sqlite.ts'
 
-/** Twice what an object hands out at a time, so that the spool shrinks while further changes pass through it. */
+/** This is twice the size of the batches that an object reports, so the spool shrinks even while new changes keep arriving. */
 const TAKEN_AT_ONCE = 1000
 const TAKEN_BYTES_AT_ONCE = 1024 * 1024
 
-/** Keys are bytes, since some releases of node truncate a string at a NUL. */
+/** Keys are stored as bytes, because some Node.js releases truncate a string at a NUL character. */
 type Row = { id: number; space: string; key: Uint8Array; value: Uint8Array | null }
 
 export class ChangeSpool {
@@ -24,7 +25,7 @@ export class ChangeSpool {
   readonly #deleteUpTo: StatementSync
   #size = 0
 
-  /** Nothing is synced, since a copy whose process ends is begun again. */
+  /** The spool is never synced, because the copy starts over if this process dies. */
   constructor(directory: string) {
     this.#file = join(directory, 'changes.sqlite')
     this.#db = openDatabase(this.#file)

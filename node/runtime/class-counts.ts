@@ -1,4 +1,7 @@
-/** Collects what a hosted object counts (SPEC W20), and reports it once a second, since an object may count at each call. */
+/**
+ * Collects the custom metrics of a hosted object (SPEC W20). They are reported once per second, because an object may increment
+ * a counter on every call.
+ */
 import type { ClassMetrics, Value } from '../../src/versions/author-api.ts'
 import { BoundedCounts, type Count, classMetrics } from '../../src/versions/class-metrics.ts'
 import type { LinkPlan } from '../host-protocol/host.ts'
@@ -12,12 +15,12 @@ interface Receiver {
 
 const unreported = new Set<() => void>()
 
-/** Called when an object stops. What a killed process counted within its last second is lost. */
+/** Reports the pending counts when an object stops. If the process is killed instead, up to one second of counts is lost. */
 export function reportCounts(): void {
   for (const report of unreported) report()
 }
 
-/** `context.metrics` of one link. */
+/** Creates `context.metrics` for one version of the class. */
 export function countingMetrics(
   metrics: unknown,
   { className, version }: Pick<LinkPlan, 'className' | 'version'>,

@@ -1,6 +1,6 @@
 /**
- * The program of a hosted process (SPEC H4): runs one object, one transform, or the probe of one module, and ends when its pipe to the
- * daemon closes.
+ * The entry point of a hosted process (SPEC H4). The process runs one object, runs one transform function, or test-imports one
+ * module. It exits when its pipe to the daemon closes.
  */
 import { flushCompileCache } from 'node:module'
 import { Socket } from 'node:net'
@@ -39,15 +39,15 @@ import { runObjectOnce, runTransformOnce } from './warm-up.ts'
 
 type VisitArguments = [run: number, method: string, callId: string, held: boolean, timeoutMs: number, args: Encoded]
 
-/** File descriptor of the pipe. */
+/** The file descriptor of the pipe to the daemon. */
 const PIPE = 3
 
-/** Node's own channel to the daemon, the only one that can carry sockets. Hosted code does not see it. */
+/** Node's built-in IPC channel to the daemon is the only channel that can pass sockets. It is hidden from the hosted code. */
 const { send } = process
 delete process.send
 delete (process as Partial<NodeJS.Process>).disconnect
 
-// Stacks then name the lines of the sources, also those that hosted code prints itself.
+// Source maps make stack traces refer to the original sources, including traces that the hosted code prints itself.
 process.setSourceMapsEnabled(true)
 
 const [maxFrameBytes, maxQueuedBytes] = process.argv.slice(2).map(Number) as [number, number]
@@ -56,7 +56,7 @@ let members: GroupMember[] = []
 let object: ObjectRuntime | null = null
 let transform: Transform | null = null
 let guest: CallerSideLinks | null = null
-/** SOs of other objects that this one calls. */
+/** The simulation objects of other objects that this object calls. */
 let callerSide: CallerSideObjects | null = null
 const modules: Pick<LinkPlan, 'module'>[] = []
 let errors: ThrownErrors | undefined
@@ -64,7 +64,7 @@ let errors: ThrownErrors | undefined
 const conversation = new IpcChannel(new Socket({ fd: PIPE, readable: true, writable: true }), {
   maxFrameBytes,
   maxQueuedBytes,
-  // A turn lasts as long as the calls that it executes, and the first of them may be answered long before the last.
+  // One event loop turn may execute many calls. This limit keeps the first response from waiting for the last call of the turn.
   longestTurnMs: 2,
   closed: () => process.exit(0),
   lost: (kind, _, reason) => new CallError('Unavailable', `${kind}: ${reason}`),
@@ -91,7 +91,7 @@ const conversation = new IpcChannel(new Socket({ fd: PIPE, readable: true, writa
     remove: ([versions]: [number[]]) => runtime().remove(versions),
     stop: async ([boundMs]: [number]) => {
       const stopped = await runtime().stop(boundMs)
-      // The daemon ends this process after this answer, so the answers of calls are sent before it.
+      // The daemon kills this process once it gets this response, so let the responses to pending calls go out first.
       await new Promise(setImmediate)
       return stopped
     },
@@ -118,7 +118,7 @@ const conversation = new IpcChannel(new Socket({ fd: PIPE, readable: true, writa
       return encoded(await reported(`${method} threw`, answer, { callId, args }))
     },
     'warm-transform': async ([plan]: [TransformPlan]) => {
-      // Objects do not need the code that copies states.
+      // This is loaded on demand, because processes that run objects do not need the code that copies state.
       const transforms = await import('./transform.ts')
       transform = await transforms.Transform.warm(plan, {
         log: outward.log,
@@ -170,7 +170,7 @@ const outward: RuntimeOutward = {
 
 logChangedValues(outward.log)
 
-/** Logs an error of hosted code with its stack. What does that is loaded with the first error. */
+/** Logs an error from hosted code with its stack trace. The module that formats errors is loaded when the first error occurs. */
 async function threw(what: string, error: unknown, call?: FailedCall): Promise<void> {
   try {
     if (errors === undefined) {
@@ -183,7 +183,7 @@ async function threw(what: string, error: unknown, call?: FailedCall): Promise<v
   }
 }
 
-/** The error is logged before the daemon receives it, since it then may kill this process. */
+/** Awaits `code`, and logs any error before rethrowing it, because the daemon may kill this process as soon as it sees the error. */
 async function reported<T>(what: string, code: Promise<T>, call?: FailedCall): Promise<T> {
   try {
     return await code
@@ -193,7 +193,7 @@ async function reported<T>(what: string, code: Promise<T>, call?: FailedCall): P
   }
 }
 
-/** Gives a connection to the daemon, which cannot open it itself: a confined process has a network of its own. */
+/** Passes a connection to the daemon. The daemon cannot open it directly, because a sandboxed process has its own network namespace. */
 function sendSocket(id: number, socket: Socket): Promise<void> {
   return new Promise((resolve, reject) => {
     const onSent = (error: Error | null): void => (error === null ? resolve() : reject(error))
@@ -201,13 +201,16 @@ function sendSocket(id: number, socket: Socket): Promise<void> {
   })
 }
 
-/** Sends a call to the daemon. Refuses arguments that are not plain values. */
+/** Sends a call to the daemon. Throws if the arguments are not plain values. */
 async function ask(kind: string, call: object, args: Value[]): Promise<Value> {
   const answer: Encoded = await conversation.request(kind, call, encoded(args))
   return answer.value
 }
 
-/** The daemon recognizes by the name of an error that the code is not at fault, however the error was wrapped. */
+/**
+ * Rethrows an error. If its root cause is a full disk or a process that could not be started, the error gets the matching name,
+ * which tells the daemon that the hosted code is not at fault.
+ */
 function withoutBlame(error: Error): never {
   const { message } = error
   if (lacksSpace(error)) throw new Refusal('NoSpace', message, { cause: error })
@@ -216,7 +219,7 @@ function withoutBlame(error: Error): never {
   throw error
 }
 
-/** A failure here only costs time, and does not count against the version that is being prepared. */
+/** Runs a warm-up step. A failure only costs time later, so it is logged and does not count against the new version. */
 async function ahead(run: () => Promise<void>): Promise<void> {
   try {
     await run()

@@ -1,6 +1,6 @@
 /**
- * A running object: the code of its links, its state and its chain (SPEC H2, H3). It runs in a process of its own, or inside the
- * daemon's.
+ * Runs one object (SPEC H2, H3). The runtime holds the object's state and the chain of versions that it serves: the current
+ * version plus its simulation objects. It runs either in a hosted process or inside the daemon.
  */
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
@@ -45,28 +45,32 @@ import type { Step } from '../http1/tunnel.ts'
 import { filesOf, ObjectState, STORE_CHANGED } from '../sqlite/object-state.ts'
 import type { RequestService } from './request-service.ts'
 
-/** What the object's code can use outside of its process. */
+/** The services outside the process that the object's code can use. */
 export interface RuntimeOutward {
   call(call: OutwardCall): Promise<Value>
   members(): GroupMember[]
   log(message: string, fields: Record<string, Value>): void
   faulty(version: number, reason: string): void
-  /** What the object's code has counted since the last report. @default it is not kept */
+  /** Reports the metrics that the object has counted since the last report. By default they are discarded. */
   counted?(className: string, version: number, counts: Count[]): void
-  /** An error of the object's code that no caller receives. @default it is not logged */
+  /** Reports an error in the object's code that no caller receives. By default it is not logged. */
   threw?(what: string, error: unknown): void
-  /** Whether a backup copies the state at present. @default none does */
+  /** Returns whether a backup is currently copying the state. By default no backup is assumed. */
   isBackedUp?: () => boolean
-  /** The state cannot be written any more, so the process must end. */
+  /** Reports that the state can no longer be written, so the process must exit. */
   fatal(error: Error): void
 }
 
 type Construct = (context: SimulationContext) => HostedObject
-/** Wraps a link's code; the checks of upgrades use it. */
+/** Wraps the constructor of a link. Upgrade checks use this hook. */
 export type Wrap = (construct: Construct, link: LinkPlan) => Construct
 
 const unwrapped: Wrap = (construct) => construct
 
+/**
+ * One running object. Its methods are called in the order `warm`, `start`, `serve`, `stop`. The state is not opened before
+ * `start`, so `warm` can run while the previous process is still serving.
+ */
 export class ObjectRuntime {
   readonly #plan: ObjectPlan
   readonly #outward: RuntimeOutward
@@ -77,7 +81,7 @@ export class ObjectRuntime {
   #chain: Chain | null = null
   #state: ObjectState | null = null
   #object: HostedObject | undefined
-  /** For clients of versions that simulation objects answer. */
+  /** The HTTP endpoints for clients of the versions that simulation objects serve, by version. */
   readonly #services = new Map<number, Promise<RequestService>>()
 
   constructor(plan: ObjectPlan, outward: RuntimeOutward, code: Map<LinkPlan, Code | null>, wrap = unwrapped) {
@@ -87,7 +91,10 @@ export class ObjectRuntime {
     this.#code = code
   }
 
-  /** Imports the code of all links, and starts a program that may be started before its state is complete; touches no state. */
+  /**
+   * Imports the code of all links without touching the state. If the current version wraps a program that may start before its
+   * state is complete, that program is started too.
+   */
   static async warm(plan: ObjectPlan, outward: RuntimeOutward, wrap = unwrapped): Promise<ObjectRuntime> {
     const code = new Map<LinkPlan, Code | null>()
     for (const link of plan.links) {
@@ -150,11 +157,14 @@ export class ObjectRuntime {
     this.#started.serve()
   }
 
-  /** The times of the store's files do not show who has written: the chain and SQLite itself write at every start. */
+  /**
+   * Creates a marker file when the object first writes to its store. File modification times cannot show this, because the
+   * chain and SQLite also write on every start.
+   */
   #watchWrites(state: ObjectState): void {
     const { attemptDirectory } = this.#plan
     const marker = join(attemptDirectory, STORE_CHANGED)
-    // After a crash at the commit the marker may have been copied with the state.
+    // After a crash during the commit, an old marker may have been copied along with the state.
     removeFile(marker)
     const onWrite = (): void => {
       writeFileSync(marker, '')
@@ -163,14 +173,15 @@ export class ObjectRuntime {
     state.watch = { space: spaceOf('current', 0), onWrite }
   }
 
-  /** Whether clients of some version can have connections. */
+  /** Whether clients of any version can open connections to this object. */
   get acceptsConnections(): boolean {
     return this.#address !== undefined || this.#rawVersions.size > 0
   }
 
   /**
-   * Opens a connection for a client of a version: to the program, or to this process, whose simulation objects translate. It is paused: what
-   * this process read would be lost to the daemon.
+   * Opens a connection for a client of `version`. The connection leads either to the program itself or to this process, where
+   * simulation objects translate the requests. The socket is returned paused, because any bytes read here would never reach the
+   * daemon.
    */
   async connect(version: number): Promise<Socket> {
     const address = this.#address
@@ -183,7 +194,7 @@ export class ObjectRuntime {
     return socket
   }
 
-  /** Whether no code stands between the clients of a version and the current object. */
+  /** Returns whether requests for `version` reach the current object without passing through any translation code. */
   #isUntranslated(version: number): boolean {
     const current = this.#current
     if (version > current) return false
@@ -200,10 +211,10 @@ export class ObjectRuntime {
         const args = [step as unknown as Value]
         return this.#started.call({ version, method: HTTP_METHOD, args, callId: randomUUID(), held: false })
       }
-      // Objects without such clients do not load it.
+      // This is loaded on demand, because most objects have no such clients.
       service = import('./request-service.ts').then((module) => new module.RequestService(call))
       this.#services.set(version, service)
-      // This client gets the error. At the limit on open files the next one may succeed.
+      // This client gets the error, but the failure is not cached. It may be temporary, for example at the open file limit.
       service.catch(() => this.#services.delete(version))
     }
     return service
@@ -217,7 +228,7 @@ export class ObjectRuntime {
     return (this.#object as { [PROGRAM_ADDRESS]?: ServiceAddress } | undefined)?.[PROGRAM_ADDRESS]
   }
 
-  /** Returns the value itself if the method answers synchronously. */
+  /** Calls a method. Returns a plain value rather than a promise if the method is synchronous. */
   call(call: ChainCall): Promise<Value> | Value {
     if (call.method === HTTP_METHOD && isAboutRequests(call))
       throw new CallError('Forbidden', 'only the host of an object ends its requests')
@@ -231,20 +242,20 @@ export class ObjectRuntime {
     await this.#started.add(init)
   }
 
-  /** Removes SOs with their state (R6, L15). */
+  /** Removes simulation objects together with their state (SPEC R6, L15). */
   async remove(versions: number[]): Promise<void> {
     await this.#started.remove(versions, (version) => {
       removeTreeSync(filesOf(this.#plan.attemptDirectory, simulationSpace(version)))
     })
   }
 
-  /** For a copy that follows it. */
+  /** The object's store. It is exposed so that a copy can follow its changes. */
   get state(): ObjectState {
     if (this.#state === null) throw new Error('the object is not started')
     return this.#state
   }
 
-  /** Lets running calls end within the bound, cuts the others, and closes the state (H7). */
+  /** Gives running calls up to `boundMs` to finish, aborts the remaining calls, and closes the state (SPEC H7). */
   async stop(boundMs: number): Promise<{ cut: number }> {
     let cut = 0
     if (this.#chain !== null) {
@@ -257,7 +268,8 @@ export class ObjectRuntime {
       clearTimeout(timer)
       const cutRequests = await Promise.all(raw.map((version) => this.#cutRequests(version)))
       const calls = chain.cut().filter(({ callId }) => callId !== HOST_CALL_ID)
-      // A raw request consists of several calls, and several versions may report the same one.
+      // A raw HTTP request consists of several calls, and several versions may report the same request, so count unique request
+      // IDs.
       const requests = new Set(cutRequests.flatMap((ids) => ids ?? []))
       cut =
         requests.size + calls.filter(({ method }) => method !== HTTP_METHOD || cutRequests.includes(undefined)).length
@@ -269,21 +281,25 @@ export class ObjectRuntime {
     return { cut }
   }
 
-  /** Keeps one call open until all raw requests have ended, so that the drain waits for them (Y9). */
+  /** Keeps one call open until all raw HTTP requests have finished, so that draining waits for them (SPEC Y9). */
   #awaitRequests(version: number): void {
-    // If it is cut, this is reported by the calls of those requests.
+    // If this call is aborted, the calls of the unfinished requests report it, so the error can be ignored here.
     this.#started.call(aboutRequests(version, 'drain')).catch(() => undefined)
   }
 
-  /** The ids of raw requests that are cut. Undefined for an object of an earlier release, or with its own `http` method. */
+  /**
+   * Aborts the raw HTTP requests and returns their IDs. Returns undefined if the object was packed by an earlier release or
+   * defines its own `http` method.
+   */
   async #cutRequests(version: number): Promise<Value[] | undefined> {
-    // A link that is not served has no requests. Without an answer in time, what is cut is reported by the number of calls.
+    // A link that is not being served has no requests. If there is no response in time, the caller counts aborted calls
+    // instead.
     const answer = this.#started.call(aboutRequests(version, 'cut')).catch(() => [])
     const ids = await within(answer, CUT_ANSWER_MS, () => new Error('no answer')).catch(() => undefined)
     return Array.isArray(ids) ? ids : undefined
   }
 
-  /** Ends like a killed process: uncommitted changes are lost. */
+  /** Stops the object as if its process had been killed. Uncommitted changes are lost. */
   crash(error: Error): void {
     this.#chain?.crash(error)
     this.#state?.drop()
@@ -311,7 +327,7 @@ export class ObjectRuntime {
     return { ...init, sameAs, construct: (context) => (this.#object = made(context)) }
   }
 
-  /** Makes the names of new files and directories durable, before their contents are. */
+  /** Syncs the parent directories, so that new files and directories are durable before data is committed to them. */
   #syncNames(): void {
     const { attemptDirectory } = this.#plan
     syncNow(filesOf(attemptDirectory, ''))
@@ -319,8 +335,8 @@ export class ObjectRuntime {
   }
 
   /**
-   * A future SO that was started and is not in the plan misses calls from now on. With state it is quarantined (V10); without
-   * state it can be started again.
+   * Handles future simulation objects that ran before but are not in the plan, and so will miss calls from now on. If such an
+   * object has state, it is quarantined (SPEC V10). Otherwise it is forgotten and can be started again later.
    */
   #quarantineMissing(state: ObjectState): void {
     const { links, attemptDirectory } = this.#plan
@@ -340,18 +356,21 @@ export class ObjectRuntime {
   }
 }
 
-/** The id of the host's own calls about raw requests. */
+/** The call ID that the host uses for its own calls to manage raw HTTP requests. */
 const HOST_CALL_ID = 'host'
-/** Bound on the answer of a stopping object, ms. */
+/** How long to wait for a stopping object to list its aborted requests, in milliseconds. */
 const CUT_ANSWER_MS = 500
 
-/** Only the host may make these calls: they list and end requests of all clients, or have functions as arguments. */
+/**
+ * Returns whether only the host may make this call. Such calls list or abort the requests of all clients, or take functions as
+ * arguments.
+ */
 function isAboutRequests({ args }: ChainCall): boolean {
   const { step } = (args[0] ?? {}) as { step?: unknown }
   return step === 'drain' || step === 'cut' || step === 'answer'
 }
 
-/** A call of the host about raw requests (SPEC Y9), accepted while the object stops, too. */
+/** Builds a call with which the host drains or aborts raw HTTP requests (SPEC Y9). It is accepted even while the object is stopping. */
 const aboutRequests = (version: number, step: 'drain' | 'cut'): ChainCall => ({
   version,
   method: HTTP_METHOD,
@@ -361,17 +380,17 @@ const aboutRequests = (version: number, step: 'drain' | 'cut'): ChainCall => ({
   continues: true
 })
 
-/** With some room for the other fields of its frame. */
+/** The maximum size of a return value. It leaves room for the other fields of the frame. */
 const MAX_ANSWER_BYTES = MAX_VALUE_BYTES - 1024
 
-/** Called before a mutator is committed: an answer that cannot be sent must fail the mutator. */
+/** Throws if a return value is too large to send. This runs before a mutator commits, so that the mutator fails as a whole. */
 function checkAnswer(answer: Value): void {
   const { byteLength } = encodeValueToScratch(answer)
   if (byteLength > MAX_ANSWER_BYTES)
     throw new Refusal('Oversize', `an answer of ${byteLength} bytes; at most ${MAX_ANSWER_BYTES} can be sent`)
 }
 
-/** SOs that run for callers of this peer (SPEC G8). */
+/** Constructs the simulation objects that run on behalf of callers on this peer (SPEC G8). */
 export async function makeGuest(
   { peer, links, delegate }: GuestPlan,
   outward: { delegate(call: DelegateCall): Promise<Value>; log: RuntimeOutward['log'] }
@@ -388,15 +407,15 @@ let counting: typeof import('./class-counts.ts') | undefined
 
 interface Code {
   construct: Construct
-  /** Earlier versions that are the same release. */
+  /** The earlier versions that run the same code as this version. */
   sameAs: readonly number[]
 }
 
-/** The code of a link, which can count what it does. */
+/** Prepares the constructor of a link, and gives it `context.metrics` if the class declares metrics. */
 async function codeOf(Class: ClassOfLink, link: LinkPlan, outward: RuntimeOutward): Promise<Code> {
   const sameAs = versionsLike(Class)
   if (Class.metrics === undefined) return { construct: (context) => new Class(context), sameAs }
-  // Few classes count.
+  // This is loaded on demand, because few classes declare metrics.
   counting ??= await import('./class-counts.ts')
   const metrics = counting.countingMetrics(Class.metrics, link, outward)
   return { construct: (context) => new Class(Object.assign(context, { metrics })), sameAs }
@@ -407,13 +426,13 @@ async function importClass(module: string): Promise<Construct> {
   return (context) => new ClassOfLink(context)
 }
 
-/** Runs the code of a custom schedule, and returns its answer unchecked. */
+/** Runs a custom schedule and returns its result without validating it. */
 export async function runSchedule(module: string, facts: ScheduleFacts): Promise<unknown> {
   const schedule: (context: ScheduleContext) => unknown = await importDefault(module)
   return await schedule(contextOf(facts))
 }
 
-/** Throws if the default export is neither a class nor a function. */
+/** Imports the default export of a module. Throws if it is neither a class nor a function. */
 export async function importDefault(module: string): Promise<any> {
   const { default: exported } = await import(pathToFileURL(module).href)
   if (typeof exported === 'function') return exported
@@ -448,28 +467,26 @@ class Ticket implements CallTicket {
   }
 }
 
-/** What the log of an error has of the call that it ended. */
+/** The details of a failed call that are logged with its error. */
 export interface FailedCall {
   callId: string
   args: readonly Value[]
 }
 
 export interface CallWatch {
-  /** Receives the calls that run without an answer yet, so that the daemon sends others (H14). */
+  /** Receives the IDs of calls that have started but not yet returned, so that the daemon can send more calls (SPEC H14). */
   begun?(ids: number[]): void
-  /** Receives the errors with which calls end. */
+  /** Receives the error of each failed call. */
   threw?(method: string, error: unknown, call: FailedCall): void
 }
 
-/**
- * Handlers for the calls that a hosted process receives from its daemon, and their cancellation (SPEC H4, H10).
- */
+/** Returns the handlers with which a hosted process executes and cancels the calls that its daemon sends (SPEC H4, H10). */
 export function callHandlers(runtime: () => ObjectRuntime, { begun: tellBegun, threw }: CallWatch = {}): Handlers {
-  /** Calls that are not answered. */
+  /** The calls that have not returned yet. */
   const tickets = new InFlight<Ticket>()
   let begun: number[] = []
   const noteBegun = (id: number): void => {
-    // Most are answered before the end of the turn, which tells it.
+    // Wait for the end of this event loop turn. Most calls return by then, and their response already shows that they started.
     if (begun.push(id) === 1) setImmediate(tell)
   }
   const tell = (): void => {

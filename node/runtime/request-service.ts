@@ -1,6 +1,7 @@
 /**
- * Accepts connections for the clients of one version of an object (SPEC Y8), where no program does: a simulation object translates their
- * requests. Each request is one call of the chain, so that refusals, faults and retirements are those of every other call.
+ * Accepts HTTP connections for clients of a version that is served by a simulation object rather than by the program (SPEC Y8).
+ * Each request becomes a call on the object's chain, so refusals, faults and retired versions are handled as for any other
+ * call.
  */
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
@@ -13,16 +14,16 @@ import type { HttpRequest } from '../http1/message.ts'
 import { RequestConnection, type Respond } from '../http1/request-connection.ts'
 import { forward, type Step } from '../http1/tunnel.ts'
 
-/** Calls the method `http` of the version. */
+/** Calls the `http` method of the version. */
 type CallHttp = (step: Step) => Promise<Value>
 
 export class RequestService {
   readonly #call: CallHttp
   readonly #server: Server
-  /** Only this user can reach it. A relative path, since that of a socket may have only about 100 bytes. */
+  /** The path of a Unix socket that only this user can access. It is relative, because socket paths are limited to about 100 bytes. */
   readonly #path = relative('', join(tmpdir(), `http-${randomUUID().slice(0, 8)}.sock`))
   #listening: Promise<unknown> | undefined
-  /** Whether the code of the version takes whole requests. That of earlier releases takes the pieces of calls. */
+  /** Whether the version's code handles a whole request in one call. Code packed by earlier releases needs several calls per request. */
   #takesRequests: boolean | undefined
 
   constructor(call: CallHttp) {
@@ -32,7 +33,7 @@ export class RequestService {
     })
   }
 
-  /** A new connection. Nothing was read of it. */
+  /** Opens a new connection and returns it paused, so that nothing has been read from it. */
   async connect(): Promise<Socket> {
     this.#listening ??= once(this.#server.listen(this.#path), 'listening')
     await this.#listening

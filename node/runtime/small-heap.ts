@@ -1,10 +1,10 @@
-/** V8 would enlarge both generations of its heap for as long as a conversion runs, though no entry outlives its turn. */
+/** Limits heap growth during a conversion. By default V8 keeps enlarging both heap generations, although each entry is short-lived. */
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 
-/** For the rest of this process's life. */
+/** Tunes V8 for a small heap. The settings remain in effect until the process exits. */
 export function keepHeapSmall(): void {
   for (const flag of ['--semi-space-growth-factor=1', '--optimize-for-size', '--expose-gc']) setFlagsFromString(flag)
-  // The limit of the old generation is only computed after a major collection.
+  // V8 recomputes the limit of the old generation only after a major collection, so trigger one now.
   runInNewContext('gc()')
 }

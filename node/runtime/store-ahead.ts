@@ -1,6 +1,7 @@
 /**
- * Keeps a copy of an object's store up to date while the object serves (SPEC H15), so that little work is left for the downtime. The store
- * is copied once. The object's process then reports the entries that have changed, in rounds. The last round comes after it has stopped.
+ * Keeps a copy of an object's store up to date while the object is serving (SPEC H15), so that little work is left for the
+ * downtime. The store is copied once. The object's process then reports changed entries in rounds. The last round happens after
+ * the object has stopped.
  */
 import { statSync } from 'node:fs'
 import { join } from 'node:path'
@@ -13,9 +14,9 @@ import type { TransformPlan } from '../host-protocol/host.ts'
 import { ObjectState, STATE_FILE, type StateChanges } from '../sqlite/object-state.ts'
 import { OBJECT, type TransformStores } from './transform-stores.ts'
 
-/** After this much work the conversion pauses for the same time, so that the object gets its share of the CPU, ms. */
+/** After working for this many milliseconds, the conversion pauses for the same time, so that the object gets its share of the CPU. */
 const TURN_MS = 8
-/** The output is synced after this many turns, because a commit of the object may have to wait for all unwritten data on its disk. */
+/** The output is synced after this many turns, because the object's commits may have to wait for all unsynced data on the same disk. */
 const TURNS_UNSYNCED = 4
 
 export interface Followed {
@@ -26,13 +27,17 @@ export interface Followed {
 }
 
 /**
- * A copy that is not converted while the object serves, because there is no transform function (TF) or because the TF needs the whole state.
+ * A copy that is not converted while the object is serving, either because there is no transform function or because the
+ * function needs the whole state.
  *
- * Only `follow` writes to the copy. Between rounds the copy need not equal any one commit of the object. It equals the object's store once
- * the object has stopped and no changes are left.
+ * Only `follow` writes to the copy. Between rounds, the copy does not necessarily match any single commit of the object. It
+ * equals the object's store once the object has stopped and all changes have been applied.
  */
 export class CopiedAhead {
-  /** The stores of the TF, if there is one. They are opened early, because that takes half of the time of a short TF. */
+  /**
+   * The stores of the transform function, if there is one. They are opened early, because opening them takes half the time of a
+   * short transform.
+   */
   readonly stores: TransformStores | undefined
   readonly #directory: string
   readonly #store: ObjectState
@@ -65,11 +70,13 @@ export class CopiedAhead {
 }
 
 /**
- * A copy that is also converted while the object serves, by a TF that can convert single entries.
+ * A copy that is also converted while the object is serving. This requires a transform function that can convert individual
+ * entries.
  *
- * `convert` runs once, before any `follow`. After each `follow` the new store is the conversion of the copy as it is then. That holds only
- * while the same simulation objects exist and nobody has called `end`, which `isValid` checks. The caller has to discard an invalid result
- * and convert the whole state. The work is done in short turns, so that this process still handles the daemon's requests.
+ * `convert` runs once, before any call to `follow`. After each `follow`, the new store holds the converted contents of the
+ * copy. This is true only while the set of simulation objects is unchanged and `end` has not been called, which `isValid`
+ * checks. The caller must discard an invalid result and convert the whole state. The work is done in short turns, so that this
+ * process can still handle the daemon's requests.
  */
 export class ConvertedAhead {
   readonly stores: TransformStores
@@ -77,7 +84,7 @@ export class ConvertedAhead {
   readonly #plan: TransformPlan
   readonly #progress: (fraction: number) => void
   readonly #reserveBytes: number
-  /** Which simulation objects existed when the conversion began. The conversion reads that only once. */
+  /** The simulation objects that existed when the conversion began. The conversion reads this information only once. */
   readonly #marks: string
   #isEnded = false
 
@@ -138,7 +145,10 @@ export class ConvertedAhead {
     return { count: entries.length, left }
   }
 
-  /** Is called when the copy has all changes, including those of files. @throws what the TF would throw for them */
+  /**
+   * Completes the conversion once the copy has all changes, including changes to files.
+   * @throws any error that the transform function would throw for the final state
+   */
   finish(): void {
     this.#conversion.finish?.()
   }

@@ -1,6 +1,6 @@
 /**
- * Errors of hosted code as their author needs them (SPEC H13): the stack by lines of the sources, and the text of the line that threw.
- * They go to the log of the peer that hosts the code. Callers receive the message only.
+ * Formats errors from hosted code for the code's author (SPEC H13), with a source-mapped stack trace and the text of the line
+ * that threw. These details go to the log of the hosting peer. Callers receive only the error message.
  */
 import { existsSync, readFileSync } from 'node:fs'
 import { findSourceMap } from 'node:module'
@@ -12,21 +12,24 @@ import type { Value } from '../../src/versions/author-api.ts'
 import { type Log, RateLimit } from '../host-protocol/log-throttle.ts'
 import type { FailedCall } from './object-runtime.ts'
 
-/** An object may answer by errors thousands of times a second, and the stack of each takes 50 µs. */
+/** Logging is rate-limited, because an object may throw thousands of errors per second and each stack trace takes 50 µs to format. */
 const ERRORS_PER_SECOND = 10
 const ERRORS_AT_ONCE = 50
 const MAX_LINE_TEXT = 200
-/** A bundle is unpacked into a directory named by its hash. */
+/** Matches the directory of an unpacked bundle, which is named after the bundle's hash. */
 const BUNDLE = /^(.*\/)[0-9a-f]{64}\//
 const POSITION = /(?:file:\/\/)?([^\s()]+):(\d+):(\d+)\)?$/
 const SHOWN = { depth: 2, maxArrayLength: 16, maxStringLength: 1024, breakLength: 120, customInspect: false } as const
 const ON_ONE_LINE = { ...SHOWN, breakLength: Number.POSITIVE_INFINITY } as const
-/** Causes of causes that are shown, as many as `inspect` prints. */
+/** The maximum depth of nested causes to show. `inspect` does not print more than this. */
 const MAX_CAUSES = 3
-/** Directories of this program's own code. */
+/** The directories that contain upstart-peer's own code. */
 const OWN = ['src', 'node', 'dist'].map((name) => `${join(import.meta.dirname, '../..', name)}/`)
 
-/** Whether a line of a stack is in node, or in this program: also in its copy in a bundle. */
+/**
+ * Returns whether a stack frame belongs to Node.js or to upstart-peer, including the parts of upstart-peer that are compiled
+ * into bundles.
+ */
 const isForeign = (frame: string): boolean =>
   /\bnode:|\bupstart-peer:/.test(frame) || OWN.some((own) => frame.includes(own))
 
@@ -37,8 +40,8 @@ export class ThrownErrors {
   readonly #limit = new RateLimit(ERRORS_PER_SECOND, ERRORS_AT_ONCE)
 
   /**
-   * @param modules absolute paths of the hosted modules
-   * @param showsValues whether the values of arguments are logged, which may be secret
+   * @param modules returns the absolute paths of the hosted modules
+   * @param showsValues whether to log argument values, which may contain secrets
    */
   constructor(log: Log, modules: () => readonly string[], showsValues = false) {
     this.#log = log
@@ -46,7 +49,7 @@ export class ThrownErrors {
     this.#showsValues = showsValues
   }
 
-  /** Logs an error with its stack. Errors that hosted code chose as its answer, such as `Disallowed`, are no fault. */
+  /** Logs an error with its stack trace. Errors that the hosted code throws as a regular response, such as `Disallowed`, are not logged. */
   report(what: string, error: unknown, call?: FailedCall): void {
     const thrown = thrownBy(error)
     if (thrown === undefined || !this.#limit.allows()) return
@@ -62,7 +65,7 @@ export class ThrownErrors {
   }
 }
 
-/** The type of an argument and its size: characters, bytes, elements or fields. */
+/** Describes an argument by its type and its size in characters, bytes, elements or fields. */
 function kindOf(value: Value): string {
   if (typeof value === 'string') return `string of ${value.length}`
   if (value instanceof Uint8Array) return `bytes of ${value.length}`
@@ -72,7 +75,7 @@ function kindOf(value: Value): string {
   return value === null ? 'null' : typeof value
 }
 
-/** The error of the hosted code, without what the host wrapped around it; undefined for an answer by error. */
+/** Unwraps the error that the hosted code threw. Returns undefined if the error is a regular response rather than a fault. */
 function thrownBy(error: unknown): unknown {
   const thrown = error instanceof CallError ? error.cause : error
   return thrown instanceof Error && CALL_ERROR_NAMES.has(thrown.name) ? undefined : thrown
@@ -81,8 +84,8 @@ function thrownBy(error: unknown): unknown {
 const isError = (value: unknown): boolean => value instanceof Error || types.isNativeError(value)
 
 /**
- * What is shown of an error: stack, `code` and causes. Its other properties may have secrets: clients of HTTP attach the request, with
- * its `Authorization`.
+ * Returns a copy of an error with only its stack, `code` and causes. Other properties may contain secrets: HTTP clients, for
+ * example, attach the request with its `Authorization` header.
  */
 function shownOf(error: unknown, causes: number = MAX_CAUSES): unknown {
   if (typeof error !== 'object' || error === null) return error
@@ -96,14 +99,17 @@ function shownOf(error: unknown, causes: number = MAX_CAUSES): unknown {
     hidden['errors'] = errors.slice(0, SHOWN.maxArrayLength).map((one) => shownOf(one, causes - 1))
   const properties = (of: object, enumerable: boolean): [string, PropertyDescriptor][] =>
     Object.entries(of).map(([key, value]) => [key, { value, enumerable }])
-  // Of the same class, by which it is named.
+  // Keep the prototype, because `inspect` prints the class name.
   return Object.create(
     Object.getPrototypeOf(error),
     Object.fromEntries([...properties(hidden, false), ...properties(shownCode, true)])
   )
 }
 
-/** The error as node prints it, with its causes, by lines of the author's sources. Frames of this program are left out. */
+/**
+ * Formats an error and its causes as Node.js would, with positions in the author's sources. The frames of Node.js and
+ * upstart-peer are omitted.
+ */
 export function stackOf(error: unknown, modules: readonly string[]): string {
   const found = positionOf(error, modules)
   const lines = inspect(shownOf(error), SHOWN)
@@ -114,7 +120,7 @@ export function stackOf(error: unknown, modules: readonly string[]): string {
   return shortened(lines.join('\n'), modules)
 }
 
-/** Paths in a bundle are shown relative to it, as the author knows them. */
+/** Rewrites paths inside a bundle to be relative to the bundle, which is how the author knows them. */
 function shortened(text: string, modules: readonly string[]): string {
   const found = modules.flatMap((module) => [BUNDLE.exec(module) ?? []].filter(({ length }) => length > 0))
   const without = (short: string, [directory, path]: [directory: string, path: string]) =>
@@ -123,7 +129,7 @@ function shortened(text: string, modules: readonly string[]): string {
   return found.reduce((short, [, above]) => without(short, [above!, '../']), inBundles)
 }
 
-/** The innermost line of hosted code in the stack of an error, with its text; undefined if there is none. */
+/** Returns the position and text of the innermost line of hosted code in an error's stack, or undefined if there is none. */
 export function positionOf(
   error: unknown,
   modules: readonly string[]
@@ -138,7 +144,7 @@ export function positionOf(
   return undefined
 }
 
-/** Sources do not travel, so that the text comes from the line that was built from theirs. */
+/** Returns the text of a source line. Bundles do not include the sources, so this falls back to the compiled line that maps to it. */
 function textOf(file: string, line: number, column: number, modules: readonly string[]): string {
   const brief = (text = '') => text.trim().slice(0, MAX_LINE_TEXT)
   if (existsSync(file)) return brief(readFileSync(file, 'utf8').split('\n')[line - 1])

@@ -1,4 +1,4 @@
-/** The copy of the old state and the new state, as a transform function gets them (SPEC H8). */
+/** Gives a transform function access to the copy of the old state and to the new state (SPEC H8). */
 import { existsSync } from 'node:fs'
 import { Refusal } from '../../src/errors.ts'
 import type {
@@ -16,7 +16,7 @@ import type { TransformPlan } from '../host-protocol/host.ts'
 import { filesOf, ObjectState } from '../sqlite/object-state.ts'
 
 export const OBJECT = 'object'
-/** Shortest time between two reports of progress, which operators see. */
+/** The smallest increase in progress that is reported to operators, as a fraction of the whole. */
 const PROGRESS_STEP = 0.01
 
 export interface TransformOutward {
@@ -24,18 +24,22 @@ export interface TransformOutward {
   progress(fraction: number): void
 }
 
+/**
+ * The two stores of one transform: the copy of the old state, which is disposable, and the new state. Neither store syncs its
+ * writes, so the caller must sync the new state before using it.
+ */
 export class TransformStores {
   readonly old: ObjectState
   readonly fresh: ObjectState
-  /** Key of the last entry that the TF has read. */
+  /** The key of the last entry that the transform function has read. */
   lastRead: string | null = null
-  /** Key of the entry that the TF is working on, as far as its reads show. Null after it has read a list to its end. */
+  /** The key of the entry that the transform function appears to be processing, or null once it has iterated to the end of a list. */
   reading: string | null = null
   readonly #plan: TransformPlan
   readonly #input: string
   readonly #outward: TransformOutward
 
-  /** @param input directory of the copy */
+  /** @param input the directory that holds the copy of the old state */
   constructor(plan: TransformPlan, input: string, outward: TransformOutward) {
     this.#plan = plan
     this.#input = input
@@ -53,18 +57,21 @@ export class TransformStores {
     try {
       this.fresh.close()
     } finally {
-      // Also removes what the TF wrote to the copy.
+      // Dropping the store also discards uncommitted writes that the transform function made to the copy.
       this.old.drop()
     }
   }
 
-  /** Without what was written last, so that this succeeds on a full disk, too. */
+  /** Closes both stores without committing, so that it succeeds even on a full disk. */
   drop(): void {
     this.fresh.drop()
     this.old.drop()
   }
 
-  /** Copies the state of SOs that continue: those of older versions, and later ones, whose delegate is now the new object. */
+  /**
+   * Copies the state of the simulation objects that keep running after the upgrade. They serve older or newer versions, and
+   * will delegate to the new object.
+   */
   async carryOver(): Promise<void> {
     const marks = new QuarantineMarks(this.old.space(CHAIN_SPACE))
     const kept = new QuarantineMarks(this.fresh.space(CHAIN_SPACE))
@@ -111,7 +118,10 @@ export class TransformStores {
     }
   }
 
-  /** The TF has run. The state of past SOs comes from it; `initial` is for nodes that had no old object. */
+  /**
+   * Marks the past simulation objects as started, because the transform function has created their state. Their `initial`
+   * method only runs on nodes that had no old object.
+   */
   finish(): void {
     const marks = new QuarantineMarks(this.fresh.space(CHAIN_SPACE))
     for (const version of [this.#plan.from, ...this.#plan.skipped]) marks.start(version)
@@ -123,7 +133,10 @@ export class TransformStores {
     return { directory, state: state.space(space), [HOST_COPIER]: copyInto }
   }
 
-  /** The state tells which future SOs were started, since the daemon may have died before it recorded a start itself. */
+  /**
+   * Returns the state of a future simulation object, or null if there is none. The store is the source of truth for which of
+   * them were started, because the daemon may have crashed before recording a start.
+   */
   #future(version: number): LinkState | null {
     const marks = new QuarantineMarks(this.old.space(CHAIN_SPACE))
     if (!marks.isStarted(version)) return null
@@ -140,7 +153,10 @@ export const missedCalls = (version: number, reason: string): Refusal =>
     `the future SO of version ${version} missed calls (${reason}); a retry that discards it is needed`
   )
 
-/** Notes which entries the TF reads. What it looks up while it goes through a list is read for the current entry of that list. */
+/**
+ * Wraps a store to track which entry the transform function is reading. Lookups made while it iterates over a list are
+ * attributed to the current entry of that list.
+ */
 function watched(link: LinkState, reads: Pick<TransformStores, 'lastRead' | 'reading'>): LinkState {
   const { state } = link
   let lists = 0
@@ -153,7 +169,7 @@ function watched(link: LinkState, reads: Pick<TransformStores, 'lastRead' | 'rea
         reads.reading = outer ?? entry[0]
         yield entry
       }
-      // An error in the body of the loop ends the list too, but does not get here.
+      // This line is not reached if the caller's loop body throws, so `reading` still names the entry that failed.
       reads.reading = outer
     } finally {
       lists -= 1

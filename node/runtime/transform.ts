@@ -1,7 +1,7 @@
 /**
- * A transform (SPEC H8): copies the old state, runs the TF on the copy, and syncs the new directory before it reports success. The old
- * state is never written to, so that an interrupted transform leaves incomplete files in the new directory only. Most is copied while
- * the old object still serves.
+ * Migrates an object's state to a new version (SPEC H8). It copies the old state, runs the transform function on the copy, and
+ * syncs the new directory before reporting success. The old state is never modified, so an interruption leaves incomplete files
+ * only in the new directory. Most of the copying happens while the old object is still serving.
  */
 import { existsSync, readdirSync, realpathSync, statSync } from 'node:fs'
 import { basename, dirname, join, relative, resolve } from 'node:path'
@@ -28,34 +28,37 @@ import { importDefault } from './object-runtime.ts'
 import { ConvertedAhead, CopiedAhead, type Followed } from './store-ahead.ts'
 import { missedCalls, OBJECT, type TransformOutward, TransformStores } from './transform-stores.ts'
 
-/** Whether the old object still serves, or this is the last pass. */
+/** When a copy pass runs: concurrently with the old object (`beside`), or after that object has stopped (`last`). */
 type Moment = 'beside' | 'last'
 
 /**
- * Makes the state of one attempt from the old state, in the process of the transform function (TF).
+ * Builds the state of one upgrade attempt from the old state. It runs in the process of the transform function.
  *
- * The old state is copied to `.input` in the new directory, and the TF sees only that copy. While the object serves, the copy is either
- * compared again (`copyAhead`), or its store follows the object's changes (`copyApart`, `convertAhead` and `follow`). `run` is called once
- * the object has stopped. It uses the earlier work where that is still valid, and otherwise does everything itself. The resulting state is
- * the same on each of these paths, and it is durable when `run` resolves.
+ * The old state is copied to `.input` in the new directory, and the transform function sees only that copy. While the object is
+ * serving, the copy is kept current either by comparing it again (`copyAhead`) or by applying the store's changes (`copyApart`,
+ * `convertAhead` and `follow`). `run` is called once the object has stopped. It reuses the earlier work if that is still valid,
+ * and otherwise starts from scratch. All paths produce the same state, which is durable when `run` resolves.
  */
 export class Transform {
   readonly #plan: TransformPlan
   readonly #outward: TransformOutward
   readonly #code: TransformFunction | null
-  /** The skipped versions whose past SOs take over the state of their future SOs, if no TF runs. */
+  /**
+   * The skipped versions whose past simulation objects inherit the state of their future simulation objects when no transform
+   * function runs.
+   */
   readonly #handedOver: readonly number[]
   readonly #input: string
   /** Undefined until the copy of the old state has begun. */
   #copied: { files: CopiedFiles | undefined; bytes: number; progress: CopyProgress } | undefined
-  /** The copy of the store that follows the object while it serves. */
+  /** The copy of the store that receives the object's changes while the object is serving. */
   #ahead: CopiedAhead | ConvertedAhead | undefined
-  /** Whether that copy is complete, so that changes can be applied to it. */
+  /** Whether the initial copy of the store is complete, so that changes can be applied to it. */
   #isFollowing = false
   /** The changes that arrived before the copy was complete. Later changes queue behind them, so that the order is kept. */
   #spool: ChangeSpool | undefined
 
-  /** @param code null: there is no TF */
+  /** @param code the transform function, or null if there is none */
   constructor(plan: TransformPlan, outward: TransformOutward, code: TransformFunction | null) {
     this.#plan = plan
     this.#outward = outward
@@ -70,26 +73,26 @@ export class Transform {
     return new Transform(plan, outward, code)
   }
 
-  /**
-   * Copies the state while the old object still serves. A later call copies what has changed since.
-   *
-   * @throws Refusal NoSpace
-   */
+  /** Copies the state while the old object is still serving. Later calls copy only what has changed. @throws Refusal NoSpace */
   async copyAhead(reserveBytes: number): Promise<void> {
     if (this.#copied === undefined) await this.#begin(reserveBytes)
     await (await this.#copyChanges('beside')).sync()
   }
 
-  /** Whether the TF can convert the store while the object serves. */
+  /** Whether the transform function can convert the store while the object is serving. */
   get convertsAhead(): boolean {
     return this.#makeConversion !== undefined
   }
-  /** Undefined where the store can only be converted as a whole. */
+  /** The factory for an incremental conversion, or undefined if the store can only be converted as a whole. */
   get #makeConversion(): MakeConversion | undefined {
     return (this.#code as { [CONVERT_GRADUALLY]?: MakeConversion } | null)?.[CONVERT_GRADUALLY]
   }
 
-  /** Copies either the files of the state or its store. The object must not change the store's file meanwhile. @throws Refusal NoSpace */
+  /**
+   * Copies the store if `hasStore` is true, and the other files of the state otherwise. The object must not modify the store's
+   * main file while it is being copied.
+   * @throws Refusal NoSpace
+   */
   async copyApart(reserveBytes: number, hasStore: boolean): Promise<void> {
     if (this.#copied === undefined) await this.#begin(reserveBytes, this.convertsAhead)
     const { oldDirectory } = this.#plan
@@ -103,9 +106,8 @@ export class Transform {
   }
 
   /**
-   * Converts the copy of the store, if the TF can do that in parts. Returns whether it can.
-   *
-   * @throws Refusal NoSpace, Quarantined; and errors of the TF
+   * Converts the copy of the store if the transform function supports incremental conversion. Returns whether it does.
+   * @throws Refusal NoSpace or Quarantined, or any error from the transform function
    */
   async convertAhead(reserveBytes: number): Promise<boolean> {
     const make = this.#makeConversion
@@ -149,9 +151,10 @@ export class Transform {
   }
 
   /**
-   * @param hasStore whether the copy that follows the store has all changes
-   * @returns what the system did not let the copy have
-   * @throws Refusal NoSpace, Quarantined, Usage; and errors of the TF
+   * Completes the new state after the old object has stopped.
+   * @param hasStore whether the copy of the store has received all changes
+   * @returns descriptions of the file attributes that could not be preserved
+   * @throws Refusal NoSpace, Quarantined or Usage, or any error from the transform function
    */
   async run(reserveBytes: number, hasStore = false): Promise<string[]> {
     this.#removeSpool()
@@ -159,7 +162,7 @@ export class Transform {
     const unkept = ahead instanceof ConvertedAhead && hasStore ? await this.#completed(ahead) : undefined
     if (unkept !== undefined) return unkept
     const { newDirectory } = this.#plan
-    // A full disk fails the version only where its TF was writing.
+    // A full disk counts against the version only if it happens while the transform function is writing, not during copying.
     const pass = await this.#copyRest(reserveBytes, hasStore).catch(namingFullDisk)
     if (this.#code === null) await this.#continue(pass).catch(namingFullDisk)
     else {
@@ -168,7 +171,7 @@ export class Transform {
       await this.#transform(this.#code, opened ?? this.#openStores())
       if (hasStore && !pass.hasMovedLinks) this.#setInputAside()
       else await removeTree(this.#input)
-      // The transform may have moved links that lead into its input.
+      // The transform function may have moved symlinks that still point into its input directory.
       if (pass.hasMovedLinks) redirectLinks(newDirectory, [{ from: this.#input, to: newDirectory }])
       await syncTree(newDirectory, INPUT)
     }
@@ -177,15 +180,15 @@ export class Transform {
   }
 
   /**
-   * A copy that has followed its object is removed with the old state, when the new one serves. A new state that still refers to its
-   * files must fail before the commit, though.
+   * Renames the copied files instead of deleting them, which is deferred until the new version is serving. The rename ensures
+   * that a new state that still refers to these files fails before the commit.
    */
   #setInputAside(): void {
     const files = filesOf(this.#input, '')
     if (existsSync(files)) move(files, join(this.#input, 'used'))
   }
 
-  /** Makes the copy equal to the old state. */
+  /** Brings the copy fully up to date with the old state. */
   async #copyRest(reserveBytes: number, hasStore: boolean): Promise<Pass> {
     const ahead = this.#ahead
     if (ahead instanceof CopiedAhead && hasStore) {
@@ -206,7 +209,10 @@ export class Transform {
     return unkept
   }
 
-  /** @returns undefined if the state has to be converted as a whole, which may succeed where this did not */
+  /**
+   * Tries to finish the incremental conversion. Returns undefined if the state must instead be converted as a whole, which may
+   * succeed even if the incremental conversion failed.
+   */
   async #completed(ahead: ConvertedAhead): Promise<string[] | undefined> {
     if (!ahead.isValid) return undefined
     try {
@@ -218,7 +224,10 @@ export class Transform {
     }
   }
 
-  /** Finishes a conversion that ran while the object served. The files are moved. The rest of the copy is removed after the downtime. */
+  /**
+   * Finishes a conversion that ran while the object was serving, and moves the copied files into the new state. The rest of the
+   * copy is deleted after the downtime.
+   */
   async #complete(ahead: ConvertedAhead): Promise<string[]> {
     const { stores } = ahead
     const { newDirectory } = this.#plan
@@ -245,7 +254,10 @@ export class Transform {
     await emptyDirectory(this.#plan.newDirectory)
   }
 
-  /** @param isConverted whether the store is converted while the object serves */
+  /**
+   * Checks the new directory and the free space before the first copy.
+   * @param isConverted whether the store will be converted while the object is serving
+   */
   async #begin(reserveBytes: number, isConverted = false): Promise<void> {
     const { oldDirectory, newDirectory } = this.#plan
     makeDirectories(newDirectory)
@@ -265,13 +277,14 @@ export class Transform {
   }
   async #copyFiles(moment: Moment): Promise<Pass> {
     const { oldDirectory, newDirectory } = this.#plan
-    // Only a TF that runs as a whole reads the files in the copy. Otherwise symlinks can lead to the final place at once.
+    // Only a non-incremental transform function reads the copied files. In all other cases symlinks can point to their final
+    // location right away.
     const isMoved = this.#code === null || this.convertsAhead
     const pass = this.#newPass(moment, isMoved ? newDirectory : this.#input)
     await pass.copy(filesOf(oldDirectory, ''), filesOf(this.#input, ''))
     return pass
   }
-  /** @param to where the copies will be */
+  /** @param to the directory that absolute symlinks into the old state are redirected to */
   #newPass(moment: Moment, to: string): Pass {
     const { oldDirectory } = this.#plan
     const moves = movesOf(oldDirectory, to)
@@ -288,10 +301,13 @@ export class Transform {
     })
   }
 
-  /** Without a TF the new object goes on with the copy, and `initial` creates the state of the past SO. */
+  /**
+   * Turns the copy into the new state when there is no transform function. The past simulation object later creates its own
+   * state in `initial`.
+   */
   async #continue(pass: Pass): Promise<void> {
     const { newDirectory, carried } = this.#plan
-    // What the last upgrade has left of its own copy may not have been removed yet.
+    // The old state may still contain the input directory of the previous upgrade, and that has been copied too.
     await removeTree(join(this.#input, INPUT))
     for (const name of readdirSync(this.#input)) move(join(this.#input, name), join(newDirectory, name))
     removeTreeSync(this.#input)
@@ -314,7 +330,10 @@ export class Transform {
     syncNow(newDirectory)
   }
 
-  /** @throws Refusal Quarantined as where a TF is given the state of the SO */
+  /**
+   * Returns whether the state of a future simulation object is kept for the past simulation object of the same version.
+   * @throws Refusal Quarantined if that state missed calls, as it would if a transform function read it
+   */
   #isHandedOver(version: number, marks: QuarantineMarks): boolean {
     if (!this.#handedOver.includes(version)) return false
     const reason = marks.quarantined(version)
@@ -336,7 +355,7 @@ export class Transform {
     }
   }
 
-  /** Logs where the code of the TF has failed. */
+  /** Runs code of the transform function, and logs the source location if it throws. */
   async #reported(stores: TransformStores, run: () => Promise<void> | void): Promise<void> {
     try {
       await run()
@@ -351,8 +370,8 @@ export class Transform {
 }
 
 /**
- * Absolute symlinks into the state are redirected to its new place. In a state that an earlier release has copied, they may still lead
- * into the directory of an earlier attempt.
+ * Returns the redirections for absolute symlinks that point into the state. If an earlier release copied the state, such
+ * symlinks may still point into the directory of an earlier attempt.
  */
 function movesOf(oldDirectory: string, to: string): Move[] {
   const [object, attempt] = [dirname(oldDirectory), Number(basename(oldDirectory))]
@@ -362,7 +381,7 @@ function movesOf(oldDirectory: string, to: string): Move[] {
   return [oldDirectory, realpathSync(oldDirectory), ...earlier].map((from) => ({ from, to }))
 }
 
-/** What the log of this node gets of an error, beside its message. */
+/** Returns the source location and stack trace of an error, for this peer's log. */
 async function detailsOf(error: unknown, module: string): Promise<Record<string, Value>> {
   const { positionOf, stackOf } = await import('./thrown-errors.ts')
   const found = positionOf(error, [module])

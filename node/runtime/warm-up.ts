@@ -1,7 +1,7 @@
 /**
- * Runs an object and a transform once with an empty state, so that their code is compiled before they are needed (SPEC D22): the first
- * real run is slow, and happens while the node does not serve. The files lie in the process's working directory and are deleted
- * with it.
+ * Runs a dummy object and a dummy transform on empty state, so that V8 compiles the runtime's code in advance (SPEC D22).
+ * Otherwise the slow first run would happen during the downtime. The files are created in the process's working directory and
+ * are deleted with it.
  */
 import { mkdirSync } from 'node:fs'
 import { join, resolve } from 'node:path'
@@ -58,7 +58,7 @@ export async function runObjectOnce(): Promise<void> {
   await runtime.stop(1_000)
 }
 
-/** Takes the steps of a copy that follows its object. @param hasCode whether a TF runs at the end */
+/** Runs every step of an incremental copy once. @param hasCode whether to run a transform function at the end */
 export async function runTransformOnce(hasCode: boolean): Promise<void> {
   const place = (name: string): string => resolve('first-run', name)
   const plan = { module: null, from: 1, to: 2, skipped: [], carried: [], futures: [] }

@@ -1,4 +1,4 @@
-/** Runs one hook of a server (SPEC X2) inside its hosted process, and says how it exited. */
+/** Runs one hook of a server (SPEC X2) inside its hosted process and reports how the hook exited. */
 import { spawn } from 'node:child_process'
 import { exactDuration } from '../../../src/schedule/duration.ts'
 import type { HookName, ServerCommand } from '../../../src/upgrade/server-recipe.ts'
@@ -7,11 +7,11 @@ import { isAtLimit } from '../../os/system-errors.ts'
 import { OutputTail } from './output-tail.ts'
 
 export interface HookResult {
-  /** The exit code; null if the hook was killed or could not be started. */
+  /** The exit code, or null if the hook was killed or could not be started. */
   code: number | null
-  /** False if the host could not start the command or killed it, so that the result says nothing about the server. */
+  /** False if the host could not start the command or killed it. In that case the result says nothing about the server. */
   hasRun: boolean
-  /** How the hook exited, with its last output. */
+  /** A description of how the hook exited, followed by its last lines of output. */
   text: string
 }
 
@@ -26,7 +26,7 @@ export interface HookInit {
 
 /** A shell exits with these codes if a command is missing or cannot be executed. */
 const NOT_EXECUTED: ReadonlySet<unknown> = new Set([126, 127])
-/** Time to read the rest of the output after the hook has exited, ms. */
+/** How long to wait for the remaining output after the hook has exited, in milliseconds. */
 const OUTPUT_MS = 200
 
 export function commandWords(command: ServerCommand): string[] {
@@ -37,7 +37,7 @@ export function runHook({ name, command, cwd, env, timeoutMs, said }: HookInit):
   const [program, ...args] = commandWords(command)
   const tail = new OutputTail()
   return new Promise((resolve) => {
-    // The hook leads a process group, so that a pipeline that hangs can be killed as a whole.
+    // The hook gets its own process group, so that a hanging pipeline can be killed as a whole.
     const child = spawn(program!, args, { cwd, env, stdio: ['ignore', 'pipe', 'pipe'], detached: true })
     let isLate = false
     let timer = setTimeout(() => {

@@ -1,9 +1,9 @@
-/** The last lines that a server or a hook has printed. Many servers log to stdout, so both streams count. */
+/** Keeps the last lines that a server or a hook has printed. Both stdout and stderr are included, because many servers log to stdout. */
 import type { Readable } from 'node:stream'
 import { eachLine } from '../../host-protocol/log-throttle.ts'
 
 const MAX_LINES = 3
-/** A reason in a peer's record has 300 characters, and part of them say what has exited. */
+/** A failure reason in a peer's record is limited to 300 characters, and some of those are needed to say what exited. */
 const MAX_LENGTH = 220
 
 export class OutputTail {
@@ -21,7 +21,7 @@ export class OutputTail {
     })
   }
 
-  /** A sentence followed by the output. The end of the output is kept, because the cause of a failure is usually there. */
+  /** Appends the output to `sentence`. Long output is truncated at the start, because the cause of a failure is usually at the end. */
   after(sentence: string): string {
     const output = this.#lines.join(' | ')
     if (output === '') return sentence

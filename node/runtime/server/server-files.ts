@@ -1,8 +1,9 @@
 /**
- * The files of one version of a server, in the directory that also holds its data (SPEC X3).
+ * Installs the files of one server version into the directory that also holds the server's data (SPEC X3).
  *
- * Before the commit they are only unpacked next to that directory. After the commit they are installed as hard links, which takes no time
- * that depends on their size. An installation that a crash has interrupted is planned again at the next start, with the same outcome.
+ * Before the commit, the files are only unpacked next to that directory. After the commit, they are installed as hard links, so
+ * the time needed does not depend on their size. If a crash interrupts the installation, it is planned again on the next start,
+ * with the same outcome.
  */
 import { existsSync, lstatSync, mkdirSync, readdirSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
@@ -18,17 +19,17 @@ import {
   unpackDurably
 } from '../../library/program/installation.ts'
 
-/** What `check` has to know in order to see the directory as it will be after the installation. */
+/** The information that the `check` hook needs to see the directory as it will be after the installation. */
 export interface StagedFiles {
-  /** Where the new files are; null if the version has none. */
+  /** The directory with the new files, or null if the version has no files. */
   unpacked: string | null
-  /** Paths at which the directory keeps a file of its own, although the version brings one. */
+  /** The paths where the server's existing file is kept even though the version includes a file of the same name. */
   kept: string[]
   /** Files of the previous version that the installation removes. */
   removed: string[]
 }
 
-/** A plan, with the status that the affected files had when it was made. */
+/** An installation plan, together with the status that the affected files had when it was made. */
 interface Staged {
   unpacked: string
   plan: Installation
@@ -49,7 +50,7 @@ export class ServerFiles {
     this.#directory = directory
   }
 
-  /** Unpacks the files and plans their installation. Nothing in the server's directory changes. @throws Error if files conflict */
+  /** Unpacks the files and plans their installation without changing the server's directory. @throws Error if files conflict */
   async stage(): Promise<StagedFiles> {
     const packed = this.#packed
     if (packed === undefined) return { unpacked: null, kept: [], removed: [] }
@@ -68,7 +69,8 @@ export class ServerFiles {
     )
       return last
     const installed = installedArchive(this.#directory)
-    // Without a record, as after an export, the unpacked files may be hard links to files that the server has changed.
+    // If no installation is recorded, for example after an export, unpack again. The previously unpacked files may be hard
+    // links to files that the server has modified.
     await this.#removeStaged(installed === '' ? [] : [packed.sha256, installed])
     const unpacked = await unpackDurably(this.#bundle, packed, this.#placeFor(packed.sha256))
     const plan = planInstallation(unpacked, packed, this.#directory)
@@ -85,7 +87,8 @@ export class ServerFiles {
   async install(): Promise<void> {
     const packed = this.#packed
     if (packed === undefined) return
-    // Only packages stay outside of the directory, and a backup does not have them.
+    // Packages are stored outside the directory and are not included in backups, so a version with packages is always checked
+    // again.
     if (installedArchive(this.#directory) === packed.sha256 && packed.trees.length === 0) return
     const { plan, unpacked } = await this.#plan(packed)
     await installByLinks(plan, unpacked, packed, this.#directory)
@@ -97,8 +100,9 @@ export class ServerFiles {
   }
 
   /**
-   * The previous version may have rewritten one of its files since the plan was made, such as its configuration.
-   * @returns undefined if a file has changed so recently that its times might not show the next change
+   * Returns a fingerprint of the files that the plan replaces or removes. The previous version may rewrite such a file, for
+   * example its configuration, after the plan was made.
+   * @returns undefined if a file changed so recently that its timestamps might not reveal another change
    */
   #readStatus({ replaced, removed }: Installation): string | undefined {
     const stamps = [...replaced, ...removed].map((path) => {
@@ -112,7 +116,10 @@ export class ServerFiles {
     return join(`${this.#directory}${PACKAGES}`, sha256.slice(0, PLACE_DIGITS))
   }
 
-  /** @param includesPrograms whether to remove what an ordinary program has unpacked, which it needs for as long as it runs */
+  /**
+   * Removes the unpacked archives, apart from those whose hashes are in `except`.
+   * @param includesPrograms whether to also remove the files unpacked by an ordinary program, which needs them while it runs
+   */
   async #removeStaged(except: readonly string[], includesPrograms = false): Promise<void> {
     const parent = `${this.#directory}${PACKAGES}`
     const isKept = (name: string): boolean =>
@@ -121,7 +128,10 @@ export class ServerFiles {
   }
 }
 
-/** Fills `view` with symlinks, so that it looks like the server's directory after the installation. Commands before the commit run there. */
+/**
+ * Fills `view` with symlinks so that it looks like the server's directory after the installation. Hooks that run before the
+ * commit use it as their working directory.
+ */
 export function makeView(view: string, directory: string, { unpacked, kept, removed }: StagedFiles): void {
   const [isKept, isRemoved] = [new Set(kept), new Set(removed)]
   const statusIn = (root: string | null, path: string) =>

@@ -1,4 +1,7 @@
-/** The program of a hosted process for a server (SPEC X2). It does what the daemon asks, and exits when its pipe to the daemon closes. */
+/**
+ * The entry point of the hosted process that runs a server (SPEC X2). It executes the daemon's requests and exits when its pipe
+ * to the daemon closes.
+ */
 import { flushCompileCache } from 'node:module'
 import { Socket } from 'node:net'
 import type { HookName } from '../../../src/upgrade/server-recipe.ts'
@@ -7,7 +10,7 @@ import { namingFullDisk } from '../../os/system-errors.ts'
 import type { StagedFiles } from './server-files.ts'
 import { type ServerPlan, ServerRuntime } from './server-runtime.ts'
 
-/** File descriptor of the pipe. */
+/** The file descriptor of the pipe to the daemon. */
 const PIPE = 3
 
 const [maxFrameBytes, maxQueuedBytes] = process.argv.slice(2).map(Number) as [number, number]
@@ -38,7 +41,8 @@ const conversation: IpcChannel = new IpcChannel(new Socket({ fd: PIPE, readable:
     },
     run: ([name, timeoutMs]: [HookName, number]) => server.run(name, timeoutMs),
     stop: async () => {
-      // A server that is just being started has to receive its signal, too. A failure is reported to the request `launch`.
+      // Wait for a launch in progress, so that the server gets its stop signal. A failed launch is reported by the `launch`
+      // request.
       await Promise.allSettled([launched])
       await server.stop()
     }

@@ -1,8 +1,10 @@
 /**
- * A server inside its hosted process (SPEC X2): its recipe, its files, its process and its hooks. The daemon decides when each step happens.
+ * Manages a server's files, process and hooks from inside its hosted process (SPEC X2). The daemon decides when each step
+ * happens.
  *
- * The same class runs in two kinds of hosted process. The one that will run the server can write to the data, and runs no command of the
- * author before `launch`. An inspecting process can only read the data, and runs the hooks that come before the commit in a view of it.
+ * This class is used in two kinds of hosted process. The process that will run the server can write to the data, and it runs
+ * none of the author's commands before `launch`. An inspection process can only read the data, and it runs the pre-commit hooks
+ * in a read-only view.
  */
 import { existsSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -21,7 +23,7 @@ import { commandWords, type HookResult, runHook } from './hook.ts'
 import { OutputTail } from './output-tail.ts'
 import { makeView, ServerFiles, type StagedFiles } from './server-files.ts'
 
-/** The static field `server` of the module that `pack` generates. */
+/** The static `server` field of the module that `pack` generates. */
 export interface PackedServer {
   recipe: ServerProgram & { packed?: PackedFiles }
   /** The directory that the path of the archive is relative to. */
@@ -37,7 +39,7 @@ export interface ServerPlan {
   attemptDirectory: string
 }
 
-/** What the daemon has to know of a recipe. */
+/** The parts of a recipe that the daemon needs to know. */
 export interface ServerFacts {
   hooks: HookName[]
   startMs: number
@@ -46,11 +48,11 @@ export interface ServerFacts {
 
 export interface ServerOutward {
   log(message: string, fields: Record<string, string>): void
-  /** The server has exited without being asked to. @param isKilled whether another program killed it */
+  /** Reports that the server exited without being asked to. @param isKilled whether another program killed it */
   exited(reason: string, isKilled: boolean): void
 }
 
-/** Hooks that run all the time. Their output is reported with a failure, and is not logged. */
+/** Hooks that run periodically. Their output is included in failure reports but is not logged. */
 const PROBES: ReadonlySet<HookName> = new Set(['alive', 'ready', 'leader'])
 
 export class ServerRuntime {
@@ -58,9 +60,9 @@ export class ServerRuntime {
   readonly #packed: PackedServer
   readonly #outward: ServerOutward
   readonly #files: ServerFiles
-  /** Where the server runs, with its files and its data. */
+  /** The server's working directory, which holds its files and its data. */
   readonly #directory: string
-  /** Where hooks run. */
+  /** The working directory of the hooks. */
   #hookDirectory: string
   #process: ProgramProcess | undefined
   #isStopping = false
@@ -89,7 +91,7 @@ export class ServerRuntime {
     }
   }
 
-  /** Prepares the version before the commit. @throws Error if it certainly cannot start on this host */
+  /** Prepares the version before the commit. @throws Error if the version definitely cannot start on this host */
   async stage(): Promise<StagedFiles> {
     hostVariables(this.#packed.recipe.environment)
     this.#makeState()
@@ -102,7 +104,10 @@ export class ServerRuntime {
     return staged
   }
 
-  /** Backups, migrations and earlier releases expect the key-value store in every attempt, although a server does not use it. */
+  /**
+   * Creates the directory and an empty key-value store. A server does not use the store, but backups, migrations and earlier
+   * releases expect every attempt to have it.
+   */
   #makeState(): void {
     const { attemptDirectory } = this.#plan
     if (existsSync(this.#directory) && existsSync(join(attemptDirectory, STATE_FILE))) return
@@ -111,7 +116,7 @@ export class ServerRuntime {
     for (const path of [join(attemptDirectory, STATE_FILE), dirname(this.#directory), attemptDirectory]) syncNow(path)
   }
 
-  /** A wrong path would otherwise show only after the commit. */
+  /** Checks that the programs named in the recipe exist. Otherwise a wrong path would only be noticed after the commit. */
   #findPrograms({ unpacked, kept, removed }: StagedFiles): void {
     const { recipe } = this.#packed
     const path = this.#environment(this.#directory)['PATH'] ?? PATH
@@ -130,7 +135,7 @@ export class ServerRuntime {
     }
   }
 
-  /** Makes hooks run in a view of the directory. @param staged undefined if the files are not unpacked yet */
+  /** Creates a view of the server's directory and makes hooks run there. @param staged undefined if the files have not been unpacked yet */
   async inspect(staged: StagedFiles | undefined): Promise<void> {
     const { bundle, recipe } = this.#packed
     const unpack = async (packed: PackedFiles) => await unpackDurably(bundle, packed, join(tmpdir(), 'unpacked'))
@@ -181,7 +186,7 @@ export class ServerRuntime {
     })
   }
 
-  /** Sends the server its stop signal, and kills it when its time is over. */
+  /** Sends the stop signal to the server, and kills the server if it does not exit within the recipe's timeout. */
   async stop(): Promise<void> {
     this.#isStopping = true
     const { signal, within } = this.#packed.recipe.stop
