@@ -1,50 +1,54 @@
 /**
- * The calls of one object that wait for its process (SPEC H14). The process is given little more than it can begin at once. The rest
- * waits here, where a call can still be refused, where callers take turns, and where a cancelled one costs nothing.
+ * Queues the calls that are waiting for an object's process (SPEC H14). The process is sent only slightly more calls than it
+ * can start at once; this limit is the window. The remaining calls wait here, where they can still be refused, are served
+ * fairly across callers, and are free to cancel.
  *
- * An object has two lanes: one for the methods that wait for its lock, and one for the concurrent ones, which must not wait behind
- * them.
+ * Each object has two lanes: one for methods that take the object's lock, and one for concurrent methods, which must not queue
+ * behind them.
  */
 import { CallError, notExecuted } from '../../src/errors.ts'
 import type { Encoded } from '../encoding/encoded-value.ts'
 import type { HostCall } from '../host-protocol/host.ts'
 
-/** Calls that the process has and did not begin, until it is known how many it can begin. */
+/** The initial window: how many calls may be sent but not yet started, until the throughput of the process has been measured. */
 const FIRST_WINDOW = 64
-/** With fewer the process would rest between one call and the next; with more they take memory only. */
+/** The bounds of the window. A smaller window would leave the process idle between calls, and a larger window would only waste memory. */
 const [LEAST_WINDOW, MOST_WINDOW] = [2, 4096]
-/** How long a call may lie unbegun in the process, ms: enough that it does not rest while the daemon is busy. */
+/** How many milliseconds of work to queue in the process. This is enough to keep it from idling while the daemon is busy. */
 const UNBEGUN_MS = 100
-/** A rate is taken over this time at least, ms. */
+/** The minimum duration of a throughput sample, in milliseconds. */
 const SAMPLE_MS = 50
 const PAUSE_MS = 1
-/** How long a rate counts after the load has fallen, ms. */
+/** How long a measured rate stays valid after the load has dropped, in milliseconds. */
 const KNOWN_MS = 1_000
-/** Below this share of the last rate a smaller window costs throughput: the calls wait for something that they share, like a disk. */
+/**
+ * If shrinking the window lowers the rate below this fraction of its previous value, the window grows again. This happens when
+ * calls wait together for a shared resource such as a disk.
+ */
 const KEPT_SHARE = 0.75
-/** Samples until a smaller window is tried again. */
+/** The number of samples to wait before trying a smaller window again. */
 const HELD_SAMPLES = 100
-/** Of the time that a call has, the most that it may have to wait at the present rate, which may fall. */
+/** A call is refused if its expected wait exceeds this fraction of its timeout. The margin allows for a drop in throughput. */
 const WAIT_SHARE = 1 / 3
-/** Time for the execution and the way back, of the time that a call has left. */
+/** The time reserved for executing a call and returning its response, as a fraction of its timeout and as a minimum in milliseconds. */
 const [ANSWER_SHARE, LEAST_ANSWER_MS] = [0.1, 10]
-/** Of the calls that wait here, with an estimate for each of what it takes beside its arguments. */
+/** The memory limit for queued calls. Each call counts with the size of its arguments plus an estimated overhead of `CALL_BYTES`. */
 const MOST_WAITING_BYTES = 64 * 1024 * 1024
 const CALL_BYTES = 1024
-/** A hint that is shorter would only bring more calls while the object is overloaded. */
+/** The bounds of the retry-after hint. A shorter hint would only attract more calls while the object is overloaded. */
 const [LEAST_RETRY_MS, MOST_RETRY_MS] = [1_000, 10_000]
 
 type EnteringCall = Pick<HostCall, 'from' | 'timeoutMs' | 'signal' | 'args'>
 
 interface Waiting {
-  /** In the time of the lane. */
+  /** The deadline of the call, on the lane's clock. */
   readonly endsAt: number
   readonly startsBy: number
   start(leftMs: number): void
   refuse(error: CallError): void
 }
 
-/** Its calls wait in their order. */
+/** A caller and its queued calls, in order of arrival. */
 interface Caller {
   readonly name: string
   readonly calls: Set<Waiting>
@@ -54,20 +58,26 @@ export class CallLane {
   readonly #object: string
   readonly #now: () => number
   readonly #callers = new Map<string, Caller>()
-  /** Callers that had no turn since they came; the newest has the next one. */
+  /** New callers that have not had a turn yet. The most recent caller goes next. */
   readonly #fresh: Caller[] = []
-  /** The others, by turns. One stays for a round after its last call, so that it is not taken for a new one. */
+  /**
+   * All other callers, served round-robin. A caller stays for one more round after its last call, so that it is not mistaken
+   * for a new caller.
+   */
   readonly #served = new Set<Caller>()
   #waiting = 0
   #waitingBytes = 0
-  /** Given to the process and not begun. */
+  /** The number of calls that were sent to the process but have not started. */
   #unbegun = 0
   #window = FIRST_WINDOW
-  /** Calls that the process begins in a millisecond while it is never without one; 0 until that is known. */
+  /** The number of calls per millisecond that the process starts when it is saturated, or 0 if that is not known yet. */
   #rate = 0
-  /** That of the last sample. The higher of two counts: one slow call must not make an object look overloaded. */
+  /**
+   * The rate of the previous sample. The higher of the last two samples is used, so that one slow call does not make the object
+   * look overloaded.
+   */
   #lastRate = 0
-  /** Since the process has had half of the window at least; undefined while it has less. */
+  /** The current sample. It is undefined while less than half of the window is in use. */
   #sample: { sinceMs: number; lastMs: number; begun: number } | undefined
   #sampledAt = 0
   /** The rate before the window was made smaller. */
@@ -80,8 +90,9 @@ export class CallLane {
   }
 
   /**
-   * Undefined if the process can take the call now; else the time that it has left when its turn has come. `begun` must follow.
-   * @throws CallError Unavailable, Cancelled
+   * Admits a call. Returns undefined if the call can be sent now. Otherwise returns a promise that resolves with the call's
+   * remaining time when its turn comes. `begun` must be called for every admitted call.
+   * @throws CallError Unavailable or Cancelled
    */
   enter(call: EnteringCall): undefined | Promise<number> {
     if (this.#waiting === 0 && this.#unbegun < this.#window) {
@@ -124,7 +135,7 @@ export class CallLane {
         }
       }
       const cancel = (): void => waiting.refuse(cancelled())
-      // Before its deadline, so that the caller hears why.
+      // Refuse the call shortly before its deadline, so that the caller sees the overload error rather than a timeout.
       const timer = setTimeout(() => waiting.refuse(this.#overload()), startMs)
       signal?.addEventListener('abort', cancel, { once: true })
       caller.calls.add(waiting)
@@ -133,14 +144,14 @@ export class CallLane {
     })
   }
 
-  /** The process began a call, or will not execute it. */
+  /** Reports that the process has started a call or will never execute it. Either way, a slot in the window becomes free. */
   readonly begun = (): void => {
     this.#measure()
     this.#unbegun -= 1
     while (this.#unbegun < this.#window && this.#startNext());
   }
 
-  /** The process takes no more calls: those that wait were not executed. */
+  /** Rejects all queued calls because the process accepts no more calls. None of them has been executed. */
   refuseAll(error: CallError): void {
     for (const caller of this.#callers.values()) for (const waiting of [...caller.calls]) waiting.refuse(error)
   }
@@ -177,7 +188,7 @@ export class CallLane {
     return served
   }
 
-  /** Whether a call cannot be answered in time at the present rate, if callers go on to take turns. */
+  /** Returns whether a new call from this caller would wait too long, given the current rate and round-robin order. */
   #isHopeless({ calls }: Caller, timeoutMs: number): boolean {
     if (this.#rate === 0 || this.#now() - this.#sampledAt > KNOWN_MS) return false
     const before = Math.min(this.#waiting, calls.size * this.#callers.size)
@@ -201,13 +212,16 @@ export class CallLane {
     this.#sample = { sinceMs: now, lastMs: now, begun: 0 }
   }
 
-  /** Counts a call that the process begins while it has enough of them, so that their number tells what it can do. */
+  /**
+   * Adds a started call to the throughput sample. Calls are counted only while the process is busy, so that the rate reflects
+   * its capacity.
+   */
   #measure(): void {
     if (!this.#isBusy) this.#sample = undefined
     if (this.#sample === undefined) return
     const now = this.#now()
     const { sinceMs, lastMs, begun } = this.#sample
-    // Calls often begin in batches: a sample ends with one.
+    // Calls often start in batches, so end a sample only at the end of a batch.
     if (lastMs - sinceMs >= SAMPLE_MS && (now - lastMs >= PAUSE_MS || begun > 2 * this.#window)) {
       this.#sampledAt = now
       this.#fit(begun / (lastMs - sinceMs))
@@ -218,7 +232,7 @@ export class CallLane {
     this.#sample.begun += 1
   }
 
-  /** Fits the window to the rate. */
+  /** Adjusts the window to the measured rate. */
   #fit(sampled: number): void {
     const last = this.#lastRate
     this.#lastRate = sampled

@@ -1,6 +1,6 @@
 /**
- * The daemon's side of one hosted process (SPEC H4, H5, H6): starts it with a clean environment and its own working directory, records
- * it, and watches its use of memory and processors.
+ * The daemon's handle on one hosted process (SPEC H4, H5, H6). It starts the process with a clean environment and a private
+ * working directory, records its PID on disk, and monitors its memory and CPU usage.
  */
 
 import { type ChildProcess, spawn } from 'node:child_process'
@@ -36,55 +36,62 @@ export type Settings = typeof HOST_DEFAULTS &
   }
 
 export interface HostedInit {
-  /** Its purpose, which `ps` shows: `object KV 2`, `transform KV 2`, `probe`. */
+  /** The purpose of the process as shown by `ps`, such as `object KV 2`, `transform KV 2` or `probe`. */
   role: string[]
   settings: Settings
   records: ProcessRecords
   confinement: Reach
-  /** It can send connected sockets to the daemon. */
+  /** Whether the process can pass connected sockets to the daemon. */
   sendsSockets: boolean
   handlers: Handlers
   log: Log
 }
 
-/** Bound on reading the remaining output of a process that has ended. */
+/** How long to wait for the remaining output of a process that has exited. */
 const LAST_WORDS_MS = 1000
-/** Bound on the arrival of a connection after the process has sent it, ms. At the limit on open files the system drops it. */
+/**
+ * How long to wait for a socket that the process has sent, in milliseconds. The kernel drops the socket if the daemon is at its
+ * open file limit.
+ */
 const SOCKET_MS = 5_000
 /** How often the memory of a process is measured. */
 const WATCH_MS = 500
-/** The same of processes that do not run and hold less than half of what they may. */
+/** The longer interval for processes that are idle and use less than half of their memory limit. */
 const RESTING_WATCH_MS = 2_000
-/** Exit code of bubblewrap → the signal that ended its child. */
+/** Maps bubblewrap's exit code to the signal that killed its child. */
 const SIGNAL_CODES: Record<number, NodeJS.Signals> = { 137: 'SIGKILL', 143: 'SIGTERM' }
 const MIB = 1024 * 1024
 
-/** Another program killed the process, which is no fault of the hosted code. */
+/** Signals that another program killed the process, so the hosted code is not at fault. */
 export class Interrupted extends Error {}
 
 interface Launched {
   child: ChildProcess
   mark: ProcessMark
-  /** A moment before its start. */
+  /** The system's task counters from just before the process started. */
   before: TaskCounts | undefined
   /** Whether the started process is bubblewrap, with the hosted process as its child. */
   isConfined: boolean
 }
 
+/**
+ * A running hosted process. It is recorded on disk before it receives any request, and `ended` resolves only after its
+ * descendants have been killed too.
+ */
 export class HostedProcess {
   readonly pid: number
   readonly conversation: IpcChannel
-  /** Resolves with the reason when the process has ended and its output was read. */
+  /** Resolves with the reason once the process has exited and its output has been read. */
   readonly ended: Promise<string>
   readonly #process: ChildProcess
   readonly #launched: Launched
   readonly #confined: boolean
   readonly #log: Log
-  /** It was ended by a signal that this daemon did not send. */
+  /** Whether the process was killed by a signal that this daemon did not send. */
   interrupted = false
-  /** The shell or bubblewrap ended before it started the hosted process. */
+  /** Whether the shell or bubblewrap exited before it could start the hosted process. */
   neverRan = false
-  /** It ended because its disk was full. */
+  /** Whether the process exited because its disk was full. */
   lackedSpace = false
   crash: Crash = 'other'
   #reason: string | null = null
@@ -92,7 +99,7 @@ export class HostedProcess {
   #forget: () => Promise<void> = async () => undefined
   #allEnded: Promise<void> | undefined
   #lookOften: () => void = () => undefined
-  /** Connections that were asked for, by their numbers. */
+  /** The pending connection requests, by ID. */
   readonly #connecting = new Map<unknown, PromiseWithResolvers<Socket>>()
   #lastConnection = 0
 
@@ -104,7 +111,7 @@ export class HostedProcess {
     try {
       hosted.#forget = await init.records.add(hosted.pid)
     } catch (error) {
-      // A later daemon could not find a process without a record, so it is killed.
+      // Kill the process, because a later daemon could not find it without a record.
       await hosted.kill('it could not be recorded')
       throw error
     }
@@ -143,7 +150,10 @@ export class HostedProcess {
     this.#throttle(processes, settings)
   }
 
-  /** A connection that the process opens in its own network, for a client of this version. The daemon then uses it directly. */
+  /**
+   * Asks the process to open a connection in its own network namespace for a client of `version`. The daemon then uses the
+   * socket directly.
+   */
   async connect(version: number): Promise<Socket> {
     this.#lastConnection += 1
     const id = this.#lastConnection
@@ -152,7 +162,7 @@ export class HostedProcess {
     const late = () => new Error('the connection was lost on its way here: this process may open no more files')
     try {
       const sent = this.conversation.request('connect', id, version)
-      // Mostly it arrives before the answer, which comes by another pipe.
+      // The socket and the response use different pipes. The socket usually arrives first.
       return (await Promise.race([connecting.promise, sent])) ?? (await within(connecting.promise, SOCKET_MS, late))
     } finally {
       this.#connecting.delete(id)
@@ -163,17 +173,17 @@ export class HostedProcess {
     const connecting = this.#connecting.get(id)
     if (connecting !== undefined && socket !== undefined) return connecting.resolve(socket)
     socket?.destroy()
-    // A connection that was given up is no reason.
+    // A socket that arrives after its request has timed out is not a protocol violation.
     if (socket === undefined || typeof id !== 'number' || id > this.#lastConnection)
       this.#end('it sent something other than the connections that it was asked for')
   }
 
-  /** The ids of this process and of all that it has started. Linux only. */
+  /** Returns the PIDs of this process and all of its descendants. Linux only. */
   pids(): Promise<number[]> {
     return processesOf(this.#launched.mark, [this.pid], this.#launched.before)
   }
 
-  /** Kills the process; resolves when it has ended. */
+  /** Kills the process and resolves when it has exited. */
   async kill(reason: string, lackedSpace = false): Promise<void> {
     this.lackedSpace ||= lackedSpace
     this.#end(reason)
@@ -181,8 +191,8 @@ export class HostedProcess {
   }
 
   /**
-   * Kills the process; resolves when its code can no longer run. The system needs further time to free its memory, about as long as
-   * node takes to start, and an upgrade need not wait for that.
+   * Kills the process and resolves as soon as its code can no longer run. Freeing its memory takes the kernel about as long as
+   * starting Node.js, and an upgrade does not need to wait for that.
    */
   async halt(reason: string): Promise<void> {
     if (process.platform !== 'linux') return await this.kill(reason)
@@ -190,7 +200,7 @@ export class HostedProcess {
     await this.#endAll()
   }
 
-  /** Ends also what it has started, wherever that went: it could write to state that others open. */
+  /** Kills the process and all of its descendants, even detached ones. A survivor could write to state that another process has opened. */
   #endAll(): Promise<void> {
     this.#allEnded ??= this.#endFamily()
     return this.#allEnded
@@ -205,7 +215,7 @@ export class HostedProcess {
         await endProcesses(denied, mark, [this.pid], before)
         return
       } catch (error) {
-        // At the limit on open files /proc cannot be read.
+        // /proc cannot be read at the open file limit, so wait and retry.
         if (!isAtLimit(error)) throw error
         await delay(WATCH_MS)
       }
@@ -218,11 +228,14 @@ export class HostedProcess {
 
   #end(reason: string): void {
     this.#reason ??= reason
-    // It leads a process group, so that the processes it started end too, which could otherwise write to state that others open.
+    // Kill the whole process group. A surviving child could write to state that another process has opened.
     if (!this.#isOver) killGroup(this.pid)
   }
 
-  /** The pipe closes when the process ends. Waits for the exit, whose reason is more precise. */
+  /**
+   * Handles a closed pipe. This usually means that the process is exiting, so wait briefly for the exit status, which gives a
+   * more precise reason.
+   */
   #closed(reason: string, isBroken: boolean): void {
     void Promise.race([this.ended, delay(LAST_WORDS_MS, undefined, { ref: false })]).then(() => this.#end(reason))
     if (isBroken) this.#end(reason)
@@ -256,7 +269,10 @@ export class HostedProcess {
     return reason
   }
 
-  /** Polls the resident memory, since node's limit on the heap does not include buffers: rarely while no code runs or is asked to. */
+  /**
+   * Enforces the memory limit by polling the resident set size, because Node's heap limit does not cover buffers. An idle
+   * process is polled less often.
+   */
   #watchMemory(processes: ProcessFamily, maxBytes: number): void {
     const resident = new MemoryUsage(processes, maxBytes)
     let isBlind = false
@@ -284,12 +300,12 @@ export class HostedProcess {
     void this.ended.then(() => end())
   }
 
-  /** Linux only; the configuration refuses a limit on other systems. */
+  /** Enforces the CPU limit. This works only on Linux, and the configuration rejects a limit on other systems. */
   #throttle(processes: ProcessFamily, settings: Settings): void {
     const { maxProcessors, directory } = settings
     if (maxProcessors === Number.POSITIVE_INFINITY) return
     const resume = async (go: () => void): Promise<void> => {
-      // Without room for the lock no backup has it either.
+      // If the disk is too full to take the lock, a backup cannot hold the lock either, so it is safe to continue.
       const endTurn = await takeTurn(directory).catch(() => () => undefined)
       go()
       endTurn()
@@ -302,13 +318,13 @@ export class HostedProcess {
   }
 }
 
-/** @throws NotStarted, or Refusal `Usage` if the required sandbox is missing */
+/** Spawns the process. @throws NotStarted, or Refusal `Usage` if the required sandbox is missing */
 async function launch(
   { role, settings, confinement, sendsSockets }: HostedInit,
   workDirectory: string
 ): Promise<Launched> {
   const { sandbox, maxFrameBytes, maxQueuedBytes, compiledDirectory, inspector, logArguments } = settings
-  // The directory and the purpose are only for lists of processes.
+  // The working directory and the role are passed only so that they appear in process listings.
   const args = [String(maxFrameBytes), String(maxQueuedBytes), compiledDirectory, workDirectory, ...role]
   if (logArguments) args.push(LOG_ARGUMENTS)
   try {
@@ -318,14 +334,15 @@ async function launch(
     const line = withMark(mark, commandLine(bwrap, { ...confinement, workDirectory }, args, flags))
     const before = taskCounts()
     const isOutside = bwrap !== null && confinement.network === 'outside'
-    // A separate session, so that a signal to the daemon's terminal does not end objects before the daemon has drained them.
+    // Start a new session, so that a signal from the daemon's terminal does not kill objects before the daemon has drained
+    // them.
     const child = spawn(line.command, line.args, {
       cwd: workDirectory,
       env: { TMPDIR: workDirectory },
       stdio: ['ignore', 'pipe', 'pipe', 'pipe', sendsSockets ? 'ipc' : 'ignore', ...(isOutside ? NETWORK_PIPES : [])],
       detached: true
     })
-    // Node throws some failures and emits others. After some of them there are no pipes.
+    // Node throws some spawn failures and emits others as events. The pipes may not exist until the `spawn` event.
     await once(child, 'spawn')
     if (isOutside) await connectNetwork(child)
     return { child, mark, before, isConfined: bwrap !== null }
@@ -337,7 +354,7 @@ async function launch(
   }
 }
 
-/** The error for calls whose process has ended. */
+/** Returns the error for a request that was pending when its process exited. */
 function lost(
   kind: string,
   sent: boolean,

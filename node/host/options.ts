@@ -1,45 +1,65 @@
-/** Options of a host. The host with processes uses all of them, the inline host those that apply to it. */
+/** The options of a host. The process host uses all of them, and the inline host ignores the options that do not apply to it. */
 
 export interface HostOptions {
-  /** A directory of the host's own: records of its processes and their working directories. */
+  /** The host's private directory, which holds the records and working directories of its processes. */
   directory: string
-  /** Directories of verified code, which confined processes may read: objects load future SOs from there while they run. @default [] */
+  /**
+   * Directories of verified code that sandboxed processes may read. Running objects load future simulation objects from there.
+   * @default []
+   */
   codeDirectories?: string[]
-  /** Where compiled code is kept; confined processes only read it. @default 'hosted' in `NODE_COMPILE_CACHE` if that is set, else 'compiled' in `directory` */
+  /**
+   * The compile cache, which is read-only for sandboxed processes.
+   * @default 'hosted' in `NODE_COMPILE_CACHE` if that is set, otherwise 'compiled' in `directory`
+   */
   compiledDirectory?: string
-  /** Port on the loopback where node's inspector of the one hosted object listens; for development only. @default none */
+  /** The loopback port for the Node.js inspector, when a single object is hosted. For development only. @default none */
   inspector?: number
-  /** Where the objects have their state, which nothing of an earlier daemon may go on writing to. @default unknown */
+  /**
+   * The directory with the objects' state. It is used to find leftover processes of an earlier daemon that are still writing
+   * there.
+   * @default unknown
+   */
   stateDirectory?: string
-  /** Where the output of each object is kept, for `upstart logs`. @default it is not kept */
+  /** The directory in which each object's output is stored for `upstart logs`. By default the output is not stored. */
   outputDirectory?: string
-  /** Whether errors of calls are logged with the values of the arguments. @default false: with their types and sizes */
+  /** Whether failed calls are logged with their argument values rather than only with their types and sizes. @default false */
   logArguments?: boolean
-  /** Confinement of hosted processes; `auto` uses bubblewrap where it works. @default 'auto' */
+  /** How hosted processes are sandboxed. `auto` uses bubblewrap if it works on this host. @default 'auto' */
   sandbox?: 'none' | 'bwrap' | 'auto'
-  /** Rights beyond the state that confined code may have if its entry declares them: `network`, absolute paths. @default [] */
+  /** The extra access that sandboxed code is granted if its upgrade declares the need: `network`, or absolute paths. @default [] */
   allowed?: readonly string[]
-  /** Largest message to or from a hosted process, bytes: arguments and result of one call. @default 8 MiB */
+  /**
+   * The maximum size of a message to or from a hosted process, in bytes. It limits the arguments and the result of a call.
+   * @default 8 MiB
+   */
   maxFrameBytes?: number
-  /** Bytes of calls that may wait for a process which does not read; further calls fail with `Unavailable`. @default 32 MiB */
+  /** How many bytes of calls may be queued for a process that is not reading. Further calls fail with `Unavailable`. @default 32 MiB */
   maxQueuedBytes?: number
-  /** Resident memory at which a process is killed, bytes; it must hold an object's working set. @default 1 GiB */
+  /**
+   * A process is killed if its resident memory exceeds this many bytes. The limit must be larger than the object's working set.
+   * @default 1 GiB
+   */
   maxResidentBytes?: number
-  /** The same for a server and its migration. A database usually sizes its own memory. @default no limit */
+  /** The memory limit for a server and its migration. A database usually manages its own memory. @default no limit */
   maxServerResidentBytes?: number
-  /** Processors that a process may use on average, 0.1 or more; beyond it, it is stopped for a while. Linux only. @default no limit */
+  /**
+   * The average number of CPU cores that a process may use, at least 0.1. A process that exceeds it is paused temporarily.
+   * Linux only.
+   * @default no limit
+   */
   maxProcessors?: number
-  /** Bound on starting a process and importing its code. @default 30 000 */
+  /** The timeout for starting a process and importing its code. @default 60 000 */
   warmTimeoutMs?: number
-  /** Bound on opening state and starting every link. @default 60 000 */
+  /** The timeout for opening the state and starting all links. @default 60 000 */
   startTimeoutMs?: number
-  /** Bound on one health probe. @default 5 000 */
+  /** The timeout for one health probe. @default 5 000 */
   healthTimeoutMs?: number
-  /** Bound on a custom schedule, from the import of its code to its answer. @default 10 000 */
+  /** The timeout for importing and running a custom schedule. @default 10 000 */
   askTimeoutMs?: number
-  /** Time to close the state, in addition to the bound given to `stop`. @default 5 000 */
+  /** The time allowed for closing the state, in addition to the timeout passed to `stop`. @default 5 000 */
   stopGraceMs?: number
-  /** Free space that must remain when a transform begins, bytes. @default 64 MiB */
+  /** The disk space that must remain free when a transform begins, in bytes. @default 64 MiB */
   reserveBytes?: number
 }
 

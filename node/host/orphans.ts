@@ -1,7 +1,7 @@
 /**
- * Processes of objects beyond the one that their host has started, and records by which the next daemon ends those that outlived this
- * one (SPEC H5, H6). A process in a busy loop does not notice that its pipe was closed, and two writers would destroy the state. A
- * recorded process is identified by its id and its start time, since the system reuses ids.
+ * Finds and kills the descendants of hosted processes, and records hosted processes on disk so that the next daemon can kill
+ * any survivors (SPEC H5, H6). A process in a busy loop does not notice that its pipe has closed, and two writers would corrupt
+ * the state. A recorded process is identified by its PID and its start time, because the system reuses PIDs.
  */
 
 import { constants, existsSync } from 'node:fs'
@@ -32,10 +32,10 @@ import { lacksSpace } from '../os/system-errors.ts'
 import { hasMark, isMarked, markOfHost, type ProcessMark, WORK_PREFIX } from './process-mark.ts'
 
 const POLL_MS = 10
-/** Bound on the end of a killed process, which takes milliseconds unless it hangs in the kernel. */
+/** How long to wait for a killed process to disappear. This takes milliseconds unless the process is stuck in the kernel. */
 const GONE_TIMEOUT_MS = 10_000
 
-/** An empty file that is there when a release that sets marks has started in the directory. */
+/** The name of an empty file which shows that a release that marks its processes has already started in this directory. */
 const MARKING = 'marks'
 
 const recordSchema = z.strictObject({ pid: z.int().min(2), started: z.string() })
@@ -44,24 +44,28 @@ type ProcessRecord = z.infer<typeof recordSchema>
 
 interface FoundRecord extends ProcessRecord {
   file: string
-  /** Whose processes it can name. Undefined: those of all users. */
+  /** The user whose processes this record may refer to, or undefined if there is no restriction. */
   user: number | undefined
 }
 
+/**
+ * The on-disk list of hosted processes, with one file per process. A record is durable before its process receives a request,
+ * and is removed only after the process has exited.
+ */
 export class ProcessRecords {
   readonly #directory: string
   constructor(directory: string) {
     this.#directory = directory
   }
 
-  /** The record is durable on return. @returns a function that removes it, to be called when the process has ended */
+  /** Records a process durably. @returns a function that removes the record, to be called after the process has exited */
   async add(pid: number): Promise<() => Promise<void>> {
     makeDirectories(this.#directory)
     const started = await startTimeOf(pid)
     const file = join(this.#directory, `${pid}.json`)
     if (started !== null) {
       const record: ProcessRecord = { pid, started }
-      // The syncs do not block the daemon, whose other objects are serving.
+      // Sync asynchronously, so that the daemon can keep serving its other objects.
       using draft = new Draft(file).write(JSON.stringify(record))
       await draft.sync()
       draft.rename()
@@ -70,7 +74,7 @@ export class ProcessRecords {
     return () => removeTree(file)
   }
 
-  /** Leaders of the recorded process groups that still run. A program on the host of the peer may ask for them. */
+  /** Returns the leaders of the recorded process groups that are still running. Other programs on the peer's host may call this too. */
   async running(): Promise<number[]> {
     const names = await readdir(this.#directory).catch(onCode([], 'ENOENT'))
     const pids: number[] = []
@@ -81,13 +85,14 @@ export class ProcessRecords {
     return pids
   }
 
-  /** Kills the recorded processes that still run; resolves with their number when all have ended. */
+  /** Kills the recorded processes that are still running. Resolves with their number once all of them have exited. */
   async end(): Promise<number> {
     makeDirectories(this.#directory)
     let ended = 0
     for (const name of await readdir(this.#directory)) {
       const file = join(this.#directory, name)
-      // The process of an incomplete record has not received a request yet, so it has no state open and ends with its pipe.
+      // Incomplete records are only deleted. Such a process has received no request, so it has no state open, and it exits when
+      // its pipe closes.
       if (name.endsWith('.json')) ended += await endOne(await recordOf(file))
       await removeTree(file)
     }
@@ -98,7 +103,8 @@ export class ProcessRecords {
 async function recordOf(file: string): Promise<FoundRecord> {
   const handle = await open(file, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK)
   const [text, { uid }] = await Promise.all([handle.readFile('utf8'), handle.stat()]).finally(() => handle.close())
-  // Root may signal all processes, and the user who wrote the record may not.
+  // When running as root, trust a record only for the processes of the user who wrote it. Otherwise that user could have any
+  // process killed.
   const user = process.platform === 'linux' && process.getuid?.() === 0 && uid !== 0 ? uid : undefined
   try {
     return { ...recordSchema.parse(JSON.parse(text)), file, user }
@@ -122,14 +128,14 @@ async function endOne(record: FoundRecord): Promise<number> {
 }
 
 /**
- * Whether the process, or one that it started, still runs: a program (SPEC Y3) may outlive the process that started it.
- *
- * @throws Refusal if it is not of the user who wrote the record
+ * Returns whether the process or one of its descendants is still running. A program (SPEC Y3) may outlive the process that
+ * started it.
+ * @throws Refusal if the process does not belong to the user who wrote the record
  */
 async function isLeft({ pid, started, file, user }: FoundRecord): Promise<boolean> {
   const now = await startTimeOf(pid)
   if (now === null && process.platform === 'linux')
-    // The system does not reuse an id while a process group has it, except after a reboot.
+    // The system does not reuse a PID while a process group with that ID exists, except after a reboot.
     return started.startsWith(`${bootId()}/`) && hasGroup(pid, user)
   if (now !== started) return false
   if (user === undefined || [user, null].includes(userOf(pid))) return true
@@ -145,10 +151,9 @@ const hasGroup = (leader: number, user: number | undefined): boolean =>
   })
 
 /**
- * The processes with this mark, and their descendants. None on other systems than Linux.
- *
- * @param known belong to them, with their process groups and children
- * @param since processes that were started before are not looked at, which saves most of the time
+ * Returns the processes that carry `mark`, and their descendants. Returns an empty list on systems other than Linux.
+ * @param known PIDs to include as well, along with their process groups and children
+ * @param since skips processes that were started before this point, which saves most of the time
  */
 export async function processesOf(
   mark: ProcessMark,
@@ -166,19 +171,18 @@ export async function processesOf(
     const { group, parent } = status
     if ([pid, group, parent].some((one) => known.includes(one)) || hasMark(pid, mark)) found.add(pid)
     else parents.set(pid, parent)
-    // A host may have thousands of processes, and calls are answered meanwhile.
+    // A host may have thousands of processes, so yield to the event loop to keep serving calls.
     await setImmediate()
   }
-  // Descendants without a mark are those of releases that did not set one. A set may grow while it is read.
+  // Add unmarked descendants, which earlier releases leave behind. The loop also visits the PIDs that it adds to the set.
   for (const one of found) for (const [pid, parent] of parents) if (parent === one) found.add(pid)
   return [...found].filter((pid) => !isEnding(pid))
 }
 
 /**
- * Kills the same processes, and waits until their code can no longer run.
- *
- * @param denied is told of each process that belongs to another user and runs on
- * @returns how many were killed
+ * Kills the processes that `processesOf` finds, and waits until their code can no longer run.
+ * @param denied called for each process that cannot be killed because it belongs to another user
+ * @returns the number of processes killed
  */
 export async function endProcesses(
   denied: (pid: number) => void,
@@ -192,19 +196,19 @@ export async function endProcesses(
     if (found.length === 0) break
     for (const pid of found) {
       seen.add(pid)
-      // Stopped first: it could start another one, which would lose its parent, before all are found.
+      // Send SIGSTOP first. Otherwise the process could fork during the search, and killing it would orphan the new child.
       ;(stop(pid) ? killed : refused).push(pid)
     }
   }
   for (const pid of killed) signal(pid, 'SIGKILL')
-  // An upgrade waits for this, and most processes end at once.
+  // Poll quickly at first, because an upgrade is waiting and most processes exit immediately.
   for (const pid of killed)
     for (let waitMs = 1; !isEnding(pid); waitMs = Math.min(POLL_MS, 2 * waitMs)) await delay(waitMs)
   for (const pid of refused) denied(pid)
   return killed.length
 }
 
-/** @returns whether this program may */
+/** Sends SIGSTOP to a process. Returns false if that is not permitted. */
 function stop(pid: number): boolean {
   try {
     signal(pid, 'SIGSTOP')
@@ -216,22 +220,23 @@ function stop(pid: number): boolean {
 }
 
 /**
- * Ends what an earlier daemon has left running, whatever its release was; resolves when none of it can write any more.
- *
- * @param directory that of the host
- * @param stateDirectory where the objects have their state. @default unknown
- * @returns how many processes there were
- * @throws Error if one belongs to another user
+ * Kills the processes that an earlier daemon of any release left running, and resolves once none of them can write anymore.
+ * @param directory the host's private directory
+ * @param stateDirectory the directory with the objects' state, if known
+ * @returns the number of processes killed
+ * @throws Error if a process belongs to another user
  */
 export async function endSurvivors(directory: string, stateDirectory?: string): Promise<number> {
   const records = new ProcessRecords(join(directory, 'processes'))
   const leaders = await records.running()
-  // A daemon that ended by itself leaves no working directory, and a look at all processes of the host takes time.
+  // A daemon that shut down cleanly leaves no working directories behind. In that case the slow scan of all processes is
+  // skipped.
   const left = (await readdir(directory)).filter((name) => name.startsWith(WORK_PREFIX))
   const denied = (pid: number): never => {
     throw new Error(`process ${pid} of an earlier daemon belongs to another user; end it, then start the peer`)
   }
-  // Releases that set no mark may have missed some, also when they ended by themselves. Those are found by what they write to.
+  // Releases that did not mark their processes may have left some running, even after a clean shutdown. Find those by the files
+  // that they have open for writing.
   const marking = join(directory, MARKING)
   const isTrusted = stateDirectory === undefined || (existsSync(marking) && leaders.every(isMarked))
   const writers = isTrusted ? [] : openFilesBelow([stateDirectory], true).map(({ pid }) => pid)
@@ -241,7 +246,7 @@ export async function endSurvivors(directory: string, stateDirectory?: string): 
   await Promise.all(left.map((name) => removeTree(join(directory, name))))
   if (!isTrusted)
     await writeFile(marking, '').catch((error) => {
-      // The next start looks again.
+      // If the disk is too full to write the file, the next start simply scans again.
       if (!lacksSpace(error)) throw error
     })
   return ended

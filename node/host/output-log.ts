@@ -1,6 +1,6 @@
 /**
- * What the objects of a peer print (SPEC H13): one file for each object, through restarts and upgrades, and one older file that it
- * replaces when it is full. Its lines are JSON, so that text of hosted code cannot imitate one. `upstart logs` reads them.
+ * Stores the output of a peer's objects for `upstart logs` (SPEC H13). Each object has one log file, which persists across
+ * restarts and upgrades, and one rotated file. Each line is JSON, so hosted code cannot forge log lines.
  */
 
 import { appendFile, type FileHandle, open, readdir, readFile, stat } from 'node:fs/promises'
@@ -13,17 +13,17 @@ import { escaped } from '../os/control-characters.ts'
 import { obstacle } from '../os/system-errors.ts'
 
 export interface OutputLine {
-  /** ISO 8601. */
+  /** The timestamp in ISO 8601 format. */
   at: string
-  /** The code that printed it, like `Cart@2` or `transform Cart@2`; `peer` for the host's own lines. */
+  /** The code that printed the line, such as `Cart@2` or `transform Cart@2`, or `peer` for the host's own lines. */
   by: string
   text: string
   fields?: Record<string, Value>
 }
 
-/** An object has two files of this size. */
+/** The size at which a log file is rotated. Each object has at most two files. */
 const MAX_BYTES = 2 * 1024 * 1024
-/** Text that waits for a slow disk; more is dropped. */
+/** How much output is buffered for a slow disk. Further lines are dropped. */
 const MAX_WAITING_BYTES = 1024 * 1024
 const POLL_MS = 200
 const ENDING = '.log'
@@ -39,14 +39,14 @@ export class OutputLog {
     this.#directory = directory
   }
 
-  /** Returns at once. What cannot be written is counted in the next line that can. */
+  /** Queues a line without blocking. If lines are dropped, their number is reported with the next successful write. */
   write(object: string, line: OutputLine): void {
     const file = this.#files.get(object) ?? new OutputFile(this.#directory, object)
     this.#files.set(object, file)
     file.append(line)
   }
 
-  /** Resolves when everything is written. */
+  /** Resolves when all queued lines have been written. */
   async close(): Promise<void> {
     await Promise.all([...this.#files.values()].map((file) => file.written))
   }
@@ -54,10 +54,11 @@ export class OutputLog {
 
 const encodedLine = (line: OutputLine): Buffer => Buffer.from(`${escaped(JSON.stringify(line))}\n`)
 
+/** The log file of one object. Writes are batched, and only one write is in progress at a time, so lines stay in order. */
 class OutputFile {
   readonly #directory: string
   readonly #path: string
-  /** Undefined until the first write. */
+  /** The size of the file, or undefined before the first write. */
   #bytes: number | undefined
   #waiting: Buffer[] = []
   #waitingBytes = 0
@@ -82,7 +83,7 @@ class OutputFile {
     this.#lost = { lines: this.#lost.lines + lines, reason }
   }
 
-  /** An output that cannot be kept, on a full disk for example, does not stop the object. */
+  /** Writes the queued lines. A failure, such as a full disk, drops the lines but does not stop the object. */
   async #writeWaiting(): Promise<void> {
     const lines = this.#waiting
     this.#waiting = []
@@ -96,7 +97,7 @@ class OutputFile {
       await this.#write(Buffer.concat(lines))
       this.#lost.lines -= lost
     } catch (error) {
-      // A part may have been written: the next lines begin as after a killed peer.
+      // The write may have been partial. Forgetting the size makes the next write start on a new line.
       this.#bytes = undefined
       this.#lose(lines.length - (lost > 0 ? 1 : 0), obstacle(error))
     }
@@ -121,19 +122,19 @@ class OutputFile {
 
 const pathOf = (directory: string, object: string): string => join(directory, `${object}${ENDING}`)
 
-/** Undefined for a file or directory that does not exist. */
+/** Resolves with undefined instead of failing if the file or directory does not exist. */
 const ifThere = <Found>(reading: Promise<Found>): Promise<Found | undefined> =>
   reading.catch(onCode(undefined, 'ENOENT'))
 
-/** Names of the objects that have printed something. */
+/** Returns the names of the objects that have printed something. */
 export async function printingObjects(directory: string): Promise<string[]> {
   const names = (await ifThere(readdir(directory))) ?? []
-  // A peer that was killed between two files has left the older one alone.
+  // If the peer was killed during a rotation, only the rotated file exists.
   const newer = names.map((name) => (name.endsWith(OLDER) ? name.slice(0, -OLDER.length) : name))
   return [...new Set(newer)].filter((name) => name.endsWith(ENDING)).map((name) => name.slice(0, -ENDING.length))
 }
 
-/** Its last lines, oldest first. @param bytes of the newer file that are read */
+/** Returns the last `count` lines of an object's output, oldest first. @param bytes how much of the current file to read */
 export async function lastLines(
   directory: string,
   object: string,
@@ -151,7 +152,7 @@ function linesIn(text: string): OutputLine[] {
     try {
       return line === '' ? [] : [JSON.parse(line) as OutputLine]
     } catch {
-      // Half a line, which a killed peer has left.
+      // Skip a partial line left by a peer that was killed.
       return []
     }
   })
@@ -165,7 +166,7 @@ async function whenThere(path: string): Promise<FileHandle> {
   }
 }
 
-/** Its last lines, and then each new one, until the signal aborts. */
+/** Yields the last `count` lines of an object's output and then each new line, until the signal is aborted. */
 export async function* followLines(
   directory: string,
   object: string,
@@ -194,7 +195,8 @@ export async function* followLines(
         position = 0
       }
       const current = await ifThere(stat(path))
-      // The last lines of a file may have been written just before another one took its place.
+      // After a rotation, read the old file once more before switching, because lines may have been appended just before the
+      // rotation.
       isReplaced = current !== undefined && current.ino !== (await file.stat()).ino
       if (!isReplaced) await delay(POLL_MS)
     }

@@ -1,6 +1,7 @@
 /**
- * A network for confined code that leads out of the host, and not to its loopback (SPEC H11). An outer bubblewrap makes a network of its
- * own, in which the sandbox starts; slirp4netns connects that with the network of the host, in user space, so that no rights are needed.
+ * Gives sandboxed code access to other hosts, but not to this host's loopback interface (SPEC H11). An outer bubblewrap creates
+ * a network namespace, and the sandbox starts inside it. slirp4netns connects that namespace to the host's network in user
+ * space, so no privileges are needed.
  */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -10,19 +11,22 @@ import type { Readable, Writable } from 'node:stream'
 import { text } from 'node:stream/consumers'
 import { obstacle } from '../os/system-errors.ts'
 
-/** Descriptors 5 and 6 of a hosted process: on the first bubblewrap names the process that has the network, and it waits for the second. */
+/**
+ * File descriptors 5 and 6 of the outer bubblewrap. It writes the PID that owns the network namespace to 5, and waits on 6
+ * until the network is ready.
+ */
 export const NETWORK_PIPES = ['pipe', 'pipe'] as const
 const [INFO, READY] = [5, 6] as const
-/** Root in a namespace of its own, which the inner bubblewrap needs to make the sandbox. */
+/** The outer bubblewrap maps the user to root in a new user namespace, which the inner bubblewrap needs in order to create the sandbox. */
 export const OUTER_FLAGS: readonly string[] = [
   ...['--unshare-user', '--unshare-net', '--uid', '0', '--gid', '0', '--cap-add', 'ALL', '--die-with-parent'],
   ...['--dev-bind', '/', '/', '--info-fd', String(INFO), '--block-fd', String(READY), '--']
 ]
 
-/** Where slirp4netns answers for the name servers of the host. */
+/** The address at which slirp4netns forwards DNS queries to the host's name servers. */
 const NAME_SERVER = '10.0.2.3'
 
-/** The sandbox has the user of the peer again, and asks this name server. */
+/** Returns the flags that map the sandbox back to the peer's user and make it use the slirp4netns name server. */
 export function nameServerFlags(workDirectory: string): string[] {
   const file = join(workDirectory, 'resolv.conf')
   writeFileSync(file, `nameserver ${NAME_SERVER}\n`)
@@ -30,7 +34,10 @@ export function nameServerFlags(workDirectory: string): string[] {
   return ['--uid', uid, '--gid', gid, '--ro-bind', file, '/etc/resolv.conf']
 }
 
-/** Connects the network of a sandbox that waits for it, and ends with that. @throws Error with what slirp4netns says */
+/**
+ * Connects the network of a sandbox that is waiting for it. slirp4netns exits together with the sandbox.
+ * @throws Error with the message from slirp4netns
+ */
 export async function connectNetwork(child: ChildProcess): Promise<void> {
   try {
     await connect(child)
@@ -58,7 +65,7 @@ async function connect(child: ChildProcess): Promise<void> {
   })
   const said = text(slirp.stderr!)
   const [lives, connected] = [slirp.stdio[3]!, slirp.stdio[4]!]
-  // It ends when this descriptor is closed, so also with the daemon.
+  // slirp4netns exits when this descriptor is closed, so it also exits if the daemon dies.
   child.once('exit', () => lives.destroy())
   const ended = once(slirp, 'exit')
   const isReady = await Promise.race([once(connected, 'data').then(() => true), ended.then(() => false)])
@@ -66,7 +73,7 @@ async function connect(child: ChildProcess): Promise<void> {
   ready.end('1')
 }
 
-/** The first process in the network of the outer bubblewrap, which writes JSON and keeps the descriptor open. */
+/** Reads the PID of the first process in the new network namespace. Bubblewrap writes it as JSON and does not close the descriptor. */
 async function processIn(info: Readable): Promise<number> {
   let said = ''
   for await (const chunk of info) {

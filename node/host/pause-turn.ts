@@ -1,6 +1,6 @@
 /**
- * Who may stop the processes of a peer's objects and let them continue (SPEC D34, H12): one backup at a time, or the peer, which holds
- * them to their share of the processors. The system frees the lock of a program that was killed.
+ * A lock on pausing and resuming the processes of a peer's objects (SPEC D34, H12). It is held either by one backup or by the
+ * peer when it enforces a CPU limit. The operating system releases the lock if its holder is killed.
  */
 import { lstatSync } from 'node:fs'
 import { join } from 'node:path'
@@ -8,11 +8,11 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal } from '../../src/errors.ts'
 import { tryLock } from '../store/data-directory.ts'
 
-/** Longer than any pause. */
+/** This timeout is longer than any pause. */
 const TURN_TIMEOUT_MS = 60_000
 const TURN_POLL_MS = 20
 
-/** @param directory that of the host @returns how to let the next one begin @throws Refusal Locked */
+/** Waits for the lock. @param directory the host's private directory @returns a function that releases the lock @throws Refusal Locked */
 export async function takeTurn(directory: string): Promise<() => void> {
   for (let waitedMs = 0; waitedMs <= TURN_TIMEOUT_MS; waitedMs += TURN_POLL_MS) {
     const lock = tryLock(join(directory, 'paused'), lstatSync(directory), directory)

@@ -40,13 +40,16 @@ import type { ServerHost, ServerLaunch } from './server-host.ts'
 
 const RETRY_AFTER_MS = 500
 const MIB = 1024 * 1024
-/** Limits for the code of schedules, which needs little. */
+/** Custom schedules need few resources, so they get lower limits. */
 const ASK_RESIDENT_BYTES = 256 * MIB
 const ASK_FRAME_BYTES = MIB
-/** Servers size their caches and threads by it. The allocator of MongoDB 8 aborts without it. */
+/** Servers read this directory to size their caches and thread pools. MongoDB 8's allocator aborts if it is missing. */
 const CPU_TOPOLOGY = '/sys/devices/system/cpu'
 
-/** Requests of hosted code. Signatures prove its origin, not its correctness, so its messages are validated. */
+/**
+ * The schemas of messages from hosted code. A signature proves where the code came from, not that it is correct, so every
+ * message is validated.
+ */
 const outwardCallSchema = z.strictObject({
   class: nameSchema,
   version: versionSchema,
@@ -99,27 +102,28 @@ const delegateCallSchema = z.strictObject({
   timeoutMs: z.number().min(0)
 })
 
-/** Files and rights of one process beyond those that every hosted process has. */
+/** The paths and permissions that a process gets in addition to those of every hosted process. */
 interface Places {
   writable: string[]
   readable: string[]
   needs?: Needs | undefined
 }
 
-/** Limits on what is kept of an object's output, for `upstart logs`. */
+/** The rate limits on the output that is stored for `upstart logs`. */
 const KEPT_PER_SECOND = 1000
 const KEPT_AT_ONCE = 20_000
 
 const NOTHING: Reach = { writable: [], readable: [], network: false }
 
+/** Starts and tracks all hosted processes of one peer. After `close`, every process has been killed and no new process can start. */
 export class ProcessHost implements ServerHost {
   #settings: Settings
   readonly #records: ProcessRecords
   readonly #running = new Set<HostedProcess>()
   #closed = false
   /**
-   * Resolves when the compiled code of this program is in the cache. Confined processes may only read the cache, since one could
-   * otherwise change the code of another.
+   * For each entry point, resolves when its compiled code is in the cache. An unsandboxed process fills the cache. Sandboxed
+   * processes may only read it, because otherwise they could alter each other's code.
    */
   readonly #compiled = new Map<string, Promise<void>>()
   #output: Promise<OutputLog> | undefined
@@ -176,7 +180,10 @@ export class ProcessHost implements ServerHost {
       report = progress
       return conversation.request(kind, reserveBytes, ...args)
     }
-    /** A TF that runs as a whole may have started some, which still write to the new state. Functions of a form do not. */
+    /**
+     * Whether the transform may have started child processes that are still writing to the new state. An incremental conversion
+     * starts none.
+     */
     let hasOwnProcesses = module !== null
     const following: FollowingCopy = {
       copyFiles: (progress) => step(progress, 'copy-apart', false),
@@ -204,15 +211,18 @@ export class ProcessHost implements ServerHost {
     }
   }
 
-  /** A sandbox hides the other users of the host, and with them their rights to files. */
+  /**
+   * Restores the file ownership and permissions that the sandbox could not copy, because other users of the host are not
+   * visible inside it.
+   */
   async #completeCopy({ module, oldDirectory, newDirectory }: TransformPlan, unkept: string[], log: Log) {
-    // Few states need this, so that a start does not load it.
+    // These modules are rarely needed, so they are not loaded at startup.
     const [{ copyForeignRights }, { filesOf }] = await Promise.all([
       import('../files/foreign-rights.ts'),
       import('../sqlite/object-state.ts')
     ])
     const [from, to] = [filesOf(oldDirectory, ''), filesOf(newDirectory, '')]
-    // What a transform wrote has the rights that it gave.
+    // Files written by a transform function keep the permissions that the function gave them.
     const left = module === null ? await copyForeignRights(from, to) : unkept
     if (left.length > 0) log('files of the state have lost something in the copy', { unkept: left })
   }
@@ -288,7 +298,7 @@ export class ProcessHost implements ServerHost {
     await (await this.#output)?.close()
   }
 
-  /** Passes lines of hosted code to the log of the peer, and more of them to the file of the object. */
+  /** Returns a logger that writes hosted code's output to the peer's log and, with a higher rate limit, to the object's log file. */
   #logOf(object: string, by: string, log: Log): Log {
     const limited = throttled(log)
     if (this.#settings.outputDirectory === undefined) return limited
@@ -302,7 +312,7 @@ export class ProcessHost implements ServerHost {
     }
   }
 
-  /** A line of the host itself. */
+  /** Writes a message from the host itself to the object's log file. */
   #note(object: string, text: string): void {
     this.#keep(object, 'peer', text, {})
   }
@@ -311,18 +321,18 @@ export class ProcessHost implements ServerHost {
     const { outputDirectory } = this.#settings
     if (outputDirectory === undefined) return
     const line = { at: new Date().toISOString(), by, text, ...(Object.keys(fields).length > 0 ? { fields } : {}) }
-    // Peers without objects do not load it.
+    // This is loaded on demand, because a peer without objects does not need it.
     this.#output ??= import('./output-log.ts').then(({ OutputLog }) => new OutputLog(outputDirectory))
     this.#output.then(
       (output) => output.write(object, line),
       () => {
-        // At the limit on open files it cannot be loaded. The next line tries again.
+        // The import can fail at the open file limit. The next line of output retries it.
         this.#output = undefined
       }
     )
   }
 
-  /** Processes that start from now on get this where their upgrade declares it. */
+  /** Sets the extra access that processes started from now on are granted if their upgrade declares the need. */
   allow(allowed: readonly string[]): void {
     this.#settings = { ...this.#settings, allowed }
   }
@@ -330,7 +340,7 @@ export class ProcessHost implements ServerHost {
   async #start(role: string[], places: Places, log: Log, handlers: Handlers, settings = this.#settings) {
     const confined = (await sandboxOf(settings.sandbox)).bwrap !== null
     if (confined) {
-      // The first word of the role selects the program of the process.
+      // The first word of the role selects the entry point of the process.
       const program = role[0] === 'server' ? 'server' : 'compile'
       if (!this.#compiled.has(program))
         this.#compiled.set(
@@ -361,7 +371,7 @@ export class ProcessHost implements ServerHost {
     const records = this.#records
     const sendsSockets = role[0] === 'object'
     const hosted = await HostedProcess.start({ role, settings, records, confinement, sendsSockets, handlers, log })
-    // `close` has not seen a process that was still starting.
+    // If the host was closed while this process was starting, `close` has missed it, so kill it here.
     if (this.#closed) {
       await hosted.kill('the host was closed')
       throw new Error('the host was closed')
@@ -384,7 +394,10 @@ export class ProcessHost implements ServerHost {
   }
 }
 
-/** A directory apart from the compiled code of other programs, which hosted code must not read. */
+/**
+ * Returns the directory of the compile cache. It is separate from the caches of other programs, which hosted code must not be
+ * able to read.
+ */
 function compiledIn(directory: string): string {
   const shared = process.env['NODE_COMPILE_CACHE']
   return shared === undefined ? join(directory, 'compiled') : resolve(shared, 'hosted')
@@ -398,9 +411,13 @@ function modulesOf(links: LinkPlan[]): string[] {
   return links.flatMap((link) => (link.module === null ? [] : [dirname(link.module)]))
 }
 
-/** Where the fields of a call have the time that is left. */
+/** The index of the timeout in the fields of a `call` message. */
 const TIMEOUT_FIELD = 4
 
+/**
+ * The daemon's proxy for an object that runs in a hosted process. It accepts new calls only between `serve` and `stop`, and
+ * queues them in two lanes when the process is busy.
+ */
 class ChildObject implements ObjectProcess {
   readonly ended: Promise<string>
   readonly #hosted: HostedProcess
@@ -410,7 +427,7 @@ class ChildObject implements ObjectProcess {
   readonly #probe: (module: string) => Promise<void>
   readonly #locking: CallLane
   readonly #concurrent: CallLane
-  /** Ascending by version. */
+  /** The links in ascending order of version. */
   #links: LinkPlan[]
   #acceptsConnections = false
   failureStatuses: readonly FailureStatus[] | undefined
@@ -476,7 +493,8 @@ class ChildObject implements ObjectProcess {
     const { version, method, args, callId, held, timeoutMs, simulates = null, continues = false } = call
     const fields = [version, method, callId, held, timeoutMs, simulates, continues, args]
     const { conversation } = this.#hosted
-    // A raw request is several calls, of which a later one must not be refused for the load: its program has a queue of its own.
+    // Raw HTTP requests bypass the lanes. A request consists of several calls, and the later calls must not be refused because
+    // of load. The program has its own queue.
     if (method === HTTP_METHOD && (this.#serving || (continues && this.#stopping)))
       return conversation.call('call', call, fields)
     if (this.#serving) return this.#callByTurns(call, fields)
@@ -491,7 +509,10 @@ class ChildObject implements ObjectProcess {
     for (const lane of [this.#locking, this.#concurrent]) lane.refuseAll(this.#stopped())
   }
 
-  /** What holds an object is in the lane of the calls that do not wait for one. */
+  /**
+   * Sends a call through the appropriate lane. A call whose caller holds an object's lock uses the concurrent lane, so that it
+   * does not queue behind calls that are waiting for a lock.
+   */
   #callByTurns(call: HostCall, fields: unknown[]): Promise<Encoded> {
     const lane = call.held || this.#isConcurrent(call) ? this.#concurrent : this.#locking
     try {
@@ -554,7 +575,7 @@ class ChildObject implements ObjectProcess {
       await this.#hosted.halt('the daemon stopped it')
       return stopped as { cut: number }
     } catch (error) {
-      // The process is killed, and its running calls count as cut.
+      // Kill the process, and count its running calls as aborted.
       this.#outward.log('stop failed', { reason: (error as Error).message })
       const cut = this.#hosted.conversation.calls
       await this.#hosted.kill('the daemon stopped it')

@@ -1,7 +1,8 @@
 /**
- * Which processes belong to an object (SPEC H5). A program may overwrite its arguments and its environment, leave its process group and
- * its session, and lose its parent; PostgreSQL and nginx do all of that. What every process inherits and cannot remove is a resource limit.
- * The one on file locks has no effect since Linux 2.4.25, so that its value is free to be the mark of a hosted process.
+ * Marks processes so that the host can tell which object they belong to (SPEC H5). A program may overwrite its arguments and
+ * environment, leave its process group and session, and be reparented. PostgreSQL and nginx do all of these. Resource limits,
+ * however, are always inherited. The limit on file locks has had no effect since Linux 2.4.25, so its value can be used as the
+ * mark.
  */
 import { createHash, randomInt } from 'node:crypto'
 import { accessSync, constants, existsSync, statSync } from 'node:fs'
@@ -9,29 +10,41 @@ import { join, resolve } from 'node:path'
 import { readProcessFile, unlessUnreadable } from '../os/processes.ts'
 import type { CommandLine } from './sandbox.ts'
 
-/** Prefix of the names of working directories. */
+/** The name prefix of working directories. */
 export const WORK_PREFIX = 'work-'
 
 export interface ProcessMark {
-  /** All digits of the limit for one hosted process, the first ones for all of a host. Undefined: this host cannot set it. */
+  /**
+   * The full value of the limit for one hosted process, or its leading digits for all processes of a host. Undefined if this
+   * host cannot set the limit.
+   */
   limit: string | undefined
-  /** The working directory, or the beginning of several. It is in the environment of a process that has not overwritten it. */
+  /**
+   * The working directory, or a prefix that matches several of them. It appears in the environment of any process that has not
+   * overwritten its environment.
+   */
   directory: string
 }
 
 const SHELL = '/bin/sh'
-/** Two names of one limit, each known to some shells. What shells add to the environment is removed. */
+/**
+ * A shell script that sets the limit, whose flag is `-w` in some shells and `-x` in others. It also removes the variables that
+ * the shell adds.
+ */
 const SET_LIMIT =
   '{ ulimit -w "$1" || ulimit -x "$1"; } 2>/dev/null; shift; exec env -u PWD -u OLDPWD -u SHLVL -u _ "$@"'
-/** Twelve digits name the host's directory, six the hosted process. Together they are less than 2⁶². */
+/** Twelve digits identify the host's directory, and six digits identify the hosted process. The combined number is less than 2⁶². */
 const [LEAST_HOST, HOSTS, PROCESSES] = [10n ** 11n, 9n * 10n ** 11n, 1_000_000]
 
-/** @param directory the host's own */
+/** Returns the mark that matches all processes of the host whose private directory is `directory`. */
 export function markOfHost(directory: string): ProcessMark {
   return { limit: digitsOf(directory), directory: join(resolve(directory), WORK_PREFIX) }
 }
 
-/** The same directory has the same digits by every path and in every container, and a copy of it has others. */
+/**
+ * Derives the digits from the directory's device and inode. They are the same through any path and in any container, but differ
+ * for a copy.
+ */
 function digitsOf(directory: string): string | undefined {
   const status = statSync(directory, { throwIfNoEntry: false })
   if (process.platform !== 'linux' || status === undefined) return undefined
@@ -41,45 +54,49 @@ function digitsOf(directory: string): string | undefined {
 
 let lastProcess = randomInt(PROCESSES)
 
-/** @param directory that of the host */
+/** Returns a new mark for one hosted process. @param directory the host's private directory */
 export function markOfProcess(directory: string, workDirectory: string): ProcessMark {
   const host = canMark() ? digitsOf(directory) : undefined
   lastProcess = (lastProcess + 1) % PROCESSES
   return { limit: host && `${host}${String(lastProcess).padStart(6, '0')}`, directory: workDirectory }
 }
 
-/** A peer that belongs to an object of another one keeps the mark of that. Some images have no shell. */
+/**
+ * Returns whether marks can be set. Some images have no shell, and a peer that runs inside an object of another peer must keep
+ * that peer's mark.
+ */
 const canMark = (): boolean => existsSync(SHELL) && limitOf(process.pid) === 'unlimited'
 
-/** The command line that starts a process with its mark. @throws the error of the system if there is no such program */
+/** Wraps a command line so that the process starts with its mark. @throws the system error if the program does not exist */
 export function withMark({ limit }: ProcessMark, line: CommandLine): CommandLine {
   if (limit === undefined) return line
-  // The shell would report it as an exit code.
+  // Check this here, because the shell would report a missing program only as an exit code.
   accessSync(line.command, constants.X_OK)
   return { command: SHELL, args: ['-c', SET_LIMIT, 'sh', limit, line.command, ...line.args] }
 }
 
-/** Exit codes of the shell if the system could not start the program. */
+/** The exit codes with which the shell reports that it could not start the program. */
 export const START_FAILED: ReadonlySet<unknown> = new Set([126, 127])
 
-/** Undefined if the process is gone, or on a system without this limit. */
+/** Returns the file lock limit of a process, or undefined if the process is gone or the system has no such limit. */
 function limitOf(pid: number): string | undefined {
   return /^Max file locks +(\w+)/m.exec(readProcessFile(pid, 'limits'))?.[1]
 }
 
-/** Whether the daemon that started a hosted process has given it a mark, as older releases do not. Linux only. */
+/** Returns whether a hosted process has a mark. Earlier releases did not set marks. Linux only. */
 export const isMarked = (pid: number): boolean => limitOf(pid) !== 'unlimited'
 
-/** Linux only. */
+/** Returns whether a process carries the given mark. Linux only. */
 export function hasMark(pid: number, { limit, directory }: ProcessMark): boolean {
   if (limit !== undefined && limitOf(pid)?.startsWith(limit) === true) return true
-  // Without the limit: the peer is an object's, or ran a release that did not set it. Environments of other users cannot be read.
+  // Fall back to the environment, for nested peers and for releases that did not set the limit. The environment of another
+  // user's process cannot be read.
   const environment = readProcessFile(pid, 'environ', 'utf8')
   const start = environment.indexOf(`=${directory}`)
   if (start < 0) return false
   const [rest] = /^[^/\0]*/.exec(environment.slice(start + 1 + directory.length))!
   const path = directory + rest
-  // A container may have a peer at the same path.
+  // Another peer in a container may use the same path, so check that it is really the same directory.
   return identityOf(path) === identityOf(`/proc/${pid}/root${path}`)
 }
 

@@ -1,7 +1,7 @@
 /**
- * Memory and processor time of hosted processes with their descendants (SPEC H6, H12). A process that is ahead of its allowance of
- * processor time is stopped by a signal until the allowance has caught up. Control groups would be finer, but a daemon without
- * root rights cannot create them.
+ * Measures and limits the memory and CPU time of hosted processes and their descendants (SPEC H6, H12). A process that has used
+ * up its CPU allowance is paused with SIGSTOP until the allowance has recovered. cgroups would be more precise, but an
+ * unprivileged daemon cannot create them.
  */
 import { readFile } from 'node:fs/promises'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -10,30 +10,30 @@ import { isAtLimit } from '../os/system-errors.ts'
 import { processesOf } from './orphans.ts'
 import type { ProcessMark } from './process-mark.ts'
 
-/** The unit of processor times in /proc, the same on every architecture that node runs on. */
+/** The unit of CPU times in /proc. It is the same on every architecture that Node.js supports. */
 const TICK_MS = 10
 const KIB = 1024
 
-/** Resident memory of a process and, on Linux, of its descendants, bytes; 0 when it has ended. */
+/** Returns the resident memory of a process in bytes, including its descendants on Linux. Returns 0 if the process has exited. */
 export async function residentBytesOf(pid: number): Promise<number> {
   return await new MemoryUsage(new ProcessFamily(pid)).poll()
 }
 
-/** A process, its descendants, and what has its mark wherever that went. Linux only. */
+/** A process together with its descendants and any detached processes that carry its mark. Linux only. */
 export class ProcessFamily {
   readonly pid: number
   readonly #mark: ProcessMark | undefined
   readonly #orphans = new Set<number>()
   #seen: TaskCounts | undefined
 
-  /** @param since a moment before its start */
+  /** @param since the system's task counters from just before the process started */
   constructor(pid: number, mark?: ProcessMark, since?: TaskCounts) {
     this.pid = pid
     this.#mark = mark
     this.#seen = since
   }
 
-  /** Finds those that have lost their parent. Only processes that were started since the last time are looked at. */
+  /** Finds members that have been reparented. Only processes started since the previous call are examined. */
   async update(): Promise<void> {
     if (this.#mark === undefined) return
     const now = taskCounts()
@@ -47,12 +47,12 @@ export class ProcessFamily {
   }
 }
 
-/** Where the resident sum stays above the limit, what is shared is measured again this often. */
+/** How often shared memory is measured again while the total resident size stays above the limit. */
 const SHARED_POLL_MS = 5_000
 
 /**
- * Memory of a family for repeated polls. Finding its members reads a file for each thread, so it is skipped while the processes have
- * not run since the last two polls: then they have neither grown nor started others.
+ * Polls the memory usage of a process family. Listing the members requires reading one file per thread, so a poll is skipped if
+ * the processes have used no CPU time during the last two polls. In that case they cannot have grown or forked.
  */
 export class MemoryUsage {
   readonly #processes: ProcessFamily
@@ -63,13 +63,16 @@ export class MemoryUsage {
   #bytes = 0
   #exact = { resident: 0, bytes: 0, at: Number.NEGATIVE_INFINITY }
 
-  /** @param maxBytes above it pages that several processes share are counted once. @default they are counted for each */
+  /**
+   * @param maxBytes above this total, pages shared by several processes are counted only once. By default they are counted for
+   * each process.
+   */
   constructor(processes: ProcessFamily, maxBytes = Number.POSITIVE_INFINITY) {
     this.#processes = processes
     this.#maxBytes = maxBytes
   }
 
-  /** The processes did not run between the last two polls. */
+  /** Whether the processes used no CPU time between the last two polls. */
   get isIdle(): boolean {
     return this.#wasIdle
   }
@@ -89,7 +92,10 @@ export class MemoryUsage {
     return this.#bytes
   }
 
-  /** The system walks through all pages for this, so it is repeated only when the limit may have been reached since. */
+  /**
+   * Returns the usage with shared pages counted once. The kernel has to walk all pages for this, so the result is cached for a
+   * while unless the limit may have been reached.
+   */
   async #withoutShared(resident: number): Promise<number> {
     const { bytes, resident: before, at } = this.#exact
     const now = performance.now()
@@ -101,32 +107,33 @@ export class MemoryUsage {
   }
 }
 
-/** Resident memory, with the part of each shared page that falls to this process. By the thread pool, since it takes milliseconds. */
+/** Returns the proportional set size (PSS) of a process. The read is asynchronous, because it takes milliseconds. */
 async function proportionalOf(pid: number): Promise<number> {
   try {
     const text = await readFile(`/proc/${pid}/smaps_rollup`, 'latin1')
     return Number(/^Pss:\s+(\d+) kB$/m.exec(text)?.[1] ?? 0) * KIB
   } catch (error) {
-    // Only root may look into the memory of another user's process. One that has ended has none.
+    // Fall back to the resident size. The process may have exited, or it may belong to another user, whose memory map only root
+    // can read.
     if (isAtLimit(error)) throw error
     return residentOf(pid)
   }
 }
 
 /**
- * Processor time that processes and their ended children have used, ms. The time of an ended process whose parent has not waited
- * for it is missing, so the sum may fall. Linux only.
+ * Returns the CPU time that the processes and their exited children have used, in milliseconds. The total can decrease, because
+ * an exited process is not counted unless its parent has waited for it. Linux only.
  */
 export const processorMsOf = (family: readonly number[]): number =>
   family.reduce((sum, pid) => sum + (statusOf(pid)?.ticks ?? 0), 0) * TICK_MS
 
 const WATCH_MS = 50
-/** Largest allowance that an idle process saves, ms of processor time: starts and single long calls run at full speed. */
+/** The most CPU time that an idle process can save up, in milliseconds. It lets startup and occasional long calls run at full speed. */
 const SAVED_MS = 1000
-/** Longest stop, ms: less than the timeout of a health probe. */
+/** The longest pause, in milliseconds. It is shorter than the timeout of a health probe. */
 const MAX_STOP_MS = 2000
 
-/** Grants `maxProcessors` ms of processor time for each ms that passes. */
+/** A token bucket that grants `maxProcessors` milliseconds of CPU time per elapsed millisecond. */
 export class CpuAllowance {
   readonly #maxProcessors: number
   #savedMs = SAVED_MS
@@ -134,7 +141,7 @@ export class CpuAllowance {
     this.#maxProcessors = maxProcessors
   }
 
-  /** @returns how long the process must stop, ms, after it has used `usedMs` of processor time within `passedMs` */
+  /** Records that the process used `usedMs` of CPU time within `passedMs`, and returns for how many milliseconds it must be paused. */
   spend(usedMs: number, passedMs: number): number {
     this.#savedMs = Math.min(SAVED_MS, this.#savedMs + passedMs * this.#maxProcessors - usedMs)
     return Math.min(MAX_STOP_MS, Math.max(0, -this.#savedMs / this.#maxProcessors))
@@ -142,8 +149,8 @@ export class CpuAllowance {
 }
 
 /**
- * Holds a family to `maxProcessors` until `isOver`.
- * @param resume runs what it is given when the processes may go on: a backup may hold them, too
+ * Limits a process family to `maxProcessors` CPU cores until `isOver` returns true.
+ * @param resume calls its argument once the processes may continue, since a backup may have paused them too
  */
 export async function throttle(
   processes: ProcessFamily,
@@ -160,7 +167,7 @@ export async function throttle(
     usedMs = nowUsedMs
     atMs = nowMs
     if (stopMs > 0 && !isOver()) {
-      // The process group, and members that have left it.
+      // Signal the process group as well as any members that have left it.
       const all = [-processes.pid, ...family]
       for (const one of all) signal(one, 'SIGSTOP')
       await delay(stopMs, undefined, { ref: false })

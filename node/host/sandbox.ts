@@ -1,7 +1,7 @@
 /**
- * The command line of a hosted process, directly or inside bubblewrap (SPEC H9). In bubblewrap it has no network, can read this
- * program, the verified code and the system's libraries, and can write its state and its working directory. Further rights need a
- * declaration in the upgrade's entry and the permission of the operator (SPEC H11).
+ * Builds the command line of a hosted process, with or without bubblewrap (SPEC H9). Inside bubblewrap, the process has no
+ * network. It can read upstart-peer, the verified code and the system libraries, and it can write to its state and its working
+ * directory. Any further access must be declared in the upgrade and allowed by the operator (SPEC H11).
  */
 
 import { execFile } from 'node:child_process'
@@ -15,7 +15,7 @@ import { findProgram } from '../os/processes.ts'
 import { isAtLimit, obstacle } from '../os/system-errors.ts'
 import { nameServerFlags, OUTER_FLAGS } from './outside-network.ts'
 
-/** Paths and network that a confined process can use. */
+/** The paths and the network access that a sandboxed process has. */
 export interface Reach {
   readable: string[]
   writable: string[]
@@ -29,43 +29,50 @@ export interface CommandLine {
   args: string[]
 }
 
-/** The confinement on this host: the path of bubblewrap, or why there is none, with the fix. */
+/** The sandbox available on this host: either the path of bubblewrap, or the reason why it cannot be used and how to fix that. */
 export type Sandbox = { bwrap: string } | { bwrap: null; isInstalled: boolean; reason: string; fix: string }
 
-/** Without this flag a signal opens a debugger, and with it all data of the process, to every user of the host's loopback. */
+/** Without this flag, SIGUSR1 opens a debugger port on loopback, which exposes all data in the process to every local user. */
 const NO_DEBUGGER = '--disable-sigusr1'
 const NODE_FLAGS = process.allowedNodeEnvironmentFlags.has(NO_DEBUGGER) ? [NO_DEBUGGER] : []
 
 const isBuilt = import.meta.url.endsWith('.js')
 /**
- * Bubblewrap leaves a peer that runs as root all capabilities of the sandbox's namespace, and others none. Code of root can still listen
- * on ports below 1024 of a network that only the sandbox has, as services do.
+ * If the peer runs as root, bubblewrap keeps all capabilities inside the sandbox, so they are dropped explicitly. Code may
+ * still bind ports below 1024 in the sandbox's private network, as many services do.
  */
 const NO_CAPABILITIES = ['--cap-drop', 'ALL']
 const OWN_PORTS = ['--cap-add', 'CAP_NET_BIND_SERVICE']
 
 const main = fileURLToPath(new URL(isBuilt ? '../../../node/bin/hosted.js' : '../bin/hosted.js', import.meta.url))
-/** Files for resolving names. */
+/** The files needed for DNS resolution. */
 const NAMES = ['/etc/resolv.conf', '/etc/hosts', '/etc/nsswitch.conf', '/etc/gai.conf']
 const SYSTEM = ['/usr', '/lib', '/lib64', '/bin', '/sbin']
-/** Entries of /etc that programs and libraries need: links of Debian's commands, names of users, certificates, settings of Java. */
+/**
+ * The entries of /etc that programs and libraries need: Debian's alternatives, user and group names, the time zone, and
+ * settings for the linker, cryptography and Java.
+ */
 const SETTINGS = /^(alternatives|passwd|group|localtime|ld\.so\.cache|crypto-policies|java-.*)$/
 const CERTIFICATES = ['/etc/pki/tls/certs', '/etc/pki/ca-trust/extracted']
-/** Has the keys of the host's own servers. */
+/** This directory holds the private keys of the host's own servers, so it is never mounted. */
 const PRIVATE = '/etc/ssl/private'
 
-/** Longer than any start on a host that works. */
+/** The timeout for the trial run. It is longer than startup takes on any working host. */
 const TRIAL_MS = 30_000
-/** Contains 1 on hosts where only programs with an AppArmor profile may create user namespaces: Ubuntu since 23.10. */
+/**
+ * This file contains 1 on hosts where only programs with an AppArmor profile may create user namespaces, such as Ubuntu 23.10
+ * and later.
+ */
 const APPARMOR = '/proc/sys/kernel/apparmor_restrict_unprivileged_userns'
 
-/** Results by the path of bubblewrap, which each process tries once. */
+/** Caches the result of the trial run for each bubblewrap path. */
 const trials = new Map<string, Promise<Sandbox>>()
-/** The paths of those that refuse `--cap-add`. A setuid bubblewrap refuses it to every user but root. */
+/** The bubblewrap binaries that reject `--cap-add`. A setuid bubblewrap rejects it for every user except root. */
 const withoutCapabilities = new Set<string>()
 
 /**
- * The confinement that a setting leads to on this host. Bubblewrap may be installed but forbidden, so this starts node in it once.
+ * Resolves the `--sandbox` setting for this host. Bubblewrap may be installed but not permitted to run, so this starts Node.js
+ * in it once as a test.
  * @throws Refusal `Usage` if the setting is `bwrap` and bubblewrap does not work
  */
 export async function sandboxOf(setting: 'none' | 'bwrap' | 'auto'): Promise<Sandbox> {
@@ -95,7 +102,10 @@ export function trySandbox(): Promise<Sandbox> {
   return trial
 }
 
-/** A sandbox in which code cannot listen on low ports is much better than none. */
+/**
+ * Tries bubblewrap with the capability to bind low ports, and then without it. A sandbox without low ports is much better than
+ * no sandbox.
+ */
 async function tryWithAndWithoutPorts(file: string): Promise<Sandbox> {
   const full = await tried(file, true)
   if (full.bwrap !== null) return full
@@ -104,7 +114,10 @@ async function tryWithAndWithoutPorts(file: string): Promise<Sandbox> {
   return reduced
 }
 
-/** @throws Error at a limit on processes or files, which must not lead to unconfined code */
+/**
+ * Runs Node.js in bubblewrap once.
+ * @throws Error at a process or file limit, because a temporary failure must not cause code to run unsandboxed
+ */
 function tried(file: string, addsCapabilities: boolean): Promise<Sandbox> {
   const flags = flagsOf({ readable: [], writable: [], network: false }, addsCapabilities)
   return new Promise((resolve, reject) => {
@@ -124,7 +137,7 @@ function tried(file: string, addsCapabilities: boolean): Promise<Sandbox> {
   })
 }
 
-/** What options of a systemd unit do to bubblewrap: they cover parts of /proc, or forbid system calls. */
+/** Matches the errors that bubblewrap prints when a systemd unit hides parts of /proc or blocks system calls. */
 const OF_UNIT = /mount proc|not implemented/i
 
 function fixOf(why: string): string {
@@ -136,10 +149,7 @@ function fixOf(why: string): string {
     : 'allow this user to create user namespaces; in a container, which confines the whole peer, give --sandbox none'
 }
 
-/**
- * @param bwrap path of bubblewrap; null: no confinement
- * @param nodeFlags further ones. @default none
- */
+/** @param bwrap the path of bubblewrap, or null to run without a sandbox @param nodeFlags additional flags for Node.js */
 export function commandLine(
   bwrap: string | null,
   confinement: Confinement,
@@ -188,7 +198,7 @@ function settings(): string[] {
 
 const bubblewrap = (): string | null => (process.platform === 'linux' ? findProgram('bwrap') : null)
 
-/** Directories of this program and of the packages that it imports. */
+/** Returns the directories of upstart-peer and of the packages that it imports. */
 function programDirectories(): string[] {
   const directories: string[] = []
   for (let directory = dirname(main); directory !== dirname(directory); directory = dirname(directory)) {

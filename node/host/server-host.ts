@@ -1,18 +1,18 @@
-/** What a host offers for servers, in addition to `Host`. Only the host with processes does (SPEC X2). */
+/** The extension of `Host` that runs servers (SPEC X2). Only the process host implements it. */
 import type { Needs } from '../../src/upgrade/permissions.ts'
 import type { Value } from '../../src/versions/author-api.ts'
 import type { Host } from '../host-protocol/host.ts'
 import type { Handlers } from '../host-protocol/ipc.ts'
 import type { HostedProcess } from './hosted-process.ts'
 
-/** A hosted process that runs a server or its hooks (`node/server`). */
+/** Describes a hosted process that runs a server or its hooks (see `node/server`). */
 export interface ServerLaunch {
   object: string
-  /** Its name in the output of the object. */
+  /** The name under which the process appears in the object's log. */
   title: string
-  /** The argument of its first request, `load`. */
+  /** The argument of `load`, which is the first request to the process. */
   plan: { version: number; module: string; attemptDirectory: string }
-  /** False: it can only read the directory of the attempt. */
+  /** Whether the process may write to the attempt's directory. Otherwise it can only read it. */
   isWriting: boolean
   needs: Needs | undefined
   log(message: string, fields: Record<string, Value>): void
@@ -20,6 +20,6 @@ export interface ServerLaunch {
 }
 
 export interface ServerHost extends Host {
-  /** Starts the process, and returns it with its response to `load`. Absent in hosts without processes. */
+  /** Starts the process and returns it together with its response to `load`. Hosts that do not use processes omit this method. */
   startServer?(launch: ServerLaunch): Promise<[HostedProcess, unknown]>
 }
