@@ -1,9 +1,9 @@
-/** Bounds on waiting: for an answer of a process, and for the end of a call (SPEC H10). */
+/** Timeouts for requests to hosted processes and for calls (SPEC H10). */
 import { CallError, notExecuted } from '../../src/errors.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
 import type { HostCall } from './host.ts'
 
-/** Rejects with the error that `error` makes after `timeoutMs`. The work itself is not stopped. */
+/** Rejects with `error()` if `promise` has not settled within `timeoutMs`. The underlying work is not cancelled. */
 export function within<T>(promise: Promise<T>, timeoutMs: number, error: () => Error): Promise<T> {
   return new Promise((resolve, reject) => {
     const timer = setTimeout(() => reject(error()), timeoutMs)
@@ -11,7 +11,7 @@ export function within<T>(promise: Promise<T>, timeoutMs: number, error: () => E
   })
 }
 
-/** Returns how much is left of some milliseconds that begin now. */
+/** Starts a countdown of `ms` milliseconds, and returns a function that reports the remaining time. */
 export function countdown(ms: number): () => number {
   const end = performance.now() + ms
   return () => end - performance.now()
@@ -21,13 +21,13 @@ const ONCE = { once: true }
 
 export type Awaited = Pick<HostCall, 'timeoutMs' | 'signal'>
 
-/** Throws if the caller does not wait for an answer any more. */
+/** Throws if the call has already timed out or been cancelled. */
 export function checkAwaited({ timeoutMs, signal }: Awaited): void {
   if (timeoutMs <= 0) throw notExecuted('DeadlineExceeded', 'no time was left for the call; it was not executed')
   if (signal?.aborted) throw notExecuted('Cancelled', 'cancelled before it was executed')
 }
 
-/** Calls `end` at the deadline or cancellation of a call, unless the returned function is called before. */
+/** Calls `end` when the call times out or is cancelled. Returns a function that stops watching. */
 export function onDeadline({ timeoutMs, signal }: Awaited, end: (error: CallError) => void): () => void {
   const stop = (): void => {
     if (timer !== undefined) clearTimeout(timer)

@@ -1,6 +1,6 @@
 /**
- * The interface between the daemon and the host, which runs the code of objects in processes (`process-host.ts`; SPEC H). Tests also
- * run it inside their own process; one contract suite tests both forms.
+ * The interface between the daemon and the host, which runs the code of objects in separate processes (`process-host.ts`, SPEC
+ * H). Tests also use an in-process host. The same contract test suite covers both implementations.
  */
 
 import type { Socket } from 'node:net'
@@ -14,10 +14,13 @@ import type { Count } from '../../src/versions/class-metrics.ts'
 import type { Call, CallSignal, Target } from '../encoding/call.ts'
 import type { Encoded } from '../encoding/encoded-value.ts'
 
-/** Argument of hosted processes that log the values with which failed calls were made. */
+/** The flag that makes a hosted process log the argument values of failed calls. */
 export const LOG_ARGUMENTS = '--log-arguments'
 
-/** The host could not start a process, which is no fault of the hosted code (SPEC L20). Only the name survives the way to the daemon. */
+/**
+ * The host could not start a process, so the hosted code is not at fault (SPEC L20). The daemon recognizes this error by name,
+ * because its class is lost in IPC.
+ */
 export class NotStarted extends Error {
   override readonly name = 'NotStarted'
 }
@@ -26,26 +29,26 @@ export interface LinkPlan {
   version: number
   className: string
   role: 'past' | 'current' | 'future'
-  /** Absolute path of the ES module in the verified, unpacked bundle; null for `past: 'subtype'`. */
+  /** The absolute path of the ES module in the verified, unpacked bundle, or null for `past: 'subtype'`. */
   module: string | null
   interface: Interface
   intercepts: string[]
 }
 
 export interface ObjectPlan {
-  /** Name of the object (its lineage) on this node. */
+  /** The name of the object on this node. It stays the same across versions. */
   object: string
   peer: string
   group: string | null
-  /** Directory of the attempt whose state this process opens. */
+  /** The directory of the attempt whose state this process opens. */
   attemptDirectory: string
-  /** Ascending by version, exactly one is current. */
+  /** The links in ascending order of version. Exactly one of them is current. */
   links: LinkPlan[]
-  /** Another process still serves: there is time to run the code once with an empty state, so that it is compiled. */
+  /** Whether another process is still serving. If so, there is time to warm up the code by running it on empty state. */
   ahead?: boolean
-  /** The version is not committed and has network access, so the first write to its store is noted (SPEC L22). */
+  /** Whether the version has network access before it is committed. If so, the first write to its store is recorded (SPEC L22). */
   isExposed?: boolean
-  /** Rights beyond the state that the entry of the current version declares (SPEC H11). */
+  /** The files and network access that the current version's upgrade declares (SPEC H11). */
   needs?: Needs | undefined
 }
 
@@ -53,53 +56,56 @@ export interface TransformPlan {
   object: string
   peer: string
   group: string | null
-  /** Null: there is no TF, and the new object opens the state of the old one unchanged. */
+  /** The module of the transform function, or null if the new object uses the old state unchanged. */
   module: string | null
   from: number
   to: number
-  /** Replaced versions between `from` and `to`, which this node skips, ascending (SPEC R5). */
+  /** The versions between `from` and `to` that were replaced and that this node skips, in ascending order (SPEC R5). */
   skipped: number[]
-  /** Versions of SOs whose state, if they have any, is copied unchanged. */
+  /** The versions of the simulation objects whose state, if any, is copied unchanged. */
   carried: number[]
-  /** Closed state of the old attempt. The host copies it and never writes to it. */
+  /** The state directory of the old attempt. The host copies it and never writes to it. */
   oldDirectory: string
-  /** Future SOs that were served. The transform is refused if the state marks one of them as quarantined (SPEC V10). */
+  /** The versions of the future simulation objects that were served. The transform is refused if any of them is quarantined (SPEC V10). */
   futures: number[]
-  /** Fresh directory that becomes the new attempt. */
+  /** An empty directory that will hold the state of the new attempt. */
   newDirectory: string
-  /** Rights beyond the state that the entry of the new version declares (SPEC H11). */
+  /** The files and network access that the new version's upgrade declares (SPEC H11). */
   needs?: Needs | undefined
-  /** The state is that of a server, so the limit on memory is that of servers. */
+  /** Whether the state belongs to a server, in which case the memory limit for servers applies. */
   isForServer?: boolean
 }
 
 /** The fields of a call that an object's process needs. */
 export type HostCall = Pick<Call, 'version' | 'method' | 'args' | 'callId' | 'held' | 'simulates' | 'timeoutMs'> & {
   signal?: CallSignal | undefined
-  /** The peer or client that calls: those of one object share it fairly. */
+  /** The calling peer or client. An object's capacity is shared fairly among its callers. */
   from?: string
-  /** It belongs to a raw request that the object has begun, and is accepted while the object stops, too (SPEC D29). */
+  /**
+   * Whether the call continues a raw HTTP request that is already in progress. Such a call is accepted even while the object is
+   * stopping (SPEC D29).
+   */
   continues?: boolean
 }
 
-/** SOs for an object of another node (SPEC G). */
+/** Describes a guest: simulation objects that run on this node for an object on another node (SPEC G). */
 export interface GuestPlan {
   object: string
   peer: string
-  /** The link nearest to the delegate first, the called version last. */
+  /** The links, starting with the link closest to the delegate and ending with the version being called. */
   links: (LinkPlan & { role: 'past' | 'future' })[]
   delegate: { version: number; className: string; interface: Interface }
 }
 
-/** A call at a guest; `run` names it in its delegate call. */
+/** A call to a guest. The guest includes `run` in its delegate call to identify the original call. */
 export type GuestVisit = Omit<HostCall, 'version' | 'simulates'> & { run: number }
 
-/** A delegate call as it leaves the guest's process. */
+/** A delegate call in the form in which the guest's process sends it. */
 export type PassedDelegateCall = Omit<DelegateCall, 'args'> & { args: Encoded }
 
-/** What a guest's process asks of the daemon. */
+/** The daemon's services that a guest's process can use. */
 export interface GuestOutward {
-  /** The delegate call of a run. */
+  /** Forwards the guest's call to its delegate. */
   delegate(call: PassedDelegateCall): Promise<Encoded>
   log(message: string, fields: Record<string, Value>): void
 }
@@ -108,128 +114,153 @@ export interface GuestProcess {
   /** Rejects with CallError. */
   call(visit: GuestVisit): Promise<Encoded>
   kill(): Promise<void>
-  /** Resolves with the reason when the process has ended, whatever ended it. */
+  /** Resolves with the reason when the process has exited, whatever the cause. */
   readonly ended: Promise<string>
 }
 
-/** Calls that hosted code makes; the daemon answers them. */
+/** The daemon's services that hosted code can use. */
 export interface Outward {
-  /** Its signal is aborted when the process that calls has ended. */
+  /** Calls another object. The call's signal is aborted when the calling process exits. */
   call(call: Call & { to: Target }): Promise<Encoded>
   members(): { peer: string; self: boolean; reachable: boolean }[]
-  /** Calls back when `members()` may have changed. Returns a function that ends it. Absent where they never change. */
+  /**
+   * Calls `changed` whenever `members()` may have changed, and returns a function that unsubscribes. Omitted if the members
+   * never change.
+   */
   watchMembers?(changed: () => void): () => void
   log(message: string, fields: Record<string, Value>): void
-  /** The SO of `version` is no longer served (SPEC V10). If it has state, this is durable. */
+  /** Reports that the simulation object of `version` is no longer served (SPEC V10). If it has state, this persists across restarts. */
   faulty?(version: number, reason: string): void
-  /** What the code of a version has counted since it last said so (SPEC W20). */
+  /** Reports the metrics that a version has counted since its last report (SPEC W20). */
   counted?(className: string, version: number, counts: Count[]): void
 }
 
-/** `stale`: versions of future SOs that missed calls and still have state (SPEC V10). */
+/**
+ * The result of starting an object. `stale` lists the versions of future simulation objects that missed calls and still have
+ * state (SPEC V10).
+ */
 export interface Started {
   stale: number[]
 }
 
 /** One object's process. Calls are accepted only between `serve` and `stop`. */
 export interface ObjectProcess {
-  /** Opens state and starts every link: no calls yet, outward calls are observers only. */
+  /** Opens the state and starts all links. The object accepts no calls yet, and may only call observers on other objects. */
   start(): Promise<Started>
-  /** Throws if any link's health() does. */
+  /** Throws if the `health` method of any link throws. */
   health(): Promise<void>
   /** The object is committed: from now on it accepts calls, and may call mutators of other objects. */
   serve(): void
-  /** Rejects with CallError. Versions that the chain lacks reject with Unavailable (above) or Retired (below). */
+  /** Rejects with CallError. The error is Unavailable if the version is newer than any in the chain, and Retired if it is older. */
   call(call: HostCall): Promise<Encoded>
-  /** Imports and starts a future SO on the running object (its `initial` runs inside the section). */
+  /** Imports a future simulation object and adds it to the running object. Its `initial` method runs under the object's lock. */
   simulate(link: LinkPlan): Promise<void>
-  /** Imports SOs of another object that this one calls, so that they run in its process (SPEC G11). Absent where there is none. */
+  /**
+   * Imports simulation objects for another object that this object calls, so that they run in this process (SPEC G11). Hosts
+   * without processes omit this method.
+   */
   place?(plan: GuestPlan): Promise<void>
-  /** Removes SOs and their state from the running object, the outermost ones of either side. */
+  /** Removes simulation objects and their state from the running object. Only the versions at either end of the chain can be removed. */
   remove(versions: number[]): Promise<void>
-  /** Whether the object takes HTTP requests on connections. Known after `start`. */
+  /** Whether the object accepts HTTP connections. This is known after `start`. */
   readonly acceptsConnections: boolean
-  /** The HTTP statuses that are failures, if the author has named any. Known after `start`. */
+  /** The HTTP statuses that count as failures, if the author has specified any. This is known after `start`. */
   readonly failureStatuses?: readonly FailureStatus[] | undefined
   /**
-   * Opens a connection for a client of `--proxy` at this version (SPEC Y8): to the program, or to the process of the object, whose
-   * simulation objects translate.
+   * Opens a connection for a `--proxy` client of this version (SPEC Y8). It leads either to the program or to the object's
+   * process, where simulation objects translate the requests.
    */
   connect(version: number): Promise<Socket>
   /**
-   * The file of the store becomes complete and stays as it is, with all changes beside it, and what changes from now on is listed, for
-   * a copy that follows (SPEC H15). False ends both, which is not awaited. Absent in hosts without processes.
+   * Checkpoints the store, freezes its main file so that it can be copied, and starts tracking changes (SPEC H15). New writes
+   * stay in the WAL. Passing false stops both the freeze and the tracking, without waiting. Hosts without processes omit this
+   * method.
    */
   listChanges?(isFollowed: boolean): Promise<void>
-  /** The file is copied, and may change again. The list goes on. */
+  /** Unfreezes the store's main file once it has been copied. Changes are still tracked. */
   releaseFile?(): void
-  /** What has changed since, or a part of it, each change once. Rejects if too much has. */
+  /** Returns the next batch of tracked changes. Each change is returned once. Rejects if too many changes have accumulated. */
   changes?(): Promise<Encoded>
   /**
-   * Ends running calls within the bound, cuts the rest (OutcomeUnknown), checkpoints and closes state, ends.
-   *
-   * @param stopped runs before the process ends. `changes` has the last ones then
+   * Stops the object. Running calls get `boundMs` to finish, and the rest fail with OutcomeUnknown. The state is then
+   * checkpointed and closed, and the process exits.
+   * @param stopped runs just before the process exits, when `changes` can return the final changes
    */
   stop(boundMs: number, stopped?: () => Promise<void>): Promise<{ cut: number }>
-  /** Kills the process; resolves when it has ended. `reason` is reported to callers and operators. */
+  /** Kills the process and resolves when it has exited. `reason` is reported to callers and operators. */
   kill(reason?: string): Promise<void>
-  /** Resolves with the reason when the process has ended, whatever ended it. */
+  /** Resolves with the reason when the process has exited, whatever the cause. */
   readonly ended: Promise<string>
-  /** Once it has ended: whether another program killed it (SPEC L20). Undefined in hosts without processes. */
+  /** After the process has exited, whether another program killed it (SPEC L20). Undefined in hosts without processes. */
   readonly interrupted?: boolean
-  /** Once it has ended: whether its disk was full. */
+  /** After the process has exited, whether a full disk was the cause. */
   readonly lackedSpace?: boolean
-  /** The ids of this process and of all that it has started. Absent in hosts without processes. */
+  /** Returns the PIDs of this process and all of its descendants. Hosts without processes omit this method. */
   pids?(): Promise<number[]>
-  /** For a server: how long its stop may take, ms. */
+  /** For a server, how long it may take to stop, in milliseconds. */
   readonly stopMs?: number
 }
 
 export interface TransformProcess {
-  /** Copies the old state while its object still serves; again: what has changed since. `run` then copies the rest. */
+  /** Copies the old state while the object is still serving. Later calls copy only what has changed, and `run` copies the rest. */
   copyAhead(progress?: (fraction: number) => void): Promise<void>
-  /** Absent in hosts without processes. */
+  /** The incremental copy. Hosts without processes do not provide it. */
   readonly following?: FollowingCopy
   /**
-   * Copies the old state, runs the TF, fsyncs every file and directory of the output.
-   *
-   * @param hasStore whether `following` has all changes of the store. @default false
+   * Copies the old state, runs the transform function, and fsyncs every file and directory of the output.
+   * @param hasStore whether `following` has received all changes to the store.
+   * @default false
    */
   run(progress: (fraction: number) => void, hasStore?: boolean): Promise<void>
   kill(): Promise<void>
 }
 
-/** A copy of an object's state that follows it while it serves (SPEC H15). `progress` is that of its first three steps together. */
+/**
+ * A copy of an object's state that is kept up to date while the object is serving (SPEC H15). The `progress` callbacks report
+ * the combined progress of `copyFiles`, `copyStore` and `convert`.
+ */
 export interface FollowingCopy {
-  /** Copies the files beside the store; again: what has changed since. All that was converted is durable then. */
+  /**
+   * Copies all files except the store. Later calls copy only what has changed. Everything converted so far is durable when this
+   * resolves.
+   */
   copyFiles(progress?: (fraction: number) => void): Promise<void>
-  /** The object must keep the file meanwhile. */
+  /** Copies the store. The object must keep the store's main file frozen until this resolves. */
   copyStore(progress: (fraction: number) => void): Promise<void>
-  /** Converts the copy, if the TF can do that in parts. Rejects with errors of the TF. */
+  /** Converts the copy if the transform function supports incremental conversion. Rejects with any error from that function. */
   convert(progress: (fraction: number) => void): Promise<void>
-  /** Applies changes of the object, converts them where the copy was converted, and tells how many there were, and how many are left. */
+  /**
+   * Applies a batch of the object's changes, and converts them if the copy was converted. Returns how many changes were applied
+   * and how many remain.
+   */
   follow(changes: Encoded): Promise<{ count: number; left: number }>
-  /** `convert` soon rejects, and `run` does everything. */
+  /** Abandons the incremental work. A running `convert` rejects soon afterwards, and `run` starts from scratch. */
   end(): void
 }
 
 export interface Host {
-  /** Starts a process and imports all links' code, so that `start` is quick. Opens no state. */
+  /** Starts a process and imports the code of all links, so that `start` is fast. It does not open the state. */
   warm(plan: ObjectPlan, outward: Outward): Promise<ObjectProcess>
-  /** @param log receives the log lines of the TF */
+  /** @param log receives the log lines of the transform function */
   warmTransform(
     plan: TransformPlan,
     log?: (message: string, fields: Record<string, Value>) => void
   ): Promise<TransformProcess>
-  /** Starts a process with the SOs, constructed and ready for calls. */
+  /** Starts a process in which the guest's simulation objects are constructed and ready for calls. */
   warmGuest(plan: GuestPlan, outward: GuestOutward): Promise<GuestProcess>
-  /** Runs the code of a custom schedule in a separate process with a time limit (SPEC S62). Throws the errors of that code. */
+  /** Runs a custom schedule in a separate process with a timeout (SPEC S62). Rethrows any error from the schedule. */
   ask(module: string, facts: ScheduleFacts): Promise<unknown>
-  /** Imports a module in a separate process. Throws the errors of that module. */
+  /** Imports a module in a separate process. Rethrows any error from the import. */
   probe(module: string): Promise<void>
-  /** What confined code may use beyond its state where its upgrade declares it, from the next process on. Absent: nothing is confined. */
+  /**
+   * Sets the extra access that new sandboxed processes are granted if their upgrade declares the need. Hosts without a sandbox
+   * omit this method.
+   */
   allow?(allowed: readonly string[]): void
-  /** Ends the processes that an earlier daemon left behind; resolves when they have ended. Called before any state is opened. */
+  /**
+   * Kills the processes that an earlier daemon left behind, and resolves when they have exited. It is called before any state
+   * is opened.
+   */
   endSurvivors(): Promise<number>
   close(): Promise<void>
 }

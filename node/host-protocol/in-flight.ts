@@ -1,17 +1,16 @@
 /**
- * What is in flight on one connection, by its number. Numbers follow each other, so each has a place of its own, which is free again
- * when it has ended.
+ * Tracks the in-flight requests of one connection by ID. IDs are sequential, so a ring buffer indexed by ID has few collisions.
  *
- * A Map costs several times as much. V8 gives it a new table whenever it has grown or shrunk by half, as it does with each batch of
- * calls, and the former table refers to the next one. Once a former table lies among the old objects, no later one is collected with
- * the young ones, nor is any call that was in it.
+ * A Map is several times slower here. V8 allocates a new table whenever a Map grows or shrinks by half, which happens with
+ * every batch of calls, and each discarded table points to its successor. Once one discarded table is promoted to the old
+ * generation, minor collections can no longer free the later tables or the calls in them.
  */
 const FIRST_PLACES = 64
 const MOST_PLACES = 4096
 
 export class InFlight<T extends { readonly id: number }> {
   #places: (T | undefined)[] = new Array(FIRST_PLACES).fill(undefined)
-  /** Those whose places others have: they take long, or there are too many. */
+  /** The requests whose slots were taken by newer requests, because they ran for a long time or the buffer was full. */
   readonly #displaced = new Map<number, T>()
   #size = 0
 
@@ -25,7 +24,7 @@ export class InFlight<T extends { readonly id: number }> {
     return this.#displaced.size === 0 ? undefined : this.#displaced.get(id)
   }
 
-  /** Its number must be free. */
+  /** Adds a request. Its ID must not be in use. */
   add(one: T): void {
     if (this.#size === this.#places.length && this.#size < MOST_PLACES) this.#grow()
     this.#size += 1
@@ -40,7 +39,7 @@ export class InFlight<T extends { readonly id: number }> {
     return true
   }
 
-  /** All of them, in the order of their numbers. */
+  /** Returns all requests, sorted by ID. */
   all(): T[] {
     const placed = this.#places.filter((one) => one !== undefined)
     return [...placed, ...this.#displaced.values()].sort((one, other) => one.id - other.id)
@@ -61,21 +60,24 @@ export class InFlight<T extends { readonly id: number }> {
   }
 }
 
-/** The deadlines of calls. They share a timer, since nearly all calls end long before theirs, and a timer for each costs as much as to read it. */
+/**
+ * Tracks the deadlines of calls with one shared timer. Almost all calls finish long before their deadline, and a timer per call
+ * would cost as much as parsing the call.
+ */
 export class Deadlines<T extends { readonly endsAt: number }> {
   readonly #all: () => readonly T[]
   readonly #expire: (one: T) => void
   #timer: NodeJS.Timeout | undefined
-  /** When the timer ends: not after any deadline. */
+  /** The time at which the timer fires. It is never later than the earliest deadline. */
   #nextAt = Number.POSITIVE_INFINITY
 
-  /** @param all what has a deadline now; in the time of `performance.now` */
+  /** @param all returns the items that currently have a deadline, measured by `performance.now` */
   constructor(all: () => readonly T[], expire: (one: T) => void) {
     this.#all = all
     this.#expire = expire
   }
 
-  /** There is a deadline at `endsAt`. */
+  /** Makes sure that the timer fires no later than `endsAt`. */
   watch(endsAt: number): void {
     if (endsAt >= this.#nextAt) return
     clearTimeout(this.#timer)

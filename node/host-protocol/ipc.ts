@@ -1,7 +1,7 @@
 /**
- * Requests, answers and notices over the pipe between the daemon and a hosted process (SPEC H4). Both ends use this class, and
- * many requests are in flight in both directions. Messages are frames of CBOR, and those of one tick are written together. An
- * `Encoded` as the last argument or as the answer is sent without decoding it.
+ * The protocol on the pipe between the daemon and a hosted process (SPEC H4). It carries requests, responses and notifications,
+ * and many requests can be in flight in both directions. Messages are CBOR frames, and all messages of one event loop turn are
+ * written together. An `Encoded` value is passed through without decoding if it is the last argument or the response.
  */
 import type { Duplex } from 'node:stream'
 import { CallError, decodeError, encodeError, Refusal } from '../../src/errors.ts'
@@ -13,54 +13,58 @@ import { checkAwaited, onDeadline } from './deadlines.ts'
 import type { HostCall } from './host.ts'
 import { InFlight } from './in-flight.ts'
 
-/** By kind of message. `id` identifies the request in a later `cancel`. The result of a notice's handler is ignored. */
+/** The handlers by message kind. `id` identifies the request in a later `cancel`. The return value is ignored for notifications. */
 export type Handlers = Record<string, (args: any, id: number) => Promise<unknown> | unknown>
 
 export interface IpcChannelInit {
   handlers: Handlers
   maxFrameBytes: number
-  /** Bytes that may wait to be written, and bytes of calls in flight from the other end; calls beyond are `Unavailable`. */
+  /** Limits both the bytes queued for writing and the bytes of incoming calls in progress. Calls over the limit fail with `Unavailable`. */
   maxQueuedBytes: number
-  /** Messages do not wait longer than this for the others of their turn of the event loop, ms. @default Infinity */
+  /** The longest time that a message waits to be batched with others from the same event loop turn, in milliseconds. @default Infinity */
   longestTurnMs?: number
-  /** Messages are written, all of a turn at once. */
+  /** Called whenever a batch of messages is written. */
   writes?(): void
-  /** The pipe is closed, or the other end broke the protocol (`isBroken`). Called once, before pending requests fail. */
+  /** Called once when the pipe closes or the other side violates the protocol (`isBroken`), before the pending requests fail. */
   closed(reason: string, isBroken: boolean): void
-  /** The error of a request that is pending when the channel closes. */
+  /** Creates the error for a request that is still pending when the channel closes. */
   lost(kind: string, sent: boolean, reason: string): Error
 }
 
 interface PendingRequest {
   readonly id: number
   readonly kind: string
-  /** Written to the pipe. */
+  /** Whether the request has been written to the pipe. */
   sent: boolean
-  /** Called once, when the other end begins to execute it, or will not. */
+  /** Called once, when the other side starts executing the request or it is certain that it never will. */
   begun: (() => void) | undefined
-  /** Ends the watch over the deadline of a call. */
+  /** Stops watching the call's deadline. */
   stop: (() => void) | undefined
   resolve(value: any): void
   reject(error: Error): void
 }
 
 export const MAX_ERROR_LENGTH = 4000
-/** Kinds of requests that application code makes, in any number, so that they are bounded. */
+/** The kinds of requests that application code can make in unlimited numbers. Only these are subject to `maxQueuedBytes`. */
 const CALLS: ReadonlySet<string> = new Set(['call', 'outward', 'visit', 'delegate'])
-/** A smaller batch is copied into one buffer, which costs less than a list of small ones. */
+/** A batch below this size is copied into one buffer, which is cheaper than writing many small buffers. */
 const JOINED_BYTES = 64 * 1024
-/** The memory of a call beside its arguments, as an estimate. */
+/** The estimated memory overhead of a call, in addition to its arguments. */
 const CALL_BYTES = 4096
 
+/**
+ * One end of the pipe. Both the daemon and the hosted process use this class. Messages are written in order, and each request
+ * records whether it was written, so that a failure can tell whether the request may have been executed.
+ */
 export class IpcChannel {
   readonly #stream: Duplex
   readonly #init: IpcChannelInit
   readonly #pending = new InFlight<PendingRequest>()
-  /** Those that their callers cancelled, and that the other end has not begun as far as is known here. */
+  /** Cancelled calls that the other side has not yet reported as started. */
   readonly #unbegun = new Map<number, PendingRequest>()
   #queue: { parts: Parts; bytes: number; pending: PendingRequest | null }[] = []
   #queuedBytes = 0
-  /** Of calls of the other end that are in flight. */
+  /** The total size of the incoming calls that are in progress. */
   #servingBytes = 0
   #isScheduled = false
   #queuedAt = 0
@@ -85,14 +89,17 @@ export class IpcChannel {
     stream.on('drain', () => this.#flush())
   }
 
-  /** Rejects with the error of the other end, or CallError: PayloadTooLarge, Unavailable (too much is queued), ApplicationError (no plain value). */
+  /**
+   * Sends a request. Rejects with the other side's error or with a CallError: PayloadTooLarge, Unavailable if too much is
+   * queued, or ApplicationError if an argument is not a plain value.
+   */
   request(kind: string, ...args: unknown[]): Promise<any> {
     return new Promise((resolve, reject) => void this.#request(kind, args, resolve, reject))
   }
 
   /**
-   * A request that ends at the deadline or cancellation of a call. The other end then receives `cancel`.
-   * @param begun called once: the other end begins to execute the call, or will not
+   * Sends a request that rejects when the call times out or is cancelled. The other side then receives `cancel`.
+   * @param begun called once, when the other side starts executing the call or it is certain that it never will
    */
   call(
     kind: 'call' | 'visit',
@@ -120,7 +127,7 @@ export class IpcChannel {
     })
   }
 
-  /** The other end executes these calls. */
+  /** Records that the other side has started executing these calls. */
   begun(ids: Iterable<number>): void {
     for (const id of ids) this.#begin(id, this.#pending.get(id))
   }
@@ -154,7 +161,7 @@ export class IpcChannel {
     return pending
   }
 
-  /** Calls that the other end has not answered. */
+  /** The number of calls that are still waiting for a response. */
   get calls(): number {
     let calls = 0
     for (const { kind } of this.#pending.all()) if (CALLS.has(kind)) calls += 1
@@ -165,13 +172,13 @@ export class IpcChannel {
     if (this.#closed === null) this.#send([0, kind, ...args], null)
   }
 
-  /** Writes what is queued and closes the pipe. */
+  /** Writes the queued messages and closes the pipe. */
   finish(): void {
     this.#write()
     this.#stream.end()
   }
 
-  /** Closes the pipe at once. Pending requests fail with `abandon`. */
+  /** Closes the pipe immediately. Pending requests stay pending until `abandon` is called. */
   end(reason: string, isBroken = false): void {
     if (this.#closed !== null) return
     this.#closed = reason
@@ -179,7 +186,7 @@ export class IpcChannel {
     this.#init.closed(reason, isBroken)
   }
 
-  /** Fails pending requests. Called when no answer can arrive any more. */
+  /** Rejects all pending requests. Call this when no more responses can arrive. */
   abandon(reason: string): void {
     this.end(reason)
     for (const { id, kind, sent, stop, reject } of this.#pending.all()) {
@@ -246,7 +253,7 @@ export class IpcChannel {
     else this.#writeParts(parts)
   }
 
-  /** In one system call, without a copy. */
+  /** Writes the parts in one system call without copying them. */
   #writeParts(parts: readonly Uint8Array[]): void {
     this.#stream.cork()
     for (const bytes of parts) this.#stream.write(bytes)
@@ -259,7 +266,7 @@ export class IpcChannel {
     if (typeof id !== 'number' || typeof kind !== 'string') throw new Refusal('Malformed', 'a message is [id, kind, …]')
     if (kind === 'answer' || kind === 'fail') {
       const pending = this.#pending.get(id)
-      // It is sent to other peers without decoding.
+      // The result of a call must be encoded, because it is forwarded to other peers without being decoded.
       if (kind === 'answer' && pending !== undefined && CALLS.has(pending.kind) && !(value instanceof Encoded))
         throw new Refusal('Malformed', `the answer to a ${pending.kind} is an encoded value`)
       this.#pending.delete(id)
@@ -298,7 +305,7 @@ export class IpcChannel {
     try {
       this.#send(reply, null)
     } catch (error) {
-      // The result is too large, or no plain value: send that error instead.
+      // The result is too large or is not a plain value, so send that error instead.
       this.#send(failure(id, error), null)
     }
   }
@@ -324,8 +331,9 @@ const errorOf = ([family, name, message, retryAfterMs, serves]: unknown[]): Erro
   decodeError({ family, name, message, retryAfterMs, serves }, MAX_ERROR_LENGTH)
 
 /**
- * Encodes arguments or a result of hosted code. Throws CallError `ApplicationError` for what is no plain value.
- * @param method whose result it is
+ * Encodes arguments or a result from hosted code.
+ * @param method the method that returned the value, if it is a result
+ * @throws CallError `ApplicationError` if it is not a plain value
  */
 export function encoded(value: Value, method?: string): Encoded {
   try {
@@ -338,7 +346,7 @@ export function encoded(value: Value, method?: string): Encoded {
   }
 }
 
-/** For arguments or a result that cannot be sent. */
+/** Converts an error from encoding arguments or a result into a CallError. */
 export function asCallError(error: Error): CallError {
   if (error.name === 'Oversize') return new CallError('PayloadTooLarge', error.message)
   return new CallError('ApplicationError', error.message, { cause: error })

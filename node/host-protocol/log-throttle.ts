@@ -1,4 +1,4 @@
-/** Limits length and rate of log lines from hosted processes, so that an object cannot fill the daemon's log (SPEC H6). */
+/** Limits the length and rate of log lines from hosted processes, so that an object cannot flood the daemon's log (SPEC H6). */
 import type { Readable } from 'node:stream'
 import { inspect } from 'node:util'
 import type { Value } from '../../src/versions/author-api.ts'
@@ -11,12 +11,15 @@ const SHORT = { depth: 3, maxArrayLength: 32, maxStringLength: MAX_FIELD_LENGTH,
 const LINES_PER_SECOND = 50
 const LINES_AT_ONCE = 500
 
-/** Lines of an error that do not name its cause: empty and indented ones, closing brackets, and node's version. */
+/**
+ * Matches the lines of a crash report that do not state the cause: empty lines, indented lines, closing brackets and the
+ * Node.js version.
+ */
 export const ASIDE = /^\s|^[\])}]*$|^Node\.js v/
 
 export type Log = (message: string, fields: Record<string, Value>) => void
 
-/** Allows a number of events a second on average, and more of them in one burst. */
+/** A token bucket that allows `perSecond` events on average, and bursts of up to `atOnce` events. */
 export class RateLimit {
   readonly #perSecond: number
   readonly #atOnce: number
@@ -42,7 +45,7 @@ export class RateLimit {
     return false
   }
 
-  /** Number of events that were refused since it was last read. */
+  /** The number of refused events. Reading it resets the count. */
   get refused(): number {
     const refused = this.#refused
     this.#refused = 0
@@ -60,7 +63,7 @@ export function throttled(log: Log, limit = new RateLimit(LINES_PER_SECOND, LINE
   }
 }
 
-/** Bounds number and length of the fields that a process sends. */
+/** Limits the number and length of the log fields that a process sends. */
 function bounded(fields: unknown): Record<string, Value> {
   if (typeof fields !== 'object' || fields === null || Array.isArray(fields) || ArrayBuffer.isView(fields)) return {}
   const few = Object.entries(fields).slice(0, MAX_FIELDS)
