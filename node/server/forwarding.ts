@@ -1,8 +1,8 @@
 /**
- * Passes the bytes of one TCP connection to a port on loopback and back, with back-pressure, and keeps a half-closed connection open.
+ * Proxies one TCP connection to a loopback port, with backpressure and support for half-closed connections.
  *
- * Each direction has one buffer. Nothing is read into it until the kernel has taken all of its previous contents, so no byte is copied or
- * queued here, and a slow receiver slows the sender down.
+ * Each direction has one buffer, which is not refilled until the kernel has accepted all of its contents. No data is copied or
+ * queued here, so a slow receiver slows down the sender.
  */
 import { connect, type Socket } from 'node:net'
 import { reusedBuffer, withReusedBuffer } from '../http1/reused-buffer.ts'
@@ -10,8 +10,9 @@ import { reusedBuffer, withReusedBuffer } from '../http1/reused-buffer.ts'
 const NOTHING = Buffer.alloc(0)
 
 /**
- * @param accepted a connection from which nothing has been read; it must not be used afterwards
- * @param settled called once: with an error if the server refuses or drops the connection before its first byte, otherwise without one
+ * Starts proxying a connection.
+ * @param accepted a connection from which nothing has been read. The caller must not use it afterwards.
+ * @param settled called once. It gets an error if the server refuses or drops the connection before sending its first byte.
  * @returns the client's socket, which is closed when the exchange is over
  */
 export function forward(accepted: Socket, port: number, settled: (error?: Error) => void): Socket {
@@ -29,7 +30,7 @@ export function forward(accepted: Socket, port: number, settled: (error?: Error)
   const server: Socket = connect({ host: '127.0.0.1', port, allowHalfOpen: true, noDelay: true, onread })
   server.once('error', settle).once('close', () => settle())
   server.once('end', () => {
-    // A server may close an idle connection, and it follows a client that has closed its own half.
+    // A close is not a failure if the client has sent nothing or has already closed its own side.
     if (client.bytesRead > 0 && !client.readableEnded) settle(new Error('it closed the connection without a response'))
   })
   passEnding(client, server)
@@ -37,12 +38,12 @@ export function forward(accepted: Socket, port: number, settled: (error?: Error)
   return client
 }
 
-/** @returns false, because the next read may overwrite the bytes */
+/** Writes the bytes to `to`, and pauses `from` until they are flushed. Always returns false, which lets the next read reuse the buffer. */
 function pass(bytes: Buffer, from: Socket, to: Socket): false {
   to.write(bytes)
   if (to.writableLength === 0) return false
   from.pause()
-  // Most writes are complete at once, and a callback for each of them would cost a turn of the event loop's queue.
+  // Most writes complete immediately, so the cost of a callback is paid only for writes that did not.
   to.write(NOTHING, (error) => (error ? undefined : from.resume()))
   return false
 }
@@ -53,9 +54,12 @@ function passEnding(from: Socket, to: Socket): void {
   from.once('close', () => (from.readableEnded && from.writableFinished ? undefined : cut(to)))
 }
 
-/** Closes a connection by a reset. After an orderly close the other side could take a truncated response for a complete one. */
+/**
+ * Closes a connection with a TCP reset. After a normal close, the other side could mistake a truncated response for a complete
+ * response.
+ */
 export function cut(socket: Socket): void {
-  // Node fails to reset a socket whose shutdown is under way, and then never closes it.
+  // Node.js cannot reset a socket that is already shutting down, and would then never close it.
   if (socket.connecting || socket.writableEnded) socket.destroy()
   else if (!socket.destroyed) socket.resetAndDestroy()
 }

@@ -1,8 +1,9 @@
 /**
- * The `ports` of a server (SPEC X10): TCP listeners of the peer, whose connections are passed on to the server byte for byte.
+ * Implements the `ports` of a server (SPEC X10). The peer listens on these TCP ports and forwards each connection to the server
+ * byte for byte.
  *
- * The listeners outlive the server's processes. From the moment when one process is told to stop until the next one is ready, new
- * connections are accepted and wait. Nothing is read from a connection that waits, so no request is ever sent twice.
+ * The listeners outlive the server's processes. From the moment one process is told to stop until the next process is ready,
+ * new connections are accepted and held. Nothing is read from a held connection, so no request is ever sent twice.
  */
 import { createServer, type Server, type Socket } from 'node:net'
 import { CallError } from '../../src/errors.ts'
@@ -13,47 +14,54 @@ import { cut, forward } from './forwarding.ts'
 export type PortPairs = readonly (readonly [outer: number, inner: number])[]
 
 export interface HeldPortsInit {
-  /** Where to listen; empty means loopback. */
+  /** The addresses to listen on. An empty list means loopback. */
   addresses: readonly string[]
-  /** The longest wait of a connection, ms. */
+  /** The longest time that a connection is held, in milliseconds. */
   waitMs: number
-  /** How many connections may wait. Each takes a file descriptor, which the peer also needs for its own work. @default 4096 */
+  /** How many connections may be held. Each uses a file descriptor, and the peer needs descriptors for its own work too. @default 4096 */
   maxWaiting?: number
   /**
-   * A server that listens but is not ready gets its connections after this long, ms. It may lack a quorum, and an operator must reach it.
+   * After this many milliseconds, connections are forwarded to a server that is listening but not ready. It may be waiting for
+   * a quorum, and operators must be able to reach it.
    * @default 10000
    */
   unreadyMs?: number
-  /** A connection has failed, or could not be accepted. */
+  /** Called when a connection fails or cannot be accepted. */
   failed?(reason: string): void
   /** Called once for each connection. @param error undefined unless the connection has failed */
   counted?(error: CallError | undefined): void
 }
 
-/** Connections younger than this when the server is about to stop probably carry a single request, so they get this long to finish, ms. */
+/**
+ * When the server is about to stop, connections younger than this many milliseconds get the same time to finish, because they
+ * probably carry a single request.
+ */
 const SHORT_MS = 500
-/** The server's own TCP keepalive reaches only the peer, so the peer has to notice clients that have vanished, ms. */
+/**
+ * The TCP keepalive delay in milliseconds. The server's own keepalive only reaches the peer, so the peer has to detect vanished
+ * clients.
+ */
 const KEEP_ALIVE_MS = 60_000
-/** How many waiting connections the server gets at once, and the time without a close after which that number doubles, ms. */
+/** How many held connections are released at first, and after how many milliseconds without a close that number doubles. */
 const [FIRST_RELEASED, DOUBLING_MS] = [16, 250]
 const BACKLOG = 4096
 const LOOPBACK = ['127.0.0.1', '::1']
-/** Error codes of a host without IPv6. */
+/** The error codes on a host without IPv6. */
 const NO_IPV6: ReadonlySet<unknown> = new Set(['EADDRNOTAVAIL', 'EAFNOSUPPORT'])
 
 export class HeldPorts {
   readonly #init: HeldPortsInit & { maxWaiting: number; unreadyMs: number }
-  /** Port of the peer → port of the server. */
+  /** Maps each port of the peer to the corresponding port of the server. */
   #wanted = new Map<number, number>()
-  /** By "address port". */
+  /** The listeners, keyed by "address port". */
   readonly #listeners = new Map<string, { port: number; server: Server }>()
-  /** Each with the port that it came to, and the timer that closes it. */
+  /** The held connections, each with the port that it arrived on and the timer that closes it. */
   readonly #waiting = new Map<Socket, { port: number; timer: NodeJS.Timeout }>()
-  /** Connections that are passed on, with the time at which that began. */
+  /** The connections being forwarded, each with the time at which forwarding began. */
   readonly #passed = new Map<Socket, number>()
   #isHolding = true
   #unreadyTimer: NodeJS.Timeout | undefined
-  /** Identifies the release that is under way. */
+  /** The timer of the `release` call in progress. Callbacks compare against it to detect that they are stale. */
   #releaseTimer: NodeJS.Timeout | undefined
   #onClosed: (() => void) | undefined
 
@@ -62,8 +70,9 @@ export class HeldPorts {
   }
 
   /**
-   * Why a version with these ports could not serve; undefined if it can. Called while the old version runs.
-   * @param ownPids lists the processes of the old version, whose ports will be free
+   * Returns why a version with these ports could not serve, or undefined if it could. This is called while the old version is
+   * running.
+   * @param ownPids lists the processes of the old version, whose ports will become free
    */
   async check(pairs: PortPairs, ownPids: () => Promise<number[]>): Promise<string | undefined> {
     const isOwn = async (port: number): Promise<boolean> => {
@@ -71,7 +80,8 @@ export class HeldPorts {
       return holders.length > 0 && holders.every(({ pid }) => own.includes(pid))
     }
     const held = new Set([...this.#listeners.values()].map(({ port }) => port))
-    // Finding the owner of a port reads all of /proc, while this member holds its permit. A server that gets the connections owns its ports.
+    // Skip the ports that are known to be ours. Finding a port's owner scans all of /proc, and this member holds the upgrade
+    // permit in the meantime. A server that is receiving connections owns its ports.
     const known = new Set([...held, ...(this.#isHolding ? [] : this.#wanted.values())])
     for (const [outer, inner] of pairs) {
       if (!known.has(inner) && (await isPortTaken(inner)) && !(await isOwn(inner)))
@@ -87,7 +97,7 @@ export class HeldPorts {
     return undefined
   }
 
-  /** Listens on exactly these ports. A port that cannot be opened is reported by `reopen`. */
+  /** Listens on exactly these ports. If a port cannot be opened, `reopen` reports the reason. */
   async open(pairs: PortPairs): Promise<void> {
     this.#wanted = new Map(pairs)
     for (const [key, { port, server }] of this.#listeners) {
@@ -99,7 +109,7 @@ export class HeldPorts {
     await this.reopen()
   }
 
-  /** Opens the listeners that are missing. Returns why one of them cannot be opened; undefined if all are open. */
+  /** Opens any missing listeners. Returns the reason why a listener cannot be opened, or undefined if all are open. */
   async reopen(): Promise<string | undefined> {
     for (const port of this.#wanted.keys())
       for (const address of this.#addresses) {
@@ -124,7 +134,7 @@ export class HeldPorts {
   #listen(server: Server, host: string, port: number): Promise<NodeJS.ErrnoException | undefined> {
     return new Promise((resolve) => {
       server.on('error', (error: NodeJS.ErrnoException) => {
-        // At the limit on open files `accept` fails, and the listener goes on.
+        // At the open file limit, `accept` fails but the listener keeps running.
         if (server.listening) this.#init.failed?.(`port ${port} did not accept a connection: ${obstacle(error)}`)
         const isOptional = this.#init.addresses.length === 0 && host === '::1' && NO_IPV6.has(error.code)
         resolve(isOptional ? undefined : error)
@@ -168,7 +178,7 @@ export class HeldPorts {
     return passed
   }
 
-  /** New connections wait from now on. */
+  /** Starts holding new connections. */
   hold(): void {
     clearTimeout(this.#unreadyTimer)
     this.#unreadyTimer = undefined
@@ -176,7 +186,7 @@ export class HeldPorts {
     this.#isHolding = true
   }
 
-  /** Gives connections that have just been opened a moment to finish. Connections of a pool stay open, and the server closes them. */
+  /** Gives recently opened connections a moment to finish. Long-lived pool connections are left for the server to close. */
   async settle(): Promise<void> {
     const since = performance.now() - SHORT_MS
     const young = [...this.#passed].flatMap(([client, openedAt]) => (openedAt > since ? [client] : []))
@@ -191,7 +201,7 @@ export class HeldPorts {
     this.#onClosed = undefined
   }
 
-  /** A new process of the server runs, and is not ready yet. */
+  /** Called when a new server process has started but is not ready yet. */
   onStarted(): void {
     const releaseIfListening = async (): Promise<void> => {
       const listens = await Promise.all([...this.#wanted.values()].map(isPortTaken))
@@ -203,15 +213,15 @@ export class HeldPorts {
     this.#unreadyTimer = timer
   }
 
-  /** How many connections wait. */
+  /** The number of held connections. */
   get waiting(): number {
     return this.#waiting.size
   }
 
   /**
-   * Passes new connections on at once, and the waiting ones in the order of their arrival. Together these could exceed the server's limit on
-   * connections, which is 100 in PostgreSQL. So only a few are passed at first, and one more whenever one of them is closed. If none is closed
-   * for a while, they probably belong to pools, and the number doubles.
+   * Stops holding new connections, and forwards the held connections in order of arrival. Forwarding them all at once could
+   * exceed the server's connection limit, which is 100 in PostgreSQL. So only a few are forwarded at first, plus one more
+   * whenever one of those closes. If none closes for a while, they probably belong to pools, and the number doubles.
    */
   release(): void {
     if (!this.#isHolding) return
@@ -239,7 +249,7 @@ export class HeldPorts {
     passNext(allowed)
   }
 
-  /** Closes all listeners and connections. `open` may follow. */
+  /** Closes all listeners and connections. `open` may be called again afterwards. */
   async close(): Promise<void> {
     this.hold()
     for (const client of this.#passed.keys()) cut(client)

@@ -4,7 +4,7 @@ import type { HookResult } from '../runtime/server/hook.ts'
 
 export interface Readiness {
   ready: boolean
-  /** The server has not been ready for longer than expected, or the hook cannot run. */
+  /** Whether the server has been unready for longer than expected, or the hook cannot run. */
   overdue: boolean
   reason: string
 }
@@ -13,19 +13,22 @@ export interface ReadinessWatchInit {
   probe(): Promise<HookResult>
   report(readiness: Readiness): void
   isRollingOut(): boolean
-  /** How long the author allows the server to become ready after its start, ms. */
+  /** How long the server may take to become ready after it starts, in milliseconds. */
   startMs: number
   signal: AbortSignal
 }
 
-/** While the server is not ready, the pause between probes is this share of the time that it has taken so far. */
+/** While the server is not ready, the pause between probes is this fraction of the time that it has been unready. */
 const PAUSE_SHARE = 0.05
 const [SHORTEST_PAUSE_MS, LONGEST_PAUSE_MS] = [5, 1_000]
-/** The interval between probes of a ready server outside of roll-outs, ms. */
+/** The interval between probes of a ready server when no rollout is in progress, in milliseconds. */
 const QUIET_MS = 5_000
-/** A server that was ready may be not ready for this long before that is a fault, ms. Elections take less. */
+/** How long a previously ready server may be unready before that counts as a fault, in milliseconds. Leader elections take less time. */
 const LAPSE_MS = 10_000
-/** A mere change of the hook's output is reported at most this often, because it is sent to other peers, ms. */
+/**
+ * The minimum interval between reports in which only the hook's output has changed, in milliseconds. Each report is sent to
+ * other peers.
+ */
 const OUTPUT_MS = 2_000
 
 /** Resolves when `signal` is aborted. */

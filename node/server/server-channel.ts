@@ -20,11 +20,11 @@ export interface ServerVersion extends ServerPlan {
   log: Log
 }
 
-/** Time for hooks whose limit does not follow from the recipe, ms. */
+/** The timeouts of hooks for which the recipe sets no limit, in milliseconds. */
 const PROBE_MS = 10_000
 const HAND_OVER_MS = 60_000
 const FINISH_MS = 24 * 3_600_000
-/** Time for the hosted process itself, in addition to the time of what it runs, ms. */
+/** Extra time for the hosted process to respond, on top of the timeout of the command that it runs, in milliseconds. */
 export const MARGIN_MS = 10_000
 
 const factsSchema = z.strictObject({ hooks: z.array(z.enum(HOOKS)), startMs: z.int().min(0), stopMs: z.int().min(0) })
@@ -45,8 +45,9 @@ export class ServerChannel {
   }
 
   /**
-   * @param access `server` can write to the data. `hooks` can only read it, and `check` has no network either.
-   * @param exited the server has exited without being asked to
+   * Starts the hosted process.
+   * @param access `server` can write to the data. `hooks` can only read it, and `check` additionally has no network.
+   * @param exited called if the server exits without being asked to
    */
   static async open(
     { host, object, className, needs, log, peer, group, version, module, attemptDirectory }: ServerVersion,
@@ -93,7 +94,10 @@ export class ServerChannel {
   }
 }
 
-/** A process that runs hooks before the commit, in a read-only view. @param staged undefined if the files are not unpacked yet */
+/**
+ * Starts a process that runs pre-commit hooks in a read-only view of the data.
+ * @param staged undefined if the files have not been unpacked yet
+ */
 export async function openInspection(
   version: ServerVersion,
   access: 'hooks' | 'check',

@@ -1,7 +1,8 @@
 /**
- * A server as the daemon's supervisor sees it (SPEC X2 to X4). It has the life of any object's process, with one difference that the whole
- * design rests on: `start` does not start the server. It only prepares and checks the version, and may fail back to the old one. The server
- * itself runs from `serve` on, which follows the commit, so no client and no other member ever sees state that could be discarded.
+ * Presents a server to the daemon's supervisor (SPEC X2 to X4). It has the same lifecycle as any object's process, with one
+ * essential difference: `start` does not start the server. It only prepares and checks the version, and a failure there returns
+ * to the old version. The server itself is launched by `serve`, after the commit. As a result, no client or cluster member ever
+ * sees state that could still be discarded.
  */
 import { CallError } from '../../src/errors.ts'
 import type { ServerConstraint } from '../../src/schedule/schedule.ts'
@@ -15,11 +16,11 @@ import { MARGIN_MS, openInspection, ServerChannel, type ServerVersion } from './
 
 export interface ServerProcessInit extends ServerVersion {
   server: ServerConstraint
-  /** False while the version may still be discarded. Only then does `start` run its check. */
+  /** False while the version can still be discarded. `start` runs the `check` hook only in that case. */
   isCommitted: boolean
-  /** They belong to the object, and outlive this process. */
+  /** The listeners belong to the object and outlive this process. */
   ports: HeldPorts
-  /** Whether a member of the cluster is upgrading, so that the others depend on recent probes. */
+  /** Returns whether any cluster member is upgrading, in which case the other members need up-to-date probe results. */
   isRollingOut(): boolean
   onReadiness(readiness: Readiness): void
 }
@@ -33,7 +34,7 @@ export class ServerProcess implements ObjectProcess {
   readonly #over = new AbortController()
   #prepared: Promise<StagedFiles> | undefined
   #checking: ServerChannel | undefined
-  /** By `performance.now`; undefined until the server has been started. */
+  /** The `performance.now` time at which the server was launched, or undefined if it has not been launched. */
   #launchedAt: number | undefined
   #wasAlive = false
   #wasKilled = false
@@ -76,13 +77,19 @@ export class ServerProcess implements ObjectProcess {
     return { stale: [] }
   }
 
-  /** Unpacks the files next to the data and runs `check`, once. @throws Error with the output of a check that fails */
+  /**
+   * Unpacks the files next to the data and runs the `check` hook. Repeated calls return the same result.
+   * @throws Error with the hook's output if the check fails
+   */
   prepare(): Promise<StagedFiles> {
     this.#prepared ??= this.#stageAndCheck()
     return this.#prepared
   }
 
-  /** The old version may have changed one of its files since `prepare`, also while it stopped. @throws Error if files conflict now */
+  /**
+   * Plans the installation again, because the old version may have changed its files since `prepare`, even during shutdown.
+   * @throws Error if files now conflict
+   */
   async restage(): Promise<void> {
     await this.#channel.stage()
   }
@@ -103,7 +110,7 @@ export class ServerProcess implements ObjectProcess {
     }
   }
 
-  /** Runs `alive`. @throws NotStarted if a failure must not count towards a restart */
+  /** Runs the `alive` hook. @throws NotStarted if the failure must not count towards a restart */
   async health(): Promise<void> {
     const { hooks, startMs } = this.#channel.facts
     if (this.#launchedAt === undefined || this.#over.signal.aborted || !hooks.includes('alive')) return
@@ -124,7 +131,7 @@ export class ServerProcess implements ObjectProcess {
 
   async #launch(): Promise<void> {
     const { ports, server, isRollingOut, onReadiness } = this.#init
-    // The new version may want a port for itself that the peer has held until now.
+    // Update the listeners first, because the new version may bind a port that the peer has held until now.
     await ports.open(server.ports ?? [])
     if (this.#over.signal.aborted) return
     await this.#channel.hosted.conversation.request('launch')
@@ -148,7 +155,7 @@ export class ServerProcess implements ObjectProcess {
     return this.#channel.run('finish')
   }
 
-  /** The time is the author's, whatever the bound for calls is. */
+  /** Stops the server within the timeout from its recipe. The timeout for draining calls does not apply to servers. */
   async stop(_boundMs: number, stopped?: () => Promise<void>): Promise<{ cut: number }> {
     const { hosted } = this.#channel
     this.#leave()
@@ -170,7 +177,7 @@ export class ServerProcess implements ObjectProcess {
     await this.ended
   }
 
-  /** From now on the member counts as down, and new connections wait for the next process. */
+  /** Marks the member as down, and holds new connections until the next process is ready. */
   #leave(): void {
     if (this.#over.signal.aborted) return
     this.#over.abort()
