@@ -1,29 +1,36 @@
-/** Which entries of a store have changed since a copy of its file was made, so that the copy can follow (SPEC H15). */
+/** Tracks which entries of a store have changed since its file was copied, so that the copy can be kept up to date (SPEC H15). */
 
-/** Keys that are remembered until the copy takes them. It takes them all the time, so only one huge call or a stalled copy gets here. */
+/**
+ * The maximum number of tracked keys. The copy consumes keys continuously, so only a huge transaction or a stalled copy reaches
+ * this limit.
+ */
 const MOST_KEYS = 250_000
-/** The sum of their lengths, since the memory of the process is for the object. */
+/** The maximum total length of the tracked keys, which leaves most of the process's memory to the object. */
 const MOST_CHARACTERS = 32_000_000
 
-/** Space → keys. */
+/** Maps each key space to its keys. */
 type Keys = Map<string, Set<string>>
 
+/**
+ * The set of changed keys. A key written by the open transaction is withheld until that transaction ends, so the copy never
+ * sees uncommitted values. Once a limit is exceeded, tracking stops for good and `take` throws.
+ */
 export class ChangedKeys {
   /** Entries whose values are committed. */
   readonly #settled: Keys = new Map()
-  /** Entries that the open transaction has written, and may still roll back. No key is in both. */
+  /** Entries that the open transaction has written and may still roll back. No key is in both sets. */
   readonly #open: Keys = new Map()
   #size = 0
   #openSize = 0
   #characters = 0
   #isOverflown = false
 
-  /** How many keys `take` would hand out. */
+  /** The number of keys that `take` would yield. */
   get size(): number {
     return this.#size - this.#openSize
   }
 
-  /** An entry is written in the open transaction. */
+  /** Records that the open transaction has written an entry. */
   note(space: string, key: string): void {
     if (this.#isOverflown) return
     const open = keysIn(this.#open, space)
@@ -39,7 +46,7 @@ export class ChangedKeys {
     this.#open.clear()
   }
 
-  /** The transaction has ended, by a commit or not. */
+  /** Records that the transaction has been committed or rolled back. */
   settle(): void {
     for (const [space, keys] of this.#open) {
       const settled = keysIn(this.#settled, space)
@@ -49,7 +56,7 @@ export class ChangedKeys {
     this.#openSize = 0
   }
 
-  /** Hands out the keys of committed changes one by one, each once. @throws Error if there were too many */
+  /** Yields and forgets the keys of committed changes. @throws Error if too many keys have changed */
   *take(): Iterable<[space: string, key: string]> {
     if (this.#isOverflown) throw new Error('too many entries have changed since the copy was made')
     for (const [space, keys] of this.#settled)

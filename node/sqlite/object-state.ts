@@ -1,6 +1,6 @@
 /**
- * The state of one object in the directory of its attempt (SPEC H3): `state.sqlite`, the key-value store of all links, and
- * `files/<link>/`. Every commit is synced before it returns. Only one process at a time can open the state.
+ * Stores the state of one object in the directory of its attempt (SPEC H3). The state consists of `state.sqlite`, which is the
+ * key-value store of all links, and a `files/<link>/` directory per link.
  */
 
 import { lstatSync, statSync } from 'node:fs'
@@ -16,38 +16,45 @@ import type { ChangedKeys } from './changed-keys.ts'
 import { foundNoRoom, openDatabase, SQLITE_BUSY } from './sqlite.ts'
 
 export const STATE_FILE = 'state.sqlite'
-/** An empty file next to the store. It says that the object has written to the store before its commit (SPEC L22). */
+/** An empty marker file next to the store. It shows that the object wrote to the store before its upgrade was committed (SPEC L22). */
 export const STORE_CHANGED = 'store-changed'
-/** "UPST": identifies a file of this program, so that it never writes to a foreign one. */
+/** "UPST" in ASCII. It identifies upstart-peer's databases, so that another program's database is never modified. */
 const APPLICATION_ID = 0x55505354
-/** Format of the file; all released formats stay readable. */
+/** The version of the file format. All released formats must remain readable. */
 const FORMAT = 1
 /** A process that is being killed may hold the file for a moment. */
 const BUSY_TIMEOUT_MS = 2000
 const PAGE_ROWS = 256
-/** The same for a transform. Rows that outlive two minor collections stay until a major one, and their values with them. */
+/**
+ * A transform reads smaller pages. Rows that survive two minor garbage collections stay in memory, with their values, until a
+ * major collection.
+ */
 const BULK_PAGE_ROWS = 32
-/** Writes of a transform between two commits, which bound SQLite's log file. The output is not read before it is complete. */
+/** A transform commits after this many writes to limit the size of the WAL. Nobody reads its output until it is complete. */
 const BULK_WRITES = 10_000
 /**
- * Pages of new files, bytes. An entry of 1 KB would take a page of SQLite's default, 4 KB, for itself: its tables without row numbers
- * keep at least four entries on a page, and move the rest of a longer one to pages of its own. Larger pages make small commits larger.
+ * The page size of new files, in bytes. With SQLite's default of 4 KB, an entry of 1 KB would need an overflow page of its own,
+ * because a WITHOUT ROWID table keeps at least four entries per page. Even larger pages would make small commits more
+ * expensive.
  */
 const PAGE_BYTES = 8192
-/** So much of SQLite's log is moved into the main file at a time. */
+/** The WAL is checkpointed when it reaches this size. */
 const CHECKPOINT_BYTES = 4 * 1024 * 1024
-/** A log of this size is moved in spite of a backup: it slows reads down, and the backup compares it while the object is stopped. */
+/**
+ * A WAL of this size is checkpointed even during a backup. A large WAL slows down reads, and the backup has to compare it while
+ * the object is paused.
+ */
 const MOST_LOG_BYTES = 128 * 1024 * 1024
 
-/** Changes that are read at a time, so that calls wait for a moment only. */
+/** The maximum number of changes per batch. Small batches delay calls only briefly. */
 const CHANGES_AT_ONCE = 500
 const CHANGED_BYTES_AT_ONCE = 512 * 1024
 
-/** What has changed since a copy was made, or a part of it. */
+/** A batch of the changes made since the store was copied. */
 export interface StateChanges {
-  /** The value is null where the entry was deleted. */
+  /** The changed entries. The value is null if the entry was deleted. */
   entries: [space: string, key: string, value: Uint8Array | null][]
-  /** Entries that have changed as well. */
+  /** The number of changed entries that remain for later batches. */
   left: number
 }
 
@@ -55,32 +62,42 @@ export function filesOf(directory: string, space: string): string {
   return join(directory, 'files', space)
 }
 
-/** No entry has such a key. SQLite would look for another key, with U+FFFD in place of the half of a surrogate pair. */
+/**
+ * Returns whether a key contains a lone surrogate. No entry has such a key, and SQLite would look up a different key, with
+ * U+FFFD in its place.
+ */
 const isIllFormed = (key: string): boolean => typeof key === 'string' && !key.isWellFormed()
 
 type Row = { key: string; value: Uint8Array }
-/** `whole`: the bytes of a key with a NUL, since some releases of node truncate texts there. */
+/** `whole` holds the bytes of a key that contains NUL, because some Node.js releases truncate strings at that character. */
 type PageRow = Row & { whole: Uint8Array | null }
 
 const PAGE = `SELECT key, value, CASE WHEN instr(CAST(key AS BLOB), x'00') THEN CAST(key AS BLOB) END AS whole
   FROM entry WHERE space = ? AND key > ? ORDER BY key LIMIT ?`
 
 interface ObjectStateInit {
-  /** For a transform: single writes are not synced, since its output is used only after all of it was synced. @default false */
+  /**
+   * Turns off syncing of individual writes. Transforms use this, because their output is synced as a whole before it is used.
+   * @default false
+   */
   bulk?: boolean
-  /** Asked before each commit. While a backup copies the file, changes stay in SQLite's log beside it. @default none does */
+  /** Called before each commit. While it returns true, a backup is copying the main file, so changes stay in the WAL. */
   isBackedUp?: (() => boolean) | undefined
 }
 
-/** A copy that follows the store (SPEC H15). */
+/** The state of the copy that follows this store's changes, if there is one (SPEC H15). */
 type Follower =
   | { name: 'none' }
-  /** It waits for the end of a commit. */
+  /** The copy is waiting for the open transaction to commit. */
   | { name: 'announced' }
-  /** The file stays as it is, with all changes in SQLite's log. Reading gets slower the longer that log is. */
+  /** The main file is being copied, so all changes stay in the WAL. Reads get slower as the WAL grows. */
   | { name: 'copying'; changed: ChangedKeys }
   | { name: 'following'; changed: ChangedKeys }
 
+/**
+ * An object's SQLite key-value store, with one key space per link. Only one process can have it open at a time. All writes
+ * happen inside a transaction, and each commit is synced before it returns, except in `bulk` mode.
+ */
 export class ObjectState implements ChainStore {
   readonly #db: DatabaseSync
   readonly #get: StatementSync
@@ -90,19 +107,19 @@ export class ObjectState implements ChainStore {
   readonly #savepoints: { open: StatementSync; release: StatementSync; rollback: StatementSync }[] = []
   readonly #bulk: boolean
   readonly #directory: string
-  /** For a file of any release. */
+  /** The checkpoint threshold in pages. It is computed per file, because the page size depends on the release that created the file. */
   readonly #checkpointPages: number
   #depth = 0
   #follower: Follower = { name: 'none' }
   readonly #isBackedUp: (() => boolean) | undefined
-  /** Whether commits leave the file as it is. */
+  /** Whether automatic checkpoints are off, so that commits leave the main file unchanged. */
   #isFileKept = false
-  /** What waits for the end of the open transaction. */
+  /** The callbacks to run after the open transaction commits. */
   #afterCommit: (() => void)[] = []
-  /** The last failure of a write. */
+  /** The error of the last failed write. */
   #failure: Error | undefined
   #writes = 0
-  /** Called once, before the first write to this space. */
+  /** If set, `onWrite` is called once, before the first write to `space`. */
   watch: { space: string; onWrite(): void } | undefined
 
   /** Opens or creates the store. */
@@ -115,7 +132,7 @@ export class ObjectState implements ChainStore {
     this.#db = open(file, this.#bulk)
     const { page_size: pageBytes } = this.#db.prepare('PRAGMA page_size').get() as { page_size: number }
     this.#checkpointPages = Math.ceil(CHECKPOINT_BYTES / pageBytes)
-    // The limit gives back the room that the log took while the file was kept.
+    // The size limit truncates a WAL that has grown large while checkpoints were off.
     const limit = this.#bulk ? -1 : 2 * CHECKPOINT_BYTES
     this.#db.exec(`PRAGMA wal_autocheckpoint = ${this.#checkpointPages}; PRAGMA journal_size_limit = ${limit}`)
     this.#get = this.#db.prepare('SELECT value FROM entry WHERE space = ? AND key = ?')
@@ -156,7 +173,7 @@ export class ObjectState implements ChainStore {
     }
   }
 
-  /** Removes the entries of all links but these. */
+  /** Deletes all entries outside the given key spaces. */
   keepSpaces(kept: ReadonlySet<string>): void {
     const next = this.#db.prepare('SELECT space FROM entry WHERE space > ? ORDER BY space LIMIT 1')
     const remove = this.#db.prepare('DELETE FROM entry WHERE space = ?')
@@ -169,20 +186,20 @@ export class ObjectState implements ChainStore {
   }
 
   /**
-   * The file becomes complete and is kept, so that it can be copied; `releaseFile` ends that. What changes from now on is listed.
-   *
-   * @param isFollowed false: no copy needs the list any more
+   * Checkpoints the store, freezes its main file so that it can be copied, and starts tracking changes. `releaseFile` unfreezes
+   * the file.
+   * @param isFollowed false to stop tracking changes
    */
   async listChanges(isFollowed: boolean): Promise<void> {
     const announced: Follower = { name: isFollowed ? 'announced' : 'none' }
     this.#follower = announced
     if (!isFollowed) return
-    // Most processes never need it.
+    // This is loaded on demand, because most processes never need it.
     const { ChangedKeys } = await import('./changed-keys.ts')
     const begun = Promise.withResolvers<void>()
     const begin = (): void => {
       try {
-        // A call may have run for so long that the copy was given up.
+        // The copy may have been abandoned while it waited for a long-running call to commit.
         if (this.#follower !== announced) throw new Error('no copy needs the changes any more')
         this.#db.exec('PRAGMA wal_checkpoint(TRUNCATE)')
         this.#follower = { name: 'copying', changed: new ChangedKeys() }
@@ -204,7 +221,10 @@ export class ObjectState implements ChainStore {
     return 'changed' in this.#follower ? this.#follower.changed : undefined
   }
 
-  /** Only a commit moves SQLite's log into the file, so this is decided before each. */
+  /**
+   * Turns automatic checkpoints off while the main file is being copied. Only commits trigger checkpoints, so this runs before
+   * each commit.
+   */
   #keepFileIfCopied(): void {
     const isKept = this.#follower.name === 'copying' || (this.#isBackedUp?.() === true && this.#isLogShort())
     if (isKept === this.#isFileKept) return
@@ -217,13 +237,13 @@ export class ObjectState implements ChainStore {
   }
 
   /**
-   * What was committed and not handed out yet, also after `close`. It does not wait for a running call: what that has written comes
-   * when it has ended.
+   * Returns the next batch of committed changes. It also works after `close`. It does not wait for a running call, whose writes
+   * are returned after that call has finished.
    */
   changes(): StateChanges {
     const changed = this.#changed
     if (changed === undefined) throw new Error('no changes are listed')
-    // It may have been rolled back.
+    // The last transaction may have been rolled back, in which case `commit` has not released its keys.
     if (!this.#db.isTransaction) changed.settle()
     const entries: StateChanges['entries'] = []
     let bytes = 0
@@ -236,7 +256,7 @@ export class ObjectState implements ChainStore {
     return { entries, left: changed.size }
   }
 
-  /** Applies changes of the store that this is a copy of. */
+  /** Applies changes from the original store to this copy. */
   follow(entries: StateChanges['entries']): void {
     for (const [space, key, value] of entries) {
       if (value === null) this.#write(this.#delete, space, key)
@@ -259,7 +279,7 @@ export class ObjectState implements ChainStore {
   }
   rollback(): void {
     this.#depth -= 1
-    // SQLite has rolled back the transaction already.
+    // SQLite has already rolled back the transaction.
     if (!this.#db.isTransaction) return
     const { rollback, release } = this.#savepoint(this.#depth)
     rollback.run()
@@ -277,7 +297,7 @@ export class ObjectState implements ChainStore {
     for (const run of this.#afterCommit.splice(0)) run()
   }
 
-  /** Makes what was written with `bulk` so far part of the file. */
+  /** Commits the `bulk` writes so far and checkpoints them into the main file. */
   settle(): void {
     this.commit()
     this.#db.exec('PRAGMA wal_checkpoint(TRUNCATE)')
@@ -285,13 +305,15 @@ export class ObjectState implements ChainStore {
   }
 
   /**
-   * Moves SQLite's log into the main file, so that one file is the complete store, and closes it. A store that a copy follows stays
-   * open until its process is killed: all commits are on the disk, its last changes are still to be read, and the copy takes its place.
+   * Checkpoints the WAL, so that the main file holds the complete store, and closes the database. If a copy is following the
+   * store, the database instead stays open until the process is killed. Its commits are already durable, its last changes still
+   * have to be read, and the copy will replace it.
    */
   close(): void {
     if (!this.#db.isOpen) return
     if (this.#changed !== undefined) {
-      // Of a chain that has failed. The last changes must include earlier ones of the same entries.
+      // A failed chain may leave a transaction open. Roll it back, so that earlier committed changes to the same entries can
+      // still be read.
       if (this.#db.isTransaction) this.#db.exec('ROLLBACK')
       return
     }
@@ -350,11 +372,11 @@ export class ObjectState implements ChainStore {
 
   /** Reads page by page, so that the caller may write during the iteration. */
   *#rows(space: string, prefix: string, after: string): Iterable<Row> {
-    // A prefix may end between the halves of a surrogate pair.
+    // A prefix may end in the middle of a surrogate pair.
     const first = isIllFormed(prefix) ? `${prefix}\udc00` : prefix
     if (isIllFormed(first)) return
     const includesFirst = compareKeys(after, String(first)) < 0
-    // The empty key is refused by `put`, so that every key comes after the empty string.
+    // `put` rejects the empty key, so every key sorts after the empty string.
     const row = includesFirst ? (this.#get.get(space, first) as Row | undefined) : undefined
     if (row !== undefined) yield { key: first, value: row.value }
     let last = includesFirst ? first : after
@@ -398,9 +420,9 @@ function open(file: string, bulk: boolean): DatabaseSync {
     if (id !== APPLICATION_ID && (id !== 0 || tables !== 0)) {
       throw new Refusal('DamagedStore', `${file} is the database of another program`, { fix: 'move it away' })
     }
-    // First, since changing the journal mode of a new file writes to it.
+    // Set this first, because changing the journal mode of a new file already writes to it.
     db.exec(`PRAGMA synchronous = ${bulk ? 'OFF' : 'FULL'}`)
-    // A file that exists keeps its page size.
+    // An existing file keeps its page size.
     if (id === 0) db.exec(`PRAGMA page_size = ${PAGE_BYTES}`)
     db.exec('PRAGMA journal_mode = WAL')
     if (id === 0) create(db)
@@ -425,7 +447,7 @@ function open(file: string, bulk: boolean): DatabaseSync {
   }
 }
 
-/** One transaction, so that a crash leaves either no table or all of them. */
+/** Creates the schema in one transaction, so that a crash cannot leave it half created. */
 function create(db: DatabaseSync): void {
   db.exec(`BEGIN;
     CREATE TABLE entry (space TEXT NOT NULL, key TEXT NOT NULL, value BLOB NOT NULL, PRIMARY KEY (space, key)) STRICT, WITHOUT ROWID;
@@ -435,14 +457,15 @@ function create(db: DatabaseSync): void {
 }
 
 /**
- * A transform that fills the disk has failed, while an object whose disk is full is retried later. So is a conversion beside an object:
- * the code of the error lets `lacksSpace` recognize it.
+ * Creates the error for a full disk. An object gets a Refusal and is retried later. A transform gets a plain Error, because
+ * filling the disk counts as its failure. The `code` still lets `lacksSpace` recognize the cause, so that an incremental
+ * conversion can be retried.
  */
 const noSpace = (text: string, bulk: boolean, cause: unknown): Error =>
   bulk ? Object.assign(new Error(text, { cause }), { code: 'NoSpace' }) : new Refusal('NoSpace', text, { cause })
 
 function checkedValue(key: string, value: Value): Uint8Array {
-  // SQLite copies the bytes before the next value is encoded.
+  // The encoder reuses its buffer. That is safe, because SQLite copies the bytes before the next value is encoded.
   const bytes = encodeStored(key, value)
   if (bytes.length <= MAX_VALUE_BYTES) return bytes
   throw new CallError(
@@ -452,16 +475,16 @@ function checkedValue(key: string, value: Value): Uint8Array {
 }
 
 /**
- * A backup tells the processes of objects that it copies their state by a file of this name in the working directory of each (SPEC
- * D34). That only shortens its pause: a backup is whole also where the notice is not seen, as by earlier releases.
+ * A backup creates a file with this name in the working directory of each object to announce that it is copying the state (SPEC
+ * D34). This only shortens the backup's pause. The backup is consistent even if the notice is ignored, as earlier releases do.
  */
 export const BACKUP_NOTICE = 'backup'
-/** A backup writes the file again and again. One that is older was left by a backup that was killed, ms. */
+/** A running backup keeps refreshing its notice. A notice older than this many milliseconds was left by a backup that was killed. */
 export const NOTICE_MS = 30_000
-/** An object that commits thousands of times a second looks only so often, ms. */
+/** The minimum interval between checks for the notice, in milliseconds. An object may commit thousands of times per second. */
 const NOTICE_POLL_MS = 20
 
-/** @returns a function that tells whether a backup runs */
+/** Returns a function that reports whether a backup is running. */
 export function watchBackups(workDirectory: string): () => boolean {
   const file = join(workDirectory, BACKUP_NOTICE)
   let [isNoticed, pollAt] = [false, 0]
@@ -479,7 +502,7 @@ function isFresh(file: string): boolean {
     const status = lstatSync(file, { throwIfNoEntry: false })
     return status !== undefined && Math.abs(Date.now() - status.mtimeMs) < NOTICE_MS
   } catch {
-    // The object's code may have closed its working directory, which must not fail its commit.
+    // The object's code may have made its working directory inaccessible. That must not make the commit fail.
     return false
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Opens SQLite databases, and finds out which of their errors mean a full disk (SPEC D5, D14). SQLite reports only ENOSPC as such;
- * for a used-up quota, and for a disk without room for one more file, it reports an I/O error.
+ * Opens SQLite databases and determines which of their errors are caused by a full disk (SPEC D5, D14). SQLite reports only
+ * ENOSPC as a full disk. It reports an I/O error if a quota is exceeded or if there is no room to create a file.
  */
 import { randomFillSync } from 'node:crypto'
 import { writeFileSync } from 'node:fs'
@@ -12,10 +12,10 @@ import { lacksSpace } from '../os/system-errors.ts'
 export const SQLITE_BUSY = 5
 export const SQLITE_INPUT_OUTPUT = 10
 const SQLITE_CANNOT_OPEN = 14
-/** Extended code of a failed sync, the only failure that leaves unknown whether a commit is in force. */
+/** The extended result code of a failed fsync. This is the only failure after which it is unknown whether a commit took effect. */
 const SQLITE_SYNC_FAILED = 1034
 
-/** More than a commit writes: if this succeeds, the disk was not full. */
+/** The size of the test write, which is larger than a commit. If the test write succeeds, the disk is not full. */
 const TRIAL_BYTES = 1024 * 1024
 
 export function openDatabase(file: string, options: { timeout?: number } = {}): DatabaseSync {
@@ -25,18 +25,21 @@ export function openDatabase(file: string, options: { timeout?: number } = {}): 
   return database
 }
 
-/** The primary result code of SQLite; undefined for other errors. */
+/** Returns the primary SQLite result code of an error, or undefined if the error is not from SQLite. */
 export function sqliteCodeOf(error: unknown): number | undefined {
   const code = (error as { errcode?: unknown } | null)?.errcode
   return typeof code === 'number' ? code & 0xff : undefined
 }
 
-/** Whether a commit may be in force although it failed with this error. */
+/** Returns whether a commit may have taken effect even though it failed with this error. */
 export function isDoubtful(error: unknown): boolean {
   return (error as { errcode?: unknown } | null)?.errcode === SQLITE_SYNC_FAILED
 }
 
-/** Whether an error in `directory` means a full disk or a used-up quota. Where SQLite does not tell, this writes a file to find out. */
+/**
+ * Returns whether an error in `directory` was caused by a full disk or an exceeded quota. If the error code is ambiguous, this
+ * writes a test file.
+ */
 export function foundNoRoom(error: unknown, directory: string): boolean {
   if (lacksSpace(error)) return true
   const code = sqliteCodeOf(error)
@@ -46,7 +49,7 @@ export function foundNoRoom(error: unknown, directory: string): boolean {
 function isOutOfRoom(directory: string): boolean {
   const file = join(directory, 'room-trial')
   try {
-    // Random, since a file system that compresses would have room for other contents.
+    // Use random data, because a compressing file system might still have room for compressible data.
     writeFileSync(file, randomFillSync(new Uint8Array(TRIAL_BYTES)), { mode: 0o600, flush: true })
     return false
   } catch (error) {
