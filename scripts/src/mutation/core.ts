@@ -80,11 +80,7 @@ const DEFECTS: readonly (readonly [what: string, from: string, to: string])[] = 
   ['a pause is ignored', 'if (pause !== undefined) {', 'if (pause === null) {'],
   ['the view has no bound', 'if (this.size > view) {', 'if (this.size > 1e9) {'],
   ['the passive set has no bound', 'if (this.size > 0 && this.size >= this.#size)', 'if (this.#size < 0)'],
-  [
-    'statements are lost where gossip does not bring them',
-    'filter((one) => isMissing(one.hash)) : []',
-    'filter(() => false) : []'
-  ],
+  ['statements are lost where gossip does not bring them', 'this.#statementsMissingIn(digest) : NONE', 'NONE : NONE'],
   ['an excluded peer is waited for', 'members.includes(peer) === false', 'members.includes(peer) === null'],
   [
     'entries of rotated keys are accepted',
