@@ -70,7 +70,7 @@ async function readCommands(options: AdoptOptions, last?: Journal, isUnderWay = 
     all[name] = options[name] ?? all[name]
     if (all[name] === undefined)
       throw new Refusal('Usage', `--${name} COMMAND is missing`, {
-        fix: 'give it, or --unit NAME for a service of systemd'
+        fix: 'pass that option, or pass --unit NAME for a systemd service'
       })
   }
   // Earlier builds ran `systemctl disable`, which removes the symlinks that start the unit, so they have to be recreated.
@@ -86,7 +86,7 @@ function readSources(data: string, texts: readonly string[] | undefined): Source
   const sources = texts.map((text): Source => {
     const [, path = text, name = ''] = existsSync(text) ? [] : (/^(.+)=([^=]+)$/.exec(text) ?? [])
     if (!existsSync(path))
-      throw new Refusal('Usage', `--from ${text}: there is no ${path}`, { fix: 'name the data of the service' })
+      throw new Refusal('Usage', `--from ${text}: there is no ${path}`, { fix: "pass the path of the service's data" })
     if (name !== '' && name.split('/').some((word) => ['', '.', '..'].includes(word)))
       throw new Refusal('Usage', `--from ${text}: write the name as a path in the state directory, like data/notes.db`)
     return { path: realpathSync(path), name }
@@ -100,7 +100,7 @@ function readSources(data: string, texts: readonly string[] | undefined): Source
   const own = realpathSync(data) + sep
   const around = sources.find(({ path }) => own.startsWith(path + sep) || (path + sep).startsWith(own))
   if (around !== undefined)
-    throw new Refusal('Usage', `--from ${around.path} and the data directory of the peer lie in one another`, {
+    throw new Refusal('Usage', `--from ${around.path} overlaps with the data directory of the peer`, {
       fix: 'move one of them'
     })
   checkSeparate(sources)
@@ -124,7 +124,7 @@ function checkSeparate(sources: readonly Source[]): void {
       if (one === other || within(one.path, other.path) === within(one.name, other.name)) continue
       const flags = `--from ${quoted(`${other.path}=${other.name}`)} and --from ${quoted(`${one.path}=${one.name}`)}`
       throw new Refusal('Usage', `${flags} overlap, so that one would replace the other`, {
-        fix: 'give each place once, with the name that the program uses'
+        fix: 'pass each path only once, with the name that the program uses'
       })
     }
 }
@@ -171,13 +171,13 @@ async function untilReady(name: string, look: () => Promise<View>, eachHost: boo
     const { ready, reason, others, server } = await look()
     // Servers are exempt from this check, because every member of a cluster has its own data.
     if (others.length > 0 && !eachHost && server === undefined)
-      throw new Refusal('Usage', `${others.map(shortPeer).join(', ')} has data of ${name} already`, {
-        fix: 'if each host has a service of its own, add --each-host; else restart that peer with --class for what it is to host'
+      throw new Refusal('Usage', `${others.map(shortPeer).join(', ')} already has data for ${name}`, {
+        fix: 'if each host runs its own instance of the service, add --each-host; otherwise restart that peer with --class to limit the classes that it hosts'
       })
     if (ready) return
     if (performance.now() > end)
       throw new Refusal('Usage', `${name} cannot be installed yet: ${reason}`, {
-        fix: 'repeat the command when it can'
+        fix: 'run the command again once that is resolved'
       })
   }
 }
@@ -192,20 +192,20 @@ function planText(
   const { stop, disable, enable, start } = commands
   const [tried, ...last] = isServer
     ? [
-        `check the files of ${name} on the copy, and run its "check" command; the server itself is not tried`,
+        `check the files of ${name} on the copy, and run its "check" command; the server itself is not started`,
         `copy what has changed, check it again, and commit; from here on only --undo returns the data`,
         `start ${name}, and report whether it is ready`
       ]
     : [
-        `start ${name} on the copy, beside the service, to see whether it can`,
+        `start ${name} on the copy, as a trial while the service keeps running`,
         `open ${port === null ? 'its listeners' : `port ${port}`}, where requests wait`,
-        `copy what has changed, start ${name} on it, and answer when it is healthy`
+        `copy what has changed, start ${name} on it, and serve requests once it is healthy`
       ]
   const steps = [
     `copy ${sources.map(({ path }) => path).join(', ')} while the service runs`,
     ...(trial === 'none' ? [] : [tried]),
     `run: ${disable}`,
-    ...(hold === undefined ? [] : [`make clients wait, and leave the service alone for ${formatDuration(hold)}`]),
+    ...(hold === undefined ? [] : [`make clients wait, and let the service drain for ${formatDuration(hold)}`]),
     `run: ${stop}`,
     `wait until ${port === null ? '' : `port ${port} is free and `}no process has its files open`,
     ...last
@@ -242,9 +242,9 @@ export async function adopt(name: string, options: AdoptOptions, terminal: Termi
     if (isServer && options.trial === 'network')
       throw new Refusal(
         'Usage',
-        `--trial network: ${name} is a server, and a second copy must never meet the other members`,
+        `--trial network: ${name} is a server, and a trial copy must never contact the other members`,
         {
-          fix: 'leave --trial out'
+          fix: 'omit --trial'
         }
       )
     const say = (text: string): void => terminal.error(printable(terminal, `${text}\n`))
@@ -290,12 +290,12 @@ async function prepareHold(
       fix: view.server === undefined ? 'leave it out' : 'name the port of its clients with --port'
     })
   if (ms > MAX_HOLD_MS)
-    throw new Refusal('Usage', `--hold ${formatDuration(ms)}: clients would give up`, {
+    throw new Refusal('Usage', `--hold ${formatDuration(ms)}: clients would time out`, {
       fix: `give at most ${formatDuration(MAX_HOLD_MS)}`
     })
   if (atMost !== undefined && 2 * ms >= atMost)
     throw new Refusal('Usage', 'clients may wait twice as long as --hold, which is more than --at-most allows', {
-      fix: 'allow more, or hold them for less'
+      fix: 'increase --at-most or decrease --hold'
     })
   return { clients: await ClientHold.prepare(port), ms }
 }
@@ -311,9 +311,13 @@ async function lookAt(data: string, name: string, journal: Journal | undefined):
     const view = await askPeer(data, name, { order: 'look' })
     if (view.version > 0 || !(view.step === 'returned' || (view.step === 'given' && mayHaveData))) return view
     if (performance.now() > end)
-      throw new Refusal('Unreachable', `the peer of ${data} does not know its data of ${name} yet`, {
-        fix: 'repeat the command'
-      })
+      throw new Refusal(
+        'Unreachable',
+        `the peer of ${data} is still starting, and has not loaded the data of ${name} yet`,
+        {
+          fix: 'run the command again'
+        }
+      )
   }
 }
 
@@ -325,22 +329,25 @@ const answerOf = ({ name, view }: Run, state: string, text: string, more: object
 async function beginEmpty(run: Run, isUnderWay: boolean): Promise<Answer> {
   const { name, options } = run
   if (isUnderWay)
-    throw new Refusal('Usage', `${name} has, or gets, the data of a service`, { fix: 'give that up with --undo' })
+    throw new Refusal('Usage', `${name} has adopted the data of a service, or is adopting it now`, {
+      fix: 'revert the adoption with --undo first'
+    })
   await askPeer(options.data, name, { order: 'begin-empty' })
   // The peer no longer handles adoption requests for this class, so the directory can be removed.
   asPeer(options.data, (at) => removeTreeSync(directoryOf(at, name)))
-  return answerOf(run, 'empty', `${name} begins without data on this peer`)
+  return answerOf(run, 'empty', `${name} starts without data on this peer`)
 }
 
 /** Starts a new adoption. @param last The journal of an earlier attempt that ended before it stopped the service. */
 async function beginAdoption(run: Run, last: Journal | undefined): Promise<Answer> {
   const { name, options, view, begin, say } = run
-  if (options.undo === true) throw new Refusal('Usage', `${name} is not adopted here: the service has its data`)
+  if (options.undo === true)
+    throw new Refusal('Usage', `${name} has not been adopted on this host, so there is nothing to undo`)
   const { notes, ...plan } = await readPlan(name, options, view, last)
   const hidden = hiddenProcesses(plan.sources.map(({ path }) => path))
   if (hidden !== undefined) notes.push(hidden)
   if (plan.port !== null && !(await isPortTaken(plan.port)))
-    notes.push(`nothing listens on port ${plan.port}: the service does not run`)
+    notes.push(`nothing listens on port ${plan.port}: the service is not running`)
   const { sources, port, commands } = plan
   if (options.dryRun === true) {
     await checkPort(plan)
@@ -382,8 +389,8 @@ async function settled({ name, options, view }: Run, { journal, isForeign }: Kno
   if (missing.length > 0)
     throw new Refusal(
       'Usage',
-      `other users can change the journal in ${directoryOf(options.data, name)}, and root runs what it says`,
-      { fix: `if this is right, add it: ${missing.join(' ')}` }
+      `other users can change the journal in ${directoryOf(options.data, name)}, so root does not run the commands in it without confirmation`,
+      { fix: `if these values are correct, add them to the command: ${missing.join(' ')}` }
     )
   return { ...journal, owner: undefined, ...(await readPlan(name, options, view, undefined, journal)) }
 }
@@ -413,7 +420,7 @@ async function goOnWithout(run: Run): Promise<Answer> {
   if (options.undo !== true) return keptAnswer(run)
   if (options.from === undefined)
     throw new Refusal('Usage', 'the journal of this adoption is missing', {
-      fix: 'say where the service was: --from, and --unit or --stop, --disable, --enable and --start'
+      fix: 'describe the original service with --from, and with either --unit or --stop, --disable, --enable and --start'
     })
   const since = new Date().toISOString()
   return await goOn(run, { format: 1, step: 'adopted', since, ...(await readPlan(name, options, view)) })
@@ -426,7 +433,7 @@ async function goOn(run: Run, journal: Journal): Promise<Answer> {
   if (options.dryRun === true)
     return answerOf(run, 'planned', `${step} since ${since}; without --dry-run the command continues there`)
   const adoption = begin(journal)
-  if (step !== 'adopted') say(`continues the run that started at ${since}`)
+  if (step !== 'adopted') say(`resuming the run that started at ${since}`)
   const returned = `the service has its data again, and ${name} waits for it`
   const hasData = view.version > 0
   if (options.undo === true && (hasData || step === 'returning')) {

@@ -12,7 +12,7 @@ export function adoptCommands(program: Command, terminal: Terminal): void {
     program
       .command('adopt')
       .description(
-        'replace a service on this host by a class that takes over its data; after a crash repeat the command'
+        'replace a service on this host with a class that takes over its data; after a crash, run the command again'
       )
       .argument('<class>', 'the class; start its peer with --adopt CLASS')
       .addOption(dataOption().makeOptionMandatory())
@@ -24,33 +24,40 @@ export function adoptCommands(program: Command, terminal: Terminal): void {
       )
       .option('--unit <name>', 'systemd unit of the service, in place of the next four options')
       .option('--stop <command>', 'stops the service')
-      .option('--disable <command>', 'disables its start, also when the host boots')
-      .option('--enable <command>', 'enables its start again')
+      .option('--disable <command>', 'prevents the service from starting, including at boot')
+      .option('--enable <command>', 'allows the service to start again')
       .option('--start <command>', 'starts the service')
       .option(
         '--port <number>',
         'port of the service, which a --proxy of the peer or the server takes over',
         wholeNumber
       )
-      .option('--at-most <duration>', 'change nothing if the pause would be longer, like 30s', milliseconds)
+      .option(
+        '--at-most <duration>',
+        'change nothing if the downtime would be longer than this, such as 30s',
+        milliseconds
+      )
       .option(
         '--hold <duration>',
-        'make clients wait while the port changes hands, and leave the service without requests this long before it stops, like 2s (needs root and nftables)',
+        'make clients wait during the handover of the port, and let the service drain for this long before it stops, such as 2s (needs root and nftables)',
         milliseconds
       )
       .addOption(
         new Option(
           '--trial <reach>',
-          'what the class may reach when it first starts on a copy, while the service still runs; for a server only its check runs'
+          'network access for the trial start on a copy of the data, while the service still runs; a server only runs its check'
         )
           .choices(['offline', 'network', 'none'])
           .default('offline')
       )
-      .option('--each-host', 'each host has such a service, with its own data; servers do not need this option')
+      .option(
+        '--each-host',
+        'each host runs its own instance of the service with its own data; servers do not need this option'
+      )
       .option('--dry-run', 'only print the steps')
       .option('--undo', 'return the data to the service, with all later writes, and start it')
-      .option('--discard-future', 'with --undo: lose data that only later versions have')
-      .option('--empty', 'start the class without data, since there is no such service'),
+      .option('--discard-future', 'with --undo: discard data that only later versions store')
+      .option('--empty', 'start the class without data, because this host has no service to adopt'),
     terminal,
     async (options, [name]) => {
       // This is loaded on demand so that other commands start faster.

@@ -30,9 +30,13 @@ const LONGEST_PAUSE_MS = 20_000
 
 export async function backupCommand(to: string, { data, atMost }: BackupOptions, terminal: Terminal): Promise<Answer> {
   if (atMost > LONGEST_PAUSE_MS)
-    throw new Refusal('Usage', `--at-most ${atMost / 1000}s: the peer would restart its objects as hanging`, {
-      fix: 'give at most 20s, or stop the peer first'
-    })
+    throw new Refusal(
+      'Usage',
+      `--at-most ${atMost / 1000}s: the peer would consider its objects hung and restart them`,
+      {
+        fix: 'give at most 20s, or stop the peer first'
+      }
+    )
   const say = (text: string): void => terminal.progress?.(text)
   const made = await backUp({ data: resolve(data), to: resolve(to), release: RELEASE, atMostMs: atMost, say })
   const {
@@ -62,9 +66,9 @@ export async function backupCommand(to: string, { data, atMost }: BackupOptions,
     ...(spareBundles.length === 0
       ? []
       : [`bundles that this peer does not need and that another peer holds are left out: ${spareBundles.length}`]),
-    ...leftOut.map((path) => `note: ${path} is no file, and was not copied`),
+    ...leftOut.map((path) => `note: ${path} is not a regular file, so it was not copied`),
     ...[...unkept, ...notes].map((text) => `note: ${text}`),
-    "note: it has the peer's private key; keep it as safe as the peer"
+    "note: the backup contains the peer's private key, so store it securely"
   ]
   const json = {
     path: to,
@@ -164,7 +168,7 @@ async function userOf(name: string): Promise<Owner> {
     return { uid: await ask('-u'), gid: await ask('-g') }
   } catch (cause) {
     throw new Refusal('Usage', `--owner ${name}: this host has no such user`, {
-      fix: 'create it, or name another',
+      fix: 'create the user, or choose another one',
       cause
     })
   }
@@ -182,8 +186,8 @@ async function nameOf(uid: number): Promise<string> {
 
 const objectText = ({ object, version, groups }: RestoredObject): string =>
   groups.length === 0
-    ? `${object} runs version ${version}; what it wrote since is lost`
-    : `${object} runs version ${version}; the other members of ${groups.join(', ')} fill it before it votes`
+    ? `${object} runs version ${version}; writes made after the backup are lost`
+    : `${object} runs version ${version}; the other members of ${groups.join(', ')} bring it up to date before it votes`
 
 /**
  * Refuses the restore if the peer is still running elsewhere, and returns a warning if that cannot be checked. When two
@@ -191,7 +195,7 @@ const objectText = ({ object, version, groups }: RestoredObject): string =>
  */
 async function runsElsewhere(connect: Connect, { peer: id }: About, { root, peer }: RestoreOptions): Promise<string[]> {
   const warning =
-    'if the peer still runs elsewhere, stop it before you start this one: of two with one identity only one serves'
+    'if the peer still runs elsewhere, stop it before you start this one: when two peers share an identity, only one of them serves'
   if (root === undefined || peer === undefined || peer.every((address) => address === '')) return [warning]
   try {
     const status = await connected(connect, await readRoot(root), peer, (connection) => connection.status())
@@ -199,7 +203,7 @@ async function runsElsewhere(connect: Connect, { peer: id }: About, { root, peer
     if (running === undefined) return []
     const where = running.addresses[0] ?? 'an address that is not known'
     throw new Refusal('Locked', `peer ${id} still runs, at ${where}`, {
-      fix: 'stop it first, and if it has just ended, try again in a minute'
+      fix: 'stop it first, or if it has just stopped, try again in a minute'
     })
   } catch (error) {
     if (!(error instanceof Refusal) || error.code !== 'Unreachable') throw error

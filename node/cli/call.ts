@@ -26,14 +26,14 @@ const LIKE_A_HASH = /^(\d{2,}e\d+|\d+e0\d+)$/i
 /** Returns a warning for an argument such as 1.10. It is sent as the number 1.1, although the user may have meant a string. */
 export function changedNumeral(text: string): string | undefined {
   if (!/^-?\d+\.\d*0$/.test(text)) return undefined
-  return `argument ${text} is sent as the number ${Number(text)}; for a text write '"${text}"'`
+  return `argument ${text} is sent as the number ${Number(text)}; to send a string, write '"${text}"'`
 }
 
 /** Parses an argument as JSON if possible, and otherwise treats it as a string: `call KV put name '{"a":1}'`. */
 export function argumentOf(text: string): Value {
   if (LIKE_A_HASH.test(text)) {
-    const choice = `for a text write '"${text}"', for the number ${Number(text)}`
-    throw new Refusal('Usage', `argument ${text} may be a text or a number`, { fix: choice })
+    const choice = `for the string write '"${text}"', and for the number write ${Number(text)}`
+    throw new Refusal('Usage', `argument ${text} could be a string or a number`, { fix: choice })
   }
   const looksLikeJson = /^([[{"]|-?\d|(true|false|null)$)/.test(text)
   if (!looksLikeJson) return text
@@ -65,7 +65,7 @@ function contentOf(value: Value): string | Uint8Array {
 
 function targetOf({ to, group, key, roster }: CallOptions): CallTarget['to'] {
   if (to !== undefined && roster !== undefined)
-    throw new Refusal('Usage', '--to names the peer itself, and --roster chooses one', { fix: 'give one of them' })
+    throw new Refusal('Usage', '--to and --roster both select the peer to call', { fix: 'pass only one of them' })
   if (roster !== undefined && (group === undefined || key === undefined))
     throw new Refusal('Usage', '--roster needs --group, and --key, which chooses one of its members')
   if (to !== undefined) return { peer: to }
@@ -126,10 +126,10 @@ export function callCommands(program: Command, terminal: Terminal, connect: Conn
     withFleet(
       program
         .command('call')
-        .description('call a method of a class; to a file or a pipe it writes the plain result')
+        .description('call a method of a class; if the output is a file or a pipe, the raw result is written')
         .argument('<class>')
         .argument('<method>')
-        .argument('[args...]', 'JSON, or plain text')
+        .argument('[args...]', 'JSON values or plain strings')
     )
       .requiredOption('--at <version>', 'version of the class that the arguments are for', version)
       .option(
@@ -137,11 +137,11 @@ export function callCommands(program: Command, terminal: Terminal, connect: Conn
         'call this peer, by its name or the end of its id (default: any peer that serves the version)'
       )
       .option('--group <group>', 'call a member of this group')
-      .option('--key <key>', 'of the group, prefer the member that this key selects')
+      .option('--key <key>', 'prefer the member of the group that this key selects')
       .option('--roster <n>', 'call only the member that the key selects in this roster of the group', wholeNumber)
       .option('--id <id>', 'id of the call, by which the object can recognise a retry')
       .addOption(
-        new Option('--timeout <time>', 'time for the call, with all its retries')
+        new Option('--timeout <time>', 'time limit for the call, including all retries')
           .argParser(milliseconds)
           .default(10_000, '10s')
       ),

@@ -290,20 +290,24 @@ export function checkCommands(program: Command, terminal: Terminal): void {
       .command('dev')
       .description('run the classes of a directory on this host without a fleet, and restart them after each change')
       .argument('<source>', 'directory of upgrade.ts, or the file itself')
-      .option('--data <dir>', 'keep the state of the objects there (default: until the end)')
+      .option('--data <dir>', 'keep the state of the objects in this directory (default: discard it on exit)')
       .option(
         '--state <dir>',
-        'begin with a copy of this data of a stopped peer, or of a backup, upgraded to this version'
+        "start from a copy of a stopped peer's data directory or of a backup, upgraded to this version"
       )
       .option(
         '--parent <file>',
-        'upgrade file of an earlier version, whose callers then get a port, too; --state needs it (repeatable)',
+        'upgrade file of an earlier version, which is then served on its own port; required by --state (repeatable)',
         collect
       )
-      .option('--port <n>', 'port of the first class; the next ones follow (default: 4400, or free ones)', wholeNumber)
+      .option(
+        '--port <n>',
+        'port of the first class; further classes use the following ports (default: 4400, or free ones)',
+        wholeNumber
+      )
       .option(
         '--inspector <n>',
-        'open a debugger for the first class at this port, mostly 9229; the next ones follow. Every user of this host reaches it (default: none)',
+        'debugger port of the first class, usually 9229; further classes use the following ports. Any user on this host can connect (default: none)',
         wholeNumber
       ),
     terminal,
@@ -320,7 +324,7 @@ export function checkCommands(program: Command, terminal: Terminal): void {
       .option('--effort <effort>', 'short (3 s), normal (10 s) or long (minutes)', 'normal')
       .option(
         '--steps <n>',
-        'steps of the longest random histories (default: 60, 300 or 1000, by the effort)',
+        'maximum number of steps in a random history (default: 60, 300 or 1000, depending on --effort)',
         wholeNumber
       )
       .option('--seed <n>', 'seed of the random histories', '1')

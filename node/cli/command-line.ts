@@ -42,7 +42,7 @@ function createProgram(init: ProgramInit, terminal: Terminal, args: readonly str
   const program = new Command('upstart')
     .description('write, sign and inject upgrades of a fleet, and watch the roll-out')
     .version(release)
-    .option('--json', 'print the answer as one JSON object')
+    .option('--json', 'print the result as one JSON object')
     .addOption(contextOption())
     .addOption(
       new Option('--ticket <file>', 'ticket that admits you to a private fleet as an operator').env('UPSTART_TICKET')
@@ -131,7 +131,7 @@ export function programOf(): Command {
 function credentialsOf({ ticket, identity }: { ticket?: string; identity?: string }): Credentials | undefined {
   if (ticket === undefined && identity === undefined) return undefined
   if (ticket !== undefined && identity !== undefined) return { ticket, key: identity }
-  throw new Refusal('Usage', '--ticket FILE and --identity KEYFILE belong together: give both')
+  throw new Refusal('Usage', '--ticket FILE and --identity KEYFILE must be used together')
 }
 
 /** Finds the command in the arguments, such as `pack` or `root new`. Options may precede it. */
@@ -174,10 +174,10 @@ function usageError(error: unknown, program: Command, args: readonly string[]): 
   const early = commandOfOption(program, args, /^unknown option '(--[\w-]+)'/.exec(text)?.[1])
   if (early !== undefined)
     return new Refusal('Usage', `${text} before the command`, {
-      fix: `write it after: upstart ${early} …`,
+      fix: `put it after the command: upstart ${early} …`,
       cause: error
     })
-  const fix = variable !== undefined ? ` (or set ${variable})` : isPeer ? '; here that is --peer ADDRESS' : ''
+  const fix = variable !== undefined ? ` (or set ${variable})` : isPeer ? '; this command uses --peer ADDRESS' : ''
   return new Refusal('Usage', `${text}${fix}`, {
     fix: `see "upstart ${named === undefined ? 'help' : `${named.name} --help`}"`,
     cause: error
@@ -199,7 +199,7 @@ function refuseVersion(program: Command, args: readonly string[]): void {
   const names = new Set(program.commands.map((command) => command.name()))
   const at = args.findIndex((one) => names.has(one))
   if (at === -1 || !args.slice(at).some((one) => /^--version\b/.test(one))) return
-  throw new Refusal('Usage', `${args[at]} takes no --version: the version of an upgrade stands in its upgrade.ts`, {
+  throw new Refusal('Usage', `${args[at]} takes no --version: the version of an upgrade is set in its upgrade.ts`, {
     fix: '"upstart --version" prints the release of upstart'
   })
 }

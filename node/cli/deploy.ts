@@ -136,7 +136,7 @@ class Deployment {
     const { service, directory, version } = this.#sources
     const { head, fork } = this.#status
     if (fork.length > 0)
-      throw new Refusal('Fork', `two upgrades dispute version ${fork[0]!.version}`, {
+      throw new Refusal('Fork', `two conflicting upgrades claim version ${fork[0]!.version}`, {
         fix: `replace both with "upstart pack --rival"; "upstart init ${service} --running" lists the steps`
       })
     if (version > head.version + 1)
@@ -321,7 +321,7 @@ class Deployment {
       versions.flatMap((one) => (one.version === version ? (one.origin ?? []) : []))
     )
     if (origins.length > 0 && origins.every((origin) => origin === 'host'))
-      return notUndone('the fault is that of a host, not of the version', ['upstart status'])
+      return notUndone('the fault was caused by a host, not by the version', ['upstart status'])
     this.#steps.say(`  ${failed.text}`)
     const path = join(dirname(this.#file), `undo-${version}.upgrade`)
     const undone = await this.#steps.runBriefly(['undo', '-o', path]).catch(toRefusal)
@@ -348,7 +348,7 @@ class Deployment {
 export async function deploy(invocation: Invocation, path: string, options: DeployOptions): Promise<Answer> {
   if (options.undoOnFailure === true && !options.undo)
     throw new Refusal('Usage', '--undo-on-failure needs the rollback that --no-undo leaves out', {
-      fix: 'give one of them'
+      fix: 'pass only one of them'
     })
   const steps = new Steps(invocation, options)
   const sources = await findSources(path)

@@ -15,7 +15,7 @@ import { dataOption, peerOption, readRoot, rootOption } from './options.ts'
 const MAX_NEIGHBOURS = 5
 /** The maximum number of unreachable members that the command tries to contact from this host. */
 const MAX_UNREACHED = 3
-const SILENT = 'run "upstart doctor --data DIR" on its host; if it runs, open its port in the firewall'
+const SILENT = 'run "upstart doctor --data DIR" on its host; if the peer is running, open its port in the firewall'
 const MARKS = { good: 'ok  ', poor: 'look', bad: 'BAD ' } as const
 
 interface DoctorOptions extends Partial<ConnectionOptions> {
@@ -92,7 +92,7 @@ export function doctorCommands(program: Command, terminal: Terminal, connect: Co
   withAction<DoctorOptions>(
     program
       .command('doctor')
-      .description('find faults of a peer and its host, and how to fix them')
+      .description('find problems with a peer and its host, and suggest fixes')
       .addOption(dataOption())
       .addOption(rootOption())
       .addOption(peerOption()),

@@ -48,13 +48,13 @@ async function findStatus(
     if (known !== undefined) return [status, known]
   }
   if (name!.length < LEAST_END)
-    throw new Refusal('Usage', `no peer known there is called ${name}`, {
-      fix: `of an id give at least the last ${LEAST_END} characters`
+    throw new Refusal('Usage', `the queried peer knows no peer called ${name}`, {
+      fix: `to select a peer by its id, give at least the last ${LEAST_END} characters`
     })
   refuseFormer(name!, first)
   if (first.tally.by === 'records')
     throw new Refusal('Usage', `no peer is called ${name}`, {
-      fix: `"upstart status" lists all${similarPeer(name!, first)}`
+      fix: `"upstart status" lists all peers${similarPeer(name!, first)}`
     })
   const where = asked.map((one) => nameIn(first, one)).join(', ')
   throw new Refusal(
@@ -126,7 +126,7 @@ function activityOf({ peers }: Status, peer: string, object: string): string {
   if (record === undefined) return known.connected ? 'connected' : 'not connected'
   const version = record.target > 0 ? `${record.version}→${record.target}` : `version ${record.version}`
   const link = known.connected ? '' : ', not connected to the peer that was asked'
-  return `${object} ${version}, ${record.phase}${record.serving ? '' : ', does not serve'}${link}`
+  return `${object} ${version}, ${record.phase}${record.serving ? '' : ', not serving'}${link}`
 }
 
 function explanationText(
@@ -144,15 +144,15 @@ function explanationText(
   const name = peer.name == null ? '' : `${peer.name}  `
   const lines = [`${name}${peer.peer}`, [group, ...labels, place].join(', ')]
   if (peer.left) return [...lines, 'has left the fleet; to undo it, run "upstart return" on its host'].join('\n')
-  if (peer.self && status.leaving !== null) lines.push(`leaves the fleet: ${status.leaving}`)
+  if (peer.self && status.leaving !== null) lines.push(`is leaving the fleet: ${status.leaving}`)
   if (peer.gone === true && !peer.left) lines.push('an operator excluded it: no peer waits for it')
   for (const { grade, text, fix } of peer.faults ?? [])
-    lines.push(`${grade === 'bad' ? 'does not work' : 'to correct'}: ${text}; ${fix}`)
+    lines.push(`${grade === 'bad' ? 'problem' : 'warning'}: ${text}; ${fix}`)
   const now = Date.parse(status.at)
   for (const one of objects) {
     const upgrading = one.target > 0 ? `, upgrading to version ${one.target}` : ''
     const runs = one.version === 0 ? 'has no state yet' : `runs version ${one.version}`
-    lines.push('', `${one.object} ${runs}${upgrading}${one.serving || one.version === 0 ? '' : ', does not serve'}`)
+    lines.push('', `${one.object} ${runs}${upgrading}${one.serving || one.version === 0 ? '' : ', not serving'}`)
     const duration = one.since === null ? '' : ` for ${sinceWhen(Date.parse(one.since), now)}`
     lines.push(`  ${one.phase}${duration}`)
     if (one.reason !== '') lines.push(`  because: ${one.reason}`)
@@ -165,7 +165,8 @@ function explanationText(
   }
   if (objects.length === 0)
     lines.push('hosts no object: it has received no upgrade yet, or is configured to host none of the classes')
-  if (!peer.self) lines.push('', 'From the newest record that the peer that was asked has of it.')
+  if (!peer.self)
+    lines.push('', 'This is based on the latest record that the queried peer has received from this peer.')
   return lines.map((line) => wrapped(line, columns)).join('\n')
 }
 

@@ -14,14 +14,12 @@ export function finishCommand(program: Command, terminal: Terminal, connect: Con
       .argument('[upgrade]', 'version or entry hash (default: the version that waits to be finished)')
       .option('--wait', 'wait until every member has run the hook. Exit codes: 0 done, 5 waits for you, 6 time is over')
       .addOption(
-        new Option('--for <duration>', 'wait at most so long')
+        new Option('--for <duration>', 'maximum time to wait')
           .argParser(milliseconds)
           .default(1_800_000, '30m')
           .implies({ wait: true })
       )
-      .addOption(
-        new Option('--interval <time>', 'time between two requests').argParser(milliseconds).default(1000, '1s')
-      ),
+      .addOption(new Option('--interval <time>', 'polling interval').argParser(milliseconds).default(1000, '1s')),
     terminal,
     async (options, [upgrade]) => (await import('./finish.ts')).finish(connect, upgrade, options, terminal)
   )

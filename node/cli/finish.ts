@@ -54,7 +54,7 @@ async function chooseUpgrade(name: string | undefined, ask: AskStatus): Promise<
   const status = await ask()
   const { log } = status
   if (log.some(({ servers }) => servers === undefined))
-    throw new Refusal('Usage', `${nameOf(status)} runs release ${status.release}, which does not know servers`, {
+    throw new Refusal('Usage', `${nameOf(status)} runs release ${status.release}, which does not support servers`, {
       fix: 'give --peer with the address of a member of the cluster'
     })
   if (name !== undefined) {
@@ -176,7 +176,7 @@ export async function finish(
 ): Promise<Answer> {
   if (options.wait === true && options.out !== undefined)
     throw new Refusal('Usage', '--wait has nothing to wait for, because --out only writes the statement to a file', {
-      fix: 'give one of the two'
+      fix: 'pass only one of them'
     })
   let upgrade!: LoggedUpgrade
   const answer = await makeStatement(connect, options, async (ask, { note, follows }) => {

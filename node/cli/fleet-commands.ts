@@ -37,7 +37,7 @@ export function fleetCommands(program: Command, invocation: Invocation): void {
       .argument('<name>', 'name of the fleet, and of its first group')
       .option(
         '--local <n>',
-        'also start this many peers on this machine, to practise with; repeat it to start them again',
+        'also start this many peers on this machine, for practice; run the command again to restart them',
         wholeNumber
       ),
     terminal,
@@ -77,7 +77,7 @@ export function fleetCommands(program: Command, invocation: Invocation): void {
   withAction<RenewOptions>(
     withSigning(withFleet(program.command('renew')))
       .description('sign new tickets for all current members and for you, and deliver them through the fleet')
-      .option('--expires <time>', 'end of the new tickets: a duration or a time', '90d')
+      .option('--expires <time>', 'expiry of the new tickets, as a duration or a time', '90d')
       .option('--operator <file>', "also renew this operator's ticket, in its file (repeatable)", collect)
       .option(
         '--ssh <destination>',
@@ -119,7 +119,7 @@ function hostCommands(program: Command, invocation: Invocation): void {
     withPlacement(
       withSigning(hostCommand('add', 'install, admit and start peers, sign the roster, and enable nightly backups', 2))
     )
-      .argument('<destination...>', 'hosts as ssh names them; a user other than root needs sudo without a password')
+      .argument('<destination...>', 'ssh destinations; a user other than root needs passwordless sudo')
       .option('--group <group>', 'group of the new peers (default: the name of the fleet)'),
     terminal,
     async (options, destinations) => (await import('./host-add.ts')).addHosts(invocation, destinations, options)
@@ -138,7 +138,7 @@ function hostCommands(program: Command, invocation: Invocation): void {
       hostCommand('replace', 'move a peer with its id and its data to another host, or restore it from a backup', 30)
     )
       .argument('<host>', 'name of the old host')
-      .argument('<destination>', 'the new host, as ssh names it')
+      .argument('<destination>', 'ssh destination of the new host')
       .option(
         '--backup <dir>',
         'restore this backup, given as DIR or DESTINATION:/DIR (default: stop the old peer and back it up)'
@@ -148,7 +148,7 @@ function hostCommands(program: Command, invocation: Invocation): void {
       (await import('./host-replace.ts')).replaceHost(invocation, name!, destination!, options)
   )
   withAction<UpdateOptions>(
-    hostCommand('update', 'install this release of upstart-peer on one host after the other', 30)
+    hostCommand('update', 'install this release of upstart-peer on one host at a time', 30)
       .argument('[host...]', 'names of hosts (default: all)')
       .addOption(archive()),
     terminal,

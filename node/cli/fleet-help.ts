@@ -3,20 +3,20 @@ export const FLEET_ENTRIES = {
   'fleet new': {
     summary: 'create a fleet in this directory',
     examples: {
-      'fleet new shop': 'the keys, the root, your ticket and the context file',
-      'fleet new shop --local 3': 'the same, and three peers on this machine to practise with'
+      'fleet new shop': 'create the keys, the root, your ticket and the context file',
+      'fleet new shop --local 3': 'also start three peers on this machine for practice'
     },
     answer: { name: '', fleet: '', path: 'the context file', peers: 'their addresses', notes: '' }
   },
   'fleet stop': {
     summary: 'stop a practice fleet',
-    examples: { 'fleet stop': 'the peers stop, and their data stays' },
+    examples: { 'fleet stop': 'stop the peers and keep their data' },
     answer: { name: '', stopped: 'names of the peers that were running' }
   },
   deploy: {
     summary: 'release the next version of a service',
     examples: {
-      'deploy shop': 'the newest version in the directory shop',
+      'deploy shop': 'deploy the newest version in the directory shop',
       'deploy shop --undo-on-failure --for 2h': 'roll it back if the roll-out halts because of it'
     },
     answer: {
@@ -31,14 +31,14 @@ export const FLEET_ENTRIES = {
   renew: {
     summary: 'renew all tickets',
     examples: {
-      renew: 'those of all members, and your own',
-      'renew --operator ci.ticket': 'also the ticket of the pipeline',
-      'renew --dry-run': 'only list them'
+      renew: 'renew the tickets of all members, and your own',
+      'renew --operator ci.ticket': 'also renew the ticket of your CI pipeline',
+      'renew --dry-run': 'only list the tickets that would be renewed'
     },
     answer: {
       expires: '',
       members: 'ids of the current members',
-      renewed: '`peer`, `name`, `number`, and `by` which way the ticket was delivered',
+      renewed: '`peer`, `name`, `number`, and `by` (how the ticket was delivered)',
       skipped: 'revoked and departed peers: `peer`, `name`, `reason`',
       failed: 'members that did not confirm: `peer`, `name`, `reason`',
       notes: ''
@@ -47,7 +47,7 @@ export const FLEET_ENTRIES = {
   'host add': {
     summary: 'install and start peers',
     examples: {
-      'host add root@shop-1 root@shop-2 root@shop-3 --group shop': 'a group of three replicas',
+      'host add root@shop-1 root@shop-2 root@shop-3 --group shop': 'set up a group of three replicas',
       'host add root@shop-1 --set http=0.0.0.0:7070': 'change a setting of a host that was added before'
     },
     answer: {
@@ -58,28 +58,35 @@ export const FLEET_ENTRIES = {
   },
   'host remove': {
     summary: 'take a host out of the fleet',
-    examples: { 'host remove shop-3': 'a host that is running', 'host remove shop-3 --failed': 'a host that is lost' },
+    examples: {
+      'host remove shop-3': 'remove a running host',
+      'host remove shop-3 --failed': 'remove a host that has failed permanently'
+    },
     answer: { name: '', peer: '', notes: '' }
   },
   'host replace': {
     summary: 'move a peer to another host',
     examples: {
-      'host replace shop-3 root@shop-4': 'with everything that it has acknowledged',
-      'host replace shop-3 root@shop-4 --backup backups/shop-3/Monday': 'after the old host was lost'
+      'host replace shop-3 root@shop-4': 'move the peer without losing any acknowledged write',
+      'host replace shop-3 root@shop-4 --backup backups/shop-3/Monday':
+        'restore the peer from a backup after the old host was lost'
     },
     answer: { host: '`name`, `address`, `group`, `ssh`', peer: '', notes: '' }
   },
   'host update': {
     summary: 'install a release of upstart-peer',
     examples: {
-      'host update': 'this release, on all hosts',
-      'host update shop-1 --archive next.tar.gz': 'another one, on one host'
+      'host update': 'install this release on all hosts',
+      'host update shop-1 --archive next.tar.gz': 'install another release on one host'
     },
     answer: { hosts: '`name`, `release`, `restarted`', notes: '' }
   },
   'host archive': {
     summary: 'build the archive for hosts',
-    examples: { 'host archive -o upstart-peer.tar.gz': 'for hosts or operators without internet access' },
+    examples: {
+      'host archive -o upstart-peer.tar.gz':
+        'build the archive in advance, for hosts or operators without internet access'
+    },
     answer: { path: '', sha256: '' }
   }
 }

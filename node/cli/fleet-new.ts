@@ -55,7 +55,7 @@ export async function createFleet(invocation: Invocation, name: string, options:
       : []),
     ...(overriding.length === 0
       ? []
-      : [`variables override ${file}; to use this fleet, run: unset ${overriding.join(' ')}`])
+      : [`environment variables override ${file}; to use this fleet, run: unset ${overriding.join(' ')}`])
   ]
   const state =
     local === undefined ? '' : `, and ${peers.length} ${peers.length === 1 ? 'peer runs' : 'peers run'} on this machine`

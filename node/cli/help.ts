@@ -21,13 +21,13 @@ export const COMMON_ANSWER = {
   hash: 'SHA-256 of the signed document; other commands accept it as a name',
   path: 'the file or directory that the command wrote, signed or checked',
   version: 'version of the upgrade or root',
-  fleet: 'hash that names the fleet',
+  fleet: 'hash that identifies the fleet',
   peer: 'id of the peer',
   data: 'the data directory',
-  answer: 'text of the peer that accepted it, or null',
+  answer: 'response of the peer that accepted it, or null',
   signatures: 'number of signatures',
   threshold: 'number of signatures needed',
-  notes: 'what you need to know, as sentences'
+  notes: 'additional remarks, as sentences'
 }
 const { hash, path, version, fleet, peer, data, answer, signatures, threshold, notes } = COMMON_ANSWER
 
@@ -36,8 +36,9 @@ export const STATEMENT_ANSWER: Entry['answer'] = {
   what: 'kind of the statement',
   'hash?': hash,
   statement: 'the signed statement',
-  'injected?': 'true: a peer accepted it; false: it would have no effect, and was not sent',
-  'already?': 'true: everything is as ordered, and nothing was sent; of a pause, `hash` names the one in force',
+  'injected?': 'true if a peer accepted it; false if it was not sent because it would have no effect',
+  'already?':
+    'true if the command had already taken effect, so nothing was sent; for a pause, `hash` identifies the active pause',
   'answer?': answer,
   'path?': path,
   'signatures?': signatures,
@@ -54,31 +55,31 @@ const statement = (summary: string, examples: Entry['examples'], more: Entry['an
 
 const LOOK: Record<string, Entry> = {
   status: {
-    summary: 'how far each peer has upgraded',
+    summary: 'show how far each peer has upgraded',
     examples: {
-      'status --watch': 'repeat until interrupted',
+      'status --watch': 'refresh until interrupted',
       'status --all': 'list all peers of a large fleet',
-      'status --json | jq .head.version': 'the newest version that this peer knows'
+      'status --json | jq .head.version': 'print the newest version that this peer knows'
     },
-    answer: { '…': 'a `Status`: [docs/api.md](api.md#status); with `--watch` one on each line' }
+    answer: { '…': 'a `Status`: [docs/api.md](api.md#status); with `--watch`, one per line' }
   },
   explain: {
-    summary: 'why a peer waits, and what to do',
+    summary: 'show why a peer waits, and what to do',
     examples: {
-      explain: 'the peer of --peer',
-      'explain web-2': 'another peer, by its name or the end of its id, as "upstart status" shows them'
+      explain: 'explain the peer given by --peer',
+      'explain web-2': 'explain another peer, given by its name or the end of its id'
     },
     answer: {
       peer,
       name: '',
       group: '',
       labels: '',
-      asked: 'id of the peer that answered',
-      at: 'its time',
-      connected: 'whether it is connected to the peer',
+      asked: 'id of the peer that responded',
+      at: 'time on that peer',
+      connected: 'whether the two peers are connected',
       left: 'whether the peer left the fleet',
       gone: 'whether it left or was excluded',
-      faults: 'of its host: `kind`, `grade`, `text`, `fix`',
+      faults: 'problems on its host: `kind`, `grade`, `text`, `fix`',
       objects:
         '`version`, `target` (0: none), `phase`, `serving`, `reason` and its `kind`, `since`, `waitsFor`, the `statement` that pauses it, `failed` versions, `unwell` (symptoms), `mends` (what to do)'
     }
@@ -86,46 +87,47 @@ const LOOK: Record<string, Entry> = {
   wait: {
     summary: 'wait for the outcome of an upgrade',
     examples: {
-      'wait 2 --for 30m': 'exit code 0 when every peer runs version 2, else the reason',
-      'wait 2 --json | jq -r .outcome': '`done`, `rolled back`, `aborted`, `waits for you` or `time is over`',
-      'wait --peers 3 --for 1m': 'after starting peers: until three are connected'
+      'wait 2 --for 30m': 'exit with 0 once every peer runs version 2, or report why that did not happen',
+      'wait 2 --json | jq -r .outcome': 'print `done`, `rolled back`, `aborted`, `waits for you` or `time is over`',
+      'wait --peers 3 --for 1m': 'wait until three peers are connected'
     },
     answer: {
       outcome: '`done`, `rolled back`, `aborted`, `waits for you` or `time is over`',
       version,
       hash,
       done: 'number of peers that run it',
-      of: 'number of peers that are to run it',
+      of: 'number of peers that should run it',
       reason: '',
       canaries: 'what the canaries have served: `object`, `peers`, `served`, `required`, `text`',
       halt: 'why a guard halts the version (`cause`, `blamesVersion`, `text`, `peers`), or null'
     }
   },
   doctor: {
-    summary: 'find faults of a peer and its host',
+    summary: 'find problems with a peer and its host',
     examples: {
-      'doctor --data /var/lib/upstart-peer/data': 'the host, and the data directory of a peer',
-      'doctor --peer /ip4/10.0.0.7/tcp/4101/p2p/12D3KooW… --root root.json': 'a running peer'
+      'doctor --data /var/lib/upstart-peer/data': 'examine this host and the data directory of a peer',
+      'doctor --peer /ip4/10.0.0.7/tcp/4101/p2p/12D3KooW… --root root.json': 'examine a running peer'
     },
     answer: {
       findings: '`about`, `grade` (`good`, `poor`, `bad`), `text`, `mend` (the fix, or null)'
     }
   },
   logs: {
-    summary: 'what an object of this host prints',
+    summary: 'show the output of an object on this host',
     examples: {
-      'logs Cart --data /var/lib/upstart-peer/data': 'its last lines, with the stacks of errors, then each new line',
-      'logs Cart --data /var/lib/upstart-peer/data --last 1000 --no-follow': 'the last thousand lines'
+      'logs Cart --data /var/lib/upstart-peer/data':
+        'print the last lines, including stack traces, and follow new output',
+      'logs Cart --data /var/lib/upstart-peer/data --last 1000 --no-follow': 'print the last 1000 lines and exit'
     },
     answer: {
       object: '',
       lines:
-        '`at`, `by` (the code that printed it, or `peer`), `text`, `fields`; without `--no-follow` one object a line'
+        '`at`, `by` (the code that printed it, or `peer`), `text`, `fields`; one object per line unless `--no-follow` is given'
     }
   },
   history: {
-    summary: 'upgrades and decisions, in order',
-    examples: { 'history --last 100': 'the newest 100 items' },
+    summary: 'list upgrades and operator commands',
+    examples: { 'history --last 100': 'show the newest 100 items' },
     answer: {
       peer,
       items: 'oldest first: [`HistoryItem`](api.md#history)'
@@ -134,27 +136,28 @@ const LOOK: Record<string, Entry> = {
   call: {
     summary: 'call a method of a class',
     examples: {
-      'call KV get greeting --at 1': 'the answer that programs written for version 1 get',
+      'call KV get greeting --at 1': 'call the method as a version 1 client would',
       'call KV put user/1 \'{"name":"ann"}\' --at 1 --group shop --key user/1':
-        'with a JSON argument, at the member that the key selects, else at another one',
+        'pass a JSON argument, and prefer the member that the key selects',
       'call Seats book 12A ann --at 1 --group shop --key 12A --roster 3':
-        'only at the member that the key selects in roster 3'
+        'call only the member that the key selects in roster 3'
     },
-    answer: { result: 'bytes as `{ base64 }`, large integers as text' }
+    answer: { result: 'bytes as `{ base64 }`, large integers as strings' }
   }
 }
 
 const WRITE: Record<string, Entry> = {
   init: {
-    summary: 'write the sources of a version',
+    summary: 'generate the sources of a version',
     examples: {
-      'init shop': 'version 1 of a service, in shop/v1',
-      'init shop --class Cart': 'version 1 with a class Cart',
-      'init shop --parent v1.upgrade': 'version 2, with the interface and code of version 1',
-      'init shop --again 2': 'after "upstart undo": the corrected version 2, as the next version',
-      'init --service /srv/notes': 'version 1 of a service that runs already',
-      'init --server --unit redis-server.service': 'version 1 of a server that clients connect to directly',
-      'init --client lib --running': 'modules in lib for programs that call the fleet over a --gateway'
+      'init shop': 'create version 1 of a service in shop/v1',
+      'init shop --class Cart': 'create version 1 with a class named Cart',
+      'init shop --parent v1.upgrade': 'create version 2 from the interface and code of version 1',
+      'init shop --again 2': 'after "upstart undo", copy version 2 into a new version so that you can fix it',
+      'init --service /srv/notes': 'create version 1 from an existing service',
+      'init --server --unit redis-server.service': 'create version 1 from a server that clients connect to directly',
+      'init --client lib --running':
+        'generate client modules in lib for programs that call the fleet through a --gateway'
     },
     answer: {
       directory: '',
@@ -168,39 +171,39 @@ const WRITE: Record<string, Entry> = {
     }
   },
   pack: {
-    summary: 'make an upgrade file of sources',
+    summary: 'build an upgrade file from sources',
     examples: {
-      'pack shop/v1 --sign alice -o v1.upgrade': 'the first version',
-      'pack shop/v2 --parent v1.upgrade --sign alice --sign bob': 'the next version, with two signatures',
+      'pack shop/v1 --sign alice -o v1.upgrade': 'pack and sign the first version',
+      'pack shop/v2 --parent v1.upgrade --sign alice --sign bob': 'pack the next version and sign it with two keys',
       'pack shop/v2 --parent v1.upgrade --strict': 'refuse every change that callers notice, unless it is declared'
     },
     answer: {
       path,
       version,
       hash,
-      parent: 'hash of the version before',
-      classes: '`from` (null: a new class) and `to`',
+      parent: 'hash of the previous version',
+      classes: '`from` (null for a new class) and `to`',
       bundle: '`length`, number of `pieces`, `sha256`',
-      contents: 'for each file: `path`, `bytes`, of these your own `sources`, and `packages` (name → bytes)',
+      contents: 'for each file: `path`, `bytes`, the bytes of your own `sources`, and `packages` (name → bytes)',
       signatures,
       checked: 'extent of the short check against specifications, or null',
       chains,
       rollback: 'whether `upstart undo` can roll the version back',
-      hints: 'doubts of the short check',
+      hints: 'possible problems that the short check found',
       warnings: '',
       typeErrors: 'what the compiler of your project reports; null if types were not checked',
       schedules: 'faults that they do not detect, and the labels that they use'
     }
   },
   dev: {
-    summary: 'run classes here, again after each change',
+    summary: 'run classes locally and reload on changes',
     examples: {
-      'dev shop/v1': 'prints how to call them',
-      'dev shop/v1 --inspector 9229': 'the same with a debugger',
-      'dev shop/v1 --data shop-state': 'starts with the state of the last run'
+      'dev shop/v1': 'run the classes and print how to call them',
+      'dev shop/v1 --inspector 9229': 'also open a debugger port',
+      'dev shop/v1 --data shop-state': 'keep the state between runs'
     },
     answer: {
-      class: 'one object a line for each class and version',
+      class: 'one line of JSON is printed for each class and version',
       version,
       url: '`POST URL/call/CLASS/METHOD` calls a method',
       methods: '',
@@ -210,10 +213,11 @@ const WRITE: Record<string, Entry> = {
   check: {
     summary: 'test that callers do not notice an upgrade',
     examples: {
-      'check shop/v2 --parent v1.upgrade': 'takes about ten seconds',
-      'check shop/v2 --parent v1.upgrade --strict': 'for CI: also fails for a change that is not declared',
-      'check shop/v2 --parent v1.upgrade --effort long --html report.html': 'takes minutes, and writes a web page',
-      'check shop/v2 --parent v1.upgrade --replay 5eb76580': 'replays the history that failed, step by step'
+      'check shop/v2 --parent v1.upgrade': 'run the default check, which takes about ten seconds',
+      'check shop/v2 --parent v1.upgrade --strict': 'in CI, also fail on a change that is not declared',
+      'check shop/v2 --parent v1.upgrade --effort long --html report.html':
+        'run a thorough check, which takes minutes, and write an HTML report',
+      'check shop/v2 --parent v1.upgrade --replay 5eb76580': 'replay a history that failed, step by step'
     },
     answer: {
       version,
@@ -228,12 +232,13 @@ const WRITE: Record<string, Entry> = {
   rehearse: {
     summary: 'run an upgrade on a copy of real state',
     examples: {
-      'rehearse v1.upgrade': 'a first version, without state: does it start?',
+      'rehearse v1.upgrade': 'test that a first version starts without any state',
       'rehearse v2.upgrade --state /var/lib/upstart-peer/data --parent v1.upgrade':
-        'on a copy of the state of a stopped peer',
-      'rehearse v2.upgrade --state backup --parent v1.upgrade --record': 'and write the figures into the upgrade file',
+        'rehearse on a copy of the state of a stopped peer',
+      'rehearse v2.upgrade --state backup --parent v1.upgrade --record':
+        'also record the measurements in the upgrade file',
       'rehearse v2.upgrade --state backup --parent v1.upgrade --requests requests.jsonl':
-        'with what clients of a service sent to a peer that was started with --record-requests'
+        'also replay the client requests that a peer captured with --record-requests'
     },
     answer: {
       ok: 'whether every object upgraded',
@@ -244,8 +249,8 @@ const WRITE: Record<string, Entry> = {
   sim: {
     summary: 'simulate a roll-out',
     examples: {
-      'sim --upgrade v2.upgrade --peers 300': 'this upgrade on 300 peers',
-      'sim lan-30 --compare rolling,careful --seeds 5': 'two schedules in comparison'
+      'sim --upgrade v2.upgrade --peers 300': 'simulate this upgrade on 300 peers',
+      'sim lan-30 --compare rolling,careful --seeds 5': 'compare two schedules'
     },
     answer: { '…': 'one object for each run: [docs/simulator.md](simulator.md)' }
   },
@@ -253,7 +258,7 @@ const WRITE: Record<string, Entry> = {
     summary: 'add signatures to a file',
     examples: {
       'sign v1.upgrade --key bob --root root.json':
-        'checks the key against the root, and prints how many signatures are missing'
+        'sign, check the key against the root, and print how many signatures are missing'
     },
     answer: {
       path,
@@ -268,7 +273,7 @@ const WRITE: Record<string, Entry> = {
   undo: {
     summary: 'roll back the newest version',
     examples: {
-      'undo --sign alice --sign bob': 'if version 3 is the newest: version 4, with the code of version 2',
+      'undo --sign alice --sign bob': 'if version 3 is the newest, inject version 4 with the code of version 2',
       'undo --sign alice -o back.upgrade': 'only write the file, for another signer'
     },
     answer: {
@@ -277,14 +282,14 @@ const WRITE: Record<string, Entry> = {
       hash,
       replaces: 'the version that it undoes',
       classes: '`from` and `to`',
-      injected: 'false: signatures are missing',
+      injected: 'false if signatures are missing',
       answer,
       'notes?': notes
     }
   },
   fetch: {
-    summary: 'write an upgrade of the fleet to a file',
-    examples: { 'fetch 2 -o v2.upgrade': 'for --parent of the next version' },
+    summary: 'download an upgrade file from the fleet',
+    examples: { 'fetch 2 -o v2.upgrade': 'download version 2, to use as --parent of the next version' },
     answer: { path, version, hash }
   }
 }
@@ -292,20 +297,20 @@ const WRITE: Record<string, Entry> = {
 const ROLL_OUT: Record<string, Entry> = {
   inject: {
     summary: 'send a signed file to the fleet',
-    examples: { 'inject v2.upgrade': 'through one peer to all' },
+    examples: { 'inject v2.upgrade': 'send the upgrade to one peer, which passes it on to all others' },
     answer: {
       kind: '`entry`, `statement` or `root`',
       hash,
       'version?': version,
       'what?': 'kind of a statement',
       answer,
-      'already?': 'true: a statement that the peer had, or that changes nothing',
-      'injected?': 'false: a statement that would have no effect, and was not sent',
-      'notes?': 'what keeps peers from it, such as labels in the schedule that no known peer has'
+      'already?': 'true if the peer already had the statement, or if it changes nothing',
+      'injected?': 'false if the statement was not sent because it would have no effect',
+      'notes?': 'what prevents peers from installing it, such as labels in the schedule that no known peer has'
     }
   },
   approve: statement('approve a waiting upgrade', {
-    'approve 2 --sign operator': 'version 2, whose schedule contains manual()'
+    'approve 2 --sign operator': 'approve version 2, whose schedule contains manual()'
   }),
   finish: statement(
     'finish the upgrade of a server',
@@ -320,55 +325,56 @@ const ROLL_OUT: Record<string, Entry> = {
       'reason?': ''
     }
   ),
-  pause: statement('keep peers from beginning upgrades', {
-    'pause --sign operator --note "sale until Monday"': 'all upgrades on all peers',
-    'pause 2 --label region=eu --expires 2h --sign operator': 'version 2, in one region, for two hours'
+  pause: statement('stop peers from starting upgrades', {
+    'pause --sign operator --note "sale until Monday"': 'pause all upgrades on all peers',
+    'pause 2 --label region=eu --expires 2h --sign operator': 'pause version 2 in one region for two hours'
   }),
   resume: statement('lift a pause', {
-    'resume --sign operator': 'the only pause in force; holds stay',
-    'resume 2 --sign operator': 'the pause of version 2'
+    'resume --sign operator': 'lift the only active pause; holds are not affected',
+    'resume 2 --sign operator': 'lift the pause of version 2'
   }),
   hold: statement('pause one peer, or one label', {
-    'hold SCVe2Xo --sign operator': 'one peer, by the end of its id',
-    'hold region=eu --sign operator': 'all peers with this label'
+    'hold SCVe2Xo --sign operator': 'hold one peer, given by the end of its id',
+    'hold region=eu --sign operator': 'hold all peers with this label'
   }),
-  release: statement('end a hold', { 'release SCVe2Xo --sign operator': 'the hold of this peer' }),
+  release: statement('end a hold', { 'release SCVe2Xo --sign operator': 'release the hold on this peer' }),
   hasten: statement('skip the conditions of a schedule', {
-    'hasten 2 --sign operator': 'for an urgent fix: without canaries and waiting times'
+    'hasten 2 --sign operator': 'roll out an urgent fix without canaries or delays'
   }),
   abort: statement('stop an upgrade permanently', {
-    'abort 2 --sign operator': 'no further peer installs it; peers that run it keep it'
+    'abort 2 --sign operator': 'stop further peers from installing version 2; peers that already run it keep it'
   }),
   retry: statement('try a failed upgrade again', {
-    'retry 2 --sign operator': 'on every peer on which it failed',
-    'retry 2 --node SCVe2Xo --sign operator': 'on one peer'
+    'retry 2 --sign operator': 'retry on every peer on which it failed',
+    'retry 2 --node SCVe2Xo --sign operator': 'retry on one peer'
   }),
   retire: statement('stop serving old versions', {
-    'retire 1 --sign operator': 'refused while a known class calls version 1, or a peer runs it'
+    'retire 1 --sign operator': 'retire version 1; this is refused while a known class calls it or a peer runs it'
   }),
   forget: statement('delete the bundle of an upgrade', {
-    'forget 1 --sign operator': 'refused while a known peer has yet to install it'
+    'forget 1 --sign operator':
+      'delete the bundle of version 1; this is refused while a known peer has yet to install it'
   })
 }
 
 const MEMBERS: Record<string, Entry> = {
-  roster: statement('state the members of a group', {
-    'roster --group shop --sign operator': 'the members that the peer knows'
+  roster: statement("sign the list of a group's members", {
+    'roster --group shop --sign operator': 'sign a roster of the members that the peer knows'
   }),
   exclude: statement('remove a member that failed permanently', {
-    'exclude SCVe2Xo --group shop --sign operator': 'its disk is lost'
+    'exclude SCVe2Xo --group shop --sign operator': 'exclude a member whose disk is lost'
   }),
   leave: statement(
     'take a peer out of the fleet',
     {
-      'leave --sign operator': 'the peer of --peer',
+      'leave --sign operator': 'remove the peer given by --peer',
       'leave --sign operator --data /var/lib/upstart-peer/data --export /srv/shop':
-        'the peer of this host; what it had runs on without it'
+        'remove the peer on this host, and export its services to run without upstart-peer'
     },
     {
-      'roster?': 'the answer for the new roster, or null',
-      'path?': 'of `--export`',
-      'objects?': 'what is there: `className`, `version`, and `unit` and `port`, or the number of `entries`',
+      'roster?': 'the result for the new roster, or null',
+      'path?': 'the directory given by `--export`',
+      'objects?': 'the exported objects: `className`, `version`, and `unit` and `port`, or the number of `entries`',
       'notes?': notes
     }
   ),
@@ -376,19 +382,20 @@ const MEMBERS: Record<string, Entry> = {
     summary: 'take over a running service with its data',
     examples: {
       'adopt Notes --data /var/lib/upstart-peer/data --from /var/lib/notes --unit notes.service --dry-run':
-        'the steps, in words',
+        'print the steps without running them',
       'adopt Notes --data /var/lib/upstart-peer/data --from /var/lib/notes --unit notes.service --at-most 30s':
-        'unless clients would wait longer than this',
-      'adopt Notes --data /var/lib/upstart-peer/data --undo': 'back to the service, with all later writes'
+        'adopt the service unless clients would wait longer than 30 seconds',
+      'adopt Notes --data /var/lib/upstart-peer/data --undo':
+        'return the data to the service, including all later writes'
     },
     answer: {
       class: '',
       peer,
       state: '`adopted`, `returned` (the service has its data), `planned` or `empty`',
       'server?': 'for a server: whether it is `ready`, and the `reason` if it is not',
-      'pauseMs?': 'time without service',
+      'pauseMs?': 'downtime in milliseconds',
       'bytes?': '',
-      'changedBytes?': 'copied during this time',
+      'changedBytes?': 'bytes copied during the downtime',
       'notes?': notes,
       'sources?': '`path` and `name` of each `--from`',
       'port?': '',
@@ -398,16 +405,16 @@ const MEMBERS: Record<string, Entry> = {
   return: {
     summary: 'undo "leave", on the host of the peer',
     examples: {
-      'return --data /var/lib/upstart-peer/data': 'whether the peer runs or not',
+      'return --data /var/lib/upstart-peer/data': 'rejoin the fleet; the peer may be running or stopped',
       'return --data /var/lib/upstart-peer/data --from /srv/shop':
-        'with what its services have written since the export'
+        'also import the data that its services have written since the export'
     },
     answer: { data, state: '`joined`, or `stopped` if the peer is not running', notes }
   },
   ready: {
     summary: 'wait until the servers of this host are ready',
     examples: {
-      'ready --data /var/lib/upstart-peer/data --for 1h': 'after a restart, before you go on to the next host'
+      'ready --data /var/lib/upstart-peer/data --for 1h': 'wait after a restart, before you continue with the next host'
     },
     answer: {
       outcome: '`done` or `time is over`',
@@ -417,53 +424,60 @@ const MEMBERS: Record<string, Entry> = {
   },
   backup: {
     summary: 'copy the data of a peer while it runs',
-    examples: { 'backup /backups/p1-monday --data /var/lib/upstart-peer/data': 'to a new directory, with checksums' },
+    examples: {
+      'backup /backups/p1-monday --data /var/lib/upstart-peer/data': 'write a backup with checksums to a new directory'
+    },
     answer: {
       path,
       at: 'time of the copy',
       peer,
       fleet,
       objects: '`version`, and `attempt` (the directory of its state)',
-      pauseMs: 'time without service',
+      pauseMs: 'downtime in milliseconds',
       bytes: '',
       leftOut: 'sockets, FIFOs and devices',
-      unkept: 'what the file system did not let the copy have, as sentences'
+      unkept: 'what the target file system could not preserve, as sentences'
     }
   },
   restore: {
-    summary: 'put a backup in the place of lost data',
+    summary: 'replace lost data with a backup',
     examples: {
       'restore /backups/p1-monday --data /var/lib/upstart-peer/data':
-        'on the same host or another one; then start the peer',
+        'restore on the same host or another host, and start the peer afterwards',
       'restore p1-monday --data /var/lib/upstart-peer/data --whole-group p2-monday p3-monday':
-        'on each host, if every member of a group has lost its state'
+        'run this on each host if every member of a group has lost its state'
     },
     answer: {
       data,
       peer,
       at: 'time of the copy',
-      owner: 'number of the user to whom the data belongs',
-      objects: '`version`, and the `groups` whose members fill it before it votes',
+      owner: 'uid of the user who owns the data',
+      objects: '`version`, and the `groups` whose members bring it up to date before it votes',
       merged: 'number of values from the backups of other members',
       notes
     }
   },
   lock: {
     summary: 'postpone upgrades of the local peer',
-    examples: { 'lock --data /var/lib/upstart-peer/data --reason backup --for 2h': 'before a backup' },
+    examples: {
+      'lock --data /var/lib/upstart-peer/data --reason backup --for 2h':
+        'postpone upgrades for up to two hours during a backup'
+    },
     answer: { peer, name: '', answer }
   },
   unlock: {
     summary: 'release a lock',
-    examples: { 'unlock --data /var/lib/upstart-peer/data': 'after the backup' },
+    examples: { 'unlock --data /var/lib/upstart-peer/data': 'allow upgrades again after the backup' },
     answer: { peer, name: '', answer }
   }
 }
 
 const TRUST: Record<string, Entry> = {
   keygen: {
-    summary: 'make a key pair',
-    examples: { 'keygen alice --encrypt': 'alice, encrypted with a passphrase, and alice.pub' },
+    summary: 'generate a key pair',
+    examples: {
+      'keygen alice --encrypt': 'write the private key alice, encrypted with a passphrase, and the public key alice.pub'
+    },
     answer: {
       privatePath: '',
       publicPath: '',
@@ -475,7 +489,7 @@ const TRUST: Record<string, Entry> = {
     summary: 'write the first root.json of a fleet',
     examples: {
       'root new --root root.pub --release 2:alice.pub,bob.pub --operator operator.pub --sign root':
-        'a release needs two signatures'
+        'create a root that requires two signatures on each upgrade'
     },
     answer: {
       path,
@@ -487,7 +501,7 @@ const TRUST: Record<string, Entry> = {
   'root rotate': {
     summary: 'change keys, thresholds or expiry',
     like: 'root new',
-    examples: { 'root rotate --release 2:alice.pub,carol.pub --sign root': 'replace the key of bob by that of carol' },
+    examples: { 'root rotate --release 2:alice.pub,carol.pub --sign root': "replace bob's key with carol's" },
     answer: {
       path,
       version,
@@ -496,14 +510,14 @@ const TRUST: Record<string, Entry> = {
       signatures: '`present` and `threshold`, by the old keys and by the new ones',
       complete: 'whether it can be injected',
       entries: 'hashes of old upgrades that stay valid',
-      statements: 'the same for statements',
-      left: 'number of both that lapse unless another root confirms them',
-      revoke: 'ids of holders whose key was replaced: end their tickets with `upstart revoke`'
+      statements: 'hashes of old statements that stay valid',
+      left: 'number of upgrades and statements that become invalid unless another root confirms them',
+      revoke: 'ids of holders whose key was replaced; revoke their tickets with `upstart revoke`'
     }
   },
   'root show': {
     summary: 'show which keys may do what',
-    examples: { 'root show': 'the root in the file of UPSTART_ROOT' },
+    examples: { 'root show': 'show the root file that UPSTART_ROOT points to' },
     answer: {
       fleet,
       roots:
@@ -513,7 +527,7 @@ const TRUST: Record<string, Entry> = {
   },
   'root verify': {
     summary: 'check the signatures of a root',
-    examples: { 'root verify 2.root.json --root root.json': 'before it is injected' },
+    examples: { 'root verify 2.root.json --root root.json': 'verify a new root before you inject it' },
     answer: {
       path,
       fleet,
@@ -525,8 +539,8 @@ const TRUST: Record<string, Entry> = {
   admit: {
     summary: 'write the ticket of a peer or an operator',
     examples: {
-      'admit 12D3KooW… --sign admission -o p1.ticket': 'a peer, by the id that "upstart-peer --peer-id" prints',
-      'admit me.pub --operator --sign admission -o me.ticket': 'an operator, by a public key file'
+      'admit 12D3KooW… --sign admission -o p1.ticket': 'admit a peer by the id that "upstart-peer --peer-id" prints',
+      'admit me.pub --operator --sign admission -o me.ticket': 'admit an operator by their public key file'
     },
     answer: {
       path,
@@ -537,7 +551,7 @@ const TRUST: Record<string, Entry> = {
     }
   },
   revoke: statement('revoke the tickets of a peer', {
-    'revoke 12D3KooW… --sign admission': 'peers refuse them within seconds'
+    'revoke 12D3KooW… --sign admission': 'revoke the tickets; peers reject them within seconds'
   })
 }
 
@@ -545,8 +559,8 @@ const COMMAND_LINE: Record<string, Entry> = {
   completion: {
     summary: 'complete commands in your shell',
     examples: {
-      'completion bash > ~/.local/share/bash-completion/completions/upstart': 'for every new bash',
-      'completion fish > ~/.config/fish/completions/upstart.fish': 'for every new fish'
+      'completion bash > ~/.local/share/bash-completion/completions/upstart': 'install completions for bash',
+      'completion fish > ~/.config/fish/completions/upstart.fish': 'install completions for fish'
     },
     answer: { shell: '', script: '' }
   }

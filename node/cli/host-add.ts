@@ -43,7 +43,7 @@ export async function addHosts(
       fix: 'create a fleet without --local in another directory'
     })
   if (destinations.length > 1 && (options.address !== undefined || options.set?.some((one) => one.startsWith('name='))))
-    throw new Refusal('Usage', '--address and --set name=… describe one host', { fix: 'add the hosts one by one' })
+    throw new Refusal('Usage', '--address and --set name=… apply to a single host', { fix: 'add the hosts one by one' })
   steps.signingFor('operator')
   // All hosts are examined before any is changed, so that a typo in the last destination leaves the first host untouched.
   const candidates: Candidate[] = []
@@ -82,23 +82,23 @@ async function examine(setup: HostSetup, remote: RemoteHost, wantedGroup: string
       'Usage',
       `${destination} has the data of a peer without its key, as after "upstart host replace"`,
       {
-        fix: `move ${configuration!.data} away there, and run this command again`
+        fix: `move ${configuration!.data} aside on that host, and run this command again`
       }
     )
   const listed = hosts.find((host) => peerOfHost(host) === peer)
   if (listed !== undefined && listed.ssh !== destination && (await isElsewhere(listed, state)))
     throw new Refusal('Usage', `${destination} has a copy of the peer ${listed.name}`, {
-      fix: `move ${configuration!.data} away there`
+      fix: `move ${configuration!.data} aside on that host`
     })
   const name = listed?.name ?? (hasStore ? configuration!.name : null) ?? setup.nameFor(remote)
   const other = hosts.find((host) => host !== listed && (host.name === name || host.ssh === destination))
   if (other !== undefined)
     throw new Refusal('Usage', `the fleet already has a host ${other.name}, whose peer is not on ${destination}`, {
-      fix: `restore that peer with "upstart host replace ${other.name} ${destination} --backup DIR", give it up with "upstart host remove ${other.name} --failed", or give --set name=NAME`
+      fix: `restore that peer with "upstart host replace ${other.name} ${destination} --backup DIR", remove it with "upstart host remove ${other.name} --failed", or give --set name=NAME`
     })
   const present = hasStore ? configuration!.group : null
   if (present !== null && wantedGroup !== undefined && present !== wantedGroup)
-    throw new Refusal('Usage', `${name} is a member of the group ${present}, and would lose its place there`, {
+    throw new Refusal('Usage', `${name} is a member of the group ${present}, and would lose its membership`, {
       fix: `give --group ${present}`
     })
   return { remote, state, name, group: present ?? wantedGroup ?? listed?.group ?? setup.context.name, listed }

@@ -27,7 +27,7 @@ export async function removeHost(invocation: Invocation, name: string, options: 
   const peer = setup.addressesWithout(id)
   if (peer.length === 0)
     throw new Refusal('StillNeeded', `${host.name} is the last host of the fleet`, {
-      fix: 'to end the fleet, export its data as "The way out" in docs/deciding.md describes'
+      fix: 'to shut the fleet down, export its data with "upstart leave --export"; see docs/deciding.md'
     })
   const { isPrivate } = await readTrust(options.root)
   const admission = isPrivate ? steps.signingFor('admission') : undefined

@@ -51,7 +51,7 @@ export async function replaceHost(
   let state = await setup.inspect(remote)
   if (state.hasStore && state.peer !== id)
     throw new Refusal('Usage', `${destination} has the data of another peer`, {
-      fix: `stop that peer, and move ${state.configuration!.data} away there`
+      fix: `stop that peer, and move ${state.configuration!.data} aside on that host`
     })
 
   // If the peer may already have served on the new host, the data there is the newest and must not be overwritten by a restore.
@@ -62,7 +62,7 @@ export async function replaceHost(
     state = await setup.inspect(remote)
   } else if (options.backup !== undefined && !state.isActive && state.isEnabled)
     setup.steps.say(
-      `note: ${destination} already has the data of the peer, so the backup was not used; to use it, first move ${state.configuration!.data} away there`
+      `note: ${destination} already has the data of the peer, so the backup was not used; to use it, first move ${state.configuration!.data} aside on that host`
     )
   const keepsAddress = isSameHost && options.address === undefined
   const address = keepsAddress ? old.address : `${await setup.addressFor(remote, state)}/p2p/${id}`
@@ -109,7 +109,7 @@ async function transfer(
   if (data === undefined) await checkLost(setup, old, backup, found)
   else if (backup !== undefined && state!.isActive)
     throw new Refusal('Usage', `${old.name} is running, so it has newer data than ${backup}`, {
-      fix: 'leave out --backup to move its present data, or stop the peer first'
+      fix: 'omit --backup to move its current data, or stop the peer first'
     })
   else {
     if (force !== true) await setup.awaitGroup(old)

@@ -267,7 +267,7 @@ export class HostSetup {
     })
     if (obstacle !== undefined)
       throw new Refusal('StillNeeded', `${host.name} was not stopped, because ${obstacle}`, {
-        fix: 'see "upstart status" and run this command again, or give --force to go on regardless'
+        fix: 'see "upstart status" and run this command again, or give --force to continue anyway'
       })
   }
 

@@ -34,7 +34,7 @@ export async function beginAgain(
   const directory = join(service, `v${version}`)
   if (!existsSync(source))
     throw new Refusal('Usage', `--again ${again}: the sources of version ${again} are not in ${source}`, {
-      fix: 'copy them there, or begin with the code that runs: --running'
+      fix: 'copy them there, or use --running to start from the code that the fleet runs'
     })
   if (existsSync(directory)) throw new Refusal('Usage', `${directory} exists`, { fix: 'continue there, or remove it' })
   const upgrade = ['upgrade.ts', 'upgrade.js'].find((name) => existsSync(join(source, name)))
@@ -53,13 +53,13 @@ export async function beginAgain(
   const notes = [...next.notes]
   if (isWritten)
     notes.push(
-      `${undo} is a whole rollback, written for version ${again}, and is left out: "upstart pack" makes that of version ${version}; if the state has to be converted back, write ${relative('.', join(directory, 'undo/transform.ts'))}`
+      `${undo} is a complete rollback written for version ${again}, so it was not copied: "upstart pack" generates the rollback of version ${version}; if the state has to be converted back, write ${relative('.', join(directory, 'undo/transform.ts'))}`
     )
   const classes = undone.content.classes.map(({ to }) => to)
   const changed = changedSince(upgrades, undone)
   if (changed.length > 0)
     notes.push(
-      `${changed.join(', ')} changed after the rollback: bring these changes in, and correct the transform and the simulation objects`
+      `${changed.join(', ')} changed after the rollback: merge those changes, and update the migration and the adapters`
     )
   return { directory, version, classes, files: (await readdir(directory)).sort(), notes }
 }
@@ -70,11 +70,11 @@ function undoneVersion(upgrades: readonly Envelope<Manifest>[], again: number): 
     throw new Refusal(
       'Usage',
       `--again ${again}: there is no version ${again} among those given (${upgrades.map(({ content }) => content.version).join(', ')})`,
-      { fix: 'name the one that was rolled back' }
+      { fix: 'give the version that was rolled back' }
     )
   if (upgrades.some(({ content }) => content.replaces?.includes(found.hash) === true)) return found
   throw new Refusal('Usage', `--again ${again}: version ${again} was not rolled back`, {
-    fix: 'do that with "upstart undo", or write the version after it without --again'
+    fix: 'roll it back with "upstart undo", or write the next version without --again'
   })
 }
 

@@ -52,7 +52,7 @@ export async function findHistory(
   if (parent !== undefined) return { history: await historyOfFiles(connect, parent, options), notes: [] }
   const unknown = (why: string) => ({
     notes: [
-      `${why}. If the fleet has a version already, delete what was written and repeat this command with --running or --parent`
+      `${why}. If the fleet already has a version, delete the generated files and run this command again with --running or --parent`
     ]
   })
   if (root === undefined || peer.every((address) => address === ''))

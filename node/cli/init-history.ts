@@ -76,7 +76,7 @@ function failureNotes(status: Known): string[] {
   const { works, isBarred } = fateOf(status, version)
   if (aborted || !works || !isBarred) return []
   return [
-    `version ${version} could not be installed on every peer, and those take no later version before it: if it is at fault, run "upstart abort ${version}", and repeat this command, so that the next one replaces it`
+    `version ${version} could not be installed on every peer, and the peers on which it failed cannot skip it: if the version is at fault, run "upstart abort ${version}" and then this command again, so that the next version replaces it`
   ]
 }
 
@@ -139,7 +139,7 @@ export async function historyOfFiles(
     return { paths, replacement: replacementFor(status), notes: [...forkNotes(status.fork), ...failureNotes(status)] }
   } catch (error) {
     if (!(error instanceof Refusal)) throw error
-    const note = `not checked whether one of these versions was aborted: ${error.message}`
+    const note = `could not check whether any of these versions was aborted: ${error.message}`
     return { paths, replacement: NONE, notes: [note] }
   }
 }

@@ -37,7 +37,7 @@ export async function beginNextServers(
     const options = (some: readonly RunningClass[]) => some.map(({ upgrade }) => `--class ${upgrade.to}`).join(' ')
     throw new Refusal(
       'Usage',
-      'this command writes a version either for servers or for other classes, and there are both',
+      'this command writes a version either for servers or for other classes, but both kinds are selected',
       {
         fix: `give ${options(classes.filter((one) => !others.includes(one)))}, or ${options(others)}`
       }

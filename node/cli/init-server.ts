@@ -76,7 +76,7 @@ function findOwnFiles({ service }: ServiceOptions, { directory }: ServiceFacts, 
       ? directory
       : undefined
   if (isDirectory(service) && resolve(service) !== '/') return resolve(service)
-  throw new Refusal('Usage', `--service ${service}: this is no directory of a server`, {
+  throw new Refusal('Usage', `--service ${service}: this is not a valid server directory`, {
     fix: 'name the directory with its files, or leave the option out if the server is installed on the host'
   })
 }
@@ -92,7 +92,8 @@ async function readAnswers(options: ServiceOptions, facts: ServiceFacts, termina
     if (answer === undefined) missing.push(flags)
     return answer ?? guess
   }
-  const command = options.command ?? facts.command ?? (await ask('what starts it', 'COMMAND', '--command COMMAND'))
+  const command =
+    options.command ?? facts.command ?? (await ask('command that starts it', 'COMMAND', '--command COMMAND'))
   const port = options.port ?? facts.port ?? Number(await ask('port on which it listens', 'PORT', '--port PORT'))
   const program = wordsOf(command)[0] ?? ''
   const own = findOwnFiles(options, facts, program)
@@ -111,7 +112,7 @@ async function readAnswers(options: ServiceOptions, facts: ServiceFacts, termina
     facts.isRetitled === true && missing[0]!.startsWith('--command')
       ? ' (the process has overwritten its command line)'
       : ''
-  throw new Refusal('Usage', `some answers are missing${why}`, {
+  throw new Refusal('Usage', `some required options are missing${why}`, {
     fix: `check and add these options: ${missing.join(' ')}`
   })
 }
@@ -215,9 +216,7 @@ function adviseOnPlaces(service: RunningService, needs: readonly string[]): stri
       `each host has to provide ${needs.join(', ')}; a confined server can write only to its state directory, so check the log, pid and socket files that are configured there`
     )
   if (OPERATORS.test(service.command))
-    notes.push(
-      '"command" is a line for the shell; start the server with "exec" there, so that it receives the stop signal'
-    )
+    notes.push('"command" is run by a shell; start the server with "exec" there, so that it receives the stop signal')
   return [
     ...notes,
     'all members get the same "command"; put names and addresses of members into the file of "environment"'

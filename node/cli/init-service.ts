@@ -26,31 +26,31 @@ export interface ServiceOptions {
   include?: string[]
 }
 
-const HEADING = 'A service that runs already:'
+const HEADING = 'An existing service:'
 export const NOTHING = 'nothing'
 const MAX_PORT = 65_535
 
 export function withServiceOptions(command: Command): Command {
   const options = [
-    new Option('--service <dir>', 'directory with its code'),
-    new Option('--command <command>', 'shell command that starts it there'),
-    new Option('--port <number>', 'the port on which it listens').argParser(wholeNumber),
+    new Option('--service <dir>', 'directory that contains the code of the service'),
+    new Option('--command <command>', 'shell command that starts the service in that directory'),
+    new Option('--port <number>', 'port on which the service listens').argParser(wholeNumber),
     new Option(
       '--writes <path>',
-      `a file or directory with its data (repeatable; "${NOTHING}" if it has none)`
+      `file or directory that holds its data (repeatable; "${NOTHING}" if it has none)`
     ).argParser(collect),
-    new Option('--one', 'one instance in the fleet, hosted by one peer'),
-    new Option('--each-host', 'one instance on each host, each with its own data'),
-    new Option('--network', 'it connects to other hosts'),
-    new Option('--pid <number>', 'find the above from this process').argParser(wholeNumber),
-    new Option('--unit <name>', 'find the above from this unit of systemd, or from the file of one'),
+    new Option('--one', 'run a single instance in the fleet, hosted by one peer'),
+    new Option('--each-host', 'run one instance on each host, each with its own data'),
+    new Option('--network', 'allow the service to connect to other hosts'),
+    new Option('--pid <number>', 'detect these settings from a running process').argParser(wholeNumber),
+    new Option('--unit <name>', 'detect these settings from a systemd unit or a unit file'),
     new Option(
       '--env <name>',
-      'put the value of this variable into the bundle, which every peer gets (repeatable; default: a file on each host has it)'
+      'put the value of this variable into the bundle, which every peer gets (repeatable; by default, values stay in a file on each host)'
     ).argParser(collect),
     new Option(
       '--include <file>',
-      'take this file along although it may hold secrets (repeatable; a path in the directory)'
+      'include this file in the bundle even though it may hold secrets (repeatable; relative to the service directory)'
     ).argParser(collect)
   ]
   for (const option of options) command.addOption(option.helpGroup(HEADING))
@@ -80,7 +80,7 @@ async function findFacts({ service, pid, unit, command }: ServiceOptions, ask: A
     import('../authoring/scaffold/unit-facts.ts')
   ])
   if (service !== undefined && resolve(service) === '/')
-    throw new Refusal('Usage', '--service /: this is the whole host', {
+    throw new Refusal('Usage', '--service /: the root directory cannot be packed', {
       fix: 'name the directory with the code of the service'
     })
   const ofUnit = unit === undefined ? NO_FACTS : await factsOfUnit(unit)
@@ -112,7 +112,7 @@ async function findFacts({ service, pid, unit, command }: ServiceOptions, ask: A
   const directory = known ?? facts.directory ?? (await askDirectory(facts, ask))
   if (!existsSync(directory) || !statSync(directory).isDirectory())
     throw new Refusal('Usage', `--service ${directory}: there is no such directory`, {
-      fix: 'name the one with the code'
+      fix: 'name the directory with the code of the service'
     })
   const absolute = resolve(directory)
   return { own: absolute, facts, guessed: await guessFacts(absolute) }
@@ -159,7 +159,9 @@ async function readAnswers(options: ServiceOptions, { own, facts, guessed }: Kno
   }
   const { command: start = 'COMMAND', port: usual = 'PORT' } = guessed
   const command =
-    options.command ?? facts.command ?? (await ask('what starts it', start, `--command ${quoted(String(start))}`))
+    options.command ??
+    facts.command ??
+    (await ask('command that starts it', start, `--command ${quoted(String(start))}`))
   const port =
     options.port ?? facts.port ?? Number(await ask('port on which it listens', String(usual), `--port ${usual}`))
   const found = outermost([...facts.writes, ...guessed.writes, ...guessData(facts, command, own)])
@@ -172,10 +174,12 @@ async function readAnswers(options: ServiceOptions, { own, facts, guessed }: Kno
   const isOne =
     options.one === true ||
     (options.eachHost !== true &&
-      /^n/i.test(await ask('does each host have one, with its own data?', 'yes', '--one or --each-host')))
+      /^n/i.test(await ask('does each host run its own instance with its own data?', 'yes', '--one or --each-host')))
   if (missing.length > 0) {
     const hint = options.writes === undefined && found.length === 0 ? NO_DATA_FOUND : ''
-    throw new Refusal('Usage', `some answers are missing${hint}`, { fix: `add, as it is right: ${missing.join(' ')}` })
+    throw new Refusal('Usage', `some required options are missing${hint}`, {
+      fix: `check and add these options: ${missing.join(' ')}`
+    })
   }
   const paths = outermost(writes.filter((path) => path !== NOTHING).map((path) => resolve(own ?? '.', path)))
   const isNamed = (path: string): boolean =>
@@ -244,7 +248,8 @@ export function checkService(service: RunningService): RunningService {
   const { name, command, port, writes } = service
   if (!nameSchema.safeParse(name).success || !/^[A-Z]/.test(name))
     throw new Refusal('Usage', `--class ${name}: write a name like ShoppingCart, of letters and digits`)
-  if (command.trim() === '') throw new Refusal('Usage', '--command is empty', { fix: 'write what starts the service' })
+  if (command.trim() === '')
+    throw new Refusal('Usage', '--command is empty', { fix: 'give the command that starts the service' })
   if (!Number.isInteger(port) || port < 1 || port > MAX_PORT)
     throw new Refusal('Usage', `--port ${port}: write a number from 1 to ${MAX_PORT}`)
   const unknown = writes.find((path) => !existsSync(path))

@@ -36,7 +36,7 @@ export async function undoSources(
     if (old === undefined)
       throw new Refusal(
         'Usage',
-        `version ${version} brought the new class ${upgrade.to}, which has no code before it`,
+        `version ${version} added the class ${upgrade.to}, which has no earlier code to roll back to`,
         { fix: `write version ${version + 1} with "upstart init --running"` }
       )
     const former = {

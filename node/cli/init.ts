@@ -215,7 +215,7 @@ async function writeNext(service: string, history: History, options: InitOptions
   const unlinked = running.find(({ form }) => form?.acceptsRequests === false)?.name
   if (hasForms && options.repack !== true && unlinked !== undefined)
     notes.push(
-      `version ${since(unlinked)} of ${unlinked} was packed by an earlier release, so callers of version ${version} wait until a peer has upgraded; to serve them before, first release a version that only packs it again: add --repack`
+      `version ${since(unlinked)} of ${unlinked} was packed by an earlier release, so callers of version ${version} wait until a peer has upgraded; to serve them earlier, first deploy a version that only repacks the class, by adding --repack`
     )
   return answerOf({ directory, version, classes: wanted, files: written, next: commands, replaces, notes })
 }
@@ -283,8 +283,8 @@ async function writeUndo(service: string, history: History): Promise<Answer> {
   if (replaces !== undefined)
     throw new Refusal(
       'Usage',
-      `version ${version} replaces another one, so peers may hold several versions before it`,
-      { fix: `write version ${version + 1} with --running, and bring the code that you want back` }
+      `version ${version} replaces another version, so peers may have reached it from different versions`,
+      { fix: `write version ${version + 1} with --running, and copy in the code that you want to restore` }
     )
   if (version === 1)
     throw new Refusal('Usage', 'version 1 has no version before it', { fix: 'to stop it, run: upstart abort 1' })
@@ -356,8 +356,8 @@ function replacementNote(version: number, replaces: readonly number[], { cause, 
       ? [`version ${replaces[0]} ${CAUSES[cause]}`, 'it']
       : [`versions ${replaces.join(', ')} were aborted`, 'them']
   const advice = isAdopted
-    ? 'correct the fault, and leave the format of the data as it is: peers that wait for the data of a service begin with this version'
-    : 'correct the fault, and check "ways" in upgrade.ts'
+    ? 'fix the fault without changing the data format, because peers that wait for the data of a service begin with this version'
+    : 'fix the fault, and check "ways" in upgrade.ts'
   return `${one}: version ${version} replaces ${them} on all peers, whether they run it or not. It has the same code, so ${advice}`
 }
 
@@ -394,7 +394,7 @@ async function writeFirst(
   terminal: Terminal
 ): Promise<Answer> {
   if (options.class === undefined) {
-    const running = await terminal.ask?.('directory of a service that runs already, to begin with it', NO_SERVICE)
+    const running = await terminal.ask?.('directory of an existing service to start from', NO_SERVICE)
     if (running !== undefined && running !== NO_SERVICE)
       return await writeRunning(connect, service, { ...options, service: running }, terminal)
   }
@@ -521,7 +521,7 @@ async function writeService(
   const prepared = host === null ? [] : await writeVariables(upgrades, host, installed?.data)
   if (host !== null)
     notes.push(
-      `${host.names.join(', ')}: each host has the values in ${host.file}, which the user of the peer must be able to read; those that all may know go into the bundle with --env NAME`
+      `${host.names.join(', ')}: each host keeps these values in ${host.file}, which the user of the peer must be able to read; to put a value that is not secret into the bundle, use --env NAME`
     )
   const { peer, adopt } = fleet.listHostCommands(setup, installed)
   return answerOf({
@@ -555,15 +555,17 @@ function checkOneTask(options: InitOptions): void {
   const other = (['replicated', 'one'] as const).find((name) => options[name] !== undefined)
   if (options.server === true && other !== undefined)
     throw new Refusal('Usage', `--server writes a server for every peer, so it cannot have --${other}`, {
-      fix: 'give one of them'
+      fix: 'pass only one of them'
     })
   const task = tasks.find((name) => name !== 'server') ?? (options.replicated === true ? 'replicated' : undefined)
   if (task !== undefined && isOfService(options))
     throw new Refusal('Usage', `--${task} cannot be combined with the options that describe a running service`, {
-      fix: 'give one of them'
+      fix: 'pass only one of them'
     })
   if (tasks.length > 1)
-    throw new Refusal('Usage', `--${tasks[0]} and --${tasks[1]} exclude each other`, { fix: 'give one of them' })
+    throw new Refusal('Usage', `--${tasks[0]} and --${tasks[1]} cannot be used together`, {
+      fix: 'pass only one of them'
+    })
   if (options.class !== undefined && options.again !== undefined)
     throw new Refusal('Usage', '--again writes all classes of a version', { fix: 'leave out --class' })
 }
@@ -575,7 +577,7 @@ async function init(connect: Connect, service: string, options: InitOptions, ter
     return await (await import('./init-client.ts')).initClient(connect, { ...options, client }, terminal)
   if (existsSync(join(service, 'upgrade.ts')))
     throw new Refusal('Usage', `${service} is the directory of one version`, {
-      fix: `give the one above it, which holds all versions: ${join(service, '..')}`
+      fix: `give its parent directory, which holds all versions: ${join(service, '..')}`
     })
   if (options.server === true || isOfService(options)) return await writeRunning(connect, service, options, terminal)
   const write = options.again !== undefined ? writeAgain : options.undo === true ? writeUndo : writeNext
@@ -594,7 +596,7 @@ export function initCommands(program: Command, terminal: Terminal, connect: Conn
         program
           .command('undo')
           .description(
-            'roll back the newest version: its successor has the code before it, and the state conversion that its author packed'
+            'roll back the newest version: inject a new version with the previous code and the reverse migration that was packed with the upgrade'
           )
       )
     ).addOption(outOption('upgrade file to write (default: undo-N.upgrade)')),
@@ -605,33 +607,33 @@ export function initCommands(program: Command, terminal: Terminal, connect: Conn
     withServiceOptions(
       program
         .command('init')
-        .description('write the sources of version 1 of a service, or of the version after those that exist')
+        .description('generate the sources of the first or the next version of a service')
         .argument('[directory]', 'directory of the service; each version gets a directory in it', '.')
         .option(
           '--class <name>',
           `write this class (repeatable; default: ${FIRST_CLASS}, or all existing ones)`,
           collect
         )
-        .option('--replicated', 'its classes keep their state on a majority of their group')
+        .option('--replicated', 'generate classes that replicate their state to a majority of their group')
         .option(
           '--server',
           'write the first version of a server, to which clients connect directly; also with --unit or --pid'
         )
         .option('--parent <file>', 'write the version after the one in this upgrade file (repeatable)', collect)
-        .option('--running', 'write the version after the newest one of the fleet, whose upgrade files it fetches')
+        .option('--running', "write the version after the fleet's newest version, and download the upgrade files")
         .option('--undo', 'with --parent or --running: roll back to the code before the newest version')
         .option(
           '--again <version>',
-          'after a rollback: begin the corrected version with the sources of the one that was rolled back',
+          'after a rollback, copy the sources of this version into a new version so that you can fix them',
           wholeNumber
         )
         .option(
           '--repack',
-          'with --parent or --running: only pack the same classes again, since an earlier release packed them'
+          'with --parent or --running: repack classes that an earlier release packed, without changing them'
         )
         .option(
           '--client <dir>',
-          'with --parent or --running: write modules there by which programs outside of the fleet call its classes, in TypeScript and Python'
+          "with --parent or --running: generate TypeScript and Python clients for the fleet's classes in this directory"
         )
         .addOption(rootOption())
         .addOption(peerOption())

@@ -62,7 +62,9 @@ function outsideGroups({ classes }: Manifest, { peers, rosters }: Status): strin
   if (held.length === 0) return []
   const named = held.slice(0, MAX_NAMED).map(nameOf).join(', ')
   const more = held.length > MAX_NAMED ? ` and ${held.length - MAX_NAMED} more` : ''
-  return [`its schedule is rolling by group, which holds ${named}${more}: start peers without a group with --group`]
+  return [
+    `its schedule is rolling by group, which blocks ${named}${more}: restart peers that have no group with --group`
+  ]
 }
 
 /**
@@ -86,7 +88,7 @@ async function obstacleNotes({ envelope }: UpgradeFile, hash: string, connection
   const { classes } = envelope.content
   const status = await attemptStatus(connection)
   // The upgrade was injected successfully, so a missing status is only worth a note.
-  if (status instanceof Refusal) return [`whether peers begin it is not known here: ${status.message}`]
+  if (status instanceof Refusal) return [`could not check whether peers will start the upgrade: ${status.message}`]
   const logged = status.log.find((one) => one.hash === hash)
   const end = logged === undefined ? undefined : endText(status, logged)
   if (end !== undefined) return [end]
@@ -147,7 +149,7 @@ async function injectDocument(connect: Connect, path: string, options: Connectio
   const bytes = await readBounded(path, MAX_ENTRY_BYTES, 'give an upgrade file, a statement or the next root')
   if (isRoot(bytes)) return await injectRoot(connect, path, bytes, options)
   if (ofFile(path, () => documentKind(bytes)) === 'entry')
-    throw new Refusal('Usage', `${path}: an entry without its bundle`, { fix: 'give the upgrade file' })
+    throw new Refusal('Usage', `${path}: this is a log entry without its bundle`, { fix: 'give the upgrade file' })
   checkOffline(() => ofFile(path, () => openTrust(rootBytes).openStatement(bytes)))
   const { hash, content } = parseStatement(bytes)
   return await connected(connect, rootBytes, options.peer, async (connection) => {
@@ -236,7 +238,7 @@ export function injectCommands(program: Command, terminal: Terminal, connect: Co
     withFleet(
       program
         .command('fetch')
-        .description('write an upgrade of the fleet to a file, with its signatures')
+        .description('download an upgrade file from the fleet, with its signatures')
         .argument('[upgrade]', 'version or entry hash (default: the newest)')
     ).addOption(outOption('upgrade file to write (default: vN.upgrade)')),
     terminal,

@@ -48,10 +48,10 @@ export async function leaveWithExport(
 ): Promise<Answer> {
   if (options.data === undefined)
     throw new Refusal('Usage', '--export copies the data of the peer on this host', {
-      fix: 'name its directory with --data, or leave --export out'
+      fix: 'name its directory with --data, or omit --export'
     })
   if (options.out !== undefined)
-    throw new Refusal('Usage', '--out and --export exclude each other', { fix: 'give one' })
+    throw new Refusal('Usage', '--out and --export cannot be used together', { fix: 'pass only one of them' })
   const [data, to] = [resolve(options.data), resolve(options.export)]
   checkPlace(data, to)
   const isSigned = (options.sign ?? options.signWith) !== undefined
@@ -76,7 +76,7 @@ export async function leaveWithExport(
         order = (await orderToLeave(connect, options, held.peer)).text
         say(order.split('\n').slice(0, -1).join('\n'))
       }
-      say('waits until the peer has left')
+      say('waiting until the peer has left')
       await untilLeft(data, reporter(connect, options, held, say))
     } else if (!held.isAway) {
       await copyAhead()
@@ -104,9 +104,9 @@ export async function leaveWithExport(
 /** Wraps an error that occurred after the peer left. The operator has to know that nothing is serving on this host now. */
 function afterLeaving(error: Error, data: string, draft: string): Refusal {
   const [code, problem] = error instanceof Refusal ? [error.code, error.problem] : (['Usage', error.message] as const)
-  const first = error instanceof Refusal && error.fix !== undefined ? error.fix : 'remove the cause'
+  const first = error instanceof Refusal && error.fix !== undefined ? error.fix : 'fix the cause'
   return new Refusal(code, `the peer has left and keeps its data, but nothing was exported: ${problem}`, {
-    fix: `${first}. The same command continues with what is in ${draft}. Or let the peer serve again with "upstart return --data ${data}", and delete that directory`,
+    fix: `${first}. Running this command again resumes the export from ${draft}. Or let the peer serve again with "upstart return --data ${data}", and delete that directory`,
     cause: error
   })
 }
@@ -133,12 +133,12 @@ function checkHeld({ objects, peer, isAway }: HeldData, data: string, name: stri
       fix: 'run the command on the host of the peer that is to leave'
     })
   if (objects.length === 0)
-    throw new Refusal('Usage', `no object of the peer of ${data} has data`, { fix: 'leave --export out' })
+    throw new Refusal('Usage', `no object of the peer of ${data} has data`, { fix: 'omit --export' })
   const earlier = readMark(data)
   if (isAway && earlier !== undefined && existsSync(earlier.to))
     throw new Refusal(
       'Usage',
-      `${earlier.to} has the data of this peer since ${earlier.at}, perhaps with later changes`,
+      `${earlier.to} already holds an export of this peer from ${earlier.at}, which may have changed since`,
       {
         fix: 'copy that directory; or move it away first, to export the data as the peer left it'
       }
@@ -147,7 +147,7 @@ function checkHeld({ objects, peer, isAway }: HeldData, data: string, name: stri
 
 function checkSigned({ sign, signWith, peer }: LeaveOptions, data: string): void {
   if ((sign === undefined && signWith === undefined) || peer === undefined)
-    throw new Refusal('Unsigned', `the peer of ${data} runs, and leaves by a signed order only`, {
+    throw new Refusal('Unsigned', `the peer of ${data} is running, so it only leaves on a signed command`, {
       fix: 'give --sign KEYFILE and --peer ADDRESS, or stop the peer first'
     })
 }
@@ -160,9 +160,10 @@ async function leaveStopped(
   data: string
 ): Promise<string> {
   if (!takeOut(data))
-    throw new Refusal('Locked', `the peer of ${data} was started meanwhile`, { fix: 'repeat the command' })
+    throw new Refusal('Locked', `the peer of ${data} was started during the export`, { fix: 'run the command again' })
   const command = `upstart leave ${shortPeer(peer).replace('…', '')} --sign KEYFILE`
-  const untold = (why: string): string => `note: the fleet still counts this peer (${why}); at another peer: ${command}`
+  const untold = (why: string): string =>
+    `note: the fleet still counts this peer (${why}); run this against another peer: ${command}`
   if (options.sign === undefined && options.signWith === undefined) return untold('no key was given')
   try {
     return (await orderToLeave(connect, options, peer)).text
@@ -266,14 +267,14 @@ function answerOf({ objects, notes }: Exported, { held, to, data, known, order }
   const isChangeable = objects.some(({ unit }) => unit !== null)
   const text = [
     ...(order.startsWith('note: ') ? [order] : []),
-    `${to}: what peer ${shortPeer(held.peer)} had when it left`,
+    `${to}: the data of peer ${shortPeer(held.peer)} at the time it left`,
     ...lines,
     ...callers,
     ...publicListeners((known ?? held).proxies, objects).map((note) => `note: ${note}`),
     ...notes.map((note) => `note: ${note}`),
     isChangeable
-      ? `back into the fleet, with what is written meanwhile: upstart return --data ${data} --from ${to}`
-      : `back into the fleet: upstart return --data ${data}`
+      ? `to rejoin the fleet and keep later writes: upstart return --data ${data} --from ${to}`
+      : `to rejoin the fleet: upstart return --data ${data}`
   ]
   return { json: { path: to, peer: held.peer, objects, notes }, text: text.join('\n') }
 }

@@ -32,7 +32,7 @@ const BEFORE_THE_NEXT =
 export async function orderToLeave(connect: Connect, options: StatementOptions, name?: string): Promise<Answer> {
   if (options.out !== undefined) {
     if (name === undefined)
-      throw new Refusal('Usage', '--out asks no peer, so name the peer that leaves by its whole id')
+      throw new Refusal('Usage', '--out does not contact the fleet, so give the full id of the peer that should leave')
     return await makeStatement(connect, options, async () => ({ what: 'leave', peer: name }))
   }
   const rootBytes = await readRoot(options.root)
@@ -49,7 +49,7 @@ export async function orderToLeave(connect: Connect, options: StatementOptions, 
   }
   const left = await makeStatement(connect, options, async () => ({ what: 'leave', peer })).catch((error: unknown) => {
     if (!(error instanceof Refusal) || roster === undefined) throw error
-    const text = `roster ${roster.number + 1} without the peer was accepted, but not its order to leave: ${error.problem}`
+    const text = `roster ${roster.number + 1} without the peer was accepted, but the command to leave was not: ${error.problem}`
     throw new Refusal(error.code, text, { fix: error.fix, cause: error })
   })
   return {
@@ -64,9 +64,9 @@ export async function orderToLeave(connect: Connect, options: StatementOptions, 
 
 function consequenceFor(peer: PeerStatus, roster: Status['rosters'][number] | undefined): string {
   if (!peer.missed)
-    return 'the peer finishes a running upgrade, then its process ends; its data stays; to undo it, run "upstart return" on its host'
+    return 'the peer finishes any running upgrade and then exits; its data is kept; to undo it, run "upstart return" on its host'
   const gone = `${nameOf(peer)} cannot be reached, so the fleet no longer waits for it or counts it; if it still runs, it leaves when it receives the statement`
   if (roster === undefined) return gone
-  const permit = `a permit of its group that it may hold ends only when it is excluded: ${exclusionCommand(peer.peer, [roster])} --roster ${roster.number + 1}`
+  const permit = `if it holds a permit of its group, the permit is released only when you exclude the peer: ${exclusionCommand(peer.peer, [roster])} --roster ${roster.number + 1}`
   return `${gone}\n${permit}`
 }

@@ -26,7 +26,7 @@ function lockMs(duration: string): number {
   const ms = parseDuration(duration) ?? 0
   if (ms < 1 || ms > MAX_LOCK_MS)
     throw new Refusal('Usage', `--for ${duration}: write a duration of at most 7d, like 2h`, {
-      fix: 'repeat the command to extend it'
+      fix: 'run the command again later to extend the lock'
     })
   return ms
 }
@@ -125,7 +125,7 @@ async function returnToFleet({ data, from, discardChanges, sameFormat }: ReturnO
   }
   const { returnPeer } = await import('../daemon/return-request.ts')
   const state = await returnPeer(data, from === undefined && discardChanges !== true)
-  const next = 'to make it a member of its group again, state a roster: upstart roster --group NAME'
+  const next = 'to make it a member of its group again, sign a roster: upstart roster --group NAME'
   const lines = [RETURN_TEXTS[state], ...notes.map((note) => `note: ${note}`), next]
   return { json: { data, state, notes }, text: lines.join('\n') }
 }
@@ -157,15 +157,15 @@ export function localPeerCommands(program: Command, terminal: Terminal, connect:
       .addOption(dataOption().makeOptionMandatory())
       .option(
         '--from <dir>',
-        'take over the data of an export: what its services have written since, or, in another fleet, the state of its classes'
+        'import an export: the data that its services have written since, or the state of its classes if this is another fleet'
       )
       .option(
         '--discard-changes',
-        'lose what services have written since the peer left; with --from, what the peer has and the export lacks'
+        "discard the data that services have written since the peer left; with --from, discard the peer's data that is not in the export"
       )
       .option(
         '--same-format',
-        'with --from in another fleet: its classes store their data as the exported versions did, although their code differs'
+        'with --from in another fleet: confirm that its classes use the same data format as the exported versions, although their code differs'
       ),
     terminal,
     returnToFleet
@@ -177,8 +177,8 @@ export function localPeerCommands(program: Command, terminal: Terminal, connect:
       .argument('<object>', 'name of the object, as "upstart status" shows it, or of its class')
       .addOption(dataOption().makeOptionMandatory())
       .option('--last <n>', 'number of earlier lines', wholeNumber, 40)
-      .option('--follow', 'continue with each new line (the default)')
-      .option('--no-follow', 'end after the last line'),
+      .option('--follow', 'keep printing new lines (the default)')
+      .option('--no-follow', 'exit after the last line'),
     terminal,
     async (options, [object]) => {
       const { logs } = await import('./logs.ts')
@@ -193,7 +193,7 @@ function readyCommand(program: Command, terminal: Terminal): void {
   withAction<ReadyOptions>(
     program
       .command('ready')
-      .description('wait until the servers of the peer on this host are ready. Exit codes: 0 they are, 6 time is over')
+      .description('wait until the servers of the peer on this host are ready. Exit codes: 0 ready, 6 time is over')
       .addOption(dataOption().makeOptionMandatory())
       .addOption(
         new Option('--for <duration>', 'wait at most this long').argParser(milliseconds).default(1_800_000, '30m')
@@ -207,7 +207,7 @@ function backupCommands(program: Command, terminal: Terminal, connect: Connect):
   withAction<BackupOptions>(
     program
       .command('backup')
-      .description('copy the data of the peer on this host to a new directory, also while the peer runs')
+      .description('copy the data of the peer on this host to a new directory, even while the peer is running')
       .argument('<directory>', 'directory to write')
       .addOption(dataOption().makeOptionMandatory())
       .addOption(
@@ -231,11 +231,11 @@ function backupCommands(program: Command, terminal: Terminal, connect: Connect):
       )
       .option(
         '--owner <user>',
-        'the user that runs the peer, if root restores to a new directory (default: the owner of the directory above)'
+        'the user that runs the peer, if root restores to a new directory (default: the owner of the parent directory)'
       )
       .option(
         '--whole-group <backups...>',
-        'backups of all other members: only if no member of the group has its state left'
+        'backups of all other members; use this only if every member of the group has lost its state'
       )
       .addOption(rootOption())
       .addOption(peerOption()),

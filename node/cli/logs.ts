@@ -36,7 +36,7 @@ async function findObject(directory: string, name: string): Promise<string> {
   const known = objects.length === 0 ? 'no object has started' : `there are ${objects.join(', ')}`
   throw new Refusal(
     'Usage',
-    `${name}: nothing is known of this object in ${directory}; ${known}${didYouMean(name, objects)}`
+    `${name}: there is no output of this object in ${directory}; ${known}${didYouMean(name, objects)}`
   )
 }
 
@@ -56,7 +56,7 @@ export async function logs(
   }
   // A script that reads to the end of the output would wait forever, so a hint is printed if stdout is not a terminal.
   if (follow === undefined && terminal.columns?.() === undefined)
-    terminal.error('upstart: this continues with each new line; to end after the last one, add --no-follow\n')
+    terminal.error('upstart: following new output; to exit after the last line, add --no-follow\n')
   for await (const lines of followLines(directory, object, last, terminal.closed))
     for (const line of lines) terminal.out(json === true ? jsonLine(line) : printable(terminal, `${lineText(line)}\n`))
   return { json: {}, text: '' }

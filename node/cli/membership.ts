@@ -93,7 +93,7 @@ async function stateRoster(connect: Connect, options: RosterOptions): Promise<An
   const left = before.filter((one) => !after.includes(one))
   if (before.length === 0 || (added.length < 2 && left.length < 2)) return answer
   const change = [added.length > 0 && `adds ${added.length}`, left.length > 0 && `leaves out ${left.length}`]
-  const warning = `warning: this roster ${change.filter(Boolean).join(' and ')} members at once; if the group has a replicated class, sign one for each of them (--members), and wait for "the next roster may come" in the members' logs`
+  const warning = `warning: this roster ${change.filter(Boolean).join(' and ')} members at once; if the group has a replicated class, sign a separate roster for each change (--members), and wait for "the next roster may come" in the members' logs`
   return { ...answer, text: `${answer.text}\n${warning}` }
 }
 
@@ -106,7 +106,7 @@ async function exclusionOf(name: string, { group, roster }: ExcludeOptions, stat
   const newest = rosters.find((one) => one.group === group)
   if (newest === undefined)
     throw new Refusal('Usage', `group ${group} has no roster`, {
-      fix: 'correct --group, or state a roster with "upstart roster"'
+      fix: 'correct --group, or sign a roster with "upstart roster"'
     })
   // The lookup uses the roster, which still lists members whose records no peer has any more.
   const { findNamed } = await import('./named-peer.ts')
@@ -114,7 +114,7 @@ async function exclusionOf(name: string, { group, roster }: ExcludeOptions, stat
   const member = findNamed({ peer: '', peers: members }, name)
   if (member !== undefined) return { what: 'exclude', group, peer: member.peer, roster: newest.number }
   const known = members.map(nameOf).join(', ')
-  throw new Refusal('Usage', `${name} is no member of group ${group}; its roster ${newest.number} is ${known}`)
+  throw new Refusal('Usage', `${name} is not a member of group ${group}; roster ${newest.number} lists ${known}`)
 }
 
 interface AdmitOptions extends SigningOptions {
@@ -159,7 +159,7 @@ async function askTickets(connect: Connect, options: AdmitOptions, peer: string,
   } catch (error) {
     // This is not fatal, because tickets are also issued before the first peer runs, and on offline machines.
     if (!(error instanceof Refusal)) throw error
-    const note = `no peer told which tickets were revoked, so this one counts only if the clock of this host is right: ${error.message}`
+    const note = `no peer could be asked about revoked tickets, so this ticket is valid only if the clock of this host is correct: ${error.message}`
     return { trust: known, now, above: 0, notes: [note] }
   }
 }
@@ -237,7 +237,8 @@ async function revoke(connect: Connect, name: string, options: StatementOptions)
     const newest = options.peer === undefined ? 0 : newestTicket(await status(), peer)
     return { what: 'revoke', peer, upTo: Math.max(Date.now(), now, newest) }
   })
-  const after = 'if a roster names the peer, state one without it ("upstart roster"); "upstart admit" admits it again'
+  const after =
+    'if a roster lists the peer, sign a new roster without it ("upstart roster"); "upstart admit" admits it again'
   return { ...answer, text: `${answer.text}\n${after}` }
 }
 
@@ -249,7 +250,11 @@ export function membershipCommands(program: Command, terminal: Terminal, connect
 function groupCommands(program: Command, terminal: Terminal, connect: Connect): void {
   const statement = statementAdder(program, terminal, connect)
   withAction<RosterOptions>(
-    statementCommand(program, 'roster', 'state the members of a group, which a rolling upgrade asks for permission'),
+    statementCommand(
+      program,
+      'roster',
+      "sign the list of a group's members, who grant each other permits in a rolling upgrade"
+    ),
     terminal,
     (options) => stateRoster(connect, options)
   )
@@ -276,10 +281,10 @@ function groupCommands(program: Command, terminal: Terminal, connect: Connect): 
     statementCommand(
       program,
       'leave',
-      'take a peer out of the fleet: out of its group, then it finishes a running upgrade and its process ends'
+      'remove a peer from its group and the fleet; it finishes any running upgrade and then exits'
     )
-      .argument('[member]', 'the peer, by its name or the end of its id (default: the peer of --peer)')
-      .option('--export <dir>', 'write what the peer had: services that run without it, and state as files')
+      .argument('[member]', 'the peer, by its name or the end of its id (default: the peer given by --peer)')
+      .option('--export <dir>', "export the peer's services so that they run without it, and its state as files")
       .addOption(dataOption()),
     terminal,
     async (options, [member]) => {
@@ -299,15 +304,15 @@ function ticketCommands(program: Command, terminal: Terminal, connect: Connect):
         .argument('<peer>', 'id of the peer, as "upstart-peer --peer-id" prints it; for an operator, a public key file')
         .option(
           '--operator',
-          'admit an operator: may read the status and the history, and call objects, but is no peer'
+          'admit an operator, who may read the status and history and call objects, but is not a peer'
         )
         .option(
           '--class <name>',
-          'let the peer host only objects of this class, by its first name (repeatable)',
+          'let the peer host only objects of this class, given by its original name (repeatable)',
           collect
         )
         .option('--label <k=v>', 'let the peer have only this label (repeatable; default: any)', collect)
-        .option('--expires <time>', 'end of the admission: a duration or a time', '90d')
+        .option('--expires <time>', 'expiry of the ticket, as a duration or a time', '90d')
         .addOption(requiredRootOption())
         .addOption(peerOption())
         .addOption(outOption('ticket file to write').default('ticket.json'))

@@ -33,8 +33,8 @@ export function findNamed<One extends Identified>(
   const [first, another] = present.length > 0 ? present : found
   if (another === undefined) return first
   const states = found.map((one) => `${nameOf(one)} (${one.connected ? 'connected' : 'not connected'})`).join(', ')
-  throw new Refusal('Usage', `${text} fits several peers: ${states}`, {
-    fix: 'give the end of the id of the one that you mean'
+  throw new Refusal('Usage', `${text} matches several peers: ${states}`, {
+    fix: 'select one of them by the end of its id'
   })
 }
 
@@ -42,7 +42,7 @@ export function findNamed<One extends Identified>(
 export function refuseFormer(text: string, { peers }: Pick<Status, 'peers'>): void {
   const renamed = peers.find(({ formerName, name }) => formerName === text && name != null)
   if (renamed === undefined) return
-  throw new Refusal('Usage', `the peer that was called ${text} is ${nameOf(renamed)} now`, {
+  throw new Refusal('Usage', `the peer ${text} has been renamed to ${nameOf(renamed)}`, {
     fix: `write ${renamed.name}`
   })
 }
@@ -68,9 +68,10 @@ export async function peerIdOf(text: string, askStatus: () => Promise<Status>): 
   const found = findNamed(status, text)
   if (found !== undefined) return found.peer
   refuseFormer(text, status)
-  const short = text.length < LEAST_END ? `; of an id give at least the last ${LEAST_END} characters` : ''
+  const short =
+    text.length < LEAST_END ? `; to select a peer by its id, give at least the last ${LEAST_END} characters` : ''
   const known = nameOf(findNamed(status, undefined) ?? status)
   throw new Refusal('Usage', `${known} knows no peer ${text}${short}`, {
-    fix: `give a name or the end of an id, as "upstart status" shows them, or the whole id (a label is written NAME=VALUE)${similarPeer(text, status)}`
+    fix: `give a name or the end of an id, as "upstart status" shows them, or the full id (a label is written NAME=VALUE)${similarPeer(text, status)}`
   })
 }

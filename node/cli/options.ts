@@ -35,7 +35,7 @@ function variable(name: 'ROOT' | 'DATA'): string {
 export const rootOption = (): Option => new Option('--root <file>', 'root.json of the fleet').env(variable('ROOT'))
 export const requiredRootOption = (): Option => rootOption().makeOptionMandatory().helpGroup(FLEET)
 export const peerOption = (): Option =>
-  new Option('--peer <address>', 'connect to this peer: /ip4/…/tcp/…/p2p/12D3KooW… (repeatable, for alternatives)')
+  new Option('--peer <address>', 'connect to this peer: /ip4/…/tcp/…/p2p/12D3KooW… (repeat it to give fallbacks)')
     .env('UPSTART_PEER')
     .argParser(collect)
     .helpGroup(FLEET)
@@ -71,7 +71,7 @@ export const withSigning = (command: Command, flag = '--sign'): Command =>
 /** Loads the signers one at a time, because each encrypted key may prompt for its passphrase. */
 export async function readSigners({ sign, signWith, as }: SigningOptions): Promise<Signer[]> {
   if ((signWith === undefined) !== (as === undefined))
-    throw new Refusal('Usage', '--sign-with COMMAND needs --as KEYFILE.pub, and the reverse: give both')
+    throw new Refusal('Usage', '--sign-with COMMAND and --as KEYFILE.pub must be used together')
   const signers: Signer[] = []
   for (const path of sign ?? []) signers.push(await readSigner(path))
   if (signWith !== undefined) signers.push(commandSigner(signWith, await readPublicKey(as!)))
@@ -92,10 +92,10 @@ export function commandSigner(command: string, key: PublicKey): Signer {
       const signature = signatureIn(outputOf(command, message))
       if (signature !== undefined && verifyEd25519(publicKey, message, signature)) return signature
       if (signature === undefined)
-        throw new Refusal('WrongSignature', '--sign-with: the output of the command is no Ed25519 signature', {
-          fix: 'it must be 64 bytes, or these as hex or base64'
+        throw new Refusal('WrongSignature', '--sign-with: the output of the command is not an Ed25519 signature', {
+          fix: 'it must be 64 bytes, either raw or encoded as hex or base64'
         })
-      throw new Refusal('WrongSignature', '--sign-with: the signature does not fit the key of --as', {
+      throw new Refusal('WrongSignature', '--sign-with: the signature does not match the key given by --as', {
         fix: 'give the public key that the command signs with'
       })
     }
@@ -115,7 +115,7 @@ function outputOf(command: string, message: Uint8Array): Buffer {
   const failure = hasCode(error, 'EPIPE') ? undefined : error
   if (failure === undefined && status === 0) return stdout
   const how = failure?.message ?? (status === null ? `ended by ${signal}` : `exit code ${status}`)
-  throw new Refusal('Unsigned', `--sign-with: the command failed (${how})`, { fix: 'run it alone to see why' })
+  throw new Refusal('Unsigned', `--sign-with: the command failed (${how})`, { fix: 'run it by hand to see why' })
 }
 
 function signatureIn(output: Buffer): Uint8Array | undefined {
@@ -172,7 +172,7 @@ export async function readHolders(option: string, text: string): Promise<RootIni
     throw new Refusal(
       'Usage',
       `${option} ${text}: the threshold is ${needed}, but ${keys.length} key${keys.length === 1 ? ' is' : 's are'} given`,
-      { fix: `write one from 1 to ${keys.length}` }
+      { fix: `use a threshold from 1 to ${keys.length}` }
     )
   return { keys, threshold: needed }
 }

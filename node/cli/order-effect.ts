@@ -64,7 +64,7 @@ export const findFinished = (order: Content, { log }: Pick<Status, 'log'>): Logg
 /** Only a replacement makes `finish` pointless. Members that run an aborted version can still finish it. */
 function finishEffect(upgrade: LoggedUpgrade, status: Status): OrderEffect {
   const { version, ordered } = upgrade
-  if (ordered?.includes('finish') === true) return { already: `"upstart finish ${version}" was given already` }
+  if (ordered?.includes('finish') === true) return { already: `"upstart finish ${version}" has already been run` }
   const end = endOf(status, upgrade)
   return end?.by === 'replacement' ? { none: `version ${version} is replaced by version ${end.version}` } : ACTS
 }
@@ -80,7 +80,9 @@ function upgradeEffect(order: AboutUpgrade, status: Status): OrderEffect {
   if (upgrade === undefined)
     return what === 'abort' || fork.some(({ hash }) => hash === target)
       ? ACTS
-      : { none: `${nameOf({ peer })} knows no upgrade ${shortHash(target)}; "upstart history" lists those that it has` }
+      : {
+          none: `${nameOf({ peer })} knows no upgrade ${shortHash(target)}; "upstart history" lists the upgrades that it knows`
+        }
   const done = DONE[what]?.(order, upgrade, status)
   if (done !== undefined) return { already: done }
   // `retire` and `forget` still apply after the roll-out has ended, because they affect what peers serve and store.
@@ -104,20 +106,20 @@ const wasOrdered =
  * releases do not report all of these facts.
  */
 const DONE: Partial<Record<AboutUpgrade['what'], Done>> = {
-  approve: wasOrdered('approve', (version) => `version ${version} is approved already`),
-  hasten: wasOrdered('hasten', (version) => `version ${version} is hastened already`),
-  forget: wasOrdered('forget', (version) => `peers may delete the bundle of version ${version} already`),
+  approve: wasOrdered('approve', (version) => `version ${version} is already approved`),
+  hasten: wasOrdered('hasten', (version) => `version ${version} is already hastened`),
+  forget: wasOrdered('forget', (version) => `peers are already allowed to delete the bundle of version ${version}`),
   abort: (_, upgrade, status) => {
     const end = endOf(status, upgrade)
     if (end?.by !== 'abort' || end.version !== upgrade.version) return undefined
-    return `version ${upgrade.version} is aborted already; to continue, inject a version that replaces it: upstart init --running`
+    return `version ${upgrade.version} is already aborted; to continue, inject a version that replaces it: upstart init --running`
   },
   retire: (order, { version }, { log }) => {
     const isStrict = !(order as Order<'retire'>).callers
     const later = log.find(
       (one) => one.version >= version && one.retired && (!isStrict || one.ordered?.includes('retire') === true)
     )
-    return later === undefined ? undefined : `version ${version} is retired already`
+    return later === undefined ? undefined : `version ${version} is already retired`
   }
 }
 
@@ -140,7 +142,7 @@ function retryEffect({ peer, discardFuture }: Order<'retry'>, { version, classes
   if (hasFailed || isCounted || (peer !== null && known.length === 0)) return ACTS
   const where = peer === null ? 'no known peer' : `not failed on ${nameOf(known[0]!)}`
   const text = peer === null ? `version ${version} has failed on ${where}` : `version ${version} has ${where}`
-  return { none: `${text}, so there is nothing to try again` }
+  return { none: `${text}, so there is nothing to retry` }
 }
 
 function liftingOf({ lifts }: Order<'resume'>, { pauses }: Status): OrderEffect {
@@ -156,19 +158,19 @@ function rosterEffect({ group, number, members }: Order<'roster'>, { rosters }: 
   if (newest === undefined || newest.disputed !== false || (newest.excluded ?? []).length > 0) return ACTS
   const isSame = members.length === newest.members.length && members.every((one) => newest.members.includes(one))
   if (!isSame || number !== newest.number + 1) return ACTS
-  return { already: `roster ${newest.number} of group ${group} names these members already` }
+  return { already: `roster ${newest.number} of group ${group} already lists these members` }
 }
 
 function exclusionEffect({ group, peer, roster }: Order<'exclude'>, { rosters }: Status): OrderEffect {
   const newest = rosters.find((one) => one.group === group)
   if (newest?.excluded?.includes(peer) !== true || roster > newest.number) return ACTS
-  return { already: `${nameOf({ peer })} is excluded from group ${group} already, up to roster ${newest.number}` }
+  return { already: `${nameOf({ peer })} is already excluded from group ${group}, up to roster ${newest.number}` }
 }
 
 function departureEffect({ peer }: Order<'leave'>, { peers, peer: asked, leaving }: Status): OrderEffect {
   const known = peers.find((one) => one.peer === peer)
   if (known?.leaving !== true && !(peer === asked && leaving !== null)) return ACTS
-  return { already: `${nameOf(known ?? { peer })} has the order to leave already${leaving ? `: it ${leaving}` : ''}` }
+  return { already: `${nameOf(known ?? { peer })} has already been told to leave${leaving ? `: it ${leaving}` : ''}` }
 }
 
 /** Returns the result to print instead of sending a statement that would change nothing, or undefined if the statement should be sent. */

@@ -62,7 +62,7 @@ async function checkBeforePacking(
     const again = `upstart check ${source}${parents.map((path) => ` --parent ${path}`).join('')}`
     const what = `${back.includes(wrong) ? 'the rollback to ' : ''}class ${wrong.becomes}`
     throw new Refusal('CheckFailed', `${what} violates its specification: ${historyText(wrong)}`, {
-      fix: `"${again}" shows more; to pack it all the same, give --no-check`
+      fix: `"${again}" shows more; to pack it anyway, give --no-check`
     })
   }
   const passes = reports.flatMap((one) => one.check?.passes ?? [])
@@ -206,7 +206,7 @@ async function packCommand(source: string, options: PackOptions, terminal: Termi
   const signatures = attempt(() => trust.signatures('targets', entry))
   const { path } = packed
   const useless =
-    signatures instanceof Refusal ? [`no peer takes ${path}: ${signatures.message}; then pack it again`] : []
+    signatures instanceof Refusal ? [`no peer will accept ${path}: ${signatures.message}; then pack it again`] : []
   const { editedSources } = await import('../authoring/pack/edited-sources.ts')
   const edited = options.check ? await editedSources(source, packed.manifest, options.parent ?? []) : []
   const warnings = [...packed.warnings, ...edited, ...useless]
@@ -278,24 +278,24 @@ export function packCommands(program: Command, terminal: Terminal): void {
     withSigning(
       program
         .command('pack')
-        .description('make an upgrade file of the sources in a directory, or of a single upgrade.ts')
+        .description('build an upgrade file from the sources in a directory, or from a single upgrade.ts')
         .argument('<source>', 'directory of upgrade.ts, or the file itself')
         .addOption(requiredRootOption())
         .option(
           '--parent <file>',
-          'upgrade file of the version before (repeatable: also older ones, for classes that it does not change)',
+          'upgrade file of the previous version (repeatable; add older versions for classes that it does not change)',
           collect
         )
         .option('--rival <file>', 'upgrade file of the other branch of a fork, which this upgrade replaces', collect)
         .option(
           '--no-check',
-          'skip the checks: of types, that callers do not notice the upgrade, and against the specification'
+          'skip the type check, the check that callers do not notice the upgrade, and the check against the specification'
         )
         .option(...STRICT_OPTION)
         .option(...RETIRED_OPTION, wholeNumber)
-        .option('--no-undo', 'leave out the rollback for "upstart undo", which about doubles the bundle')
+        .option('--no-undo', 'omit the rollback for "upstart undo", which roughly doubles the size of the bundle')
         .option('--require-undo', 'fail unless "upstart undo" can roll the version back')
-        .option('--expires <time>', 'last time at which it can be injected: a duration or a time', '30d')
+        .option('--expires <time>', 'deadline for injecting the upgrade, as a duration or a time', '30d')
         .addOption(outOption('upgrade file to write (default: vN.upgrade)'))
     ),
     terminal,

@@ -74,7 +74,7 @@ async function checkScope(scope: Scope, { force, peer }: ForceOptions, status: A
   throw new Refusal(
     'Usage',
     `no known peer has ${wrong} (known: ${[...known].sort().slice(0, 20).join(', ') || 'none'})`,
-    { fix: 'correct the name, or state the pause all the same with --force' }
+    { fix: 'correct the name, or use --force to pause anyway' }
   )
 }
 
@@ -114,7 +114,7 @@ async function findHold(name: string, status: AskStatus): Promise<string> {
   if (pauses.length === 0)
     throw new Refusal('Usage', `no hold or pause is in force, so ${name} is not held`, { fix: 'see "upstart status"' })
   const all = pauses.map((one) => listed(one, known)).join('; ')
-  throw new Refusal('Usage', `nothing holds just ${name}; in force, and ended with: ${all}`)
+  throw new Refusal('Usage', `no hold applies to exactly ${name}; to lift the active pauses, run: ${all}`)
 }
 
 /**
@@ -135,7 +135,7 @@ async function findPause(name: string | undefined, status: AskStatus): Promise<s
     throw new Refusal('Usage', 'no pause is in force, so there is nothing to lift', { fix: 'see "upstart status"' })
   if (found.length > 1) throw new Refusal('Usage', `${found.length} pauses are in force`, { fix: `name one: ${all}` })
   const what = name === undefined ? 'no pause is in force, only holds' : `no pause in force is called ${name}`
-  throw new Refusal('Usage', `${what}; in force, and ended with: ${all}`)
+  throw new Refusal('Usage', `${what}; to lift the active pauses, run: ${all}`)
 }
 
 /** A new pause counts as a duplicate if it would extend an existing pause by at most this fraction of its own duration. */
@@ -177,12 +177,12 @@ async function repeated(
           statement: { what: 'pause', target, ...(of === undefined ? {} : { of }) },
           already: true
         },
-        text: `${isHold(enough) ? 'on hold' : 'paused'} already, ${until}; it ends with ${listed(enough, known)}`
+        text: `already ${isHold(enough) ? 'on hold' : 'paused'} ${until}; lift it with ${listed(enough, known)}`
       }
     }
   }
   for (const one of same)
-    note(`the same order that ends sooner stays in force, too; it ends with ${listed(one, known)}`)
+    note(`an identical pause that expires sooner also stays active; lift it with ${listed(one, known)}`)
   return undefined
 }
 
@@ -193,10 +193,11 @@ function describeLifted(lifts: string, known: Known, { note, follows }: Making):
   if (lifted === undefined) return
   const others = pauses.filter((one) => one !== lifted)
   follows(`it was for ${aboutPause(lifted, known)}`)
-  if (others.length > 0) note(`still in force, and ended with: ${others.map((one) => listed(one, known)).join('; ')}`)
+  if (others.length > 0)
+    note(`other pauses are still active; to lift them, run: ${others.map((one) => listed(one, known)).join('; ')}`)
 }
 
-const FORCE = ['--force', 'state the pause even if no known peer has the label or class'] as const
+const FORCE = ['--force', 'sign the pause even if no known peer has the label or class'] as const
 
 export function pauseCommands(program: Command, terminal: Terminal, connect: Connect): void {
   const statement = statementAdder(program, terminal, connect)

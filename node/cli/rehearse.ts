@@ -28,8 +28,8 @@ const mib = (bytes: number): string => `${(bytes / MIB).toFixed(1)} MiB`
 const seconds = (ms: number): string => `${(ms / 1000).toFixed(1)} s`
 
 const stepLines = ({ from, transformMs, startMs }: Rehearsal): string[] => [
-  ...(from === 0 ? [] : [`  transform   ${seconds(transformMs)}, with the copy of the state`]),
-  `  start       ${seconds(startMs)} until the new object and its past SOs were healthy`
+  ...(from === 0 ? [] : [`  migration   ${seconds(transformMs)}, including copying the state`]),
+  `  start       ${seconds(startMs)} until the new object and its past adapters were healthy`
 ]
 
 function rehearsalText(one: Rehearsal): string {
@@ -37,23 +37,23 @@ function rehearsalText(one: Rehearsal): string {
     one.from === 0 ? `${one.object}: version ${one.to}, installed` : `${one.object}: version ${one.from} → ${one.to}`,
     ...(one.server === undefined ? stepLines(one) : describeServerSteps(one, one.server)),
     `  space       ${mib(one.neededBytes)} of free disk needed; state of ${mib(one.stateBytes)} before, ${mib(one.newStateBytes)} after`,
-    `  memory      ${one.peakMemoryBytes === null ? 'not measured on this system' : `${mib(one.peakMemoryBytes)} at most, over all processes`}`
+    `  memory      ${one.peakMemoryBytes === null ? 'not measured on this system' : `${mib(one.peakMemoryBytes)} at the peak, across all processes`}`
   ]
   if (one.retired === null ? one.served.length > 2 : one.retired.length > 0)
     lines.push(`  versions    ${versionsText(one)}`)
-  if (one.observed !== null) lines.push(`  observers   ${one.observed} answers, all the same before and after`)
+  if (one.observed !== null) lines.push(`  observers   ${one.observed} responses, all identical before and after`)
   if (one.converted !== null) lines.push(...convertedLines(one.converted))
   if (one.requests !== null) lines.push(`  requests    ${requestsText(one.requests)}`)
   const { failure } = one
   if (failure === null) lines.push(`  ${verdictOf(one)}`)
   else lines.push(`  FAILED: ${failure.step}: ${failure.reason}`, ...failure.said.map((line) => `    ${line}`))
-  if (one.rollback !== null) lines.push('and back:', rehearsalText(one.rollback))
+  if (one.rollback !== null) lines.push('rollback:', rehearsalText(one.rollback))
   else if (one.noRollback !== null) lines.push(`  no rollback: ${one.noRollback}`)
   return lines.join('\n')
 }
 
 function requestsText({ played, refused, lacking }: NonNullable<Rehearsal['requests']>): string {
-  const sent = `${played} sent, ${refused === 0 ? 'none refused that was answered before' : `${refused} refused`}`
+  const sent = `${played} sent, ${refused === 0 ? 'none newly refused' : `${refused} refused`}`
   if (lacking.length === 0) return sent
   return `${sent}; others need ${lacking.join(', ')}: write NAME=VALUE lines into a file, and give it with --credentials`
 }
@@ -76,7 +76,7 @@ function convertedLines({ rules, unmatched, files }: RehearsedForm): string[] {
 
 function versionsText({ served, retired }: Rehearsal): string {
   if (retired === null) return `${served.join(', ')}; this state does not show which of them are retired`
-  return `${served.join(', ')}; not started, since retired: ${retired.join(', ')}`
+  return `${served.join(', ')}; retired, so not started: ${retired.join(', ')}`
 }
 
 function verdictOf({ converted, server, observed, requests }: Rehearsal): string {
@@ -86,7 +86,9 @@ function verdictOf({ converted, server, observed, requests }: Rehearsal): string
     return `no step failed, but ${untried} of the form's ${converted!.rules.length} rules had no entry to try`
   const compared = (converted?.entries ?? 0) + (observed ?? 0) + (requests?.played ?? 0)
   if (compared === 0) return 'no step failed, but no values or responses were compared'
-  return (converted?.changed ?? 0) > 0 ? 'no step failed, and the changed values were accepted' : 'it went well'
+  return (converted?.changed ?? 0) > 0
+    ? 'no step failed, and the changed values were accepted'
+    : 'no step failed, and the comparison found no difference'
 }
 
 async function rehearseCommand(upgrade: string, options: RehearseOptions, terminal: Terminal): Promise<Answer> {
@@ -169,21 +171,24 @@ export function rehearseCommands(program: Command, terminal: Terminal): void {
         'data directory of a stopped peer, or the state of one object, DATA/objects/OBJECT/ATTEMPT (default: none, for a first version)'
       )
       .option('--parent <file>', 'upgrade file of an earlier version (repeatable)', collect)
-      .option('--source <directory>', 'directory of upgrade.ts: compare the answers of all observers before and after')
-      .option('--requests <file>', 'send what "upstart-peer --record-requests" recorded of clients, before and after')
+      .option('--source <directory>', 'directory of upgrade.ts: compare the results of all observers before and after')
+      .option(
+        '--requests <file>',
+        'replay the client requests from "upstart-peer --record-requests" before and after the upgrade'
+      )
       .option(
         '--credentials <file>',
-        'lines NAME=VALUE with the credentials that were left out of the recorded requests'
+        'file of NAME=VALUE lines with the credentials that were removed from the recorded requests'
       )
       .option(
         '--accept <prefix>',
         "do not fail if the form's rule for this prefix of old keys changes values in a round trip, or matches no entry (repeatable)",
         collect
       )
-      .option('--record', 'write the figures into the upgrade file')
+      .option('--record', 'write the measurements into the upgrade file')
       .option(
         '--work <directory>',
-        "directory for the copies, best on a disk like those of the peers (default: the system's)"
+        'directory for the copies, ideally on the same kind of disk as the peers use (default: the temporary directory)'
       )
       .option(
         '--allow <what>',

@@ -165,9 +165,9 @@ class Renewal {
         ? 'it runs an earlier release'
         : contact instanceof Refusal
           ? contact.problem
-          : 'no peer has a valid ticket of it'
+          : 'no peer has a valid ticket for it'
     const fix = this.#hosts.has(peer)
-      ? 'its host gave no ticket that the newest root covers; admit it again with "upstart host add"'
+      ? 'its host has no ticket that is valid under the newest root; admit it again with "upstart host add"'
       : 'name its host with --ssh root@HOST'
     return `${cause}; ${fix}`
   }

@@ -24,7 +24,7 @@ export function neededBy(target: string, status: Status): string | undefined {
   const entry = status.log.find((one) => one.hash === target)
   if (entry === undefined) return undefined
   if (entry.evidence === null)
-    return `version ${entry.version} is the newest, so the next version would refuse its callers from the start; retire an older one`
+    return `version ${entry.version} is the newest, so the next version would refuse its callers from the start; retire an older version`
   const needs = [...new Set(needsOf(entry, status, (peer) => peer).map(({ text, fix }) => `${text}; ${fix}`))]
   return needs.length === 0 ? undefined : needs.join('. Also, ')
 }
@@ -61,7 +61,7 @@ export function retirementText(status: Status): string | undefined {
   const lastCall = candidate.evidence?.lastCall ?? null
   const idle =
     lastCall === null
-      ? `no call at it in the last ${formatDuration(upMs)}`
+      ? `no calls to it in the last ${formatDuration(upMs)}`
       : `last call ${formatDuration(Date.parse(at) - Date.parse(lastCall))} ago`
   return `version ${version} may be retired: ${unused}; ${idle}`
 }
@@ -135,7 +135,7 @@ function doubtsOf(entry: LoggedUpgrade, status: Status): string[] {
   const missed = status.peers.filter((one) => one.missed).map(({ peer }) => peer)
   return [
     ...listenersOf(entry, status, false).map(
-      (listener) => `${listener} names it, although no client was seen there in the last day`
+      (listener) => `${listener} is pinned to it, although no client was seen there in the last day`
     ),
     ...(missed.length === 0
       ? []

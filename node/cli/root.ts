@@ -105,8 +105,8 @@ async function readRoles(options: RoleOptions): Promise<Partial<RootInit['roles'
     else throw new Refusal('Usage', `--${option} none: every fleet needs this role`, { fix: 'give a public key file' })
   }
   if (options.open === true && options.admission !== undefined)
-    throw new Refusal('Usage', '--open and --admission exclude each other: an open fleet admits every peer', {
-      fix: 'give one of the two'
+    throw new Refusal('Usage', '--open and --admission cannot be used together: an open fleet admits every peer', {
+      fix: 'pass only one of them'
     })
   if (options.open === true) changes.admission = undefined
   return changes as Partial<RootInit['roles']>
@@ -133,7 +133,7 @@ async function rotate(connect: Connect, options: RotateOptions): Promise<Answer>
   if (signed === undefined && options.lapseAll !== true && Object.keys(changes).some((role) => role !== 'root'))
     throw new Refusal(
       'Usage',
-      'what the old keys signed lapses unless the new root confirms it: give --peer ADDRESS to get the list, or --lapse-all to let everything lapse'
+      'documents signed by the old keys lapse unless the new root vouches for them: give --peer ADDRESS to get the list, or --lapse-all to let everything lapse'
     )
   const { lapsing, marks } = lapsingOf(signed ?? [], roles, trust, options)
   const { vouched, left } = vouchedOf(lapsing, options.vouch === true, MAX_VOUCHED - marks.length)
@@ -176,7 +176,7 @@ async function rotate(connect: Connect, options: RotateOptions): Promise<Answer>
       `${out} written: root ${next.version} vouches for ${entries.length} entries and ${statements.length} statements${more}; signatures: ${signaturesText(needs)}; ${then}`,
       ...revoke.map(
         (id) =>
-          `if the replaced key has a ticket, that still admits its holder; afterwards end it with: upstart revoke ${id}`
+          `if the replaced key has a ticket, the ticket stays valid; after injecting the root, revoke it with: upstart revoke ${id}`
       )
     ].join('\n')
   }
@@ -232,7 +232,7 @@ function lapsingOf(
   if (lasting !== undefined)
     throw new Refusal(
       'Usage',
-      `--lapse ${lasting.hash.slice(0, 16)}: ${vouched.has(lasting.hash) ? 'an earlier root vouches for it, so it does not lapse; leave the option out' : `its keys have their role in the new root too, so it does not lapse; name other holders (--${lasting.what === 'upgrade' ? 'release' : 'operator'})`}`
+      `--lapse ${lasting.hash.slice(0, 16)}: ${vouched.has(lasting.hash) ? 'an earlier root vouches for it, so it does not lapse; leave the option out' : `its signers keep their role in the new root, so it does not lapse; give other keys (--${lasting.what === 'upgrade' ? 'release' : 'operator'})`}`
     )
   const lapsing = items.filter(
     (item) =>
@@ -404,7 +404,7 @@ export function rootCommands(program: Command, terminal: Terminal, connect: Conn
             'write the first root.json of a fleet; write <keys> as [THRESHOLD:]KEYFILE[,KEYFILE…], like 2:a.pub,b.pub,c.pub'
           )
           .requiredOption('--root <keys>', 'keys that may change the root'),
-        (role) => (OPTIONAL_ROLES.has(role) ? 'none' : 'those of --root')
+        (role) => (OPTIONAL_ROLES.has(role) ? 'none' : 'the keys of --root')
       ).addOption(outOption('file to write').default('root.json'))
     ),
     terminal,
@@ -417,7 +417,7 @@ export function rootCommands(program: Command, terminal: Terminal, connect: Conn
           root
             .command('rotate')
             .description(
-              'write the next root.json, with other keys, thresholds or expiry; with --peer, what the old keys signed stays valid'
+              'write the next root.json, with new keys, thresholds or expiry; with --peer, documents signed by the old keys stay valid'
             )
         ).option('--holders <keys>', 'keys that may change the root (default: as before)'),
         (role) => (OPTIONAL_ROLES.has(role) ? 'as before; "none" removes the role' : 'as before')
@@ -427,10 +427,10 @@ export function rootCommands(program: Command, terminal: Terminal, connect: Conn
           'let this upgrade or statement of the old keys lapse: peers no longer accept it (repeatable)',
           collect
         )
-        .option('--lapse-all', 'let all that the old keys signed lapse')
+        .option('--lapse-all', 'let all documents signed by the old keys lapse')
         .option(
           '--vouch',
-          `confirm all that was signed so far, before a change of keys; one root lists ${MAX_VOUCHED} upgrades and ${MAX_VOUCHED} statements, so a fleet with more needs several`
+          `vouch for all documents signed so far, before you change keys; one root lists ${MAX_VOUCHED} upgrades and ${MAX_VOUCHED} statements, so a fleet with more needs several`
         )
         .addOption(outOption('file to write (default: VERSION.root.json)'))
     ),

@@ -49,7 +49,7 @@ function countSignatures(trust: Trust | null, kind: DocumentKind, bytes: Uint8Ar
   const { envelope, roles } = openDocument(kind, bytes)
   const { fleet } = envelope.content
   if (trust !== null && fleet !== trust.fleet) {
-    const text = `the ${kind} is for fleet ${fleet.slice(0, 16)}…, and --root is of fleet ${trust.fleet.slice(0, 16)}…`
+    const text = `the ${kind} is for fleet ${fleet.slice(0, 16)}…, but --root belongs to fleet ${trust.fleet.slice(0, 16)}…`
     throw new Refusal('WrongFleet', text, { fix: 'give the root.json of its fleet' })
   }
   const role = roles.find(
@@ -79,7 +79,7 @@ function checkEarlier(trust: Trust | null, kind: DocumentKind, bytes: Uint8Array
   if (trust === null || envelope.keys.length === 0 || envelope.content.fleet !== trust.fleet) return
   if (roles.some((role) => !(attempt(() => trust.signatures(role, envelope)) instanceof Refusal))) return
   const again = kind === 'entry' ? 'pack the upgrade' : 'make it'
-  const text = `the ${kind} has a signature that does not count under root ${trust.root.version}, by a key without the role`
+  const text = `the ${kind} is signed by a key that does not have the required role in root ${trust.root.version}`
   throw new Refusal('Lapsed', text, { fix: `${again} again, and sign that` })
 }
 
@@ -135,13 +135,15 @@ async function sign(path: string, { key, root, ...external }: SignOptions): Prom
   const signed = await ((await isDocument(path)) ? signDocument : signUpgradeFile)(path, signers, trust)
   const { needs, isPreviousKnown, ...counted } = signed
   if (needs !== undefined) {
-    const more = isPreviousKnown ? '' : '; to count those that the previous root needs, give that root with --root'
+    const more = isPreviousKnown
+      ? ''
+      : '; to count the signatures that the previous root requires, give that root with --root'
     return { json: { path, ...counted, needs }, text: `${path} signed: ${signaturesText(needs)}${more}` }
   }
   const { present, threshold } = signed
   const text =
     threshold === null ? `${present} signature${present === 1 ? '' : 's'}` : `${present} of ${threshold} signatures`
-  const unchecked = trust === null ? '; whether its keys may sign it is checked with --root root.json' : ''
+  const unchecked = trust === null ? '; add --root root.json to check that these keys may sign it' : ''
   const noted = (signed.notes ?? []).map((note) => `\nnote: ${note}`).join('')
   return { json: { path, ...signed }, text: `${path} signed: it has ${text}${unchecked}${noted}` }
 }
@@ -150,7 +152,7 @@ export function signCommands(program: Command, terminal: Terminal): void {
   withAction<{ encrypt?: true }>(
     program
       .command('keygen')
-      .description('make a key pair: the private key FILE (mode 0600) and the public key FILE.pub')
+      .description('generate a key pair: the private key FILE (mode 0600) and the public key FILE.pub')
       .argument('<file>')
       .option(
         '--encrypt',

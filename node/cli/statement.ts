@@ -117,7 +117,9 @@ export function timeOf({ at }: Status, notes: string[]): number {
   const aheadMs = own - theirs
   if (Math.abs(aheadMs) < SAME_TIME_MS) return own
   const how = `${formatDuration(Math.abs(aheadMs))} ${aheadMs > 0 ? 'ahead of' : 'behind'}`
-  notes.push(`the clock of this host is ${how} that of the peer, which counts here; set the one that is wrong`)
+  notes.push(
+    `the clock of this host is ${how} the peer's clock, so the peer's time was used; correct the clock that is wrong`
+  )
   return theirs
 }
 
@@ -209,7 +211,7 @@ export async function findUpgrade(name: string, status: AskStatus): Promise<stri
   if (found !== undefined) return found.hash
   throw new Refusal(
     'Usage',
-    `${name} is no version in the log of the peer (${log.map((one) => one.version).join(', ') || 'empty'})`,
+    `${name} is not a version in the peer's upgrade log (${log.map((one) => one.version).join(', ') || 'empty'})`,
     { fix: 'give a version or an entry hash' }
   )
 }

@@ -83,7 +83,7 @@ export function pausedText(
   const named = version === undefined ? `upgrade ${shortHash(target ?? '')}…` : `version ${version}`
   const what = target === null ? 'every upgrade' : named
   const why = note === '' ? '' : ` (${note})`
-  const by = `${keys.length === 0 ? '' : `, by ${signersText(keys, names)}`}, holds ${holds} here`
+  const by = `${keys.length === 0 ? '' : `, by ${signersText(keys, names)}`}, holding ${holds} here`
   return `paused: ${what}${describePauseScope(scope)} until ${expires.replace(/\.\d+Z$/, 'Z')}${why}${by}`
 }
 
@@ -98,7 +98,7 @@ function rootLines({ root, at }: Status): string[] {
     )
   if (lapsed.length > 0)
     lines.push(
-      `${lapsed.length} entries or statements there have lapsed, so other peers do not accept them: ${lapsed.slice(0, 4).map(shortHash).join(', ')}; make a root that vouches for them with "upstart root rotate"`
+      `${lapsed.length} entries or statements on this peer have lapsed, so other peers do not accept them: ${lapsed.slice(0, 4).map(shortHash).join(', ')}; make a root that vouches for them with "upstart root rotate"`
     )
   return lines
 }
@@ -135,7 +135,7 @@ function headLines(status: Status, names: KeyNames): string[] {
   const { fleet, http, head, log, fork, leaving, ticket, pauses, guests, alarms } = status
   const newest = log.at(-1)
   const lines = [
-    `fleet ${shortHash(fleet)}…  asked ${nameOf(status)}${http ? `  its page ${http}` : ''}`,
+    `fleet ${shortHash(fleet)}…  asked ${nameOf(status)}${http ? `  dashboard ${http}` : ''}`,
     newest === undefined
       ? 'no upgrade yet'
       : `version ${head.version}: ${newest.description.split('\n')[0]} (${newest.classes.map((one) => one.name).join(', ')})${lacksRollback(status) ? '; it has no rollback' : ''}`
@@ -150,10 +150,12 @@ function headLines(status: Status, names: KeyNames): string[] {
   lines.push(...unconfinedLines(status))
   // Newer releases include these problems in `concerns`, which is printed separately.
   for (const one of status.concerns === undefined ? (status.problems ?? []) : [])
-    lines.push(`${one.grade === 'bad' ? 'does not work' : 'to correct'}: ${causeOf(one)}; ${one.fix}`)
-  if (leaving !== null) lines.push(`it leaves the fleet: ${leaving}`)
+    lines.push(`${one.grade === 'bad' ? 'problem' : 'warning'}: ${causeOf(one)}; ${one.fix}`)
+  if (leaving !== null) lines.push(`it is leaving the fleet: ${leaving}`)
   for (const one of status.locks)
-    lines.push(`lock "${one.name}" is held there until ${one.until} (${one.reason}); release it with "upstart unlock"`)
+    lines.push(
+      `lock "${one.name}" is held on this peer until ${one.until} (${one.reason}); release it with "upstart unlock"`
+    )
   for (const one of fork)
     lines.push(
       `FORK at version ${one.version}: ${shortHash(one.hash)}…; no peer runs it until an upgrade replaces both branches`
@@ -182,7 +184,7 @@ function unconfinedLines({ sandbox, unconfined, objects }: Status): string[] {
   const names = Object.values(objects).flatMap((one) => (one.version > 0 ? [one.className] : []))
   if (sandbox !== 'none' || names.length === 0) return []
   const why = unconfined == null ? '' : ` (${unconfined.reason}); to confine it, ${unconfined.fix}`
-  return [`the code of ${names.join(', ')} runs unconfined here, with all rights of the peer’s user${why}`]
+  return [`the code of ${names.join(', ')} runs unconfined here, with all permissions of the peer’s user${why}`]
 }
 
 /** Lists aborted, replaced and retired upgrades that still matter to some peer. `upstart history` shows all of them. */
@@ -225,7 +227,7 @@ function relayLines({ peers, relayed }: Status): string[] {
 const rehearsedLines = ({ version, rehearsed }: LoggedUpgrade): string[] =>
   rehearsed.map(({ object, transformMs, startMs, neededBytes, peakMemoryBytes }) => {
     const memory = peakMemoryBytes === null ? '' : `, ${mebibytes(peakMemoryBytes)} of memory`
-    return `version ${version} was rehearsed: ${object} unavailable for ${formatDuration(transformMs + startMs)}, of which the transform took ${formatDuration(transformMs)}; needs ${mebibytes(neededBytes)} of disk${memory}`
+    return `version ${version} was rehearsed: ${object} unavailable for ${formatDuration(transformMs + startMs)}, of which the migration took ${formatDuration(transformMs)}; needs ${mebibytes(neededBytes)} of disk${memory}`
   })
 const mebibytes = (bytes: number): string => `${Math.ceil(bytes / 1024 / 1024)} MiB`
 
@@ -253,7 +255,7 @@ function knownText({ by, known, ageMs, newsMs, objects }: Tally): string {
   if (by === 'sample')
     return `counts of the ${known} peers known here; the census of the whole fleet has not arrived yet`
   const missing = newsMs === undefined ? '' : `upgrades of the last ${formatDuration(newsMs)} may be missing, and `
-  const census = `± 5 %; ${missing}peers that stopped in the last ${formatDuration(ageMs)} count`
+  const census = `± 5 %; ${missing}peers that stopped in the last ${formatDuration(ageMs)} are still counted`
   return `counts of about ${all} peers, by the census (${census}); phases and failures of the ${known} peers known here`
 }
 

@@ -72,8 +72,8 @@ export function frameOf(
   const at = `${last.at.slice(11, 19)}Z`
   const footer =
     found instanceof Refusal
-      ? `failed: status of ${at}; since then the peer does not answer: ${found.message}`
-      : `${at}; Ctrl-C ends`
+      ? `failed: status of ${at}; the peer has not responded since: ${found.message}`
+      : `${at}; press Ctrl-C to exit`
   const rows = (terminal.rows?.() ?? Number.POSITIVE_INFINITY) - 3
   return `${heightCut(statusText(last, columns, all, names), rows)}\n\n${cut(footer, columns)}`
 }
@@ -128,12 +128,10 @@ export function statusCommands(program: Command, terminal: Terminal, connect: Co
         .command('status')
         .description('show how far each peer has upgraded, and why peers wait; for an exit code use "upstart wait"')
     )
-      .option('-w, --watch', 'repeat until interrupted')
-      .option('-a, --all', 'list every object of every peer; without it, a long table folds its idle rows')
+      .option('-w, --watch', 'refresh until interrupted')
+      .option('-a, --all', 'list every object of every peer; without it, idle rows of a long table are collapsed')
       .addOption(
-        new Option('--interval <time>', 'time between two requests of --watch')
-          .argParser(milliseconds)
-          .default(1000, '1s')
+        new Option('--interval <time>', 'polling interval of --watch').argParser(milliseconds).default(1000, '1s')
       ),
     terminal,
     (options) => status(connect, terminal, options)
@@ -143,7 +141,7 @@ export function statusCommands(program: Command, terminal: Terminal, connect: Co
       program
         .command('history')
         .description('list the upgrades, statements and roots that a peer received, and its own upgrades')
-    ).option('--last <n>', 'number of items, the newest ones', wholeNumber, 40),
+    ).option('--last <n>', 'number of recent items to show', wholeNumber, 40),
     terminal,
     (options) => history(connect, options, columnsOf(terminal))
   )
@@ -152,7 +150,7 @@ export function statusCommands(program: Command, terminal: Terminal, connect: Co
       program
         .command('explain')
         .description('explain why a peer waits or failed, since when, for which peers, and what to do')
-        .argument('[node]', 'the peer, by its name or the end of its id (default: the peer of --peer)')
+        .argument('[node]', 'the peer, by its name or the end of its id (default: the peer given by --peer)')
     ),
     terminal,
     async (options, [name]) => (await import('./explain.ts')).explain(connect, options, name, columnsOf(terminal))
@@ -167,13 +165,14 @@ export function statusCommands(program: Command, terminal: Terminal, connect: Co
         .argument('[upgrade]', 'version or entry hash (default: the newest)')
     )
       .addOption(
-        new Option('--for <duration>', 'wait at most so long').argParser(milliseconds).default(1_800_000, '30m')
+        new Option('--for <duration>', 'maximum time to wait').argParser(milliseconds).default(1_800_000, '30m')
       )
+      .addOption(new Option('--interval <time>', 'polling interval').argParser(milliseconds).default(1000, '1s'))
       .addOption(
-        new Option('--interval <time>', 'time between two requests').argParser(milliseconds).default(1000, '1s')
-      )
-      .addOption(
-        new Option('--peers <n>', 'wait until so many peers are connected, and for no upgrade').argParser(wholeNumber)
+        new Option(
+          '--peers <n>',
+          'wait until this many peers are connected, instead of waiting for an upgrade'
+        ).argParser(wholeNumber)
       ),
     terminal,
     async ({ peers, ...options }, [upgrade]) => {

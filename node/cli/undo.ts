@@ -26,9 +26,13 @@ export interface UndoOptions extends SigningOptions {
  */
 function newestOf({ log, fork }: Status): LoggedUpgrade {
   if (fork.length > 0)
-    throw new Refusal('Fork', `two upgrades dispute version ${fork[0]!.version}, and no peer begins either`, {
-      fix: 'inject a version that replaces both: upstart init --running'
-    })
+    throw new Refusal(
+      'Fork',
+      `two conflicting upgrades claim version ${fork[0]!.version}, so no peer starts either of them`,
+      {
+        fix: 'inject a version that replaces both: upstart init --running'
+      }
+    )
   const newest = log.at(-1)
   if (newest === undefined) throw new Refusal('Usage', 'the fleet has no upgrade yet, so there is nothing to undo')
   if (newest.version === 1)
@@ -142,7 +146,7 @@ async function replacedBefore(
 function noRollback({ version, replaces, servers = [] }: LoggedUpgrade, isRollback: boolean): Refusal {
   if (isRollback)
     return new Refusal('Usage', `version ${version} is itself a rollback and has none of its own`, {
-      fix: `see its progress with "upstart wait ${version}"; to bring version ${version - 1} again, corrected: upstart init --again ${version - 1}`
+      fix: `see its progress with "upstart wait ${version}"; to deploy a corrected version ${version - 1}, run: upstart init --again ${version - 1}`
     })
   const text = `version ${version} was packed without a rollback`
   if (replaces.length > 0 || servers.length > 0)
@@ -164,7 +168,7 @@ async function send(
   await using file = await openUpgradeFile(path)
   const { hash, bytes } = file.envelope
   const { version, classes } = manifest
-  const what = `version ${version} brings back the code before version ${version - 1} (${classes.map(({ to }) => to).join(', ')})`
+  const what = `version ${version} restores the code from before version ${version - 1} (${classes.map(({ to }) => to).join(', ')})`
   const json = { path, version, hash, replaces: version - 1, classes: classes.map(({ from, to }) => ({ from, to })) }
   const missing = lacksSignatures(trust, bytes)
   if (missing !== undefined) {

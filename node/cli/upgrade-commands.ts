@@ -98,15 +98,15 @@ const IDLE: Readonly<Record<string, (shown: Shown) => string | undefined>> = {
   approve: ({ version, objects }) =>
     objects.some(waitsForApproval(version))
       ? undefined
-      : `no known peer waits for an approval of version ${version} now; it counts from now on if a schedule asks for one (manual())`,
+      : `no known peer is waiting for approval of version ${version}; the approval applies later if a schedule requires it with manual()`,
   hasten: ({ version, objects }) =>
     objects.length === 0 || objects.some((one) => one.version < version)
       ? undefined
-      : `every known peer runs version ${version} already; it counts for those that join later`,
+      : `every known peer already runs version ${version}; the command applies to peers that join later`,
   abort: ({ version, objects }) =>
     objects.length === 0 || objects.some((one) => one.version < version)
       ? undefined
-      : `every known peer runs version ${version} already, and keeps it; no later version is installed unless it replaces version ${version}: upstart init --running`
+      : `every known peer already runs version ${version} and keeps it; no later version is installed unless it replaces version ${version}: upstart init --running`
 }
 
 const peersIn = (objects: readonly { peer: string }[]): number => new Set(objects.map(({ peer }) => peer)).size
@@ -117,11 +117,11 @@ const peers = (count: number, one: string, several: string): string =>
 const CONSEQUENCES: Readonly<Record<string, (shown: Shown) => string>> = {
   approve: ({ version, objects }) => {
     const count = peersIn(objects.filter(waitsForApproval(version)))
-    return `${peers(count, 'waits for that, and begins', 'wait for that, and begin')} when the rest of the schedule allows it`
+    return `${peers(count, 'is waiting for this approval, and starts', 'are waiting for this approval, and start')} when the rest of the schedule allows it`
   },
   hasten: ({ version, objects }) => {
     const count = peersIn(objects.filter((one) => one.version < version))
-    return `${peers(count, 'is', 'are')} still to get version ${version}, and may begin without its conditions`
+    return `${peers(count, 'has', 'have')} yet to install version ${version}, and may start without waiting for its conditions`
   },
   abort: ({ version, objects }) => {
     const kept = peersIn(objects.filter((one) => one.version >= version))
@@ -148,7 +148,8 @@ async function describeEffect(
   const shown = await objectsOf(target, status)
   const objects = typeof only === 'string' ? shown.objects.filter((one) => one.peer === only) : shown.objects
   if (shown.version === 0) {
-    if (what === 'abort') making.note('the peer does not have this upgrade; the order stops it as soon as it comes')
+    if (what === 'abort')
+      making.note('the peer does not have this upgrade; the abort takes effect as soon as the upgrade arrives')
     return
   }
   const idle = IDLE[what]?.({ ...shown, objects })
@@ -187,15 +188,15 @@ export function statementCommands(program: Command, terminal: Terminal, connect:
     )
     .option(
       '--discard-future',
-      'delete the state of future simulation objects that missed calls, and create it again from the current object'
+      'delete the state of future adapters that missed calls, and rebuild it from the current object'
     )
   statement<RetireOptions>(
     'retire',
-    'stop serving this version and older ones: their past simulation objects end, and calls at them fail',
+    'stop serving this version and older ones: their adapters are stopped, and calls to these versions fail',
     (options, [upgrade], status, making) => retirementOf(upgrade!, options, status, making)
   )
     .argument('<upgrade>', 'version or entry hash')
-    .option('--callers', 'let peers keep them for their own calls')
+    .option('--callers', 'let peers keep these versions for their own calls')
     .option(
       '--force',
       'retire it even if a known class calls it, a known peer runs it, or a listener for it has clients'

@@ -45,6 +45,6 @@ async function countPeers(connect: Connect, root: Uint8Array, addresses: string[
     })
   } catch (error) {
     if (!(error instanceof Refusal) || error.code !== 'Unreachable') throw error
-    return { present: 0, text: `no peer answers: ${error.message}` }
+    return { present: 0, text: `no peer responds: ${error.message}` }
   }
 }

@@ -87,13 +87,13 @@ function outcomeOf(status: Status, name: string): Progress {
         outcome: undefined,
         text: `version ${name} has not arrived at peer ${shortPeer(status.peer)}`
       }
-    const text = `two upgrades dispute version ${name}, so no peer runs either; inject a version that replaces both: upstart init --running`
+    const text = `two conflicting upgrades claim version ${name}, so no peer runs either; inject a version that replaces both: upstart init --running`
     return { ...reading, outcome: 'waits for you', text }
   }
   const { version } = logged
   const end = endOf(status, logged)
   if (end?.by === 'replacement') {
-    const text = `version ${version} was replaced by version ${end.version}; wait for that: upstart wait ${end.version}`
+    const text = `version ${version} was replaced by version ${end.version}; to wait for that version, run: upstart wait ${end.version}`
     return { ...reading, outcome: 'aborted', text }
   }
   const progress = progressOf(status, logged)
@@ -300,7 +300,7 @@ export async function wait(
       unreachable = ''
       status = await connection.status().catch((error: unknown) => {
         if (!(error instanceof Refusal) || error.code !== 'Unreachable') throw error
-        unreachable = `; since ${status.at.slice(11, 19)}Z no peer answers: ${error.message}`
+        unreachable = `; no peer has responded since ${status.at.slice(11, 19)}Z: ${error.message}`
         return status
       })
     }
@@ -311,6 +311,6 @@ async function nameOfUpgrade(upgrade: string | undefined, status: Status): Promi
   if (upgrade !== undefined) return await findUpgrade(upgrade, async () => status)
   if (status.head.version > 0) return status.head.hash
   throw new Refusal('Usage', 'the fleet has no upgrade yet', {
-    fix: 'inject one, or name the version that is on its way'
+    fix: 'inject one, or give the number of the version that you expect'
   })
 }

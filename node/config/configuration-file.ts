@@ -36,7 +36,9 @@ export function readFile(path: string): ConfigurationFile {
   if (mistake !== undefined) throw new Refusal('Usage', `${place(mistake.pos[0])}: ${mistake.message}`)
   const { contents } = document
   if (contents !== null && !isMap(contents))
-    throw new Refusal('Usage', `${path}: no names with values`, { fix: 'write for example "logLevel: info"' })
+    throw new Refusal('Usage', `${path}: the file is not a mapping of setting names to values`, {
+      fix: 'write for example "logLevel: info"'
+    })
   // Invalid UTF-8 is an error only in keys and values. Comments may use any encoding.
   if (undecoded !== undefined && JSON.stringify(document.toJS()).includes('\u{fffd}')) throw undecoded
   for (const { key, value } of contents?.items ?? [])

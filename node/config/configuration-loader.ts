@@ -95,7 +95,8 @@ function flags(args: string[]): Record<string, unknown> {
     const { code, message } = error as NodeJS.ErrnoException
     const [, unknown = ''] = /'--([^'=]*)/.exec(message) ?? []
     const usual = CALLED_ELSEWHERE[unknown]
-    const similar = usual === undefined ? didYouMean(unknown, Object.keys(options), '--') : `; here that is ${usual}`
+    const similar =
+      usual === undefined ? didYouMean(unknown, Object.keys(options), '--') : `; upstart-peer uses ${usual}`
     const meant = code === 'ERR_PARSE_ARGS_UNKNOWN_OPTION' ? similar : ''
     throw new Refusal('Usage', `${message.split('. ')[0]}${meant}`, { fix: 'see upstart-peer --help' })
   }
@@ -250,10 +251,9 @@ export const fieldNamed = (name: string): Field => FIELDS.find((one) => one.name
 
 /** The help for the options of `upstart-peer` that are not settings. */
 export const OTHER_OPTIONS: Readonly<Record<string, string>> = {
-  '--config FILE': 'read the settings in this YAML file, whose keys are those of --print-config',
-  '--print-config': 'print all settings as such a file, with the source of each value, and exit',
-  '--write-config FILE':
-    'write what was given, by flags, variables and --config, as such a file, whole or not at all, and exit',
+  '--config FILE': 'read settings from this YAML file; --print-config shows the available keys',
+  '--print-config': 'print all settings as YAML, with the source of each value, and exit',
+  '--write-config FILE': 'atomically write the settings from flags, variables and --config to this file, and exit',
   '--peer-id': 'print the id of this peer and exit; creates its key if there is none',
   '--version, -V': 'print the release and exit',
   '--help, -h': 'print this help and exit'
@@ -274,6 +274,6 @@ ${others.join('\n')}
 
 Each setting is also an environment variable (--log-level: UPSTART_PEER_LOG_LEVEL; repeated values are separated by commas) and
 a key of the file. A flag overrides the variable, which overrides the file. UPSTART_DATA and UPSTART_ROOT, which upstart reads,
-count where nothing else names the directory and the root.
+are used if --data and --root are not set in any other way.
 `
 }

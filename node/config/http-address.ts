@@ -24,7 +24,7 @@ export function placeOf(text: string): Place | null | undefined {
 export function socketProblem(text: string): string | undefined {
   const length = Buffer.byteLength(/(?:^|=)unix:(.*)$/.exec(text)?.[1] ?? '')
   if (length <= MAX_SOCKET_PATH) return undefined
-  return `the path of this socket has ${length} bytes, and systems take at most ${MAX_SOCKET_PATH}; choose a shorter one`
+  return `the path of this socket is ${length} bytes long, and the limit is ${MAX_SOCKET_PATH}; choose a shorter path`
 }
 
 /** Returns whether only programs on this host can connect. */

@@ -108,7 +108,8 @@ const isAllowable = (what: string): boolean =>
 export const configurationSchema = z.strictObject({
   data: path('give a directory that only this peer uses').register(fieldHelp, {
     value: 'DIR',
-    about: 'directory of this peer alone: keys, log, bundles, state (created with mode 0700)',
+    about:
+      "directory for this peer's keys, upgrade log, bundles and state; it must not be shared (created with mode 0700)",
     shared: 'UPSTART_DATA'
   }),
   root: path("give the fleet's root.json, made by: upstart root new").register(fieldHelp, {
@@ -121,12 +122,12 @@ export const configurationSchema = z.strictObject({
     value: 'ADDR',
     about: 'multiaddr of this host to listen on',
     otherwise:
-      '/ip4/127.0.0.1/tcp/0; in a private fleet with a --bootstrap on another host, the address by which this host reaches that one'
+      '/ip4/127.0.0.1/tcp/0; in a private fleet with a --bootstrap on another host, the local address that routes to that host'
   }),
   announce: z.array(announced).max(8).default([]).register(fieldHelp, {
     value: 'ADDR',
     about:
-      'multiaddr by which other peers reach this one, if its host does not have that address: a forwarded port, a load balancer, a DNS name',
+      'multiaddr at which other peers reach this peer, if it is not a local address, such as a forwarded port, a load balancer or a DNS name',
     otherwise: 'the addresses it listens on'
   }),
   bootstrap: z
@@ -143,7 +144,7 @@ export const configurationSchema = z.strictObject({
       otherwise: 'no limit'
     }),
   mdns: z.boolean('write true or false').nullable().default(null).register(fieldHelp, {
-    about: 'find peers of the fleet on the local network by multicast DNS, and announce this one',
+    about: 'find peers of the fleet on the local network by multicast DNS, and announce this peer',
     otherwise: 'on if a --listen address is not loopback'
   }),
   name: peerNameSchema.nullable().default(null).register(fieldHelp, {
@@ -153,7 +154,7 @@ export const configurationSchema = z.strictObject({
   }),
   group: groupSchema.nullable().default(null).register(fieldHelp, {
     value: 'NAME',
-    about: 'group that this peer belongs to, usually one of replicas'
+    about: 'group that this peer belongs to, usually a set of replicas'
   }),
   labels: z
     .record(z.string().min(1).max(64), labelValue)
@@ -170,7 +171,7 @@ export const configurationSchema = z.strictObject({
     value: 'NAME',
     about:
       'install this class on the data of a service that runs on this host; it waits until "upstart adopt" has copied the data',
-    otherwise: 'classes begin without data'
+    otherwise: 'classes start without data'
   }),
   /** This is null in an open fleet. */
   ticket: path('give the file that "upstart admit" wrote').nullable().default(null).register(fieldHelp, {
@@ -188,7 +189,7 @@ export const configurationSchema = z.strictObject({
     .register(fieldHelp, {
       value: 'network|outside-network|PATH',
       about:
-        'what confined code may use if its upgrade declares it: the network with the loopback of this host, the network without it (needs slirp4netns), or the file or directory at this absolute path, to read',
+        "what sandboxed code may use if its upgrade declares it: the network including this host's loopback, the network without loopback (needs slirp4netns), or read access to this absolute path",
       otherwise: 'nothing'
     }),
   memoryLimitMib: z
@@ -225,20 +226,20 @@ export const configurationSchema = z.strictObject({
       otherwise: 'loopback'
     }),
   cpuLimit: z
-    .number('a number of processors, such as 0.5')
-    .min(0.1, 'a number of processors, 0.1 or more')
+    .number('a number of CPUs, such as 0.5')
+    .min(0.1, 'a number of CPUs, 0.1 or more')
     .max(1024)
     .nullable()
     .default(null)
     .refine((limit) => limit === null || process.platform === 'linux', 'it is supported on Linux only')
     .register(fieldHelp, {
-      value: 'PROCESSORS',
-      about: 'number of processors that a hosted process may use on average, such as 0.5; Linux only',
+      value: 'CPUS',
+      about: 'number of CPUs that a hosted process may use on average, such as 0.5; Linux only',
       otherwise: 'no limit'
     }),
   drainMs: z.preprocess(readDuration, durationBetween(0, 600_000)).default(10_000).register(fieldHelp, {
     value: 'DURATION',
-    about: 'time for which running calls may continue when their object stops for an upgrade, such as 30s',
+    about: 'how long running calls may continue when their object stops for an upgrade, such as 30s',
     otherwise: '10s'
   }),
   keepMs: z
@@ -246,7 +247,7 @@ export const configurationSchema = z.strictObject({
     .default(600_000)
     .register(fieldHelp, {
       value: 'DURATION',
-      about: 'time for which the peer keeps a bundle that no peer needs any more, such as 1h',
+      about: 'how long the peer keeps a bundle that no peer needs any more, such as 1h',
       otherwise: '10m'
     }),
   uploadLimitKib: z
@@ -257,7 +258,7 @@ export const configurationSchema = z.strictObject({
     .default(null)
     .register(fieldHelp, {
       value: 'KIB',
-      about: 'limit on bundles sent to other peers, KiB a second',
+      about: 'limit on bundles sent to other peers, in KiB per second',
       otherwise: 'no limit'
     }),
   uploadHours: z
@@ -268,36 +269,36 @@ export const configurationSchema = z.strictObject({
     .register(fieldHelp, {
       value: 'HH:MM-HH:MM',
       about:
-        'send bundles of upgrades to other peers only in these hours of the day, in the time zone of the host or in one named behind them; versions that replace a faulty one, and peers that have no version yet, do not wait',
+        "send bundles to other peers only during these hours, in the host's time zone unless a zone follows the hours; this does not delay versions that replace a faulty version, or peers that have no version yet",
       otherwise: 'at any time'
     }),
   /** If this is null, the peer relays for all members in a private fleet, and only for its own group in an open fleet. */
   relay: z.boolean('write true or false').nullable().default(null).register(fieldHelp, {
     about:
-      'relay between members that cannot reach each other directly; switched on in an open fleet, between all peers that know its hash',
-    otherwise: 'on in a private fleet; in an open one between members of the own group'
+      "relay between members that cannot reach each other directly; if enabled in an open fleet, this relays for any peer that knows the fleet's hash",
+    otherwise: "on in a private fleet; in an open fleet, only within this peer's group"
   }),
   relayLimitKib: z.int('a number of KiB a second, 1 or more').min(1).max(MAX_KIB).default(8192).register(fieldHelp, {
     value: 'KIB',
-    about: 'limit on what this peer relays for all other members together, KiB a second'
+    about: 'limit on the total traffic that this peer relays, in KiB per second'
   }),
   bundleQuotaMib: z.int('a number of MiB, 1 or more').min(1).max(MAX_KIB).default(16_384).register(fieldHelp, {
     value: 'MIB',
-    about: 'disk space for bundles; those that only other peers need are removed first'
+    about: 'disk space for bundles; bundles that only other peers need are removed first'
   }),
   http: connectable((text) => placeOf(text) !== undefined, 'HOST:PORT, unix:PATH or off')
     .default('127.0.0.1:0')
     .register(fieldHelp, {
       value: 'WHERE',
       about:
-        'HOST:PORT, unix:PATH or off: address of the web page, metrics and health checks of this peer; port 0 stands for a free port, which the first line of output names'
+        'HOST:PORT, unix:PATH or off: address of the dashboard, metrics and health checks of this peer; port 0 selects a free port, which is printed in the first line of output'
     }),
   libp2pMetrics: z.boolean('write true or false').default(false).register(fieldHelp, {
     about: 'add the metrics of libp2p to /metrics; the peer starts a little slower'
   }),
   gateway: pinned().register(fieldHelp, {
     value: 'CLASS@VERSION=WHERE',
-    about: `HOST:PORT or unix:PATH at which local programs call objects of CLASS at VERSION by HTTP`
+    about: `HOST:PORT or unix:PATH at which local programs call objects of CLASS at VERSION over HTTP`
   }),
   proxy: pinned().register(fieldHelp, {
     value: 'CLASS@VERSION=WHERE',
@@ -315,24 +316,24 @@ export const configurationSchema = z.strictObject({
     .register(fieldHelp, {
       flag: 'proxy-name',
       value: 'NAME',
-      about: 'host name that requests to a --proxy on the loopback may have, for services behind another proxy',
+      about: 'additional Host header that a --proxy on loopback accepts, for services behind another proxy',
       otherwise: 'localhost and IP addresses'
     }),
   proxyWaitMs: duration(0, 3_600_000).default(null).register(fieldHelp, {
     value: 'DURATION',
     about:
-      'time for which requests to a --proxy and connections to the ports of a server wait while their object changes version, such as 30s',
+      'how long requests to a --proxy and connections to the ports of a server wait while their object changes version, such as 30s',
     otherwise: '5m'
   }),
   recordRequests: path('name a file').nullable().default(null).register(fieldHelp, {
     value: 'FILE',
     about:
-      'record the requests to each --proxy, for "upstart rehearse", until this file has 64 MiB; credentials in headers are left out, but it is as secret as the state of the service',
-    otherwise: 'no record'
+      'record the requests to each --proxy, for "upstart rehearse", until this file reaches 64 MiB; credentials in headers are removed, but the file is as sensitive as the state of the service',
+    otherwise: 'nothing is recorded'
   }),
   logArguments: z.boolean('write true or false').default(false).register(fieldHelp, {
     about:
-      'log the arguments of calls that fail by an error of the code, which may be personal or secret; else only their types and sizes'
+      'log the arguments of calls that fail with an error in the code; they may contain personal data or secrets, so by default only their types and sizes are logged'
   }),
   logLevel: z
     .string()
@@ -343,7 +344,7 @@ export const configurationSchema = z.strictObject({
     .default('info')
     .register(fieldHelp, {
       value: 'LEVEL',
-      about: `lowest level of the log, which is JSON lines on stderr: ${LEVELS.join(' | ')}; also by area (${AREAS.join(', ')}), such as info,network=debug`
+      about: `minimum level of the JSON log on stderr: ${LEVELS.join(' | ')}; it can also be set per area (${AREAS.join(', ')}), such as info,network=debug`
     })
 })
 
@@ -397,7 +398,7 @@ export const TASKS: Readonly<Record<string, readonly FieldName[]>> = {
   'Host objects': ['classes', 'adopt', 'sandbox', 'allow', 'memoryLimitMib', 'cpuLimit', 'drainMs'],
   'Host servers': ['portsAddresses', 'serverMemoryLimitMib'],
   'Store and send bundles': ['bundleQuotaMib', 'keepMs', 'uploadLimitKib', 'uploadHours'],
-  'Serve programs and clients by HTTP': ['gateway', 'proxy', 'proxyNames', 'proxyWaitMs', 'recordRequests'],
+  'Serve programs and clients over HTTP': ['gateway', 'proxy', 'proxyNames', 'proxyWaitMs', 'recordRequests'],
   'Monitor the peer': ['http', 'libp2pMetrics', 'logLevel', 'logArguments']
 }
 

@@ -49,7 +49,7 @@ export type SigningRole = keyof ContextFields['keys']
 
 export const peerOfHost = ({ address }: Pick<FleetHost, 'address'>): string => address.split('/').at(-1)!
 
-const HEADER = ` Commands of upstart use this fleet in this directory and below it. Flags and variables override these values.
+const HEADER = ` In this directory and its subdirectories, upstart commands act on this fleet. Flags and variables override these values.
  This file contains no secrets. The private keys are in ${FLEET_DIRECTORY}, where git ignores them.`
 
 /**

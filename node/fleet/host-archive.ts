@@ -58,7 +58,8 @@ async function runProgram(program: string, args: readonly string[], cwd: string)
   const child = spawn(program, args, { cwd, env })
   child.stdin.end()
   child.stdout.resume()
-  const fix = 'building the archive needs npm and its registry; elsewhere, give an archive with --archive FILE'
+  const fix =
+    'building the archive needs npm and its registry; without them, give a prebuilt archive with --archive FILE'
   await awaitProgram(
     child,
     (_, message) => new Refusal('HostFailed', `${program} ${args[0]} failed: ${message}`, { fix })

@@ -52,7 +52,7 @@ export class Ssh {
   constructor(destination: string) {
     // A destination that starts with a dash would be read as an ssh option, and some options run commands.
     if (!/^[\w[][\w@.:/%[\]-]*$/.test(destination))
-      throw new Refusal('Usage', `${destination} is not a destination for ssh`, { fix: 'write it like root@shop-1' })
+      throw new Refusal('Usage', `${destination} is not a valid ssh destination`, { fix: 'write it like root@shop-1' })
     this.destination = destination
   }
 

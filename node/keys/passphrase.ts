@@ -38,14 +38,14 @@ export async function readPassphrase(what: string, isNew = false): Promise<strin
   }
   const passphrase = typed.get(what) ?? checked(await ask(`passphrase of ${what}: `), isNew, 'the passphrase')
   typed.set(what, passphrase)
-  if (isNew && (await ask('once more: ')) !== passphrase)
+  if (isNew && (await ask('repeat the passphrase: ')) !== passphrase)
     throw new Refusal('Usage', 'the two passphrases differ, and nothing was written', { fix: 'try again' })
   return passphrase
 }
 
 function checked(passphrase: string, isNew: boolean, where: string): string {
   if (passphrase.length > MAX_LENGTH || (isNew && passphrase.length < MIN_LENGTH))
-    throw new Refusal('Usage', `${where}: a passphrase has ${MIN_LENGTH} to ${MAX_LENGTH} characters`, {
+    throw new Refusal('Usage', `${where}: a passphrase must have ${MIN_LENGTH} to ${MAX_LENGTH} characters`, {
       fix: 'choose another one'
     })
   return passphrase

@@ -64,7 +64,7 @@ export function localToken(seed: Uint8Array): string {
 }
 
 const RESTORE =
-  'restore it from a backup, or move the whole directory away and start a new peer, which rosters must then name'
+  'restore it from a backup, or move the whole directory away and start a new peer, which must then be added to the roster'
 
 function lost(path: string, what: string, known: string): Refusal {
   return new Refusal('DamagedStore', `${path} ${what}, but its directory has been in use by peer ${known}`, {
