@@ -86,9 +86,7 @@ function verdictOf({ converted, server, observed, requests }: Rehearsal): string
     return `no step failed, but ${untried} of the form's ${converted!.rules.length} rules had no entry to try`
   const compared = (converted?.entries ?? 0) + (observed ?? 0) + (requests?.played ?? 0)
   if (compared === 0) return 'no step failed, but no values or responses were compared'
-  return (converted?.changed ?? 0) > 0
-    ? 'no step failed, and the changed values were accepted'
-    : 'no step failed, and the comparison found no difference'
+  return (converted?.changed ?? 0) > 0 ? 'no step failed, and the changed values were accepted' : 'it went well'
 }
 
 async function rehearseCommand(upgrade: string, options: RehearseOptions, terminal: Terminal): Promise<Answer> {

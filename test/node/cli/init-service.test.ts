@@ -120,7 +120,7 @@ describe('upstart init of a service that runs already', function () {
     )
     assert.match(text, /files: \['\.\/service\/deploy\.txt'\]/)
     assert.match(text, /env HOME_PAGE=\/etc\/motd MAIL_FROM=notes@example\.com node/)
-    assert.match(notes.join(), /API_KEY, PASSWORD: each host has the values in \/etc\/upstart-peer\/my-notes\.env/)
+    assert.match(notes.join(), /API_KEY, PASSWORD: .*\/etc\/upstart-peer\/my-notes\.env/)
     const file = join(directory, 'up/my-notes.env')
     assert.equal(await readFile(file, 'utf8'), 'API_KEY="/Zk3u9XbW+q8="\nPASSWORD="hunter 2"\n')
     assert.equal((await stat(file)).mode & 0o777, 0o600)
@@ -279,9 +279,9 @@ describe('upstart init of a service that runs already', function () {
     try {
       await untilStarted(service)
       const { error } = await upstart('init', 'up', '--pid', String(service.pid))
-      assert.match(error, /--service \S+\/my-notes is missing; name the directory with the code/)
+      assert.match(error, /--service \S+\/my-notes is missing/)
       const whole = await upstart('init', 'up', '--service', '/', '--pid', String(service.pid))
-      assert.match(whole.error, /this is the whole host/)
+      assert.match(whole.error, /Usage: --service \/: /)
     } finally {
       service.kill()
     }
@@ -319,7 +319,7 @@ describe('upstart init of a service that runs already', function () {
         refusal = (await upstart('init', 'up', '--pid', String(service.pid))).error
         return !refusal.includes('--port')
       })
-      assert.match(refusal, /^upstart: Usage: some answers are missing; .*: --writes data --one or --each-host$/m)
+      assert.match(refusal, /^upstart: Usage: .*: --writes data --one or --each-host$/m)
       const { next } = await init('--pid', String(service.pid), '--each-host', '--writes', 'data')
       const [, port] = /--port (\d+) /.exec(next.join('\n'))!
       await fetch(`http://127.0.0.1:${port}/`)
@@ -351,10 +351,7 @@ describe('upstart init of a service that runs already', function () {
 
   it('C31: without a terminal one refusal names all that is missing', async () => {
     const { error } = await upstart('init', 'up', '--service', 'my-notes')
-    assert.match(
-      error,
-      /add, as it is right: --command 'node server.js' --port 8123 --writes data --one or --each-host$/m
-    )
+    assert.match(error, /: --command 'node server.js' --port 8123 --writes data --one or --each-host$/m)
     assert.ok(!existsSync(join(directory, 'up')))
   })
 })

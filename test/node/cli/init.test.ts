@@ -158,7 +158,7 @@ export default defineUpgrade({ version: 1, description: 'tools', classes: {
     assert.equal(classes.length, 2)
     assert.equal(warnings.length, 2, `that they have no transform function: ${warnings}`)
     const elsewhere = await upstart('init other --parent tools.upgrade --class Sum')
-    assert.match(elsewhere.error, /Usage: class Sum is a program, and its sources are not in other\/v1; copy/)
+    assert.match(elsewhere.error, /Usage: class Sum .* other\/v1;/)
   })
 
   it('C27, R2: after an abort the next version replaces what was aborted, and brings a way from what nodes may hold @long', async () => {
@@ -205,7 +205,7 @@ export default ({ to, future, new: next }: TransformContext): void => {
     const without = await upstart(`init way ${parents} --class Cart`)
     assert.match(without.error, /Usage: version 2 was aborted, .* add --class PriceList/)
     const partly = await upstart('init way --parent way2.upgrade')
-    assert.match(partly.error, /StaleParent: version 2 was aborted, .* give .* all versions as --parent/)
+    assert.match(partly.error, /StaleParent: version 2 .*aborted.* --parent/)
   })
 
   it('C27, R2: the same of what the fleet runs, where the sources are not at hand @long', async () => {
@@ -238,9 +238,9 @@ export default ({ to, future, new: next }: TransformContext): void => {
     const failed: any = { Cart: { version: 1, failed: [{ version: 1, reason }], reason } }
     const states: [what: string, more: object, objects: any, replaces: number[], notes: RegExp][] = [
       ['it ends again and again', {}, {}, [1], /^version 1 does not work on any peer: version 2 replaces it/],
-      ['peers went back', { run: 0, failed: 2 }, {}, [1], /correct the fault, and check "ways"/],
-      ['a service could not be adopted', { run: 0 }, waiting, [1], /leave the format of the data as it is/],
-      ['it works here, and not there', { run: 2, well: 1 }, failed, [], /if it is at fault, run "upstart abort 1"/],
+      ['peers went back', { run: 0, failed: 2 }, {}, [1], /"ways" in upgrade\.ts/],
+      ['a service could not be adopted', { run: 0 }, waiting, [1], /data format/],
+      ['it works here, and not there', { run: 2, well: 1 }, failed, [], /"upstart abort 1"/],
       ['it works', { well: 1 }, {}, [], /^$/],
       ['no peer has begun', { run: 0 }, {}, [], /^$/]
     ]
@@ -263,7 +263,7 @@ export default ({ to, future, new: next }: TransformContext): void => {
     const fork = ['c', 'd'].map((digit) => ({ version: 3, hash: digit.repeat(64) }))
     fleet.status = { ...status, fork }
     const { error } = await upstart('init disputed --running')
-    assert.match(error, /Usage: two upgrades were signed as version 3, .*"upstart fetch c{64}", "upstart fetch d{64}"/)
+    assert.match(error, /Usage: .*version 3, .*"upstart fetch c{64}", "upstart fetch d{64}"/)
     const { notes } = await json('init disputed --parent v1.upgrade --class Cart')
     assert.match(notes.join(), /write "replaces: \['c{12}', 'd{12}'\]" into upgrade.ts/)
     fleet.status = status
@@ -298,8 +298,8 @@ export default ({ to, future, new: next }: TransformContext): void => {
     const again = await upstart('init shop')
     assert.match(again.error, /^upstart: Usage: shop\/v1 exists; .*--parent/)
     assert.deepEqual(await readdir(join(directory, 'shop/v1')), before)
-    assert.match((await upstart('init shop/v1')).error, /Usage: shop\/v1 is the directory of one version; .*: shop$/m)
-    assert.match((await upstart('init shop --class cart')).error, /Usage: --class cart: write a name like/)
+    assert.match((await upstart('init shop/v1')).error, /Usage: shop\/v1 .*: shop$/m)
+    assert.match((await upstart('init shop --class cart')).error, /Usage: --class cart: /)
     assert.match(
       (await upstart('init x --parent v1.upgrade --class Carts')).error,
       /have Cart, PriceList; did you mean Cart\?/

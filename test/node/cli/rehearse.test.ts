@@ -60,7 +60,7 @@ describe('upstart rehearse', function () {
     v2 = await fleet.pack('files/v2')
     const running = await rehearse(v2, data)
     assert.equal(running.code, 1)
-    assert.match(running.error, /^upstart: Locked: .*the peer is running.*stop it/)
+    assert.match(running.error, /^upstart: Locked: .*running/)
     await peer.close()
   })
 
@@ -82,7 +82,7 @@ describe('upstart rehearse', function () {
     const parent = ['--parent', v1.path]
     const { code, out } = await rehearse(v2, data, '--source', join(FILES, 'v2'), ...parent)
     assert.equal(code, 0, out)
-    assert.match(out, /observers +14 answers, all the same before and after/)
+    assert.match(out, /observers +14 responses, all identical/)
     const wrong = await changed('transform.ts', 'rights: listOf(entry.rights)', 'rights: listOf(0o64)')
     const packed = await fleet.packBeside(wrong, [v1.envelope])
     const found = await rehearse(packed, data, '--source', wrong, ...parent)
@@ -113,7 +113,7 @@ describe('upstart rehearse', function () {
     assert.equal(ill.code, 1)
     assert.match(ill.out, /FAILED: health probe: .*ill/)
     const stateless = await upstart('rehearse', v2.path, '--parent', v1.path)
-    assert.match(stateless.error, /^upstart: Usage: version 2 changes the state of PermFS; .*--state/)
+    assert.match(stateless.error, /^upstart: Usage: version 2 .*PermFS.*--state/)
   })
 
   it('Q22: an attempt by itself, as a backup has it, is taken to be of the version before', async () => {
@@ -147,14 +147,14 @@ describe('upstart rehearse', function () {
     const far = await rehearse(ahead, data, '--parent', v2.path)
     assert.equal(far.code, 1)
     assert.match(far.error, /^upstart: StaleParent: .*PermFS .* version 1, .* version 2/)
-    assert.match((await rehearse(ahead, data)).error, /^upstart: StaleParent: version 3 does not follow/)
+    assert.match((await rehearse(ahead, data)).error, /^upstart: StaleParent: version 3 /)
     assert.match((await rehearse(v1, data)).error, /^upstart: Usage: version 1 has only new classes/)
     assert.equal((await upstart('rehearse', v2.path, '--state', data, '--sandbox', 'steel')).code, 2)
   })
 
   it('Q26: what it took is written into the upgrade file before it is signed, and every peer tells it', async () => {
     const signed = await rehearse(v2, data, '--record')
-    assert.match(signed.error, /^upstart: Usage: .* is signed, and --record would invalidate/)
+    assert.match(signed.error, /^upstart: Usage: .*signed.*--record/)
     const out = join(fleet.directory, 'recorded.upgrade')
     const { fleet: id } = v1.envelope.content
     await pack({ source: join(FILES, 'v2'), fleet: id, parents: [v1.envelope], expiresMs: FAR, out })

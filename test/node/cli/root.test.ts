@@ -158,7 +158,7 @@ describe('upstart root', () => {
   it('C19: what would be wrong is refused, with the mend', async () => {
     const rotate = ['root', 'rotate', '--root', at('roots.json'), '--out', at('never.json')]
     assert.match(await refused('Usage', ...rotate, '--operator', pub('old')), /give --peer ADDRESS/)
-    assert.match(await refused('Usage', ...rotate, '--operator', 'none'), /every fleet needs this role/)
+    assert.match(await refused('Usage', ...rotate, '--operator', 'none'), /--operator none: /)
     assert.match(await refused('Usage', ...rotate, '--peer', ADDRESS, '--lapse', 'abc'), /upstart history/)
     assert.match(await refused('Usage', 'root', 'verify', at('2.json')), /give --root/)
     assert.match(await refused('StaleParent', 'root', 'show', '--root', at('2.json')), /root show --out/)
@@ -168,7 +168,7 @@ describe('upstart root', () => {
   it('C19: who may not sign a root is told so at once: its signature would spoil it for all who sign after', async () => {
     const out = at('spoiled.json')
     const made = ['root', 'new', '--root', `2:${pub('anna', 'ben')}`, '--release', pub('carl'), '--out', out]
-    assert.match(await refused('WrongSignature', ...made, '--sign', at('carl')), /does not have the role "root"/)
+    assert.match(await refused('WrongSignature', ...made, '--sign', at('carl')), /role "root"/)
     assert.ok(!existsSync(out))
     await json(...made, '--sign', at('anna'))
     await refused('WrongSignature', 'sign', out, '--key', at('carl'))
@@ -183,7 +183,7 @@ describe('upstart root', () => {
     const keys = [(await readSigner(at('new'))).keyid]
     for (let n = 0; n < MAX_VOUCHED + 5; n++)
       fleet.signed.push({ what: 'roster', hash: `f${n.toString(16).padStart(63, '0')}`, keys })
-    assert.match(await refused('Oversize', ...rotate, '--operator', pub('carl')), /make one root with .*--vouch/)
+    assert.match(await refused('Oversize', ...rotate, '--operator', pub('carl')), /one root with .*--vouch/)
     const first = await json(...rotate, '--vouch')
     // The one that lapsed before is among them: what was forgotten can be taken in later.
     assert.deepEqual([first.complete, first.statements.length, first.left], [true, MAX_VOUCHED, 6])

@@ -63,7 +63,7 @@ describe('status and explain', () => {
     const took = { transformMs: 12_000, startMs: 400, neededBytes: 340 * 1024 ** 2, peakMemoryBytes: 90 * 1024 ** 2 }
     fleet.status.log.push({ ...first!, version: 2, rehearsed: [{ object: 'IntSet', ...took }] })
     const line =
-      /version 2 was rehearsed: IntSet unavailable for 13s, of which the transform took 12s; needs 340 MiB of disk, 90 MiB of memory/
+      /version 2 was rehearsed: IntSet unavailable for 13s, of which the migration took 12s; needs 340 MiB of disk, 90 MiB of memory/
     assert.match(statusText(fleet.status), line)
     const [object] = fleet.status.tally.objects
     object!.versions = object!.versions.map((one) => ({ ...one, run: one.version === 2 ? 2 : 0 }))
@@ -165,7 +165,7 @@ describe('status and explain', () => {
     const said = out.replaceAll(/\n +/g, ' ')
     assert.match(
       said,
-      /paused: every upgrade where region=eu until 2090-\S+ \(lunch\), by key cccccccc, holds 1 here; lift with "upstart resume b{16}"/
+      /paused: every upgrade where region=eu until 2090-\S+ \(lunch\), by key cccccccc, holding 1 here; lift with "upstart resume b{16}"/
     )
   })
 
@@ -257,12 +257,12 @@ describe('status and explain', () => {
     const said = (await upstart('status')).out.replaceAll(/\n +/g, ' ')
     assert.match(
       said,
-      /counts of about 10400 peers, by the census .* of the last 10m may be missing, .* in the last 2m count\); phases and failures of the 2 peers known/
+      /counts of about 10400 peers, by the census .* of the last 10m may be missing, .* in the last 2m are still counted\); phases and failures of the 2 peers known/
     )
     delete fleet.status.tally.newsMs
     assert.match(
       (await upstart('status')).out.replaceAll(/\n +/g, ' '),
-      /± 5 %; peers that stopped in the last 2m count/
+      /± 5 %; peers that stopped in the last 2m are still counted/
     )
     fleet.status.tally.by = 'sample'
     assert.match((await upstart('status')).out, /counts of the 2 peers known here; the census .* has not arrived/)
@@ -316,12 +316,12 @@ describe('status and explain', () => {
     assert.match(out, /IntSet runs version 1, upgrading to version 2/)
     assert.match(out, /waiting for 4m \(since 2030-01-01 11:56:00Z\)/)
     assert.match(out, /because: one member of g is down/)
-    assert.match(out, /waits for …\S+: IntSet 1→2, transforming, does not serve/)
+    assert.match(out, /waits for …\S+: IntSet 1→2, transforming, not serving/)
     // It is at work: nothing is gone.
     assert.doesNotMatch(out, /upstart exclude/)
     const said = await json('explain', SECOND)
     assert.deepEqual([said.peer, said.asked, said.objects[0].kind], [SECOND, FIRST, 'permit'])
-    assert.deepEqual(said.objects[0].waitsFor, [{ peer: FIRST, doing: 'IntSet 1→2, transforming, does not serve' }])
+    assert.deepEqual(said.objects[0].waitsFor, [{ peer: FIRST, doing: 'IntSet 1→2, transforming, not serving' }])
   })
 
   it('C14: a pause, an approval, a failure and a condition each name their mend', async () => {
@@ -395,7 +395,7 @@ describe('status and explain', () => {
     peer!.faults = [{ kind: 'disk', grade: 'poor', text: 'little space is left', fix: 'free some' }]
     const { out } = await upstart('explain', 'web-2')
     assert.match(out, /^web-2 {2}12D3KooW/)
-    assert.match(out, /^to correct: little space is left; free some$/m)
+    assert.match(out, /^warning: little space is left; free some$/m)
     assert.match(out, /^ {2}fault: its process ended 30 times within a day, last: out of memory$/m)
   })
 
@@ -412,14 +412,11 @@ describe('status and explain', () => {
       return { ...connection, status: async () => (peers?.[0]?.endsWith(SECOND) ? elsewhere : own) }
     }
     assert.equal((await json('explain', OTHER)).asked, SECOND)
-    assert.match((await upstart('explain', 'nobody1234')).error, /^upstart: Usage: no peer is called nobody1234; /)
+    assert.match((await upstart('explain', 'nobody1234')).error, /^upstart: Usage: .*nobody1234; /)
     own.tally.by = 'census'
     const { code, error } = await upstart('explain', 'nobody1234')
     assert.equal(code, 1)
-    assert.match(
-      error,
-      /^upstart: Unreachable: peer nobody1234 is not known at \S+, \S+, since .*; give the address.*\n$/
-    )
+    assert.match(error, /^upstart: Unreachable: peer nobody1234 .* at \S+, \S+, .*--peer.*\n$/)
     const short = await upstart('explain', 'abc')
     assert.equal(short.code, 2)
   })
@@ -473,7 +470,7 @@ describe('status and explain', () => {
     const nothing = await upstart('release', 'region=eu', '--sign', join(directory, 'key'))
     assert.match(
       nothing.error,
-      /^fleet \w{16} of \S+\nupstart: Usage: nothing holds just region=eu; .*: "upstart resume b{16}" for every upgrade \(lunch, by key c{8}\)/
+      /^fleet \w{16} of \S+\nupstart: Usage: .*region=eu; .*: "upstart resume b{16}" for every upgrade \(lunch, by key c{8}\)/
     )
     const [pause] = fleet.status.pauses
     fleet.status.pauses.push({ ...pause!, hash: 'd'.repeat(64), of: { labels: { region: 'eu' } } })
@@ -525,10 +522,10 @@ describe('status and explain', () => {
     const again = await signed('pause')
     assert.deepEqual([again.already, again.hash, fleet.injected.length], [true, pause!.hash, 0])
     const { out } = await upstart('pause', '--sign', join(directory, 'key'))
-    assert.match(out, /^paused already, until \S+; it ends with "upstart resume b{16}"/)
+    assert.match(out, /^already paused until \S+; lift it with "upstart resume b{16}"/)
     const longer = await signed('pause', '--expires', '30d')
     assert.equal(longer.already, undefined)
-    assert.match(longer.notes.join(), /ends sooner stays in force/)
+    assert.match(longer.notes.join(), /"upstart resume b{16}"/)
     assert.equal((await signed('pause', '1')).already, undefined, 'another upgrade')
     const file = join(directory, 'pause.json')
     assert.equal((await signed('pause', '--out', file)).path, file, 'whoever asks for a file gets it')
@@ -544,17 +541,17 @@ describe('status and explain', () => {
     const { statement, notes } = await signed('pause', '1', '--expires', '30m')
     const signedAt = statement.sequence / 1000 - Date.parse(fleet.status.at)
     assert.ok(signedAt >= 0 && signedAt < 1, `${signedAt}`)
-    assert.match(notes.join(), /the clock of this host is \d+d behind that of the peer, which counts here/)
+    assert.match(notes.join(), /clock .* \d+d behind/)
     const past = await upstart('pause', '1', '--expires', '2029-12-31', '--sign', join(directory, 'key'))
-    assert.deepEqual([past.code, /this time has passed, so nothing would be paused/.test(past.error)], [2, true])
+    assert.deepEqual([past.code, /Usage: --expires .*passed/.test(past.error)], [2, true])
   })
 
   it('C12: an order says what follows from it; one that has no effect now is stated, and says so', async () => {
     const noted = async (...args: string[]): Promise<string> =>
       String((await signed(...args)).notes.filter((text: string) => !text.includes('clock')))
-    assert.match(await noted('approve', '1'), /no known peer waits for an approval of version 1/)
-    assert.match(await noted('hasten', '1'), /every known peer runs version 1 already/)
-    assert.match(await noted('abort', '1'), /every known peer runs version 1 already, and keeps it/)
+    assert.match(await noted('approve', '1'), /no known peer .*approval of version 1/)
+    assert.match(await noted('hasten', '1'), /already runs version 1/)
+    assert.match(await noted('abort', '1'), /already runs version 1 .*upstart init --running/)
     assert.equal(fleet.injected.length, 3)
     const [first] = fleet.status.log
     fleet.status.log.push({ ...first!, version: 2, hash: 'd'.repeat(64) })
@@ -566,7 +563,7 @@ describe('status and explain', () => {
     const answer = async (...args: string[]) => (await upstart(...args, '--sign', join(directory, 'key'))).out
     assert.match(
       await answer('approve', '2'),
-      /^upgrade 2 is approved: accepted; 1 peer waits for that, and begins when /
+      /^upgrade 2 is approved: accepted; 1 peer is waiting for this approval, and starts when /
     )
     assert.match(await answer('abort', '2'), /^upgrade 2 is aborted: accepted; 2 peers stay at an earlier version; st/)
     assert.match(
@@ -584,6 +581,6 @@ describe('status and explain', () => {
     assert.equal((await signed('retry', '1', '--node', `…${SECOND.slice(-8)}`)).statement.peer, SECOND)
     assert.deepEqual((await signed('pause', '--node', SECOND.slice(-8))).statement.of, { peer: SECOND })
     const unknown = await upstart('retry', '1', '--node', 'nobody1234', '--sign', join(directory, 'key'))
-    assert.match(unknown.error, /^fleet \w{16} of \S+\nupstart: Usage: \S+ knows no peer nobody1234; .*whole id/)
+    assert.match(unknown.error, /^fleet \w{16} of \S+\nupstart: Usage: \S+ knows no peer nobody1234; .*full id/)
   })
 })

@@ -79,7 +79,7 @@ describe('wait', () => {
     assert.equal(outcome(statusOf([{}, { aborted: true }, {}], { version: 1 })), 'aborted')
     assert.equal(outcome(statusOf([{ aborted: true }, {}], {}), 2), 'done', 'aborted when every peer had passed it')
     const replaced = statusOf([{}, { aborted: true }, { replaces: [hashOf(2)] }], {})
-    assert.match(readOutcome(replaced, '2').text, /was replaced by version 3; wait for that: upstart wait 3$/)
+    assert.match(readOutcome(replaced, '2').text, /was replaced by version 3; .*upstart wait 3$/)
   })
 
   it('C35: it waits for a person once all that is left does', () => {

@@ -153,7 +153,7 @@ describe('configuration of a daemon', () => {
       ],
       ['data: d\nroot: r\nlabels: { zone: }', /peer\.yaml:3:11: labels\.zone: /],
       ['data: d\nroot: r\ndrainMs: soon', /peer\.yaml:3:1: drainMs: /],
-      ['- data', /no names with values; write/]
+      ['- data', /peer\.yaml: .*mapping/]
     ] as const)
       await assert.rejects(fromFile(text), { name: 'Usage', message }, text)
     await assert.rejects(requested([...NEEDED, '--config', join(directory, 'none')]), /none: cannot be read/)
@@ -175,15 +175,12 @@ describe('configuration of a daemon', () => {
 
   it('J1: what cannot be meant is named as it was written, with what is taken', async () => {
     for (const [args, message] of [
-      [
-        ['--http', `unix:/${'x'.repeat(110)}`],
-        /--http: unix:\/x+: the path of this socket has 111 bytes, .* at most 103/
-      ],
-      [['--proxy', `A@1=unix:/${'x'.repeat(110)}`], /--proxy: A@1=.*: the path of this socket has 111 bytes/],
+      [['--http', `unix:/${'x'.repeat(110)}`], /--http: unix:\/x+: .* 111 bytes.* 103/],
+      [['--proxy', `A@1=unix:/${'x'.repeat(110)}`], /--proxy: A@1=.*: .* 111 bytes/],
       [['--listen', '10.0.0.1:4001'], /--listen: 10\.0\.0\.1:4001: .* write \/ip4\/10\.0\.0\.1\/tcp\/4001;/],
       [['--drain', 'soon'], /--drain: soon: write a number and ms, s, m, h, d or w/],
       [['--bundle-quota', '16GB'], /--bundle-quota: 16GB: a number of MiB, 1 or more;/],
-      [['--cpu-limit', 'half'], /--cpu-limit: half: a number of processors/]
+      [['--cpu-limit', 'half'], /--cpu-limit: half: .*CPUs/]
     ] as const)
       await assert.rejects(read(...args), { name: 'Usage', message })
     await assert.rejects(fromFile('data: d\nroot: r\nlisten: 4001'), /listen\.0: 4001: an address is a multiaddr/)

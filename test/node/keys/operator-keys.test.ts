@@ -92,7 +92,7 @@ describe('keys at rest and elsewhere', () => {
       ...['root', 'new', '--root', `${at('second.pub')},${at('plain.pub')}`, '--open', '--out', at('made.json')],
       ...['--sign', at('second'), '--sign-with', `env > ${at('seen')}; exit 3`, '--as', at('plain.pub')]
     )
-    await assert.rejects(made, /Unsigned: --sign-with: the command failed \(exit code 3\)/)
+    await assert.rejects(made, /Unsigned: --sign-with: .*exit code 3/)
     const seen = await readFile(at('seen'), 'utf8')
     assert(seen.includes('PATH='))
     assert(!seen.includes(PASSPHRASE))

@@ -23,7 +23,7 @@ describe('servers come in and go out (SPEC X; real peers)', function () {
     writeFileSync(host.at('broken'), '')
     assert.match((await host.upstart(...ADOPT, ...flags)).error.message, /fails its check.*nothing was stopped/)
     rmSync(host.at('broken'))
-    assert.match((await host.upstart(...ADOPT, ...flags, '--trial', 'network')).error.message, /second copy/)
+    assert.match((await host.upstart(...ADOPT, ...flags, '--trial', 'network')).error.message, /trial copy/)
     const other = createServer().listen(host.inner, '127.0.0.1')
     const { error } = await host.upstart(...ADOPT, ...flags).finally(() => other.close())
     assert.equal(error.name, 'AddressInUse')

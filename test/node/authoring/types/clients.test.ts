@@ -202,9 +202,12 @@ except CallError as error:
 
   it('C44: a client does not overwrite the source of a class, and conflicting options are refused', async () => {
     const command = ['init', '--client', join(directory, 'v1'), '--parent', join(directory, 'v1.upgrade')]
-    assert.match((await runUpstart(command)).error, /v1\/hall\.ts exists, and is no client .*; name another directory/)
+    assert.match(
+      (await runUpstart(command)).error,
+      /v1\/hall\.ts exists, and was not generated .*; name another directory/
+    )
     assert.equal(await readFile(join(directory, 'v1/hall.ts'), 'utf8'), SOURCES['hall.ts'])
-    assert.match((await runUpstart([...command, '--again', '2'])).error, /--client and --again exclude each other/)
+    assert.match((await runUpstart([...command, '--again', '2'])).error, /Usage: --client and --again/)
   })
 
   it('U21: both clients are typed', async () => {

@@ -52,10 +52,7 @@ for (const name of releases) {
         const isExposed = name === '0.1.0-a584021c'
         if (isExposed) {
           const { error } = await other.adopt('--undo')
-          assert.match(
-            error?.message,
-            /other users can change the journal.*if this is right, add it: --from .* --start /
-          )
+          assert.match(error?.message, /other users can change the journal.*: --from .* --start /)
         }
         assert.equal((await other.adopt('--undo', ...(isExposed ? flags : [])))['state'], 'returned')
         await other.check()

@@ -80,7 +80,7 @@ describe('upstart leave --export, of a service', function () {
     written.push('from release 1')
     await shelf.upstart('inject v2.upgrade')
     await shelf.upstart('wait 2 --for 60s --interval 50ms')
-    assert.match(await refused('leave --export out --data p'), /runs, and leaves by a signed order only; give --sign/)
+    assert.match(await refused('leave --export out --data p'), /signed command; give --sign/)
     let isOver = false
     const writer = (async () => {
       for (let number = 0; !isOver; number++) await write(`book ${number}`).catch(() => delay(10))
@@ -90,7 +90,7 @@ describe('upstart leave --export, of a service', function () {
     const failure = await shelf.upstart('leave --export out --data p --sign me').then(String, String)
     isOver = true
     await writer
-    assert.match(failure, /has left and keeps its data, but nothing was exported.*continues with what is in/s)
+    assert.match(failure, /has left and keeps its data, but nothing was exported.*resumes the export from/s)
     const stampIn = (root: string) => {
       const { ino, ctimeMs } = statSync(shelf.at(`${root}/Shelf/node_modules/shelf/package.json`))
       return [ino, ctimeMs]

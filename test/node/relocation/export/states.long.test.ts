@@ -59,7 +59,7 @@ describe('upstart leave --export, in every state of a peer', function () {
     assert.equal((await exit)[0], 0)
     assert.equal(entriesOf('p1', 'Slow')['value/x'], 1)
     const again = await upstart('leave', '--root', at('root.json'), '--data', at('p1'), '--export', at('twice'))
-    assert.match(again.error, /p1\.out has the data of this peer since/)
+    assert.match(again.error, /p1\.out already holds an export/)
   })
 
   it('finds the disk full: it stays in its fleet, or, if it has left, gives all when there is room', async function () {
@@ -144,10 +144,7 @@ describe('upstart leave --export, in every state of a peer', function () {
 
     await fleet.processes.stop(killed)
     const stopped = await leave(killed)
-    assert.match(
-      stopped,
-      /note: the fleet still counts this peer \(no key was given\); at another peer: upstart leave \w+ --sign/
-    )
+    assert.match(stopped, /note: the fleet still counts this peer \(no key was given\); .*upstart leave \w+ --sign/)
     assert.match(stopped, /Slow 1: 4 entries/)
     assert.equal(entriesOf('p2', 'Slow')['value/x'], 2)
 
