@@ -46,7 +46,7 @@ export class ConfigurationWatch {
   }
 
   async #poll(): Promise<void> {
-    // The file may be missing briefly while an editor replaces it, so this is not reported.
+    // The file may be missing briefly while an editor replaces it. That is not a failure to be reported by the peer.
     const found = await stat(this.#source.file).catch(() => undefined)
     // A file that has only just changed has no stamp yet, and is read by a later poll.
     const state = found && stampOf(found)
