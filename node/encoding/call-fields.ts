@@ -1,19 +1,20 @@
 /**
- * CBOR of the fields that frames of calls begin with: arrays of small numbers and short texts. Each call is written and read four
- * times on its way, and for so little the general encoder and decoder cost several times as much. The bytes are the same.
+ * A fast path for the CBOR header of a call frame, which is an array of small numbers and short strings. Each call is encoded
+ * and decoded four times in transit, and for data this small the general codec is several times slower. Both produce the same
+ * bytes.
  */
 const MAX_BYTES = 1024
 const MAX_FIELDS = 16
 const [NUMBER, TEXT, ARRAY] = [0x00, 0x60, 0x80]
 const [FALSE, TRUE, NULL, UNDEFINED] = [0xf4, 0xf5, 0xf6, 0xf7]
-/** The most that a field takes beside its text. */
+/** The maximum size of a field, not counting the contents of a string. */
 const INITIAL_BYTES = 5
 
 const scratch = Buffer.alloc(MAX_BYTES)
-/** Where the last written or read field ends. */
+/** The offset just past the last field that was written or read. */
 let end = 0
 
-/** The encoded fields, until the next call; undefined for fields that only the general encoder writes. */
+/** Encodes the fields into a scratch buffer that the next call overwrites. Returns undefined if they need the general encoder. */
 export function encodeFields(fields: readonly unknown[]): Uint8Array | undefined {
   if (fields.length > MAX_FIELDS) return undefined
   scratch[0] = ARRAY + fields.length
@@ -52,7 +53,7 @@ function writeNumber(kind: number, value: number): boolean {
   return true
 }
 
-/** ASCII only, whose length is known before it is written. */
+/** Writes a string. Only ASCII is supported, because its length in bytes is known in advance. */
 function writeText(text: string): boolean {
   const { length } = text
   if (end + INITIAL_BYTES + length > MAX_BYTES) return false
@@ -65,7 +66,10 @@ function writeText(text: string): boolean {
   return true
 }
 
-/** The fields at the start of `bytes` and where they end; undefined for what only the general decoder reads or refuses. */
+/**
+ * Decodes the fields at the start of `bytes`, and returns them with their end offset. Returns undefined if they need the
+ * general decoder.
+ */
 export function decodeFields(bytes: Uint8Array): { value: unknown[]; end: number } | undefined {
   const count = bytes[0]! - ARRAY
   if (!(count >= 0 && count <= MAX_FIELDS)) return undefined
@@ -86,20 +90,20 @@ export function decodeFields(bytes: Uint8Array): { value: unknown[]; end: number
       for (const last = end + (1 << (short - 24)); end < last; end++) number = number * 256 + bytes[end]!
     }
     const text = isText ? readText(bytes, number) : undefined
-    // A number is NaN where the bytes end too early.
+    // `number` is NaN if the input is truncated, so the check is written to fail for NaN too.
     if (isText ? text === undefined : !(end <= bytes.byteLength)) return undefined
     value.push(isText ? text : number)
   }
   return { value, end }
 }
 
-/** The last text of each hash: names of classes and methods are few, and a new string for each call would be garbage. */
+/** A cache of recently decoded strings, indexed by hash. There are few class and method names, so it avoids an allocation on most calls. */
 const known: string[] = new Array(256).fill('')
 const MAX_KNOWN_LENGTH = 32
-/** Missing from the types of node: the method that `toString` of a Buffer calls. */
+/** The method behind `Buffer.toString('latin1')`. Node's type definitions do not declare it. */
 const { latin1Slice } = Buffer.prototype as unknown as { latin1Slice(start: number, end: number): string }
 
-/** Undefined unless it is ASCII and complete. */
+/** Reads a string, or returns undefined if it is truncated or not ASCII. */
 function readText(bytes: Uint8Array, length: number): string | undefined {
   const start = end
   if (!(start + length <= bytes.byteLength)) return undefined

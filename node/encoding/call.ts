@@ -1,6 +1,6 @@
 /**
- * A call on its way (SPEC N21). The caller's router makes it, and every layer passes on the same object: client, server, the
- * callee's daemon, its host. Only the program that calls and the process of the object decode its arguments.
+ * The representation of a call in transit (SPEC N21). The caller's router creates it, and the client, the server, the callee's
+ * daemon and its host all pass on the same object. Only the calling program and the object's process decode the arguments.
  */
 import { CallError } from '../../src/errors.ts'
 import { MAX_VERSION, nameSchema } from '../../src/names.ts'
@@ -18,26 +18,29 @@ export interface Call {
   version: number
   method: string
   args: Encoded
-  /** Stable over retries, visible to the object. */
+  /** The ID of the call. It stays the same across retries and is visible to the object. */
   callId: string
-  /** Milliseconds left. */
+  /** The time remaining until the deadline, in milliseconds. */
   timeoutMs: number
-  /** The calling code holds an object: only a concurrent method may run (else WouldBlock). */
+  /** Whether the calling code holds an object's lock. If so, only concurrent methods may run, and other methods fail with WouldBlock. */
   held: boolean
-  /** The upgrade of the calling code is not committed: only observers may run (else NotCommitted). */
+  /** Whether the calling code's upgrade is uncommitted. If so, only observers may run, and other methods fail with NotCommitted. */
   observersOnly: boolean
-  /** First 16 hex digits of the entry that brought the version: versions of two branches with equal numbers are not confused. */
+  /**
+   * The first 16 hex digits of the hash of the upgrade log entry that introduced the version. It distinguishes versions with
+   * the same number on different branches.
+   */
   entry?: string | undefined
   /**
-   * The object, where the caller can run its SOs itself. A callee that does not serve the version answers `Misplaced` with the
-   * versions that it serves (SPEC G6).
+   * The name of the object, set if the caller can run its simulation objects locally. A callee that does not serve the version
+   * then responds with `Misplaced` and lists the versions that it does serve (SPEC G6).
    */
   object?: string | undefined
-  /** The object whose code calls (SPEC A8). */
+  /** The object whose code is making the call (SPEC A8). */
   by?: string | undefined
-  /** The version that an SO on the caller's node simulates with this call (SPEC G5). */
+  /** If a simulation object on the caller's node makes this call, the version that it is simulating (SPEC G5). */
   simulates?: number | undefined
-  /** Aborted when the caller cancels, at the callee also at the deadline and when the connection ends. */
+  /** Aborted when the caller cancels. On the callee's side it is also aborted at the deadline and when the connection closes. */
   signal?: AbortSignal | undefined
 }
 
@@ -45,21 +48,21 @@ export interface Call {
 export interface CallSignal {
   readonly aborted: boolean
   readonly reason: unknown
-  /** It is aborted at the deadline of its call, too, so that others need no timer of their own. */
+  /** Whether the signal is also aborted at the call's deadline, so that listeners need no timer of their own. */
   readonly includesDeadline?: boolean
   addEventListener(type: 'abort', listener: () => void, options?: { once?: boolean }): void
   removeEventListener(type: 'abort', listener: () => void): void
 }
 
-/** A call at its callee. */
+/** A call as the callee receives it. */
 export interface ReceivedCall extends Omit<Call, 'signal'> {
-  /** The peer or client that calls, and the ticket that it sent. */
+  /** The calling peer or client. `ticket` is the ticket that it presented. */
   from: string
   ticket?: string | undefined
   signal: CallSignal
 }
 
-/** Arguments or a result have at most this size. */
+/** The maximum size of a call's arguments or result. */
 export const MAX_PAYLOAD_BYTES = 8 * 1024 * 1024
 const MAX_ARGUMENTS = 256
 export const MAX_CALL_ID_LENGTH = 200
@@ -69,11 +72,11 @@ const ENTRY = /^[0-9a-f]{16}$/
 export const nameOf = ({ class: className, method, version }: Pick<Call, 'class' | 'method' | 'version'>): string =>
   `${className}.${method}@${version}`
 
-/** Throws CallError `PayloadTooLarge`, or `ApplicationError` for arguments that are no plain values. */
+/** Encodes the arguments. @throws CallError `PayloadTooLarge`, or `ApplicationError` if they are not plain values */
 export function encodeArguments(
   call: Pick<Call, 'class' | 'method' | 'version'> & { args: readonly Value[] }
 ): Encoded {
-  // Too large an argument is refused before it is copied: encoding 64 MiB would delay all other calls here.
+  // Reject an oversized argument before encoding it. Encoding 64 MiB would delay all other calls in this process.
   for (const one of call.args) {
     const size = one instanceof Uint8Array ? one.byteLength : typeof one === 'string' ? one.length : 0
     if (size > MAX_PAYLOAD_BYTES)
@@ -82,7 +85,8 @@ export function encodeArguments(
         `arguments of ${nameOf(call)}: ${size} bytes; at most ${MAX_PAYLOAD_BYTES} can be sent in one call`
       )
   }
-  // Programs of earlier releases pass instances of classes, whose fields are sent. A string would be damaged.
+  // Class instances are accepted, because programs written for earlier releases pass them and rely on their fields being sent.
+  // Only strings with a lone surrogate are rejected, because encoding would corrupt them.
   const found = needsCare(call.args) ? findInexact(call.args) : undefined
   if (found?.what === HALF_SURROGATE)
     throw new CallError(
@@ -98,15 +102,15 @@ export function encodeArguments(
 }
 
 /**
- * Throws CallError `ApplicationError` for a call that the callee would refuse as malformed. There it would end the wire, and all
- * other calls on it.
+ * Throws CallError `ApplicationError` if the callee would reject the call as malformed. Sending such a call would make the
+ * callee close the stream, which would fail all other calls on it.
  */
 export function checkCall(call: Call): void {
   const fault = faultIn(call)
   if (fault !== undefined) throw new CallError('ApplicationError', `${call.class}.${call.method}: ${fault}; not sent`)
 }
 
-/** What is wrong with a call whose fields may have any type; undefined if nothing is. */
+/** Validates a call whose fields may have any type. Returns a description of the first problem, or undefined if the call is valid. */
 export function faultIn(call: Call): string | undefined {
   if (!isName(call.class)) return 'its class is not a valid name'
   if (!isWithin(call.version, 1, MAX_VERSION)) return 'its version is not valid'
@@ -126,7 +130,7 @@ export function faultIn(call: Call): string | undefined {
   return undefined
 }
 
-/** Names that were found valid: a program calls few classes and methods, many times. */
+/** A cache of names that have passed validation. A program typically calls a few classes and methods many times. */
 const names = new Set<string>()
 const MAX_NAMES = 1000
 

@@ -1,6 +1,7 @@
 /**
- * CBOR of plain values, safe to decode from any sender (SPEC N3). cbor-x decodes, after `check` has walked the bytes: cbor-x has
- * extensions (records, shared structures, cycles, classes) that a sender must not be able to use.
+ * Encodes plain values as CBOR, and safely decodes CBOR from untrusted senders (SPEC N3). `check` validates the bytes before
+ * cbor-x decodes them, because senders must not be able to use cbor-x extensions such as records, shared structures, cycles and
+ * classes.
  */
 import { isUtf8 } from 'node:buffer'
 import { Encoder } from 'cbor-x'
@@ -12,15 +13,15 @@ import { decodeFields } from './call-fields.ts'
 export { MAX_DEPTH, MAX_OBJECTS }
 
 const MAX_BIGINT_BYTES = 1024
-/** Without its native addon, as in the process of an object, cbor-x drops the byte order mark from the start of longer strings. */
+/** Without its native addon, as in hosted processes, cbor-x drops a leading byte order mark from strings longer than this. */
 const MAX_SHORT_STRING_BYTES = 64
 const TAG_DATE = 1
 const TAG_BIGINT = 2
 const TAG_NEGATIVE_BIGINT = 3
-/** Tags that cbor-x writes for values that authors pass by mistake. */
+/** The tags that cbor-x writes for types that authors commonly pass by mistake. */
 const TAGS_OF_CLASSES: Readonly<Record<number, string>> = { 27: 'an Error or a RegExp', 258: 'a Set', 259: 'a Map' }
 
-/** Documented methods of cbor-x that its types lack. */
+/** Documented methods of cbor-x that are missing from its type definitions. */
 interface Reusing {
   encode(value: unknown, mode: number): Uint8Array
   useBuffer(bytes: Uint8Array): void
@@ -29,17 +30,17 @@ interface Reusing {
 
 const codec = new Encoder({ useRecords: false, mapsAsObjects: true, tagUint8Array: false, variableMapSize: true })
 const reusing = codec as unknown as Reusing
-/** The encoder writes every value to the start of the same buffer, which saves an allocation. */
+/** In this mode the encoder writes every value to the start of the same buffer, which saves an allocation. */
 const RESET_BUFFER_MODE = 1024
-/** A larger buffer is released after use: it grew for one large value. */
+/** If a large value has grown the buffer beyond this size, the buffer is released after use. */
 const MAX_KEPT_BYTES = 1024 * 1024
 
-/** Throws Refusal `Malformed` for functions, Maps, class instances, cycles, and values that are nested too deep. */
+/** Encodes a value. @throws Refusal `Malformed` for functions, Maps, class instances, cycles and values that are nested too deeply */
 export function encode(value: unknown): Uint8Array {
   return Uint8Array.prototype.slice.call(encodeToScratch(value))
 }
 
-/** The same without a copy. The next encoded value overwrites the bytes. */
+/** Like `encode`, but returns a shared buffer that the next call overwrites. */
 export function encodeToScratch(value: unknown): Uint8Array {
   let bytes: Uint8Array
   try {
@@ -52,19 +53,19 @@ export function encodeToScratch(value: unknown): Uint8Array {
   return bytes
 }
 
-/** Decodes what `check` accepts. Byte strings are views of `bytes`. Throws Refusal `Malformed`. */
+/** Validates and decodes a value. Byte strings in the result are views into `bytes`. @throws Refusal `Malformed` */
 export function decode(bytes: Uint8Array): unknown {
   check(bytes)
   return decodeChecked(bytes, walk.hasByteOrderMark)
 }
 
-/** The same for CBOR that another program has encoded. It also refuses strings that are not UTF-8, which decoding would change. */
+/** Like `decode`, for CBOR from other programs. It also rejects invalid UTF-8, which decoding would silently alter. */
 export function decodeForeign(bytes: Uint8Array): unknown {
   check(bytes, true)
   return decodeChecked(bytes, walk.hasByteOrderMark)
 }
 
-/** Whether the value that was last checked or encoded has a string whose byte order mark cbor-x may drop. */
+/** Returns whether the most recently checked or encoded value contains a string whose byte order mark cbor-x might drop. */
 export const foundByteOrderMark = (): boolean => walk.hasByteOrderMark
 
 /** Decodes bytes that `check` has accepted, up to `end`. @param keepsMarks true selects a slower decoder that keeps byte order marks */
@@ -76,7 +77,7 @@ export function decodeChecked(bytes: Uint8Array, keepsMarks: boolean, end = byte
   }
 }
 
-/** Reads strings and the containers around them, and leaves all other items to cbor-x. */
+/** Decodes strings, arrays and maps itself to preserve byte order marks, and leaves all other items to cbor-x. */
 function decodeWithMarks(bytes: Uint8Array): unknown {
   const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)
   let at = 0
@@ -98,8 +99,9 @@ function decodeWithMarks(bytes: Uint8Array): unknown {
 }
 
 /**
- * Walks one CBOR item without recursion and without allocation per item. Accepted: integers, floats, strings, arrays,
- * maps with string keys other than `__proto__`, dates, bigints, null, undefined, booleans; definite lengths; depth bounded.
+ * Validates one CBOR item without recursion or per-item allocation. It accepts integers, floats, strings, arrays, maps with
+ * string keys other than `__proto__`, dates, bigints, null, undefined and booleans. Lengths must be definite, and the nesting
+ * depth is limited.
  */
 export function check(bytes: Uint8Array, checksUtf8 = false): void {
   if (walk.run(bytes, checksUtf8) !== bytes.byteLength)
@@ -116,21 +118,21 @@ export function decodeFirst(bytes: Uint8Array): { value: unknown; end: number } 
 
 const NOTHING = new Uint8Array()
 
-/** One instance suffices, since a walk is synchronous and calls no other code. */
+/** The validator behind `check`. One shared instance is enough, because a walk is synchronous and calls no other code. */
 class Walk {
   #bytes: Uint8Array = NOTHING
   #position = 0
-  /** Open containers, including the value itself. */
+  /** The number of open containers. The top-level value counts as one. */
   #open = 0
-  /** Per open container: items left, and whether it is a map, whose items alternate between key and value. */
+  /** For each open container, the number of remaining items and whether it is a map. In a map, items alternate between keys and values. */
   readonly #left = new Float64Array(MAX_DEPTH + 1)
   readonly #isMap = new Uint8Array(MAX_DEPTH + 1)
   #objects = 0
   #checksUtf8 = false
-  /** Whether the last walk has passed a long string that begins with a byte order mark. */
+  /** Whether the last walk found a long string that begins with a byte order mark. */
   hasByteOrderMark = false
 
-  /** Returns the position of the value's end. */
+  /** Validates one value and returns its end offset. */
   run(bytes: Uint8Array, checksUtf8 = false): number {
     this.#checksUtf8 = checksUtf8
     this.hasByteOrderMark = false
@@ -241,7 +243,7 @@ class Walk {
     return this.#bytes[this.#position++]!
   }
 
-  /** The argument of an item: the value of integers and tags, the length of others. */
+  /** Reads the argument of an item, which is the value for integers and tags and the length for all other types. */
   #length(short: number): number {
     if (short < 24) return short
     if (short > 27) this.#refuse('an indefinite or reserved length')

@@ -1,6 +1,6 @@
 /**
- * A plain value as its bytes (SPEC N3). Arguments and results pass through daemons in this form: only the program that calls and
- * the process of the object decode them.
+ * A plain value in encoded form (SPEC N3). Arguments and results pass through daemons in this form. Only the calling program
+ * and the object's process decode them.
  */
 import type { Value } from '../../src/versions/author-api.ts'
 import { check, decodeChecked, foundByteOrderMark } from './cbor.ts'
@@ -12,30 +12,30 @@ export class Encoded {
   readonly bytes: Uint8Array
   readonly #hasByteOrderMark: boolean
 
-  /** The bytes must be the last ones that were checked or encoded. */
+  /** `bytes` must be the most recently checked or encoded value, because `foundByteOrderMark` refers to that value. */
   private constructor(bytes: Uint8Array) {
     this.bytes = bytes
     this.#hasByteOrderMark = foundByteOrderMark()
   }
 
-  /** Throws Refusal `Malformed` if it is no plain value. */
+  /** Encodes a value. @throws Refusal `Malformed` if it is not a plain value */
   static of(value: unknown): Encoded {
-    // In memory that small values share: a buffer for each costs more than to encode it.
+    // `Buffer.from` uses Node's shared pool for small values. A separate allocation would cost more than the encoding.
     return new Encoded(Buffer.from(encodeValueToScratch(value)))
   }
 
-  /** Checks received bytes, without decoding or copying them. Throws Refusal `Malformed`. */
+  /** Validates received bytes without decoding or copying them. @throws Refusal `Malformed` */
   static from(bytes: Uint8Array): Encoded {
     check(bytes)
     return new Encoded(bytes)
   }
 
-  /** Decoded at each access. Byte strings are views of the bytes. */
+  /** The decoded value. It is decoded again on every access, and its byte strings are views into `bytes`. */
   get value(): Value {
     return decodeChecked(this.bytes, this.#hasByteOrderMark) as Value
   }
 
-  /** The length of an array; undefined for other values. */
+  /** The number of elements if the value is an array, and undefined otherwise. */
   get items(): number | undefined {
     const [initial = 0, one = 0, two = 0] = this.bytes
     if (initial >> 5 !== ARRAY) return undefined

@@ -1,29 +1,29 @@
-/** Length-prefixed frames (SPEC N4): four bytes, big endian, then that many bytes. */
+/** Length-prefixed frames (SPEC N4). Each frame is a four-byte big-endian length followed by that many bytes. */
 import { Refusal } from '../../src/errors.ts'
 import { encodeFields } from './call-fields.ts'
 import { encodeToScratch } from './cbor.ts'
 import type { Encoded } from './encoded-value.ts'
 
 export const PREFIX_BYTES = 4
-/** Chunks of this size are not copied. */
+/** Chunks of at least this size are kept separate rather than copied. */
 const JOINED_BYTES = 16 * 1024
-/** CBOR's initial byte of a byte string whose length follows in four bytes. */
+/** The initial byte of a CBOR byte string with a four-byte length. */
 const BYTES_OF_LENGTH = 0x5a
 const LENGTH_BYTES = 5
 const NOTHING = new Uint8Array()
 
 const unshared = new WeakSet<ArrayBufferLike>()
 
-/** Whether these bytes have a buffer of their own, which may be freed, or transferred to another thread. */
+/** Returns whether nothing else uses the buffer of these bytes, so that it can be freed or transferred to another thread. */
 export const isUnshared = (bytes: Uint8Array): boolean => unshared.has(bytes.buffer)
 
-/** Notes that nothing else uses the buffer of these bytes. */
+/** Records that nothing else uses the buffer of these bytes. */
 export function asUnshared(bytes: Uint8Array): Uint8Array {
   unshared.add(bytes.buffer)
   return bytes
 }
 
-/** The parts of something in a buffer of its own. */
+/** Concatenates the parts into a new, unshared buffer. */
 export function joined(parts: readonly Uint8Array[]): Uint8Array {
   const whole = new Uint8Array(parts.reduce((sum, { byteLength }) => sum + byteLength, 0))
   let at = 0
@@ -34,19 +34,19 @@ export function joined(parts: readonly Uint8Array[]): Uint8Array {
   return asUnshared(whole)
 }
 
-/** A frame, or its parts, to be written one after the other. */
+/** A frame as a list of buffers that are written in order. */
 export type Parts = readonly [Uint8Array, ...Uint8Array[]]
 
-/** A value as one frame. Throws Refusal `Oversize` above `limit` and `Malformed` for what is no plain value. */
+/** Encodes a value as one frame. @throws Refusal `Oversize` if it exceeds `limit`, or `Malformed` if it is not a plain value */
 export function frameOf(value: unknown, limit: number): Uint8Array {
   return frame(encodeToScratch(value), limit)
 }
 
-/** The same bytes as `frameOf`, in two parts: those of the large last field `bytes` are not copied. */
+/** Like `frameOf`, but returns the frame in two parts, so that the large `bytes` field is not copied. */
 export function frameAround(value: { bytes: Uint8Array }, limit: number): [head: Uint8Array, bytes: Uint8Array] {
   const { bytes, ...others } = value
   const before = encodeToScratch({ ...others, bytes: NOTHING })
-  // The last byte is the length of no bytes. It is replaced by the real length, in four bytes.
+  // The last byte encodes the empty placeholder. Replace it with a header that holds the real length in four bytes.
   const payload = before.byteLength - 1 + LENGTH_BYTES + bytes.byteLength
   if (payload > limit) throw oversize(payload, limit)
   const head = Buffer.allocUnsafe(PREFIX_BYTES + before.byteLength - 1 + LENGTH_BYTES)
@@ -65,7 +65,7 @@ export function frame(payload: Uint8Array, limit: number): Uint8Array {
   return bytes
 }
 
-/** A frame of an array of fields and an encoded value, which is not copied if it is large. Throws as `frameOf` does. */
+/** Builds a frame from an array of fields followed by an encoded value. A large value is not copied. Throws like `frameOf`. */
 export function frameWith(fields: readonly unknown[], { bytes: value }: Encoded, limit: number): Parts {
   const encoded = encodeFields(fields) ?? encodeToScratch(fields)
   const before = encoded.byteLength
@@ -86,7 +86,10 @@ export function frameWith(fields: readonly unknown[], { bytes: value }: Encoded,
 export const sizeOf = (parts: Parts): number =>
   parts.length === 1 ? parts[0].byteLength : parts.reduce((sum, { byteLength }) => sum + byteLength, 0)
 
-/** Cuts a stream of chunks into frames. It buffers at most `limit` and one chunk, and allocates nothing for a length that is only announced. */
+/**
+ * Splits a stream of chunks into frames. It buffers at most `limit` bytes plus one chunk, and never allocates memory based on a
+ * length prefix alone.
+ */
 export class FrameReader {
   readonly #limit: number
   readonly #release: ((chunk: Uint8Array) => void) | undefined
@@ -98,24 +101,24 @@ export class FrameReader {
   #chunks: Uint8Array[] = []
   #held = 0
 
-  /** @param release is called with chunks that were copied */
+  /** @param release called with each chunk that is no longer needed because its contents were copied */
   constructor(limit: number, release?: (chunk: Uint8Array) => void) {
     this.#limit = limit
     this.#release = release
   }
 
-  /** Bytes of a frame that is not complete yet. */
+  /** The number of buffered bytes that belong to an incomplete frame. */
   get held(): number {
     return this.#held
   }
 
-  /** Yields the frames that `chunk` completes. Throws Refusal `Oversize` as soon as a prefix announces too much. */
+  /** Yields the frames that `chunk` completes. @throws Refusal `Oversize` as soon as a length prefix exceeds the limit */
   *read(chunk: Uint8Array): Generator<Uint8Array, void, undefined> {
     this.push(chunk)
     for (let payload = this.next(); payload !== undefined; payload = this.next()) yield payload
   }
 
-  /** The same without an iterator: `next` is to be called until it answers undefined, before the next chunk. */
+  /** Adds a chunk without creating an iterator. Call `next` until it returns undefined before pushing another chunk. */
   push(chunk: Uint8Array): void {
     this.#chunk = chunk
     this.#at = 0
@@ -128,7 +131,7 @@ export class FrameReader {
     }
     this.#at = chunk.byteLength - (this.#held - wanted)
     const whole = Buffer.concat(this.#chunks, wanted)
-    // The next frame may begin in the last chunk.
+    // Keep the last chunk, because the next frame may begin in it.
     if (this.#release !== undefined) for (const copied of this.#chunks.slice(0, -1)) this.#release(copied)
     this.#chunks = []
     this.#held = 0
@@ -136,7 +139,7 @@ export class FrameReader {
     this.#whole = whole.subarray(PREFIX_BYTES)
   }
 
-  /** Throws Refusal `Oversize`. */
+  /** Returns the next complete frame, or undefined if there is none. @throws Refusal `Oversize` */
   next(): Uint8Array | undefined {
     const whole = this.#whole
     if (whole !== undefined) {
@@ -162,7 +165,7 @@ export class FrameReader {
     return undefined
   }
 
-  /** Small chunks are joined: a frame that arrives byte by byte must not cost an object per byte. */
+  /** Buffers a chunk. Small chunks are merged, so that a frame that arrives byte by byte does not cost one object per byte. */
   #keep(chunk: Uint8Array): void {
     this.#held += chunk.byteLength
     let last = chunk
@@ -177,7 +180,7 @@ export class FrameReader {
     this.#chunks.push(last)
   }
 
-  /** Bytes needed before the first frame is complete; undefined while even its prefix is not. */
+  /** Returns the total size of the first buffered frame, or undefined if its length prefix is still incomplete. */
   #wanted(): number | undefined {
     if (this.#held < PREFIX_BYTES) return undefined
     const first = this.#chunks[0]!

@@ -1,6 +1,6 @@
 /**
- * Encodes the values of users, for calls and for the store (SPEC N3, H16). Unlike the messages of peers, these values may contain -0, and
- * code of earlier releases may pass values that the encoding changes. Every release can decode what this module writes.
+ * Encodes user values for calls and for the store (SPEC N3, H16). Unlike peer messages, these values may contain -0, and code
+ * packed by earlier releases may pass values that encoding alters. Every release can decode what this module writes.
  */
 import { addExtension } from 'cbor-x'
 import type { Value } from '../../src/versions/author-api.ts'
@@ -13,7 +13,7 @@ import {
 } from '../../src/versions/exact-values.ts'
 import { check, decodeChecked, encodeToScratch, foundByteOrderMark } from './cbor.ts'
 
-/** cbor-x writes -0 as the integer 0. An instance of this class takes its place, and is written as a float without a tag. */
+/** A stand-in for -0, which cbor-x would write as the integer 0. It is encoded as an untagged float. */
 class NegativeZero {}
 
 addExtension({
@@ -25,7 +25,7 @@ addExtension({
   }
 } as unknown as Parameters<typeof addExtension>[0])
 
-/** @param value the encoder has accepted it, so it is finite */
+/** Replaces each -0 with a `NegativeZero`. The encoder must already have accepted the value, which rules out cycles. */
 function withNegativeZeros(value: unknown): unknown {
   if (Object.is(value, -0)) return new NegativeZero()
   if (typeof value !== 'object' || value === null) return value
@@ -40,17 +40,20 @@ let warn: Log | undefined
 /** Each kind of change is logged once, so that a busy object does not fill the log. */
 const logged = new Set<string>()
 const MAX_LOGGED = 100
-/** The full search, which finds two more kinds of change, is made for the first values and then for one in so many. */
+/**
+ * The full search for altered values finds two more kinds of change than the quick check. It runs for the first `SEARCHED`
+ * values, and then once in every `SEARCHED` values.
+ */
 const SEARCHED = 101
 let encoded = 0
 
-/** Makes this process log the values that the encoding changes. */
+/** Makes this process log any value that encoding alters. */
 export function logChangedValues(log: Log | undefined): void {
   warn = log
   logged.clear()
 }
 
-/** @returns whether it has logged a change */
+/** Logs how encoding alters the value, unless that kind of change was logged before. Returns whether it logged anything. */
 function reportChange(value: unknown, key: string | undefined): boolean {
   const found = warn && findInexact(value)
   if (warn === undefined || found === undefined) return false
@@ -64,18 +67,17 @@ function reportChange(value: unknown, key: string | undefined): boolean {
 }
 
 /**
- * The next encoded value overwrites the bytes.
- *
- * @param key under which the value is stored, for the log
- * @throws Refusal Malformed for functions, Maps, cycles and other values that have no encoding
+ * Encodes a value into a shared buffer that the next call overwrites.
+ * @param key the key under which the value is stored, for log messages
+ * @throws Refusal Malformed for functions, Maps, cycles and other values that cannot be encoded
  */
 export function encodeValueToScratch(value: unknown, key?: string): Uint8Array {
   const isSpecial = needsCare(value)
-  // This comes first, since a value that is refused must not be reported as changed.
+  // Encode first, so that a value that is rejected is not also reported as altered.
   const bytes = encodeToScratch(value)
   encoded += 1
   if (!isSpecial && (warn === undefined || (encoded > SEARCHED && encoded % SEARCHED !== 0))) return bytes
-  // Logging overwrites the bytes.
+  // Logging overwrites the shared buffer, so the value has to be encoded again afterwards.
   const hasLogged = reportChange(value, key)
   return isSpecial || hasLogged ? encodeToScratch(withNegativeZeros(value)) : bytes
 }
@@ -86,8 +88,9 @@ const LONG_HEAD = 27
 const LONG_HEAD_BYTES = 9
 
 /**
- * Earlier releases stored byte order marks, but objects did not get them back from long strings, and those entries must read as before.
- * An entry whose marks count is recognized by its first head, which has a length of eight bytes. No earlier release writes such a head.
+ * Encodes a value for the store. Earlier releases stored byte order marks but dropped them from long strings on reading, and
+ * their entries must keep reading that way. So an entry whose marks must be preserved is flagged by encoding its first CBOR
+ * length in eight bytes, which no earlier release does.
  */
 export function encodeStored(key: string, value: Value): Uint8Array {
   const bytes = encodeValueToScratch(value, key)
