@@ -1,22 +1,22 @@
 /**
- * Loads the libraries from some 50 files instead of some 700, which halves the time of a start (SPEC D33). Node imports this module
- * before each program of this package. `scripts/libraries.ts` makes the files from the installed libraries, in a checkout and for
- * the published package. If they are missing, or belong to another installation, node loads the libraries themselves.
+ * Loads the dependencies from about 50 bundled files instead of about 700, which halves the startup time (SPEC D33). Node.js
+ * imports this module before each of this package's programs. `scripts/libraries.ts` generates the files, both in a checkout
+ * and for the published package. If they are missing or out of date, the dependencies are loaded normally.
  *
- * The sources are not bundled with them: a checkout runs without a build, and `upstart pack` copies single modules of this package
- * into the bundles of upgrades.
+ * The package's own sources are not bundled, because a checkout must run without a build and `upstart pack` copies individual
+ * modules into upgrade bundles.
  */
 import { hash } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { registerHooks } from 'node:module'
 
-/** `index.json` beside these files. */
+/** The contents of `index.json`, which is next to the bundled files. */
 export interface Libraries {
-  /** Hash of npm's record of the installation from which they were made; null: they belong to the published package. */
+  /** The hash of npm's `.package-lock.json` when the files were generated, or null in the published package. */
   installed: string | null
-  /** Hash of the program that made them. */
+  /** The hash of the script that generated the files. */
   maker: string
-  /** Name in an import → file. */
+  /** Maps each import specifier to its bundled file. */
   files: Record<string, string>
 }
 
@@ -39,7 +39,7 @@ function libraries(): Libraries['files'] {
   const index = textAt(`${DIRECTORY}index.json`)
   if (index === null) return {}
   const { installed, files } = JSON.parse(index) as Libraries
-  // npm writes its record whenever it changes what is installed.
+  // npm rewrites `.package-lock.json` whenever it changes the installed packages.
   return installed === null || installed === hash('sha256', textAt(`${INSTALLED}.package-lock.json`) ?? '') ? files : {}
 }
 
@@ -49,11 +49,12 @@ const module = (url: string, format = 'module') => ({ url, format, shortCircuit:
 registerHooks({
   resolve(specifier, context, next) {
     const { parentURL } = context
-    // Only imports of this package's own modules are changed, not those of hosted code or of programs that embed a peer.
+    // Only redirect imports from this package's own modules, not imports from hosted code or from programs that embed a peer.
     if (parentURL?.startsWith(ROOT) !== true || parentURL.startsWith(INSTALLED)) return next(specifier, context)
     const library = found.get(specifier)
     if (library !== undefined) return module(library)
-    // Modules of this package import each other by file name. Node's search for them would take longer than reading them.
+    // This package's modules import each other by exact file name. Skip Node's resolution, which takes longer than reading the
+    // files.
     if (specifier.startsWith('.') && specifier.endsWith(isBuilt ? '.js' : '.ts'))
       return module(new URL(specifier, parentURL).href, isBuilt ? 'module' : 'module-typescript')
     return next(specifier, context)

@@ -7,7 +7,7 @@ const isBuilt = import.meta.url.endsWith('.js')
 const ROOT = resolve(import.meta.dirname, isBuilt ? '../../..' : '../..')
 const read = (...path: string[]): string => readFileSync(resolve(ROOT, ...path), 'utf8').trim()
 
-/** The commit that a clone has checked out. Reading git's files is much faster than starting git, and every command does it. */
+/** Returns the commit that is checked out. Every command calls this, so it reads git's files directly instead of running git. */
 function readHead(): string {
   const own = statSync(join(ROOT, '.git')).isDirectory() ? '.git' : read('.git').replace('gitdir: ', '')
   const head = read(own, 'HEAD')
@@ -32,5 +32,5 @@ function readRelease(): string {
   }
 }
 
-/** The version of this package, with its commit as the build metadata of semantic versioning: `0.2.0+1a2b3c4d`. */
+/** The package version, with the commit as semver build metadata, such as `0.2.0+1a2b3c4d`. */
 export const RELEASE = readRelease()
