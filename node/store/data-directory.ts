@@ -1,6 +1,6 @@
 /**
- * The data directory of a peer: private to its user, owned by one process, with a store that is created atomically (SPEC D2, D3, D6),
- * and replaced as a whole by a backup (D35).
+ * Manages a peer's data directory. The directory is private to its user and is owned by one process at a time. Its store is
+ * created atomically (SPEC D2, D3, D6), and a restore replaces the peer's data as a whole (SPEC D35).
  */
 
 import { existsSync, lchownSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
@@ -15,13 +15,13 @@ import { Draft } from '../files/whole-file.ts'
 import { obstacle } from '../os/system-errors.ts'
 import { openDatabase, SQLITE_BUSY, sqliteCodeOf } from '../sqlite/sqlite.ts'
 
-/** Format of the tables and values. Each change raises it, and earlier formats stay readable. */
+/** The format version of the tables and values. Every format change increments it, and earlier formats must remain readable. */
 export const FORMAT = 1
-/** "upst": identifies a file of this program. */
+/** "upst" in ASCII. It identifies the file as a peer's store. */
 export const STORE_APPLICATION = 0x75707374
 
 const STORE = 'peer.sqlite'
-/** Holds the id of the last owner's process. It stays after the peer has ended, and thereby marks a directory that had a store. */
+/** This file holds the PID of the last owner. It remains after the peer exits, which shows that the directory once had a store. */
 const OWNER = 'owner'
 
 const TABLES = `
@@ -30,16 +30,19 @@ const TABLES = `
   INSERT INTO whole VALUES (0, 0);
 `
 
-/** By this file an operator asks a running daemon to return to the fleet that it has left. */
+/** The file whose presence asks a running daemon to rejoin the fleet that it has left. */
 export const returnRequestFile = (directory: string): string => join(directory, 'return-requested')
 
 export const storeFile = (directory: string): string => join(directory, STORE)
 
-/** The fix for a data directory whose state is lost. */
+/** Returns the suggested fix for a data directory whose state is lost. */
 export const restoreOrReplace = (directory: string): string =>
   `restore ${directory} from a backup; or, if other members of its group have the state, move it away and start a new peer`
 
-/** @throws Refusal if the directory has no store, which commands for an existing peer would otherwise create */
+/**
+ * Checks that a peer has been started in the directory, so that commands do not create a store by accident.
+ * @throws Refusal if there is no store
+ */
 export function checkPeerExists(directory: string): void {
   if (existsSync(storeFile(directory))) return
   throw new Refusal('Usage', `no peer was ever started in ${directory}`, {
@@ -47,14 +50,14 @@ export function checkPeerExists(directory: string): void {
   })
 }
 
-/** Creates the directory and its missing parents, and makes their names durable. */
+/** Durably creates the directory and its missing parents. */
 function makeDirectory(directory: string): void {
   if (existsSync(directory)) return
   makeDirectory(dirname(directory))
   try {
     mkdirSync(directory, { mode: 0o700 })
   } catch (cause) {
-    // Another process may have made it first.
+    // Another process may have created it first.
     if (existsSync(directory)) return
     throw new Refusal('Usage', `${directory} cannot be created: ${obstacle(cause)}`, {
       fix: 'name another directory',
@@ -65,9 +68,8 @@ function makeDirectory(directory: string): void {
 }
 
 /**
- * Makes the directory if it is missing, and refuses one that other users can read, since it holds keys and state. The mode of an
- * existing one is left to its user. Finishes a restore that was interrupted.
- *
+ * Creates the data directory if it is missing, and completes any interrupted restore. The directory holds keys and state, so it
+ * is rejected if other users can access it. The mode of an existing directory is never changed.
  * @param user the user that runs the peer
  */
 export function ownDirectory(directory: string, user = process.geteuid?.()): void {
@@ -89,10 +91,10 @@ export function ownDirectory(directory: string, user = process.geteuid?.()): voi
   finishRestore(directory)
 }
 
-/** In a restored copy: when it was made, and when it was restored. */
+/** The file that records when the restored backup was made and when it was restored. */
 const NOTICE = 'restored.json'
 
-/** What a peer makes in its data directory. Other files there are its user's, and no restore touches them. */
+/** The files that a peer creates in its data directory. All other files belong to the user, and a restore leaves them alone. */
 export const PEER_FILES: readonly string[] = [
   ...[
     'peer.sqlite',
@@ -107,27 +109,28 @@ export const PEER_FILES: readonly string[] = [
   ...['objects', 'bundles', 'adoptions', 'logs', 'compiled', 'host']
 ]
 
-/** A restored copy, complete, that has yet to take the place of what a peer had before (SPEC D35). */
+/** The directory with a complete restored copy that has not yet replaced the peer's previous data (SPEC D35). */
 const RESTORED = 'restored'
-/** In it: what was there before is removed, and the copy is being moved up. */
+/** A marker file inside `RESTORED`. It shows that the previous data has been deleted and the copy is being moved into place. */
 const SWEPT = 'swept'
-/** Not complete yet. */
+/** The directory with a restored copy that is still incomplete. */
 const DRAFT = 'restored.partial'
-/** Emptied. */
+/** The name that `RESTORED` gets after it has been emptied, just before it is deleted. */
 const DONE = 'restored.done'
-/** Locked by the process that restores. */
+/** The lock file that the restoring process holds. */
 const RESTORING = 'restoring'
 
 export const restoreDraft = (directory: string): string => join(directory, DRAFT)
 
 /**
- * Locks a file against other processes, by an empty database. The system releases the lock when its process exits.
+ * Takes an inter-process lock by opening `file` as an empty SQLite database. The system releases the lock when the process
+ * exits.
  *
- * Root creates the file with the permissions of the peer's user, who needs the lock next and could redirect root with a symlink. That is
- * impossible if the user cannot reach the directory, because SQLite opens a file by its absolute path. Root then gives the file away.
- *
+ * Root creates the file with the permissions of the peer's user, because that user needs the lock later and could otherwise
+ * redirect root with a symlink. This does not work if the user cannot reach the directory, since SQLite opens files by absolute
+ * path. In that case root creates the file and then changes its owner.
  * @param owner the peer's user
- * @param directory a directory of that user, in or below which the file lies
+ * @param directory a directory owned by that user that contains the file, directly or indirectly
  * @returns a database whose `close` releases the lock, or undefined if another process holds the lock
  */
 export function tryLock(file: string, owner: Owner, directory: string, timeoutMs = 0): DatabaseSync | undefined {
@@ -149,7 +152,11 @@ export function tryLock(file: string, owner: Owner, directory: string, timeoutMs
   return lock
 }
 
-/** Only one process at a time restores a directory. @returns how to end that @throws Refusal Locked */
+/**
+ * Takes the lock that allows only one restore of a directory at a time.
+ * @returns a function that releases the lock
+ * @throws Refusal Locked
+ */
 export function lockRestore(directory: string): () => void {
   const file = join(directory, RESTORING)
   const lock = tryLock(file, statSync(directory), directory)
@@ -161,7 +168,7 @@ export function lockRestore(directory: string): () => void {
   }
 }
 
-/** Afterwards the restore is no news any more. */
+/** How long operators are reminded of a restore. */
 const NOTICE_MS = 24 * 3_600_000
 
 export function noteRestore(draft: string, at: string): void {
@@ -169,7 +176,7 @@ export function noteRestore(draft: string, at: string): void {
   writeFileSync(join(draft, NOTICE), `${JSON.stringify(notice)}\n`, { mode: 0o600 })
 }
 
-/** For operators, for a day after a restore: from when the data of this peer is. */
+/** Returns a notice that tells operators how old the restored data is, or undefined if there was no restore in the last day. */
 export function restoredText(directory: string): string | undefined {
   const file = join(directory, NOTICE)
   if (!existsSync(file)) return undefined
@@ -178,13 +185,13 @@ export function restoredText(directory: string): string | undefined {
   return `the data of this peer is from a backup of ${at.slice(0, 19)}Z: what its objects wrote between then and ${restored.slice(0, 19)}Z is lost, unless their group keeps it`
 }
 
-/** Puts the draft, which is complete and durable, in the place of the present data. What is interrupted goes on with the next start. */
+/** Replaces the current data with the draft, which must be complete and durable. If this is interrupted, the next start finishes it. */
 export function enterRestored(directory: string): void {
   moveDurably(restoreDraft(directory), join(directory, RESTORED))
   replaceByRestored(directory)
 }
 
-/** After a restore that was interrupted: goes on with one that was complete, and removes what is left of another. */
+/** Cleans up after an interrupted restore. A complete copy is moved into place, and an incomplete copy is deleted. */
 function finishRestore(directory: string): void {
   if (![RESTORED, DRAFT, DONE].some((name) => existsSync(join(directory, name)))) return
   const unlock = lockRestore(directory)
@@ -196,10 +203,10 @@ function finishRestore(directory: string): void {
   }
 }
 
-/** Each step may be done again after a crash. */
+/** Moves the restored copy into place. Every step can safely be repeated after a crash. */
 function replaceByRestored(directory: string): void {
   const [restored, swept] = [join(directory, RESTORED), join(directory, RESTORED, SWEPT)]
-  // Another process may have finished it before this one had the lock.
+  // Another process may have finished the restore before this process got the lock.
   if (!existsSync(restored)) return
   if (!existsSync(swept)) {
     for (const name of PEER_FILES) removeTreeSync(join(directory, name))
@@ -209,17 +216,18 @@ function replaceByRestored(directory: string): void {
   }
   for (const name of readdirSync(restored)) if (name !== SWEPT) move(join(restored, name), join(directory, name))
   syncNow(directory)
-  // By one step, since an emptied copy without its mark would be taken for one that has yet to come.
+  // Rename the directory before deleting it. An empty copy without its marker would be mistaken for a restore that has not
+  // started.
   const done = join(directory, DONE)
   removeTreeSync(done)
   moveDurably(restored, done)
   removeTreeSync(done)
 }
 
-/** Creates an empty store if there is none. It is completed under another name, so that a crash leaves no partial one. */
+/** Creates an empty store if there is none. It is built under a temporary name, so that a crash cannot leave a partial store. */
 export function createDatabase(directory: string): void {
   const file = storeFile(directory)
-  // Checked before the store: another process that creates it at the same time writes this file only afterwards.
+  // Check the owner file before the store. A process that is creating the store concurrently writes the owner file afterwards.
   const used = existsSync(join(directory, OWNER))
   if (existsSync(file)) return
   if (used) {
@@ -246,7 +254,7 @@ function fillDraft(draft: string): void {
   database.exec(`BEGIN; ${TABLES} COMMIT`)
 }
 
-/** Called by the process that holds the lock. Also removes drafts of stores that a crash interrupted. */
+/** Records this process as the owner, and deletes store drafts left by a crash. The caller must hold the store's lock. */
 export function recordOwner(directory: string): void {
   writeFileSync(join(directory, OWNER), `${process.pid}\n`, { mode: 0o600 })
   for (const name of readdirSync(directory)) {
@@ -254,7 +262,7 @@ export function recordOwner(directory: string): void {
   }
 }
 
-/** The process that holds the lock, for messages. The lock itself is that of SQLite. */
+/** Describes the process that holds the store's lock. This is only for messages, because SQLite does the actual locking. */
 export function ownerOf(directory: string): string {
   const file = join(directory, OWNER)
   const pid = existsSync(file) ? readFileSync(file, 'utf8').trim() : ''

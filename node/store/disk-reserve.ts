@@ -1,6 +1,6 @@
 /**
- * Disk space that is reserved for a full disk (SPEC D14). The store must still be able to record that an upgrade was rolled back,
- * because the files that filled the disk are deleted only after that record is durable.
+ * Reserves disk space that can be released when the disk fills up (SPEC D14). The store must still be able to record a
+ * rollback, because the files that filled the disk are deleted only after that record is durable.
  */
 import { randomFillSync } from 'node:crypto'
 import { fsyncSync, readSync, statSync, writeSync } from 'node:fs'
@@ -10,16 +10,17 @@ import { removeFile } from '../files/removed-trees.ts'
 import { allocatedBytes, freeBytes } from '../files/state-files.ts'
 import { isAtLimit, lacksSpace } from '../os/system-errors.ts'
 
-/** Enough for dozens of commits, and for the previous version of an object to open its state again. */
+/** This is enough for dozens of commits, and for the previous version of an object to reopen its state. */
 const RESERVE_BYTES = 4 * 1024 * 1024
-/** Free space needed before the reserve is created again, so that it does not fill the disk itself. */
+/** The free space required before the reserve is recreated, so that the reserve itself does not fill the disk. */
 const FREE_BYTES = 4 * RESERVE_BYTES
 const CHUNK_BYTES = 256 * 1024
-/** So much of an existing reserve is read, to see whether it is random. */
+/** How many bytes of an existing reserve are read to check that it contains random data. */
 const SAMPLE_BYTES = 512
-/** Shortest time between two checks of a disk that was full. */
+/** The minimum interval between checks of a disk that was full. */
 const RETRY_MS = 10_000
 
+/** A ballast file in the data directory. The store deletes it when the disk is full, and recreates it once there is room again. */
 export class DiskReserve {
   readonly #directory: string
   readonly #file: string
@@ -39,20 +40,21 @@ export class DiskReserve {
     if (freeBytes(this.#directory) < FREE_BYTES) return
     try {
       using file = new HeldFile(this.#file, 'w')
-      // Random, since file systems that compress or deduplicate would store other contents in no space.
+      // Write random data, because a compressing or deduplicating file system would not allocate space for repetitive data.
       const chunk = new Uint8Array(CHUNK_BYTES)
       for (let written = 0; written < RESERVE_BYTES; written += CHUNK_BYTES)
         writeSync(file.descriptor, randomFillSync(chunk))
       fsyncSync(file.descriptor)
       this.#exists = true
     } catch (error) {
-      // Another program took the space, or this process may open no more files. The commit before has succeeded, and a later one tries again.
+      // Another program took the space, or this process reached its open file limit. The preceding commit has succeeded, and a
+      // later commit tries again.
       removeFile(this.#file)
       if (!lacksSpace(error) && !isAtLimit(error)) throw error
     }
   }
 
-  /** Frees the reserve when the disk is full. @returns whether there was one */
+  /** Deletes the reserve to free its space. Returns whether it existed. */
   release(): boolean {
     if (!this.#exists) return false
     removeFile(this.#file)
@@ -62,7 +64,10 @@ export class DiskReserve {
   }
 }
 
-/** False for a file that is incomplete after a crash, was copied with holes, or was filled with one byte by an earlier release. */
+/**
+ * Returns whether the file really occupies its full size. It does not if a crash left it incomplete, if it was copied as a
+ * sparse file, or if an earlier release filled it with one repeated byte.
+ */
 function occupiesSpace(file: string): boolean {
   const found = statSync(file, { throwIfNoEntry: false })
   if (found === undefined || found.size < RESERVE_BYTES || allocatedBytes(found) < RESERVE_BYTES) return false

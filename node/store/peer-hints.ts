@@ -1,17 +1,20 @@
-/** What only a running peer knows and a backup or an export needs (SPEC D34, Z13). The peer keeps it in its store, which both of them read. */
+/** Information that only a running peer knows but that backups and exports need (SPEC D34, Z13). The peer saves it in its store. */
 
 export const HINTS_KEY = 'peer-hints'
 
 export interface PeerHints {
-  /** The data directory as the peer sees it. The other paths mean the same to another process only if this one does. */
+  /**
+   * The path of the data directory as the peer sees it. Another process can trust the other paths only if this path leads to
+   * the same directory, which may not be the case with containers.
+   */
   data: string
-  /** The name of a file in a backup → its absolute path. */
+  /** Maps the name of each configuration file in a backup to its absolute path. */
   files: Record<string, string>
-  /** Its `--proxy` listeners, by which clients reach its programs. */
+  /** The peer's `--proxy` listeners, through which clients reach its programs. */
   proxy: readonly string[]
   /**
-   * The bundles that this peer does not need and that a connected peer holds completely. They count only in the incarnation that found them,
-   * because an earlier release that runs afterwards does not update the hints.
+   * The bundles that this peer does not need and that a connected peer holds in full. The list is valid only for the
+   * incarnation that wrote it, because an earlier release that runs later does not update the hints.
    */
   spare?: { bundles: string[]; incarnation: number }
 }

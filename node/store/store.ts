@@ -1,6 +1,6 @@
 /**
- * The daemon's durable records: one map of keys to plain values with transactions, over node:sqlite (SPEC D1 to D7). The process
- * with an open store owns the data directory, since SQLite's exclusive lock excludes all others.
+ * The daemon's durable store: a transactional map from keys to plain values, built on node:sqlite (SPEC D1 to D7). The process
+ * that has the store open owns the data directory, because SQLite's exclusive lock keeps all other processes out.
  */
 import { accessSync, constants, statSync } from 'node:fs'
 import type { DatabaseSync, StatementSync } from 'node:sqlite'
@@ -30,17 +30,17 @@ import {
 import { DiskReserve } from './disk-reserve.ts'
 
 export interface Store {
-  /** Keys of damaged values that other peers can replace: `read` omits them, and a commit restores them. */
+  /** The keys of damaged values that can be fetched again from other peers. `read` omits them until a commit rewrites them. */
   readonly damaged: ReadonlySet<string>
-  /** All committed values, as a new map at each call. */
+  /** Returns all committed values in a new map. */
   read(): Map<string, unknown>
   /**
-   * Applies the deletions, then the puts, atomically; durable when it returns. A commit that throws `NoSpace` or `Malformed` has
-   * changed nothing and may be retried. After any other failure the contents of the disk are unknown until the store is opened
-   * again, so it refuses further commits.
+   * Atomically applies the deletions and then the puts. The change is durable on return. A commit that throws `NoSpace` or
+   * `Malformed` has changed nothing and may be retried. After any other failure the state on disk is unknown, so the store
+   * rejects further commits until it is reopened.
    */
   commit(change: Persist): void
-  /** Releases the directory. Idempotent. */
+  /** Closes the store and releases the directory. It is safe to call this more than once. */
   close(): void
 }
 
@@ -48,16 +48,16 @@ export interface Store {
 const KEY = /^[\x21-\x7e]{1,256}$/
 
 const READ_ONLY = 8
-/** Part of the result of `quick_check` for a page that could not be read. */
+/** Matches the part of the `quick_check` result that reports an unreadable page. */
 const UNREAD = /error code=(\d+)/
-/** Codes of SQLite for a damaged file, for one that is no database, and (1 and 24) for an unexpected schema. */
+/** The SQLite result codes for a corrupt file (11), a file that is not a database (26) and an unexpected schema (1 and 24). */
 const DAMAGE = new Set([1, 11, 24, 26])
 
 /**
  * Opens the store of a data directory, and creates both if they are missing.
- *
- * @param isReplaceable keys whose damaged values are tolerated, since other peers can replace them
- * @throws Refusal `Locked` (another process owns it), `DamagedStore`, `DiskFailure`, `NewerFormat`, `Usage` (no directory, or open to other users)
+ * @param isReplaceable returns whether damage to a key's value is tolerable because other peers can supply it again
+ * @throws Refusal `Locked` if another process owns the store, `Usage` if the path is not a private directory, `DamagedStore`,
+ * `DiskFailure` or `NewerFormat`
  */
 export function openStore(directory: string, isReplaceable: (key: string) => boolean = () => false): Store {
   ownDirectory(directory)
@@ -77,9 +77,8 @@ export function openStore(directory: string, isReplaceable: (key: string) => boo
 }
 
 /**
- * All values of a store that was copied into an empty directory, perhaps while its peer wrote to it: the checksums tell whether the copy
- * is one commit. Afterwards one file has it all.
- *
+ * Reads all values from a copy of a store. The peer may have been writing during the copy, so the checksums are used to verify
+ * that the copy matches a single commit. Afterwards the main file is complete without its journal.
  * @throws Refusal `DamagedStore`
  */
 export function readCopy(directory: string): Map<string, unknown> {
@@ -91,7 +90,7 @@ export function readCopy(directory: string): Map<string, unknown> {
   }
 }
 
-/** Retries an action that failed for lack of space after the reserve was freed. */
+/** Runs an action. If the disk is full, releases the reserve and retries once. */
 function withReserve<T>(reserve: DiskReserve, action: () => T): T {
   try {
     return action()
@@ -107,6 +106,10 @@ interface Row {
   sum: number
 }
 
+/**
+ * The SQLite implementation of `Store`. Every value has a checksum, and every commit also updates a checksum over the whole
+ * store. Both are verified on opening. The exclusive lock is held from opening until `close`.
+ */
 class SqliteStore implements Store {
   readonly damaged = new Set<string>()
   readonly #directory: string
@@ -116,7 +119,7 @@ class SqliteStore implements Store {
   readonly #put: StatementSync
   readonly #delete: StatementSync
   readonly #seal: StatementSync
-  /** Checksum of each value, from which a commit computes the checksum of the whole store. */
+  /** The checksum of each value. Every commit combines them into the checksum of the whole store. */
   #sums = new Map<string, number>()
   #failure: unknown
 
@@ -124,7 +127,7 @@ class SqliteStore implements Store {
     this.#directory = directory
     this.#reserve = reserve
     this.#file = storeFile(directory)
-    // SQLite would take an empty file for a new database and write to it.
+    // SQLite would treat an empty file as a new database and write to it.
     if (statSync(this.#file).size === 0) throw this.#damaged('is empty')
     this.#database = this.#guard(() => openDatabase(this.#file, { timeout: 0 }))
     try {
@@ -171,7 +174,7 @@ class SqliteStore implements Store {
   }
 
   #write(keys: string[], rows: Row[], sums: Map<string, number>): void {
-    // The retry with the reserve freed must not follow a commit whose result is unknown.
+    // Do not let `withReserve` retry a commit whose outcome is unknown.
     if (this.#failure !== undefined) throw this.#failure
     try {
       this.#database.exec('BEGIN')
@@ -180,7 +183,8 @@ class SqliteStore implements Store {
       this.#seal.run(sumOf(sums), sums.size)
       this.#database.exec('COMMIT')
     } catch (error) {
-      // SQLite finds a full disk before the commit is in force, and rolls back. After other failures its result is unknown.
+      // SQLite detects a full disk before the commit takes effect, and rolls back. After any other failure the outcome is
+      // unknown.
       const hasRoom = !foundNoRoom(error, this.#directory)
       const failure = hasRoom ? error : noSpace(this.#file, error)
       if (hasRoom || isDoubtful(error)) this.#failure = failure
@@ -202,7 +206,7 @@ class SqliteStore implements Store {
       const text = `${this.#file} has format ${format}, this release knows up to ${FORMAT}`
       throw new Refusal('NewerFormat', text, { fix: 'start the release that wrote it, or a newer one' })
     }
-    // Between commits one file holds everything, and it is on the disk when a commit returns.
+    // With these settings, the main file holds all data between commits, and each commit is synced before it returns.
     this.#database.exec('PRAGMA journal_mode = TRUNCATE; PRAGMA synchronous = FULL; PRAGMA cell_size_check = ON')
     const found = this.#database.prepare('PRAGMA quick_check(1)').get()?.quick_check
     const unread = Number(UNREAD.exec(String(found))?.[1] ?? 0)
@@ -213,7 +217,8 @@ class SqliteStore implements Store {
         if (!isReplaceable(key)) throw this.#damaged(`is damaged (the value of ${key} has another checksum)`)
         this.damaged.add(key)
       }
-      // Sums of damaged values count too, so that the checksum of the whole proves that no other value is missing.
+      // Include the stored checksums of damaged values, so that the overall checksum can still prove that nothing else is
+      // missing.
       this.#sums.set(key, sum)
     }
     const whole = this.#database.prepare('SELECT sum, count FROM whole').get()
@@ -238,13 +243,13 @@ class SqliteStore implements Store {
     return Number(this.#database.prepare(`PRAGMA ${name}`).get()?.[name])
   }
 
-  /** Apart from `#damaged`, whose fix replaces the file: here the file may be sound. */
+  /** Creates the error for an I/O failure. Unlike `#damaged`, it does not suggest replacing the file, which may be intact. */
   #unread(what: string, cause?: unknown): Refusal {
     const fix = "see the system's log for the fault of the disk, repair it, and start again"
     return new Refusal('DiskFailure', `${this.#file}: the disk failed to read or write (${what})`, { fix, cause })
   }
 
-  /** The file was restored by another user; or it is writable, and a flipped byte in its header says that it is not. */
+  /** Explains why SQLite considers the file read-only. Either another user restored it, or a corrupt header marks it as read-only. */
   #readOnly(cause: Error): Refusal {
     try {
       accessSync(this.#file, constants.W_OK)
@@ -259,7 +264,7 @@ class SqliteStore implements Store {
     return new Refusal('DamagedStore', `${this.#file} ${what}`, { fix: restoreOrReplace(this.#directory), cause })
   }
 
-  /** Turns errors of SQLite into refusals with the file, the cause and the fix. */
+  /** Runs an action and converts SQLite errors into refusals that name the file, the cause and the fix. */
   #guard<T>(action: () => T): T {
     try {
       return action()
@@ -284,7 +289,7 @@ const noSpace = (file: string, cause: unknown): Refusal =>
 
 const checksum = (key: string, value: Uint8Array): number => crc32(value, crc32(key))
 
-/** Checksum of all values in any order. It detects a lost page even if each remaining page is sound. */
+/** Combines the checksums of all values, independently of their order. This detects a lost page even if all remaining pages are intact. */
 const sumOf = (sums: Map<string, number>): number => {
   let whole = 0
   for (const sum of sums.values()) whole ^= sum

@@ -19,7 +19,7 @@ import { storeFile } from './data-directory.ts'
 import { HINTS_KEY, type PeerHints } from './peer-hints.ts'
 import { readCopy } from './store.ts'
 
-/** A commit takes a few milliseconds, and a copy that was made during one is tried again. */
+/** A copy taken during a commit is inconsistent and is retried. A commit takes only a few milliseconds. */
 const COPY_TRIES = 50
 const COPY_RETRY_MS = 20
 
@@ -28,12 +28,12 @@ export type InstalledObject = ObjectState & { current: NonNullable<ObjectState['
 
 /** A typed view of one commit of a peer's store. Outside of the daemon, only this class knows the keys of the store. */
 export class StoredPeer {
-  /** The ids of the peer and of its fleet. They are empty if the first start of the peer did not get that far. */
+  /** The IDs of the peer and its fleet. They are empty if the peer's first start failed before it stored them. */
   readonly peer: string
   readonly fleet: string
-  /** The incarnation stays the same while the peer is away, and grows as soon as it takes part again. */
+  /** The incarnation stays the same while the peer is out of its fleet, and increases as soon as it rejoins. */
   readonly incarnation: number
-  /** Whether the peer has left its fleet, and so starts no object. */
+  /** Whether the peer has left its fleet. Such a peer starts no objects. */
   readonly isAway: boolean
   /** All objects, including those whose first installation is not complete. */
   readonly objects: readonly ObjectState[]
@@ -54,7 +54,7 @@ export class StoredPeer {
     return this.objects.filter((one): one is InstalledObject => one.current !== null)
   }
 
-  /** They are missing until the peer has run with release 0.2.0. */
+  /** The peer's hints, or undefined if it has never run release 0.2.0 or later. */
   get hints(): PeerHints | undefined {
     return this.#snapshot.get(HINTS_KEY) as PeerHints | undefined
   }
@@ -68,7 +68,7 @@ export class StoredPeer {
     return keptBytes(this.#snapshot, 'statement/').map((bytes) => parseStatement(bytes))
   }
 
-  /** Whether the peer has a command to leave that it has not carried out yet. */
+  /** Whether the peer has received a command to leave but has not carried it out yet. */
   get isLeaving(): boolean {
     const obeyed = (this.#snapshot.get('left') as string[] | undefined) ?? []
     return this.statements.some(
@@ -76,7 +76,10 @@ export class StoredPeer {
     )
   }
 
-  /** The store does not have the peer's settings, so this is the group of the newest roster that lists the peer. It is empty if none does. */
+  /**
+   * The peer's group, or an empty string if there is none. The store does not contain the peer's settings, so the group is
+   * taken from the newest roster that lists the peer.
+   */
   get group(): string {
     const rosters = this.statements.flatMap(({ content }) =>
       content.what === 'roster' && content.members.includes(this.peer) ? [content] : []
@@ -85,9 +88,9 @@ export class StoredPeer {
   }
 
   /**
-   * Finds the class that an object runs. The object may be on one branch of a fork, so the search goes backwards from its own entry.
-   *
-   * @returns undefined if the store lacks an entry
+   * Finds the class that an object runs. The upgrade log may have forked, so the search follows parent hashes from the object's
+   * own entry.
+   * @returns undefined if an entry is missing from the store
    */
   findClass({ object, current }: InstalledObject): LineageVersion | undefined {
     const chain: Entry[] = []
@@ -103,10 +106,9 @@ export class StoredPeer {
 }
 
 /**
- * Reads a copy of a peer's store, because opening a store locks it and writes to it. The peer may commit while the copy is made. The
- * checksums of the store show whether the copy is exactly one commit.
- *
- * @param keptIn a directory that gets the copy. @default the copy is removed
+ * Reads a peer's store through a copy, because opening the original would lock it and write to it. The peer may commit during
+ * the copy, so the copy is verified with the store's checksums and retried if necessary.
+ * @param keptIn a directory in which to keep the copy. By default the copy is deleted.
  * @throws Refusal DamagedStore
  */
 export async function readStoredPeer(data: string, keptIn?: string): Promise<StoredPeer> {
