@@ -1,16 +1,17 @@
 /**
- * Paths as the system has them. A name on a disk is any bytes, and many are no UTF-8: uploads of old browsers, files from other
- * systems. In a byte path each character stands for one byte, so that paths are joined and compared like other texts.
+ * Represents file paths as raw bytes. File names are not always valid UTF-8, for example if they come from old browsers or
+ * other systems. A byte path is a string in which each character stands for one byte, so it can be joined and compared like any
+ * other string.
  */
 import { isUtf8 } from 'node:buffer'
 
-/** The byte path of a path that a program or a person wrote. */
+/** Converts an ordinary string path to a byte path. */
 export const bytePath = (text: string): string => Buffer.from(text).toString('latin1')
 
-/** For the functions of node, which take a text for UTF-8. */
+/** Converts a byte path to a Buffer for Node's file functions, which would encode a string as UTF-8. */
 export const systemPath = (path: string): Buffer => Buffer.from(path, 'latin1')
 
-/** For people: as text, with the bytes of a name that is none as `\xe9`. */
+/** Formats a byte path for display. In a name that is not valid UTF-8, non-ASCII bytes are escaped like `\xe9`. */
 export const shownPath = (path: string): string =>
   path
     .split('/')
@@ -21,6 +22,6 @@ export const shownPath = (path: string): string =>
     })
     .join('/')
 
-/** Whether a path is a directory or lies below it. Both paths must be normalized. */
+/** Returns whether `path` is `directory` itself or is inside it. Both paths must be normalized. */
 export const isWithin = (path: string, directory: string): boolean =>
   directory === '/' || path === directory || path.startsWith(`${directory}/`)

@@ -1,4 +1,4 @@
-/** One pass of the copier over a source and its copy (SPEC H8, Z4). `mirror.ts` has the functions that most callers use. */
+/** Implements one pass of the file copier (SPEC H8, Z4). Most callers use the functions in `mirror.ts` instead. */
 import {
   chmodSync,
   constants,
@@ -44,14 +44,14 @@ export interface Mirrored {
   changedFiles: number
   /** Sockets, FIFOs and devices, which are not copied. */
   leftOut: string[]
-  /** Symlinks that lead out of the copied trees. */
+  /** Symlinks that point outside the copied trees. */
   links: string[]
-  /** What the system did not let the copy have. Each kind is listed once, with the first file. */
+  /** The metadata that could not be preserved. Each kind is listed once, with the first affected file. */
   unkept: string[]
   ms: number
 }
 
-/** The contents of one path will be found at another. Absolute symlinks into the first path are redirected. */
+/** States that the contents of `from` are moving to `to`. Absolute symlinks that point into `from` are redirected. */
 export interface Move {
   from: string
   to: string
@@ -59,39 +59,48 @@ export interface Move {
 
 export interface CopyInit extends ContentsInit {
   /**
-   * A service under a peer has symlinks in place of its package directories (SPEC Y20). With this option such a symlink does not replace
-   * a directory of the target. Every other symlink does. @default false
+   * Whether to keep a directory in the target if the source has a symlink to a package directory there. A service that runs
+   * under a peer has such symlinks (SPEC Y20). Other symlinks always replace the directory.
+   * @default false
    */
   keepsPackages?: boolean
-  /** Whether entries that only the target has are kept. @default false */
+  /** Whether to keep entries that exist only in the target. @default false */
   isMerged?: boolean
   /**
-   * The owner of new files if root copies: the owner of the source, the owner of the directory that they are in, or this user.
+   * Who owns new files when root copies: the owner of the source, the owner of their parent directory, or a given user.
    * @default 'directory'
    */
   owner?: 'original' | 'directory' | Owner
   /** @default none */
   moves?: readonly Move[]
   /**
-   * Directories that the operator has named. Symlinks above them are followed. A symlink between them and the source or the target is
-   * refused, because another user may have put it there. @default all symlinks on the way are followed
+   * The directories that the operator has named. Symlinks above them are followed. A symlink between such a directory and the
+   * source or target is rejected, because another user may have planted it. By default all symlinks in those paths are
+   * followed.
    */
   bases?: readonly string[]
-  /** False is faster, and is safe where no other user can change the trees. See `HeldDirectory`. @default true */
+  /**
+   * Whether to guard against symlink races (see `HeldDirectory`). False is faster, and is safe if no other user can modify the
+   * trees.
+   * @default true
+   */
   isGuarded?: boolean
-  /** Whether to copy the target of a symlink in its place. @param path the byte path of the copy. @default symlinks are copied */
+  /**
+   * Returns whether to copy a symlink's target instead of the symlink. By default the symlink is copied.
+   * @param path the byte path of the copy
+   */
   isFollowed?(path: string): boolean
-  /** Whether to leave an entry out. @param path the byte path of the copy. @default nothing is left out */
+  /** Returns whether to exclude an entry. By default nothing is excluded. @param path the byte path of the copy */
   isLeftOut?(path: string): boolean
-  /** What earlier passes have copied, which is not read again unless it has changed. @default every file is compared by content */
+  /** The files that earlier passes have copied. They are not read again unless they have changed. By default all contents are compared. */
   copied?: CopiedFiles | undefined
-  /** Whether no pass follows. The files are then not recorded in `copied`, which saves a sync of each source. @default false */
+  /** Whether this is the last pass. If so, files are not recorded in `copied`, which avoids syncing each source. @default false */
   isLast?: boolean
-  /** Whether a large file that has changed is replaced by a reflink where possible. All of it then counts as changed. @default false */
+  /** Whether to replace a large changed file with a reflink where possible. The whole file then counts as changed. @default false */
   replacesFiles?: boolean
 }
 
-/** An entry of the source with the place of its copy. */
+/** A source entry and the location of its copy. */
 interface Copying {
   from: Place
   to: Place
@@ -105,23 +114,23 @@ interface LinkedCopy {
 }
 
 const ATTRIBUTES = 'extended attributes and access lists (ACL)'
-/** How often an entry that keeps changing is tried. */
+/** The maximum number of attempts to copy an entry that keeps changing. */
 const MAX_TRIES = 20
-/** `open` reports these errors for a name that has become a symlink, a directory or a file since its status was read. */
+/** `open` reports these errors if an entry has changed its type since `lstat`. */
 const CHANGED_KIND = ['ELOOP', 'ENOTDIR', 'EISDIR', 'ENXIO']
-/** `link` reports these errors on a file system without hard links, and for a file that has the maximum number of them. */
+/** `link` reports these errors if the file system does not support hard links or the file has too many of them. */
 const WITHOUT_LINKS = ['EPERM', 'ENOTSUP', 'EOPNOTSUPP', 'EMLINK', 'ENOSYS']
 
 /**
- * Compares sources with their copies once, and writes what differs. It keeps these invariants:
+ * Compares sources with their copies once, and writes the differences. It maintains these invariants:
  *
- * - The source may change at any time. An entry that vanishes counts as missing, and one that changes its kind is tried again.
- * - The pass may be killed at any instant, and the next pass completes the copy. So an entry gets its owner, mode and times only after its
- *   contents. Until then an entry that root has created carries the `UNFINISHED` mark.
- * - Entries are reached through held directories, so another user cannot redirect the pass with a symlink.
+ * - The source may change at any time. An entry that vanishes counts as missing, and an entry that changes its type is retried.
+ * - The pass may be killed at any instant, and the next pass completes the copy. An entry therefore gets its owner, mode and
+ *   timestamps only after its contents. Until then, an entry created by root carries the `UNFINISHED` mark.
+ * - Entries are accessed through open directory descriptors, so another user cannot redirect the pass with a symlink.
  * - Nothing is durable until `sync` has resolved.
  *
- * All paths in its private members are byte paths.
+ * All paths in private members are byte paths.
  */
 export class Pass {
   /** Whether an absolute symlink was redirected. */
@@ -132,15 +141,15 @@ export class Pass {
   readonly #unkept: Map<string, string>
   /** The files and directories that have to be synced, each with its device. */
   readonly #written = new Map<string, number>()
-  /** The key is the device and inode of the source. */
+  /** The copies of hard-linked files, keyed by the device and inode of the source. */
   readonly #linked = new Map<string, LinkedCopy>()
   readonly #linkedInodes = new Set<number>()
-  /** A directory gets its owner after its entries, but the entries may inherit that owner. */
+  /** The eventual owners of directories. A directory's owner is set last, but its entries may need to inherit that owner earlier. */
   readonly #ownersToBe = new WeakMap<HeldDirectory, Owner>()
   readonly #roots: string[] = []
   readonly #moves: readonly Move[]
   readonly #isRoot = process.geteuid?.() === 0
-  /** This is added to the mode of every new entry. */
+  /** The mode bits that mark each new entry as unfinished. */
   readonly #unfinished = this.#isRoot ? UNFINISHED : 0
   /** The owner for the tree that is being copied. */
   #owner: NonNullable<CopyInit['owner']> = 'directory'
@@ -155,12 +164,12 @@ export class Pass {
     return { ...this.#counted, unkept: [...this.#unkept.values()], ms: performance.now() - this.#begun }
   }
 
-  /** Copies one file or tree, and lets the event loop run in between. If the source is missing, the target is removed. @throws Refusal */
+  /** Copies one file or tree, yielding to the event loop periodically. If the source is missing, the target is removed. @throws Refusal */
   async copy(source: string, target: string, owner?: Owner): Promise<void> {
     for (const _ of this.steps(source, target, owner)) await yieldTurn()
   }
 
-  /** The work of `copy`, for a caller that has to be synchronous. */
+  /** The generator behind `copy`, for callers that have to be synchronous. */
   *steps(source: string, target: string, owner?: Owner): Steps {
     this.#owner = owner ?? this.#init.owner ?? 'directory'
     const [from, to] = [bytePath(resolve(source)), bytePath(resolve(target))]
@@ -174,13 +183,13 @@ export class Pass {
     else yield* this.#copyEntry({ directory: above, name: basename(from) }, place, present)
   }
 
-  /** Makes everything that this pass has written durable. @param move where the caller has moved the copies since */
+  /** Makes everything that this pass has written durable. @param move where the caller has moved the copies in the meantime */
   async sync(move?: Move): Promise<void> {
     const moves = move === undefined ? [] : [byteMove(move)]
     await syncAll(new Map([...this.#written].map(([path, device]) => [movedPath(path, moves) ?? path, device])))
   }
 
-  /** @param isMade whether missing directories are created, each for the owner of its parent */
+  /** Opens a directory. @param isMade whether to create missing directories, each of which gets the owner of its parent */
   #open(path: string, isMade: boolean): HeldDirectory | undefined {
     const { bases = [], isGuarded } = this.#init
     const base = bases.map(bytePath).find((one) => isWithin(path, one)) ?? findFinishedAncestor(path)
@@ -253,8 +262,9 @@ export class Pass {
   }
 
   /**
-   * An entry counts as removed only if a second listing lacks it, because some file systems list names that they cannot open. If the name
-   * is found again, another file has taken it in the meantime. Databases do that with their journals.
+   * Handles a source entry that could not be found. It counts as deleted only if a second listing omits it too, because some
+   * file systems list names that they cannot open. If the name reappears, the file was recreated in the meantime, as database
+   * journals often are.
    */
   *#copyMissing(from: Place, to: Place, present: Stats | undefined, tries: number, cause?: unknown): Steps {
     if (from.directory.statusOf(from.name) === undefined && !from.directory.names().includes(from.name))
@@ -270,7 +280,7 @@ export class Pass {
     const owner = this.#ownerOf(copying, target)
     using original = from.directory.openChild(from.name)
     using copy = to.directory.openChild(to.name)
-    // A read-only directory gets its mode back at the end.
+    // Make a read-only directory writable. Its mode is restored at the end.
     if (target !== undefined && (target.mode & 0o700) !== 0o700) copy.unlock()
     if (owner !== undefined) this.#ownersToBe.set(copy, owner)
     yield* this.#copyEntries(original, copy)
@@ -288,7 +298,8 @@ export class Pass {
     for (const name of present) {
       if (wanted.has(name) || this.#init.isMerged === true) continue
       const status = to.statusOf(name)
-      // Sockets, FIFOs and devices are never copied, so they stay. A service then still has them when its data is copied back.
+      // Leave sockets, FIFOs and devices in place. They are never copied, so a service would otherwise lose them when its data
+      // is copied back.
       if (status !== undefined && isCopied(status)) this.#remove({ directory: to, name }, status)
     }
     for (const name of wanted) {
@@ -299,7 +310,7 @@ export class Pass {
     }
   }
 
-  /** This is a shortcut for the last pass, which keeps an object waiting and in which most files are unchanged. */
+  /** A fast check for unchanged files. It matters in the last pass, which runs during the downtime and finds most files unchanged. */
   #isUnchanged(from: HeldDirectory, name: string, copy: Stats): boolean {
     const { copied } = this.#init
     if (copied === undefined || copy.nlink > 1) return false
@@ -309,7 +320,7 @@ export class Pass {
     return true
   }
 
-  /** Gives the copy the same hard links as the source. */
+  /** Copies a file, preserving hard links. */
   *#copyFile(copying: Copying, present: Stats | undefined): Steps {
     const { from, to, source } = copying
     const original = `${source.dev} ${source.ino}`
@@ -317,7 +328,7 @@ export class Pass {
     if (first !== undefined && this.#link(first, copying, present)) return
     this.#counted.bytes += source.size
     let target = first === undefined ? present : undefined
-    // The copy shares its inode with a name that is a different file in the source.
+    // Break the copy's hard link, because the two names are no longer the same file in the source.
     if (target !== undefined && target.nlink > 1 && (source.nlink === 1 || this.#linkedInodes.has(target.ino))) {
       this.#remove(to, target)
       target = undefined
@@ -349,7 +360,7 @@ export class Pass {
     this.#wroteName(to)
   }
 
-  /** Whether the differences are written to the existing copy, or else a new file replaces it. */
+  /** Returns whether to update the existing copy in place rather than replace it with a new file. */
   *#isUpdatedInPlace(file: HeldFile, { to, source }: Copying, present: Stats): Steps<boolean> {
     if (this.#init.replacesFiles === true && isReplacedFaster(source, present)) return false
     if (present.nlink === 1) return true
@@ -369,7 +380,7 @@ export class Pass {
     this.#init.copied?.noteCopy(pathOf(from), isAdjusted ? fstatSync(copy.descriptor) : now)
   }
 
-  /** Makes a hard link to a file that was copied already. @returns false if the system refuses, so that a separate copy is needed */
+  /** Creates a hard link to a file that was already copied. Returns false if that fails, in which case a separate copy is needed. */
   #link(first: LinkedCopy, { from, to }: Copying, target: Stats | undefined): boolean {
     if (target?.ino === first.inode) return true
     this.#remove(to, target)
@@ -382,7 +393,7 @@ export class Pass {
     }
     this.#wroteName(to)
     if (to.directory.statusOf(to.name)?.ino === first.inode) return true
-    // Another file has taken the path of the first copy.
+    // The first copy has been replaced by a different file in the meantime.
     unlinkSync(to.directory.at(to.name))
     return false
   }
@@ -396,7 +407,8 @@ export class Pass {
     if (wanted !== text) this.hasMovedLinks = true
     const isEqual = target !== undefined && readLink(to) === wanted
     if (isEqual && hasSameTime(source, target)) return
-    // A symlink has no mode to carry the mark. Its time is set last, so an equal symlink of root with another time is unfinished.
+    // A symlink has no mode that could carry the `UNFINISHED` mark. Its timestamp is set last instead, so a root-owned symlink
+    // with the right target but the wrong timestamp is unfinished.
     const owner = this.#ownerOf(copying, isEqual && target.uid === 0 ? undefined : target)
     const path = to.directory.at(to.name)
     if (!isEqual) {
@@ -425,7 +437,10 @@ export class Pass {
     this.#changed(0)
   }
 
-  /** Undefined means the owner that the system assigns. Existing files keep their owners, since a service may have several users. */
+  /**
+   * Returns the owner for a copy, or undefined to accept the system's default. Existing files keep their owners, because a
+   * service may run as several users.
+   */
   #ownerOf({ to, source }: Copying, present: Stats | undefined): Owner | undefined {
     if (this.#owner === 'original') return source
     if (!this.#isRoot) return undefined
@@ -449,13 +464,13 @@ const isCopied = (status: Stats): boolean => status.isFile() || status.isDirecto
 export const readLink = ({ directory, name }: Place): string => readlinkSync(directory.at(name), { encoding: 'latin1' })
 export const byteMove = ({ from, to }: Move): Move => ({ from: bytePath(from), to: bytePath(to) })
 
-/** The new path of something in a place that has moved, or undefined if the path is in no such place. */
+/** Returns the new location of a path after `moves`, or undefined if none of them affects it. */
 export function movedPath(path: string, moves: readonly Move[]): string | undefined {
   const move = moves.find(({ from }) => isWithin(path, from))
   return move === undefined ? undefined : move.to + path.slice(move.from.length)
 }
 
-/** A copy has the mode of its source, which may forbid writing. */
+/** Opens a copy for writing. The copy has the mode of its source, so it may have to be made writable first. */
 function openWritable({ directory, name }: Place): HeldFile {
   try {
     return new HeldFile(directory.at(name), constants.O_RDWR | ITSELF)
@@ -474,13 +489,13 @@ function removeEntry({ directory, name }: Place, status: Stats): void {
   rmdirSync(directory.at(name))
 }
 
-/** The directory itself or its nearest ancestor that exists, and that an interrupted pass has not left without its owner. */
+/** Returns the nearest directory at or above `path` that exists and was not left unfinished by an interrupted pass. */
 function findFinishedAncestor(path: string): string {
   const status = statSync(systemPath(path), { throwIfNoEntry: false })
   return path === '/' || (status !== undefined && !isUnfinished(status)) ? path : findFinishedAncestor(dirname(path))
 }
 
-/** Node's own message names the file by a path below /proc, which means nothing to an operator. */
+/** Converts a system error into a Refusal with the real path. Node's message has a path under /proc, which means nothing to an operator. */
 function refusalOf(error: NodeJS.ErrnoException, from: Place, to: Place): Refusal {
   const { syscall = '', path } = error
   const isTarget =

@@ -1,10 +1,10 @@
-/** How far the copy of a state is that is made while its object serves, together with the conversion of its store. */
+/** Estimates the combined progress of copying an object's state and converting its store while the object is serving. */
 
-/** To convert a byte takes about as long as to copy so many. */
+/** Converting a byte takes about this many times as long as copying it. */
 const CONVERSION_COST = 10
-/** Operators see whole percents. */
+/** Progress is reported in steps of one percent. */
 const STEP = 0.01
-/** The last changes are still to come. */
+/** Progress stops short of 100%, because the final changes still have to be applied. */
 const MOST = 0.99
 
 export class CopyProgress {
@@ -14,7 +14,7 @@ export class CopyProgress {
   #copied = 0
   #reported = 0
 
-  /** @param bytes of the whole state @param convertedBytes of what is converted after it was copied */
+  /** @param bytes the size of the whole state @param convertedBytes the size of the part that is converted after copying */
   constructor(report: (fraction: number) => void, bytes: number, convertedBytes: number) {
     this.#report = report
     this.#bytes = bytes

@@ -10,8 +10,8 @@ import { walk } from './held-directory.ts'
 import type { Owner } from './owner-rights.ts'
 
 /**
- * Creates a directory and its missing parents. It may exist already, or be created by another process at the same time. Node's recursive
- * `mkdir` is not used, because it reports a used-up quota as a missing directory and never returns in /proc.
+ * Creates a directory and its missing parents. The directory may already exist or be created concurrently by another process.
+ * Node's recursive `mkdir` is avoided, because it reports an exceeded quota as a missing directory and hangs in /proc.
  */
 export function makeDirectories(directory: string, mode = 0o777): void {
   if (existsSync(directory)) return
@@ -23,10 +23,10 @@ export function makeDirectories(directory: string, mode = 0o777): void {
   }
 }
 
-/** Gives a file or a directory another name on the same file system. The new name is not durable until its directory is synced. */
+/** Renames a file or directory within one file system. The new name is not durable until its parent directory is synced. */
 export const move = (from: string, to: string): void => renameSync(from, to)
 
-/** Does the same as `move`, and makes the change durable. */
+/** Like `move`, but makes the rename durable. */
 export function moveDurably(from: string, to: string): void {
   renameSync(from, to)
   for (const directory of new Set([dirname(to), dirname(from)])) syncNow(directory)
@@ -40,14 +40,14 @@ export function moveDirectory(from: string, to: string): boolean {
   return true
 }
 
-/** Gives a tree that root has written to another user. The top directory comes last, because until then it keeps that user out. */
+/** Changes the owner of a tree that root has written. The top directory comes last, so that the new owner cannot interfere before then. */
 export function giveTree(tree: string, { uid, gid }: Owner): void {
   const top = bytePath(resolve(tree))
   for (const { directory, name, path } of walk(tree)) if (path !== top) lchownSync(directory.at(name), uid, gid)
   lchownSync(tree, uid, gid)
 }
 
-/** Root would open what another user has named. @throws Refusal */
+/** Rejects a symlink, through which another user could make root open an arbitrary file. @throws Refusal */
 export function refuseLink(path: string): void {
   if (lstatSync(path, { throwIfNoEntry: false })?.isSymbolicLink() === true)
     throw new Refusal('Usage', `${path} is a link, which no peer makes`, { fix: 'remove it' })

@@ -1,6 +1,6 @@
 /**
- * Copies the metadata of a file (SPEC H8): its owner, mode, times, `user.*` attributes and access control lists (ACLs). Everything is read
- * and written through descriptors, so that nothing happens to another file that has taken the name.
+ * Copies the metadata of a file (SPEC H8): its owner, mode, timestamps, `user.*` attributes and access control lists (ACLs).
+ * All operations use file descriptors, so they cannot affect a different file that has since been given the same name.
  */
 import { fchmodSync, fchownSync, futimesSync, lutimesSync, type Stats } from 'node:fs'
 import { obstacle } from '../os/system-errors.ts'
@@ -9,18 +9,19 @@ import { type FileCalls, fileCalls } from './file-calls.ts'
 import type { HeldFile } from './held-directory.ts'
 import type { Owner } from './owner-rights.ts'
 
-/** Other attributes belong to the system, which sets them by itself. */
+/** The extended attributes that are copied. The system manages all other attributes itself. */
 const KEPT = /^(user\.|system\.posix_acl_)/
 const ACL = 'system.posix_acl_'
 
-/** Times are kept to the microsecond, ms. */
+/** The tolerance for comparing timestamps, in milliseconds. Timestamps are preserved to the microsecond. */
 const LEAST_MS = 0.002
 /** The setuid and setgid bits. */
 const SETUID = 0o6000
 
 /**
- * Root creates files and directories with the sticky bit and without permissions for others, a combination that nothing else has. By this
- * mark the next pass tells a copy that was interrupted before it got its owner from a file that is meant to belong to root.
+ * The mark of an unfinished copy. Root creates new entries with the sticky bit and no group or other permissions, a combination
+ * that does not occur otherwise. This lets the next pass distinguish a copy that was interrupted before `chown` from a file
+ * that really belongs to root.
  */
 export const UNFINISHED = 0o1000
 export const isUnfinished = ({ uid, mode }: Stats): boolean => uid === 0 && (mode & 0o1077) === UNFINISHED
@@ -29,7 +30,7 @@ export const hasSameTime = (a: Stats, b: Stats): boolean => Math.abs(a.mtimeMs -
 
 export interface Wanted {
   status: Stats
-  /** If this is undefined, the copy keeps its present owner. */
+  /** The owner to set, or undefined to keep the current owner. */
   owner: Owner | undefined
   /** Whether a file keeps the setuid and setgid bits of its source. */
   keepsSetuid: boolean
@@ -37,9 +38,8 @@ export interface Wanted {
 
 /**
  * Gives a copy the metadata of its source.
- *
- * @param now the status of the copy
- * @param refused is called for each kind of metadata that the system does not let the copy have
+ * @param now the current status of the copy
+ * @param refused called for each kind of metadata that cannot be preserved
  * @returns whether anything was changed
  */
 export function copyAttributes(
@@ -59,8 +59,8 @@ export function copyAttributes(
     }
   }
   const { uid, gid } = owner ?? now
-  // The owner comes first, because changing it clears the setuid bit. One call sets user and group, since the next pass keeps both as soon
-  // as the user is no longer root. The second call sets the group where the user is the same, or cannot be set.
+  // Set the owner first, because changing it clears the setuid bit. User and group are set in one call, because the next pass
+  // keeps both once the user is no longer root. The second call sets the group if the user is unchanged or cannot be set.
   if (uid !== now.uid) attempt('the owner', () => fchownSync(copy, uid, gid))
   if (gid !== now.gid) attempt('the group', () => fchownSync(copy, -1, gid))
   const calls = fileCalls()
@@ -90,7 +90,7 @@ function copyUserAttributes(
     if (!wanted.includes(name)) attempt(`the lack of ${name}`, () => calls.removeAttribute(copy, name))
 }
 
-/** Records something that a copy could not keep. Each kind is recorded once, since a file system that lacks it does so for all files. */
+/** Records metadata that could not be preserved. Each kind is recorded once, because the same failure usually affects every file. */
 export function noteUnkept(unkept: Map<string, string>, what: string, path: string, cause: unknown): void {
   if (!unkept.has(what)) unkept.set(what, `${shownPath(path)}: not kept in the copy: ${what} (${obstacle(cause)})`)
 }
@@ -99,5 +99,5 @@ export function noteUnkept(unkept: Map<string, string>, what: string, path: stri
 export const copyTimes = ({ atimeMs, mtimeMs }: Stats, path: string | Buffer): void =>
   lutimesSync(path, secondsOf(atimeMs), secondsOf(mtimeMs))
 
-/** Node treats a negative number as a mistake, but accepts the same number as a string for a time before 1970. */
+/** Converts milliseconds to seconds for `utimes`. Node.js mishandles negative numbers, but accepts times before 1970 as strings. */
 const secondsOf = (ms: number): number | string => (ms < 0 ? String(ms / 1000) : ms / 1000)

@@ -1,6 +1,6 @@
 /**
- * System calls on open files that node does not have: extended attributes, and where a file has data. Linux on 64 bits; elsewhere, and
- * with neither `koffi` nor a node that calls the system's library itself, they are undefined, and copies are without attributes.
+ * System calls that Node.js does not expose: extended attributes, sparse file lookups, reflinks and `syncfs`. They require
+ * 64-bit Linux and either the `koffi` package or Node's FFI module. Without them, copies lose their extended attributes.
  */
 import { execFile } from 'node:child_process'
 import { createRequire } from 'node:module'
@@ -8,34 +8,37 @@ import { constants } from 'node:os'
 import { getSystemErrorName } from 'node:util'
 
 export interface FileCalls {
-  /** Names of a file's attributes. Empty where its file system has none. */
+  /** Returns the names of a file's extended attributes, or an empty list if the file system does not support them. */
   attributes(descriptor: number): string[]
-  /** Undefined if it is gone. */
+  /** Returns the value of an attribute, or undefined if it does not exist. */
   attribute(descriptor: number, name: string): Buffer | undefined
-  /** @throws an error with the code of the system */
+  /** @throws an error with the system's error code */
   setAttribute(descriptor: number, name: string, value: Buffer): void
   removeAttribute(descriptor: number, name: string): void
-  /** The next byte from here that is not in a hole; undefined if none follows. */
+  /** Returns the offset of the first byte at or after `at` that is not in a hole, or undefined if there is none. */
   nextData(descriptor: number, at: number): number | undefined
   nextHole(descriptor: number, at: number): number
   /** Makes an empty file share the blocks of another (a reflink). @throws if the file system cannot do that */
   clone(source: number, target: number): void
-  /** Makes durable what was written to the file system of an open file, by any program. @returns false where only single files can be synced */
+  /**
+   * Syncs the whole file system that contains an open file. Returns false if that is not possible, so files must be synced
+   * individually.
+   */
   syncFileSystem(descriptor: number): Promise<boolean>
 }
 
-/** The largest value, and the largest list of names, of Linux. */
+/** Linux's size limit for an attribute value and for the list of attribute names. */
 const MOST_BYTES = 65_536
-/** Arguments of `lseek`. */
+/** The `whence` values for `lseek`. */
 const [SEEK_DATA, SEEK_HOLE] = [3, 4]
-/** The request of `ioctl` for a reflink. */
+/** The `ioctl` request that creates a reflink. */
 const FICLONE = 0x40049409
 const { ENODATA, ENOTSUP, ENXIO, EINVAL } = constants.errno
 
-/** Why there are no such calls. */
+/** The reason to report when these calls are unavailable. */
 export const MISSING_LIBRARY = 'it takes the optional package koffi, or node 26.1 and newer'
 
-/** Functions of the system's library. Files are numbers, and texts end in a NUL. */
+/** The signatures of the C library functions. Files are passed as descriptors, and strings are NUL-terminated. */
 const FUNCTIONS = {
   flistxattr: { return: 'int64', arguments: ['int32', 'buffer', 'int64'] },
   fgetxattr: { return: 'int64', arguments: ['int32', 'buffer', 'buffer', 'int64'] },
@@ -48,7 +51,7 @@ type Name = keyof typeof FUNCTIONS
 
 interface Library {
   call: Record<Name, (...args: (number | Buffer)[]) => number>
-  /** Of the last call that failed. */
+  /** Returns the errno of the last failed call. */
   errno(): number
   syncFileSystem(descriptor: number): Promise<boolean>
 }
@@ -69,7 +72,7 @@ export function fileCalls(): FileCalls | undefined {
 }
 
 function load(): FileCalls | null {
-  // Node's permission model, under which `upstart check` runs migrations, forbids both ways.
+  // `upstart check` runs migrations under Node's permission model, which forbids both koffi and FFI.
   if (process.permission !== undefined) return null
   const library = byKoffi() ?? byNode()
   return library === undefined ? null : callsOf(library)
@@ -84,7 +87,7 @@ function byKoffi(): Library | undefined {
   try {
     koffi = createRequire(import.meta.url)('koffi') as Koffi
   } catch {
-    // It was left out, or has no build for this system.
+    // The optional package is not installed, or has no build for this system.
     return undefined
   }
   const system = koffi.load(null)
@@ -107,7 +110,10 @@ function byKoffi(): Library | undefined {
   }
 }
 
-/** Node's experimental way to call the system's library. Node 24 lacks it, and early releases of node 26 need `--experimental-ffi`. */
+/**
+ * Loads the functions through Node's experimental FFI module. Node.js 24 lacks it, and early releases of Node.js 26 need
+ * `--experimental-ffi`.
+ */
 function byNode(): Library | undefined {
   const ffi = withoutWarning(() => process.getBuiltinModule('node:ffi'))
   if (ffi === undefined) return undefined
@@ -122,7 +128,8 @@ function byNode(): Library | undefined {
       return (...args) => Number(call(...args.map((one, at) => (types[at] === 'int64' ? BigInt(one as number) : one))))
     }),
     errno: () => ffi.getInt32(functions.__errno_location()),
-    // A call would keep the whole process waiting for the disk. If the program fails, syncing single files tells why.
+    // Run `sync` as a child process, because an FFI call would block the event loop. If it fails, the fallback to syncing
+    // individual files reports the cause.
     syncFileSystem: (file) =>
       new Promise((resolve) => {
         execFile('sync', ['-f', `/proc/${process.pid}/fd/${file}`], (error) => resolve(error === null))
@@ -130,7 +137,7 @@ function byNode(): Library | undefined {
   }
 }
 
-/** Users of a command can do nothing about it. */
+/** Suppresses Node's warning about experimental features, which users cannot act on. */
 function withoutWarning<Result>(act: () => Result): Result {
   const { emitWarning } = process
   process.emitWarning = () => undefined
@@ -145,7 +152,7 @@ function callsOf({ call, errno: lastError, syncFileSystem }: Library): FileCalls
   const { flistxattr: list, fgetxattr: get, fsetxattr: set, fremovexattr: remove, lseek: seek } = call
   const space = Buffer.alloc(MOST_BYTES)
 
-  /** @param expected errors that are an answer */
+  /** Throws if a call has failed. @param expected the errno values for which undefined is returned instead */
   const checked = (name: string, result: number, ...expected: number[]): number | undefined => {
     if (result >= 0) return result
     const errno = lastError()
@@ -168,7 +175,7 @@ function callsOf({ call, errno: lastError, syncFileSystem }: Library): FileCalls
     nextData: (file, at) => {
       const found = seek(file, at, SEEK_DATA)
       if (found >= 0) return found
-      // Some file systems do not tell where their holes are.
+      // Some file systems cannot report holes, so treat everything as data.
       return lastError() === EINVAL ? at : checked('lseek', found, ENXIO)
     },
     nextHole: (file, at) => {

@@ -1,6 +1,6 @@
 /**
- * Copies and compares the contents of files, part by part (SPEC H8). Holes are neither read nor written, because a database may map a file
- * that is a thousand times as long as its data.
+ * Copies and compares file contents in chunks (SPEC H8). Holes in sparse files are neither read nor written, because a database
+ * may map a file that is a thousand times larger than its data.
  */
 import { createHash } from 'node:crypto'
 import {
@@ -17,18 +17,18 @@ import { fileCalls } from './file-calls.ts'
 import { HeldFile } from './held-directory.ts'
 import { allocatedBytes } from './state-files.ts'
 
-/** Parts begin and end at multiples of this. A smaller hole may be filled. */
+/** Parts are aligned to this size. Smaller holes may be filled with zeros in the copy. */
 export const BLOCK_BYTES = 64 * 1024
 const CHUNK_BYTES = 16 * BLOCK_BYTES
 const ZEROS = Buffer.alloc(BLOCK_BYTES)
 /** Data is synced after this many bytes, because a process cannot exit while it waits for a long sync. */
 const UNSYNCED_BYTES = 256 * 1024 * 1024
-/** The limit is lower while an object serves from the same disk, because its commits wait for all earlier writes. */
+/** The lower limit that applies while an object is serving from the same disk, because its commits wait for all earlier writes. */
 const UNSYNCED_BESIDE_BYTES = CHUNK_BYTES
 
 const [ours, theirs] = [Buffer.allocUnsafe(CHUNK_BYTES), Buffer.allocUnsafe(CHUNK_BYTES)]
 
-/** Long work that yields between its parts. A caller that has other duties, such as handling signals, attends to them at each yield. */
+/** A long-running task that yields between steps, so that the caller can handle other work such as signals. */
 export type Steps<Result = void> = Generator<void, Result>
 
 export interface Part {
@@ -66,7 +66,7 @@ export function readFully(file: number, into: Uint8Array, position: number): num
   return done
 }
 
-/** Reads as much of a part as there is. The bytes are valid until the next call. */
+/** Reads a part, stopping early at the end of the file. The returned bytes are valid only until the next call. */
 export const readPart = (file: number, { at, end }: Part, into = ours): Buffer =>
   into.subarray(0, readFully(file, into.subarray(0, end - at), at))
 
@@ -76,7 +76,7 @@ export function* partsOf(length: number, offset = 0): Iterable<Part> {
   for (let at = offset; at < end; at += CHUNK_BYTES) yield { at, end: Math.min(at + CHUNK_BYTES, end) }
 }
 
-/** Reads the file in parts, because the memory of a hosted process is limited. */
+/** Hashes a file in chunks, because a hosted process has limited memory. */
 export function sha256OfFile(path: string): string {
   using file = new HeldFile(path)
   const hash = createHash('sha256')
@@ -84,20 +84,19 @@ export function sha256OfFile(path: string): string {
   return hash.digest('hex')
 }
 
-/** A block of zeros is not written to a sparse file. */
+/** Returns whether a block contains only zeros, in which case it need not be written to a sparse file. */
 export const isZero = (block: Buffer): boolean => block.equals(ZEROS.subarray(0, block.length))
 
 export interface ContentsInit {
-  /** Whether an object serves during the copy. Its latency then matters more than the speed of the copy. @default false */
+  /** Whether an object is serving during the copy. If so, its latency matters more than the speed of the copy. @default false */
   isBesideObject?: boolean
-  /** Is called with the size of each part that was written to a new file. */
+  /** Called with the size of each part that is written to a new file. */
   onCopied?(bytes: number): void
 }
 
 /**
- * Fills an empty file, by a reflink if the file system supports that.
- *
- * @param mayTakeOwner whether the target may get the owner and the mode of the source on the way
+ * Copies the source into an empty file, using a reflink if the file system supports it.
+ * @param mayTakeOwner whether it is acceptable for the target to get the source's owner and mode as a side effect
  */
 export function* copyContents(source: number, target: number, init: ContentsInit, mayTakeOwner: boolean): Steps {
   const status = fstatSync(source)
@@ -128,7 +127,7 @@ export function* copyContents(source: number, target: number, init: ContentsInit
 
 /** For each pair of devices, whether the last reflink from one to the other succeeded. */
 const sharing = new Map<string, boolean>()
-/** A smaller file is compared as fast as it is replaced. */
+/** Below this size, comparing a file is as fast as replacing it. */
 const LEAST_REPLACED_BYTES = 8 * CHUNK_BYTES
 
 /** Whether a new reflink of a changed file would take less time than finding the differences. */
@@ -141,13 +140,13 @@ function isCloned(source: number, target: number, mayTakeOwner: boolean): boolea
   const devices = `${fstatSync(source).dev} ${fstatSync(target).dev}`
   if (sharing.get(devices) === false) return false
   try {
-    // Node's function gives the target the owner and the mode of the source even if it fails, which erases the mark of an unfinished copy.
+    // Prefer the ioctl. `copyFileSync` copies the owner and mode even if it fails, which erases the mark of an unfinished copy.
     if (calls !== undefined) calls.clone(source, target)
     else copyFileSync(`/proc/self/fd/${source}`, `/proc/self/fd/${target}`, constants.COPYFILE_FICLONE_FORCE)
     sharing.set(devices, true)
     return true
   } catch {
-    // If the cause is not a lack of reflinks, the ordinary copy reports it.
+    // Fall back to an ordinary copy. If the cause was something other than missing reflink support, that copy reports it.
     sharing.set(devices, false)
     return false
   }
@@ -163,7 +162,7 @@ export function* hasSameContents(file: number, other: number): Steps<boolean> {
   return true
 }
 
-/** Makes a target of `before` bytes equal to a source of `size` bytes. @returns the number of bytes that were written or cut off */
+/** Updates a target of `before` bytes to match a source of `size` bytes. Returns the number of bytes written or truncated. */
 export function* copyDifferences(source: number, target: number, size: number, before: number): Steps<number> {
   let changed = 0
   for (const part of dataIn([source, target], size)) {

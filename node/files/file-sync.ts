@@ -8,11 +8,11 @@ import { openReadable, walk, withPlace } from './held-directory.ts'
 
 /** The `statfs` types of ext4, XFS and btrfs. On these, `syncfs` is reliable, and every change of a file updates its change time. */
 export const LOCAL_SYSTEMS: ReadonlySet<number> = new Set([0xef53, 0x58465342, 0x9123683e])
-/** From this number of files on, `syncfs` is faster, although it also waits for what other programs have written. */
+/** With this many files or more, `syncfs` is faster, even though it also waits for the writes of other programs. */
 const MANY = 256
 /** This many files are synced in parallel. That fills the queue of a disk, and stays well below the limit on open files. */
 const SYNC_WIDTH = 16
-/** Up to this number, files are synced one after another: the first sync does most of the work of all. */
+/** Up to this many files are synced sequentially, because the first sync does most of the work for the rest. */
 const FEW = 8
 
 const syncLater = promisify(fsync)
@@ -25,7 +25,7 @@ export async function syncFileSystemOf(path: string | Buffer): Promise<boolean> 
   return await calls.syncFileSystem(file.descriptor)
 }
 
-/** @param paths byte paths, each with its device. Paths that no longer exist are skipped */
+/** Syncs the given files and directories, skipping any that no longer exist. @param paths maps each byte path to its device */
 export async function syncAll(paths: ReadonlyMap<string, number>): Promise<void> {
   const byDevice = Map.groupBy(paths, ([, device]) => device)
   for (const written of byDevice.values()) {
@@ -41,7 +41,7 @@ export async function syncAll(paths: ReadonlyMap<string, number>): Promise<void>
 const isThere = (path: string): boolean =>
   withPlace(path, (place) => lstatSync(place, { throwIfNoEntry: false })) !== undefined
 
-/** Makes a directory and every file and directory below it durable. @param except a name in the directory that is left out */
+/** Syncs a directory and everything below it. @param except the name of an entry to skip */
 export async function syncTree(directory: string, except?: string): Promise<void> {
   const skipped = except && bytePath(resolve(directory, except))
   const found = new Map<string, number>()
@@ -56,7 +56,7 @@ export function syncNow(path: string | Buffer): void {
   fsyncSync(file.descriptor)
 }
 
-/** Does the same as `syncNow`, but does not block the event loop. */
+/** Like `syncNow`, but does not block the event loop. */
 export async function syncOne(path: string | Buffer): Promise<void> {
   using file = openReadable(path, true)
   await syncLater(file.descriptor)

@@ -1,6 +1,7 @@
 /**
- * Copies owners, groups and access control lists (ACLs) that name other users (SPEC H8). These users do not exist in a sandbox, so the copy
- * of a state lacks them until the daemon adds them. Objects may still change both trees, so no symlink in them is followed.
+ * Copies the owners, groups and access control lists (ACLs) that refer to other users (SPEC H8). Those users do not exist
+ * inside a sandbox, so the daemon has to add this metadata to the copy afterwards. Objects may still modify both trees, so
+ * symlinks are never followed.
  */
 import { constants, fstatSync } from 'node:fs'
 import { yieldTurn } from '../os/event-loop.ts'
@@ -9,7 +10,7 @@ import { copyAttributes, noteUnkept } from './file-attributes.ts'
 import { syncAll } from './file-sync.ts'
 import { HeldDirectory, HeldFile, ITSELF } from './held-directory.ts'
 
-/** @returns what the system does not let the copy have, each kind once */
+/** @returns a description of each kind of metadata that could not be preserved */
 export async function copyForeignRights(from: string, to: string): Promise<string[]> {
   const unkept = new Map<string, string>()
   const changed = new Map<string, number>()

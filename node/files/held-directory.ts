@@ -1,9 +1,10 @@
 /**
- * Directories and files that are held open, and a walk through a tree of them.
+ * Accesses directories and files through open descriptors, and walks directory trees that way.
  *
- * Root often works in directories that another user can write to. That user could replace a directory by a symlink at any moment, and so
- * lead root to other files. A held directory prevents this: its entries are reached through its descriptor, so later changes of its path
- * have no effect. Only Linux offers that; other systems look up the path each time. All paths in this file are byte paths.
+ * Root often works in directories that another user can write to. That user could replace a directory with a symlink at any
+ * moment and redirect root to other files. A `HeldDirectory` prevents this by accessing entries through the directory's
+ * descriptor, so later changes to its path have no effect. This works only on Linux; other systems resolve the path each time.
+ * All paths in this file are byte paths.
  */
 
 import {
@@ -23,11 +24,11 @@ import { bytePath, systemPath } from './byte-paths.ts'
 
 const DESCRIPTORS = '/proc/self/fd'
 const canHold = process.platform === 'linux' && existsSync(DESCRIPTORS)
-/** Linux's O_PATH, for which node has no constant. It needs no permission to list the directory. */
+/** Linux's O_PATH flag, for which Node.js has no constant. It does not require read permission on the directory. */
 const WITHOUT_READING = 0o10000000
-/** The system refuses longer paths, while programs may have made directories at any depth. */
+/** Longer paths are accessed through descriptors. The system limits the length of a path, but not the depth of a tree. */
 const LONGEST_PATH = 3000
-/** Node handles strings faster than buffers. */
+/** ASCII paths are passed as strings, which Node.js handles faster than buffers. */
 const isAscii = (path: string): boolean => !/[\x80-\xff]/.test(path)
 
 /** A name in a directory that is held open. */
@@ -44,7 +45,7 @@ export class HeldDirectory implements Disposable {
   readonly #isGuarded: boolean
   #status: Stats | undefined
 
-  /** @param isEntry whether a symlink in the place of the directory is refused. Symlinks above it are always followed. */
+  /** @param isEntry whether to fail if the directory itself is a symlink. Symlinks in its parent path are always followed. */
   private constructor(path: string, place: string | Buffer, isGuarded: boolean, isEntry: boolean) {
     this.path = path
     this.#isGuarded = isGuarded
@@ -55,12 +56,12 @@ export class HeldDirectory implements Disposable {
     this.#prefix = this.#descriptor === undefined ? this.pathOf('') : `${DESCRIPTORS}/${this.#descriptor}/`
   }
 
-  /** @param isGuarded false uses plain paths, which is faster. That is safe if no other user can gain anything by changing the tree. */
+  /** @param isGuarded false to use plain paths, which is faster. This is safe if no other user can gain anything by modifying the tree. */
   static open(path: string, isGuarded = true): HeldDirectory {
     return new HeldDirectory(path, systemPath(path), isGuarded, false)
   }
 
-  /** @throws ENOTDIR if a symlink or a file has taken the name */
+  /** @throws ENOTDIR if the entry is a symlink or a file */
   openChild(name: string): HeldDirectory {
     return new HeldDirectory(this.pathOf(name), this.at(name), this.#isGuarded, true)
   }
@@ -70,7 +71,7 @@ export class HeldDirectory implements Disposable {
     return this.path === '/' ? `/${name}` : `${this.path}/${name}`
   }
 
-  /** The path to give to the system for an entry. The empty name stands for the directory itself. */
+  /** Returns the path to use in system calls for an entry. An empty name refers to the directory itself. */
   at(name: string): string | Buffer {
     const path = this.#prefix + name
     return isAscii(path) ? path : systemPath(path)
@@ -85,13 +86,13 @@ export class HeldDirectory implements Disposable {
     return lstatSync(this.at(name), { throwIfNoEntry: false })
   }
 
-  /** The status is read once, when it is first needed. */
+  /** The status of the directory itself. It is read on first use and then cached. */
   get status(): Stats {
     this.#status ??= statSync(this.at(''))
     return this.#status
   }
 
-  /** Gives the owner full permissions, which a program may have removed. This is meant only for copies and for removal. */
+  /** Restores the owner's full permissions, which a program may have removed. Use this only on copies or before deletion. */
   unlock(): void {
     chmodSync(this.at(''), 0o700)
   }
@@ -108,11 +109,10 @@ export interface Entry extends Place {
 }
 
 /**
- * Yields the root and everything below it, sorted by name, without following symlinks below the root. A directory comes before its entries,
- * and is yielded as the empty name in itself. Entries that vanish during the walk are left out.
- *
+ * Yields the root and everything below it, sorted by name, without following symlinks below the root. Each directory is yielded
+ * before its entries, with an empty `name`. Entries that vanish during the walk are skipped.
  * @param root an ordinary path, not a byte path
- * @param isSkipped says whether to leave out a path and everything below it
+ * @param isSkipped returns whether to skip a path and everything below it
  */
 export function* walk(root: string, isSkipped?: (path: string) => boolean): Iterable<Entry> {
   using directory = HeldDirectory.open(bytePath(resolve(root)))
@@ -133,8 +133,8 @@ function* walkHeld(directory: HeldDirectory, isSkipped?: (path: string) => boole
 }
 
 /**
- * Calls `use` with a short path for an entry whose own path may be longer than the system accepts. The short path leads through
- * directories that are held open, so it is valid only until `use` returns.
+ * Calls `use` with a short path to an entry whose real path may exceed the system's limit. The short path relies on open
+ * directory descriptors, so it is valid only until `use` returns.
  */
 export function withPlace<Result>(
   path: string,
@@ -160,7 +160,7 @@ export class HeldFile implements Disposable {
   }
 }
 
-/** With these flags `open` neither follows a symlink that has taken the name of a file, nor waits for the other end of a FIFO. */
+/** These flags keep `open` from following a symlink and from blocking on a FIFO. */
 export const ITSELF = constants.O_NOFOLLOW | constants.O_NONBLOCK
 export const NEW_FILE = constants.O_WRONLY | constants.O_CREAT | constants.O_EXCL
 

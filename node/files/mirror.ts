@@ -1,7 +1,8 @@
 /**
- * The copier's interface (SPEC H8, Z4). It makes a target equal to its source: it writes only what differs, and removes what the source
- * lacks. A copy can therefore be repeated while a service still writes, so that little is left to copy once the service has stopped.
- * Upgrades, migrations, backups, restores, adoptions and exports all use it. `copy-pass.ts` does the work.
+ * The interface of the file copier (SPEC H8, Z4). Like rsync, it makes a target identical to its source by writing only the
+ * differences and deleting extra entries. A copy can therefore be repeated while a service is still writing, so that little is
+ * left to copy once the service has stopped. Upgrades, migrations, backups, restores, adoptions and exports all use it. The
+ * implementation is in `copy-pass.ts`.
  */
 
 import { existsSync, statSync, symlinkSync, unlinkSync } from 'node:fs'
@@ -25,16 +26,16 @@ export interface Pair {
   to: string
   /** Whether the source may be missing. The target is then removed. */
   isOptional?: boolean
-  /** The owner of new files if root copies. @default the owner that is given for the whole copy */
+  /** The owner of new files when root copies. By default the owner given for the whole copy is used. */
   owner?: Owner
 }
 
 /** The suffixes of the files that SQLite keeps next to a database. */
 const COMPANIONS = ['-wal', '-shm', '-journal']
-/** A service that writes as fast as its data is copied would otherwise be followed forever. */
+/** Without this limit, the loop might never end for a service that writes as fast as its data is copied. */
 const MAX_PASSES = 5
 
-/** Adds SQLite's files to a pair of files. A pair of directories is returned by itself. */
+/** Returns the pair together with optional pairs for SQLite's WAL, shared memory and journal files. Directories get no extra pairs. */
 export const withCompanions = (pair: Pair): Pair[] =>
   [pair.from, pair.to].some((path) => statSync(path, { throwIfNoEntry: false })?.isDirectory() === true)
     ? [pair]
@@ -48,9 +49,8 @@ export function checkSources(pairs: readonly Pair[]): void {
 }
 
 /**
- * Copies what differs. The copy is durable when the promise resolves.
- *
- * @throws Refusal with the path of something that can be neither copied nor left out
+ * Copies the differences. The copy is durable when the promise resolves.
+ * @throws Refusal that names any path that can be neither copied nor skipped
  */
 export async function mirror(pairs: readonly Pair[], init: CopyInit = {}): Promise<Mirrored> {
   checkSources(pairs)
@@ -61,10 +61,10 @@ export async function mirror(pairs: readonly Pair[], init: CopyInit = {}): Promi
 }
 
 /**
- * The pre-copy loop. It repeats a copy of data that is still being written, for as long as each pass finds less to copy than the one before.
- *
- * @param first the result of the pass that copied everything
- * @returns the last pass, which shows about how long the final one will take
+ * The pre-copy loop. It repeatedly copies data that is still being written, as long as each pass finds fewer changes than the
+ * previous pass.
+ * @param first the result of the initial full copy
+ * @returns the result of the last pass, which indicates how long the final pass will take
  */
 export async function catchUp(first: Mirrored, copy: () => Promise<Mirrored>): Promise<Mirrored> {
   let last = first
@@ -89,10 +89,10 @@ export async function copyTree(from: string, to: string, init: CopyInit = {}): P
 }
 
 /**
- * Copies a file, or adds the files of one directory to another. It is synchronous, because a migration need not await it. By default it
- * assumes that no other user can change the two trees, and redirects absolute symlinks into the source to the target.
- *
- * @returns what the system did not let the copy have
+ * Copies a file, or merges one directory into another. It is synchronous, because a migration is not required to await it. By
+ * default it assumes that no other user can modify either tree, and it redirects absolute symlinks from the source to the
+ * target.
+ * @returns descriptions of the metadata that could not be preserved
  */
 export function copyInto(from: string, to: string, init: CopyInit = {}): string[] {
   const pass = new Pass({ owner: 'original', isGuarded: false, isMerged: true, moves: [{ from, to }], ...init })
@@ -100,7 +100,7 @@ export function copyInto(from: string, to: string, init: CopyInit = {}): string[
   return pass.result.unkept
 }
 
-/** Changes the absolute symlinks in a tree that lead into a place which has moved. */
+/** Rewrites the absolute symlinks in a tree that point into a directory that has moved. */
 export function redirectLinks(tree: string, moves: readonly Move[]): void {
   const places = moves.map(byteMove)
   for (const entry of walk(tree)) {

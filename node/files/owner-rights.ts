@@ -1,6 +1,6 @@
 /**
- * Root in directories of other users. Their owners can replace a file by a link at any moment, so root reads and writes there with
- * their rights, and trusts only what lies where only root can write.
+ * Lets root work safely in other users' directories. The owner can replace any file with a symlink at any moment, so root
+ * accesses such directories with the owner's permissions, and trusts only files that nobody but root can modify.
  */
 
 import { realpathSync, type Stats, statSync } from 'node:fs'
@@ -8,13 +8,13 @@ import { dirname } from 'node:path'
 import { hasCode } from '../../src/error-codes.ts'
 
 const WRITABLE_BY_OTHERS = 0o022
-/** In such a directory users can replace only what is theirs. */
+/** In a directory with the sticky bit, users can replace only their own entries. */
 const STICKY = 0o1000
 
 export type Owner = Pick<Stats, 'uid' | 'gid'>
 
 /**
- * Does something with the rights of a user, if root runs this program. The rights are those of the whole process, so it must be
+ * Runs `act` with the permissions of `owner` if this process is root. The switch affects the whole process, so `act` must be
  * synchronous.
  */
 export function withRightsOf<T>(owner: Owner, act: () => T): T {
@@ -26,7 +26,10 @@ export function withRightsOf<T>(owner: Owner, act: () => T): T {
   }
 }
 
-/** For a program that does nothing else meanwhile. @returns how to be root again */
+/**
+ * Switches the whole process to a user's permissions, so nothing else may run in the meantime. Returns a function that switches
+ * back to root.
+ */
 export function takeRightsOf({ uid, gid }: Owner): () => void {
   if (uid === 0 || process.geteuid?.() !== 0) return () => undefined
   const [group, groups] = [process.getegid!(), process.getgroups!()]
@@ -40,7 +43,7 @@ export function takeRightsOf({ uid, gid }: Owner): () => void {
   }
 }
 
-/** Whether a user can enter a directory. Only root may go through the directories above some volumes of containers. */
+/** Returns whether a user can reach a directory. The parent directories of some container volumes are accessible only to root. */
 export const canReach = (owner: Owner, directory: string): boolean =>
   withRightsOf(owner, () => {
     try {
@@ -51,7 +54,7 @@ export const canReach = (owner: Owner, directory: string): boolean =>
     }
   })
 
-/** Whether only root can change what lies at this path, or put something else there. */
+/** Returns whether only root can modify or replace the file or directory at this path. */
 export function belongsToRoot(path: string): boolean {
   for (let at = realpathSync(path), isTop = true; ; at = dirname(at), isTop = false) {
     const { uid, mode } = statSync(at)

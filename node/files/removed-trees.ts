@@ -1,4 +1,4 @@
-/** Removes files and directory trees. A program may have made some of its directories read-only (mode 0500), which stops its own user too. */
+/** Removes files and directory trees, including directories that a program has made read-only (mode 0500). */
 
 import { lstatSync, readdirSync, rmSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { hasCode } from '../../src/error-codes.ts'
 import { walk } from './held-directory.ts'
 
-/** A process that has just been killed may still create files in the tree, which node reports as ENOTEMPTY. */
+/** Removal is retried, because a process that was just killed may still create files in the tree, which causes ENOTEMPTY. */
 const REMOVAL = { recursive: true, force: true, maxRetries: 20, retryDelay: 50 } as const
 
 /** Removes a file or a symlink, if it exists. */
@@ -23,7 +23,7 @@ export function removeTreeSync(path: string): void {
   }
 }
 
-/** Does the same, but blocks the event loop only for trees that have read-only directories or very long paths. */
+/** Like `removeTreeSync`, but blocks the event loop only for trees with read-only directories or very long paths. */
 export async function removeTree(path: string): Promise<void> {
   try {
     await rm(path, REMOVAL)

@@ -9,17 +9,17 @@ import { makeDirectories } from './directories.ts'
 import { syncOne } from './file-sync.ts'
 import { HeldDirectory } from './held-directory.ts'
 
-/** Unit of `blocks` in a file's status. */
+/** The unit of the `blocks` field in a file's status. */
 const UNIT_BYTES = 512
-/** Bytes that a file takes on its disk: for a small one a block, for one with holes less than its length. */
+/** Returns the disk space that a file occupies, which can be more than its length (small files) or less (sparse files). */
 export const allocatedBytes = ({ blocks }: { blocks: number }): number => blocks * UNIT_BYTES
 
-/** The copy of the old state lies in the new directory, so that abandoning the attempt removes both. */
+/** The subdirectory of the new attempt that holds the copy of the old state. Abandoning the attempt therefore removes the copy too. */
 export const INPUT = '.input'
 
 /**
- * Makes the directory of an attempt, and that of its object, and makes both names durable. A process that died before it synced
- * them may have made them already. The directories above exist since the start of the daemon.
+ * Durably creates the directory of an attempt and the directory of its object. Both are synced even if they exist, because a
+ * crashed process may have created them without syncing. The directories above them exist from the time the daemon starts.
  */
 export async function makeDurableDirectory(directory: string): Promise<void> {
   makeDirectories(directory)
@@ -29,16 +29,16 @@ export async function makeDurableDirectory(directory: string): Promise<void> {
 }
 
 /**
- * The packages that a program has unpacked beside its state (SPEC Y20), in the directory of an attempt. The next version has its own,
- * so they are neither copied nor counted.
+ * Returns the directory of the packages that a program has unpacked next to its state (SPEC Y20). The next version brings its
+ * own packages, so they are neither copied nor counted in the size of the state.
  */
 export const packagesIn = (attemptDirectory: string): string => join(attemptDirectory, 'files', `object${PACKAGES}`)
 export const PACKAGES = '.packed'
 
 /**
- * Checks that there is room for the copy and for an output of the same size. Whether the file system shares blocks is not known
- * beforehand.
- * @returns what the state takes, bytes
+ * Checks that there is room for a copy of the state plus an output of the same size. Reflinks are not assumed, because support
+ * for them is not known in advance.
+ * @returns the size of the state in bytes
  * @throws Refusal NoSpace
  */
 export async function checkSpace(oldDirectory: string, newDirectory: string, reserveBytes: number): Promise<number> {
@@ -47,7 +47,7 @@ export async function checkSpace(oldDirectory: string, newDirectory: string, res
   return size
 }
 
-/** The space that a user other than root can still fill on the file system of a path. */
+/** Returns the space available to non-root users on the file system that contains `path`. */
 export function freeBytes(path: string): number {
   const { bavail, bsize } = statfsSync(path)
   return bavail * bsize
@@ -67,13 +67,13 @@ export function checkRoom(directory: string, bytes: number, reserveBytes: number
 }
 
 /**
- * Bytes that all files below a directory take on disk. An object that still serves may remove files meanwhile. What cannot be read is
- * left out: the copy that follows names it.
+ * Returns the disk space used by all files below a directory, in bytes. Files that vanish because the object is still serving
+ * are ignored. Unreadable files are ignored too, because the subsequent copy reports them.
  */
 export async function sizeOf(tree: string, except?: string): Promise<number> {
   const seen = new Set<string>()
   const left = except === undefined ? undefined : bytePath(except)
-  // This does not use `walk`, because the daemon calls it and must not wait for the disk.
+  // `walk` is synchronous, so it is not used here. The daemon calls this function and must not block on the disk.
   const measure = async (open: () => HeldDirectory): Promise<number> => {
     using directory = open()
     let size = 0

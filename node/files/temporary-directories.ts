@@ -1,13 +1,13 @@
 /**
- * Temporary directories of a command, and the processes that use them (SPEC C33). Both go when the command has ended, however it does:
- * they may hold copies of users' data. Only SIGKILL leaves them.
+ * Tracks a command's temporary directories and the processes that use them (SPEC C33). They may hold copies of user data, so
+ * they are cleaned up however the command exits, unless it is killed with SIGKILL.
  */
 import { mkdtempSync } from 'node:fs'
 import { constants } from 'node:os'
 import { removeTree, removeTreeSync } from './removed-trees.ts'
 
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const
-/** And files that are being written. */
+/** The paths to delete on exit. They include unfinished files as well as directories. */
 const directories = new Set<string>()
 const processes = new Set<() => void>()
 
@@ -16,18 +16,18 @@ function removeAll(): void {
   for (const directory of directories) removeTreeSync(directory)
 }
 
-/** Set by a command that ends by itself when it is interrupted. */
+/** Set by a command that shuts down gracefully on the first signal. */
 let onFirstSignal: (() => void) | undefined
 
 function interrupted(signal: NodeJS.Signals): void {
-  // A test runner, for example, ends this process by itself.
+  // Leave the exit to another signal handler if there is one, such as a test runner's.
   if (onFirstSignal === undefined && process.listenerCount(signal) > 1) return
   const end = onFirstSignal ?? (() => process.exit(128 + constants.signals[signal]))
   onFirstSignal = undefined
   end()
 }
 
-/** Resolves at the first signal, which then does not end this process. Call it while a temporary directory is in use. */
+/** Resolves on the first signal instead of exiting the process. Call this only while a temporary directory is in use. */
 export function interruption(): Promise<void> {
   return new Promise((resolve) => {
     onFirstSignal = resolve
@@ -54,7 +54,7 @@ export interface TemporaryDirectory {
   remove(): void
 }
 
-/** @param prefix path of the directory, to which a random ending is added */
+/** @param prefix the path of the directory, to which a random suffix is appended */
 export function makeTemporaryDirectory(prefix: string): TemporaryDirectory {
   const path = mkdtempSync(prefix)
   keep(directories, path)
@@ -65,7 +65,7 @@ export function makeTemporaryDirectory(prefix: string): TemporaryDirectory {
   return { path, remove }
 }
 
-/** Removes it when `use` has ended. */
+/** Runs `use` with a temporary directory, and deletes the directory afterwards. */
 export async function withTemporaryDirectory<Result>(
   prefix: string,
   use: (directory: string) => Promise<Result>
@@ -89,7 +89,7 @@ export async function withUnfinishedFile<Result>(path: string, write: () => Prom
   }
 }
 
-/** @param kill called without effect if the processes have ended */
+/** Runs `use`, and calls `kill` if this process exits in the meantime. `kill` must be safe to call after the processes have exited. */
 export async function withProcesses<Result>(kill: () => void, use: () => Promise<Result>): Promise<Result> {
   keep(processes, kill)
   try {

@@ -5,7 +5,7 @@ import type { NodeFiles } from '../../src/spec/memory-stage.ts'
 import { makeDirectories } from './directories.ts'
 import { copyInto } from './mirror.ts'
 
-/** @param findRoot is called only when a directory is needed, because most objects keep no files */
+/** @param findRoot called only when a directory is needed, because most objects keep no files */
 export function upgradeDirectories(findRoot: () => string): Required<NodeFiles> {
   const at = (upgrades: number, space: string): string => join(findRoot(), String(upgrades), space)
   return {

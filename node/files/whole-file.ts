@@ -23,13 +23,16 @@ import type { Owner } from './owner-rights.ts'
 import { removeFile } from './removed-trees.ts'
 
 export interface DraftInit {
-  /** The permissions of the file, regardless of the umask. @default what the umask leaves of 644 */
+  /** The permissions of the file, regardless of the umask. @default 0o644, subject to the umask */
   mode?: number | undefined
   /** The owner of the file, if root writes it. @default root */
   owner?: Owner | undefined
   /** Whether the file has to survive a power failure. If not, such a failure may leave it empty. @default true */
   isDurable?: boolean
-  /** Whether an existing file is kept. Several processes may then write at the same time, and the first one wins. @default false */
+  /**
+   * Whether to keep an existing file instead of replacing it. If several processes write concurrently, the first one wins.
+   * @default false
+   */
   keepsExisting?: boolean
   /** The suffix of the temporary name. @default PARTIAL */
   suffix?: string
@@ -39,16 +42,16 @@ export interface DraftInit {
 export const PARTIAL = '.partial'
 
 /**
- * A file that is written under a temporary name, and gets its real name when it is complete. Most callers use `writeAtomically` instead.
+ * A file that is written under a temporary name and renamed when it is complete. Most callers use `writeAtomically` instead.
  *
- * The draft is always a new file, so nothing is written through a symlink that another user has put at its name. A draft that was not
- * published is removed when it is disposed, because it could take the last free space of a full disk.
+ * The draft is always created as a new file, so it never writes through a symlink that another user has planted. An unpublished
+ * draft is deleted on disposal, so that it does not use up the last free space on a full disk.
  */
 export class Draft implements Disposable {
   readonly path: string
   readonly #target: string
   readonly #init: DraftInit
-  /** This is -1 once the draft is closed, so that a late write fails instead of reaching another file. */
+  /** The file descriptor, or -1 after closing, so that a late write fails instead of going to another file. */
   #descriptor: number
   #isRenamed = false
 
@@ -56,12 +59,12 @@ export class Draft implements Disposable {
     this.#target = target
     this.#init = init
     this.path = init.keepsExisting === true ? `${target}.${process.pid}.new` : target + (init.suffix ?? PARTIAL)
-    // A crash may have left a draft, and containers reuse process ids.
+    // A crash may have left a draft with the same name, because containers reuse PIDs.
     removeFile(this.path)
     this.#descriptor = openSync(this.path, NEW_FILE, init.mode ?? 0o644)
   }
 
-  /** Appends to the draft. A draft that cannot be written is disposed at once. */
+  /** Appends to the draft. If the write fails, the draft is deleted immediately. */
   write(contents: string | Uint8Array): this {
     try {
       writeFileSync(this.#descriptor, contents)
@@ -72,7 +75,7 @@ export class Draft implements Disposable {
     }
   }
 
-  /** Syncs the contents without blocking the event loop, after which `publish` or `rename` has little to wait for. */
+  /** Syncs the contents without blocking the event loop, so that a later `publish` or `rename` is quick. */
   async sync(): Promise<void> {
     await promisify(fsync)(this.#descriptor)
   }
@@ -87,7 +90,10 @@ export class Draft implements Disposable {
     if (isDurable) syncNow(dirname(this.#target))
   }
 
-  /** Only gives the draft its real name. The caller syncs the contents before and the directory afterwards, perhaps once for many files. */
+  /**
+   * Renames the draft without syncing. The caller must sync the contents before and the directory afterwards, possibly once for
+   * many files.
+   */
   rename(): void {
     if (this.#init.keepsExisting !== true) {
       renameSync(this.path, this.#target)
@@ -98,7 +104,7 @@ export class Draft implements Disposable {
       // A hard link, unlike a rename, does not replace an existing file.
       linkSync(this.path, this.#target)
     } catch (error) {
-      // The process that came first may also have removed this draft.
+      // ENOENT is expected too, because the process that won the race may have deleted this draft.
       if (!hasCode(error, 'EEXIST', 'ENOENT')) throw error
     }
   }
@@ -111,7 +117,7 @@ export class Draft implements Disposable {
   }
 }
 
-/** Writes a whole file. It is synchronous, so that it can run with the permissions of another user. */
+/** Writes a file atomically. It is synchronous, so that it can run with the permissions of another user. */
 export function writeAtomically(path: string, contents: string | Uint8Array, init?: DraftInit): void {
   using draft = new Draft(path, init).write(contents)
   draft.publish()
