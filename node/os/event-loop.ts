@@ -1,11 +1,11 @@
-/** Long synchronous work, done in parts: signals and messages are handled between them. */
+/** Lets long synchronous work yield to the event loop, so that signals and messages are still handled. */
 import { setImmediate as nextTurn } from 'node:timers/promises'
 
-/** Longest time between two turns of the event loop, ms. Each costs some microseconds. */
+/** The longest time between two yields, in milliseconds. Each yield costs a few microseconds. */
 const TURN_MS = 20
 let begun = 0
 
-/** Resolves in the next turn of the event loop if the present one has lasted long. */
+/** Yields to the event loop if more than `TURN_MS` has passed since the last yield. */
 export async function yieldTurn(): Promise<void> {
   if (performance.now() - begun < TURN_MS) return
   await nextTurn()

@@ -1,4 +1,7 @@
-/** On which ports of this host programs listen, and which do. A look at the system's table disturbs no client, unlike a trial to listen. */
+/**
+ * Finds out which processes listen on which TCP ports of this host. It reads the kernel's socket tables where possible, because
+ * a test bind could disturb clients.
+ */
 import { closeSync, existsSync, openSync, readdirSync, readSync } from 'node:fs'
 import { createServer, isIPv4, SocketAddress } from 'node:net'
 import { endianness } from 'node:os'
@@ -7,11 +10,11 @@ import { nameOf, processIds, readProcessLink, unlessUnreadable } from './process
 
 const TABLES = ['/proc/net/tcp', '/proc/net/tcp6']
 const LISTENING = '0A'
-/** Established, and still being opened. */
+/** The TCP states ESTABLISHED and SYN_RECV. */
 const CONNECTED = ['01', '03']
 const CHUNK_BYTES = 16 * 1024
 
-/** Listens on a port for a moment. @param port 0 for any free port @returns the port, or the error of the system */
+/** Listens on a port briefly to test it. @param port the port, or 0 for any free port @returns the port, or the system error */
 export async function probePort(port: number, host?: string): Promise<number | Error> {
   const server = createServer()
   const found = await new Promise<number | Error>((resolve) => {
@@ -32,7 +35,7 @@ export interface Holder {
   name: string
 }
 
-/** The processes that have a listening socket of this port, as far as this user may see them. Linux only. */
+/** Returns the processes that listen on this port, among those visible to this user. Linux only. */
 export function holdersOf(port: number): Holder[] {
   const sockets = new Set(existsSync(TABLES[0]!) ? listenersOn(port).map((inode) => `socket:[${inode}]`) : [])
   if (sockets.size === 0) return []
@@ -46,7 +49,7 @@ export interface ListeningAddress {
   port: number
 }
 
-/** Where these processes listen, as far as this user may see them. Linux only. */
+/** Returns the addresses on which these processes listen, if this user may inspect them. Linux only. */
 export function addressesOf(pids: readonly number[]): ListeningAddress[] {
   const open = new Set(pids.flatMap(descriptorsOf))
   return listeners()
@@ -62,27 +65,27 @@ export function addressesOn(port: number): string[] {
 
 export const isWildcard = (address: string): boolean => address === '0.0.0.0' || address === '::'
 
-/** Whether a listener of node on `host` accepts the connections to `address`. On `::` it accepts both families. */
+/** Returns whether a Node.js listener on `host` accepts connections to `address`. A listener on `::` accepts both IPv4 and IPv6. */
 export const covers = (host: string, address: string): boolean =>
   host === address ||
   host === '::' ||
   (host === '0.0.0.0' && isIPv4(address)) ||
   (host === 'localhost' && (address === '127.0.0.1' || address === '::1'))
 
-/** Two listeners of which one covers the other cannot be open together. */
+/** Removes the addresses that another address in the list covers, because both could not be bound at the same time. */
 export const withoutCovered = (addresses: readonly string[]): string[] =>
   [...new Set(addresses)].filter((address) => !addresses.some((host) => host !== address && covers(host, address)))
 
 export const formatAddress = ({ address, port }: ListeningAddress): string =>
   `${address.includes(':') ? `[${address}]` : address}:${port}`
 
-/** What the file descriptors of a process refer to. */
+/** Returns the link targets of a process's file descriptors. */
 function descriptorsOf(pid: number): string[] {
   const names = unlessUnreadable(() => readdirSync(`/proc/${pid}/fd`)) ?? []
   return names.map((name) => readProcessLink(pid, `fd/${name}`))
 }
 
-/** The tables have addresses as hexadecimal words of four bytes, in the byte order of the host. */
+/** Parses an address from a socket table, where it is written as hexadecimal 32-bit words in host byte order. */
 function addressIn(local: string): string {
   const bytes = Buffer.from(local.split(':')[0]!, 'hex')
   if (endianness() === 'LE') bytes.swap32()
@@ -107,7 +110,10 @@ const portIn = (address: string): number => Number.parseInt(address.split(':')[1
 const listenersOn = (port: number): string[] =>
   listeners().flatMap(({ local, inode }) => (portIn(local) === port ? [inode] : []))
 
-/** The system lists listening sockets before connections, of which there may be very many. */
+/**
+ * Returns all listening sockets. The kernel lists them first, so reading stops at the first connection, of which there may be
+ * very many.
+ */
 function listeners(): { local: string; inode: string }[] {
   const found: { local: string; inode: string }[] = []
   for (const table of TABLES)
@@ -119,7 +125,7 @@ function listeners(): { local: string; inode: string }[] {
   return found
 }
 
-/** The lines of a table, without its heading. */
+/** Yields the lines of a socket table, without the header. */
 function* linesOf(table: string): Iterable<string> {
   // A kernel without IPv6 has no second table.
   if (!existsSync(table)) return

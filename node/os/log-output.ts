@@ -1,6 +1,6 @@
 /**
- * Standard error as the log of a process that has to go on whatever happens to its log (SPEC J13). Lines that cannot be written (the
- * disk is full, the reader has gone or is stuck) are dropped, and counted in a line of their own once there is a way again.
+ * Writes the log to stderr in a way that can never block or crash the process (SPEC J13). Lines that cannot be written, because
+ * the disk is full or the reader is gone or stuck, are dropped. Their number is logged once writing works again.
  */
 
 import { fstatSync, write, writeSync } from 'node:fs'
@@ -10,9 +10,9 @@ import { hasCode } from '../../src/error-codes.ts'
 import { escaped } from './control-characters.ts'
 import { obstacle } from './system-errors.ts'
 
-/** Text that waits for a slow reader; more is dropped. */
+/** How much output is buffered for a slow reader. Further lines are dropped. */
 const MAX_WAITING_BYTES = 1024 * 1024
-/** How long a full pipe is left alone. */
+/** How long to wait before retrying a write to a full pipe. */
 const RETRY_MS = 50
 const NEWLINE = 10
 const WARNING = 40
@@ -23,7 +23,7 @@ const ERROR_PRIORITY = 3
 
 const writeTo = promisify(write)
 
-/** systemd names the stream that leads to its journal, so that a program can tell whether its output was redirected. */
+/** Returns whether a descriptor is connected to the systemd journal. systemd identifies that stream in `JOURNAL_STREAM`. */
 function isJournal(descriptor: number): boolean {
   const stream = process.env['JOURNAL_STREAM']
   if (stream === undefined) return false
@@ -31,47 +31,54 @@ function isJournal(descriptor: number): boolean {
   return stream === `${dev}:${ino}`
 }
 
-/** The journal takes a line's priority from this prefix, and removes it. Lines that pino did not write report failures. */
+/** Prefixes each line with its priority, which the journal reads and strips. Lines that do not come from pino are treated as errors. */
 const withPriorities = (text: string): string =>
   text.replace(/^(?:\{"level":(\d+))?.+/gm, (line, level = '') => `<${PRIORITIES[level] ?? ERROR_PRIORITY}>${line}`)
 
-/** Text for a descriptor, with the priorities that `journalctl -p` selects by if the descriptor leads to the journal. */
+/**
+ * Returns the formatter for a descriptor. It escapes control characters, and adds priorities for `journalctl -p` if the output
+ * goes to the journal.
+ */
 export const formatForLog = (descriptor: number): ((text: string) => string) =>
   isJournal(descriptor) ? (text) => withPriorities(escaped(text)) : escaped
 
+/** A bounded, asynchronous log writer. Only one write is in progress at a time, so lines stay in order, and `write` never blocks. */
 export class LogOutput {
   readonly #descriptor: number
   readonly #format: (text: string) => string
   #waiting: Buffer[] = []
   #waitingBytes = 0
-  /** Undefined while nothing is being written. */
+  /** The write in progress, or undefined if there is none. */
   #writing: Promise<void> | undefined
-  /** The end of the written text is a part of a line. */
+  /** Whether the output so far ends in the middle of a line. */
   #isTorn = false
   #dropped = 0
   #reason: string | undefined
 
-  /** @param descriptor a pipe or socket must not block: a write that waits in a thread keeps the process from ending */
+  /**
+   * @param descriptor must be non-blocking if it is a pipe or socket, because a write blocked in a thread keeps the process
+   * from exiting
+   */
   constructor(descriptor: number) {
     this.#descriptor = descriptor
     this.#format = formatForLog(descriptor)
   }
 
-  /** Standard error. Whatever else is written there by this process or its libraries cannot end it either. */
+  /** Returns the log output for stderr. It also keeps other failed writes to stderr from crashing the process. */
   static ofProcess(): LogOutput {
-    // Node makes a pipe or socket non-blocking as soon as a program asks for the stream.
+    // Accessing `process.stderr` also makes Node.js switch a pipe or socket to non-blocking mode.
     process.stderr.on('error', () => undefined)
     const output = new LogOutput(process.stderr.fd)
     process.on('exit', () => output.#writeLast())
     return output
   }
 
-  /** Why the log cannot be written at present. */
+  /** The reason why the log currently cannot be written, if any. */
   get obstacle(): string | undefined {
     return this.#reason
   }
 
-  /** One or more lines, which may quote hosted code and other peers. Returns at once. */
+  /** Queues one or more lines without blocking. They are escaped, because they may quote hosted code or other peers. */
   write(text: string): void {
     const bytes = Buffer.from(this.#format(text))
     if (this.#waitingBytes + bytes.length > MAX_WAITING_BYTES) {
@@ -85,17 +92,17 @@ export class LogOutput {
     })
   }
 
-  /** Resolves when everything is written or dropped, or after the time. */
+  /** Resolves when all queued lines have been written or dropped, or after `boundMs`. */
   async flush(boundMs: number): Promise<void> {
     await Promise.race([this.#writing, delay(boundMs, undefined, { ref: false })])
   }
 
-  /** What led to the end of a process that fails is in its last lines. Only synchronous writes are possible then. */
+  /** Writes the queued lines synchronously on exit, because they usually explain why the process failed. */
   #writeLast(): void {
     try {
       if (this.#waiting.length > 0) writeSync(this.#descriptor, Buffer.concat(this.#waiting))
     } catch {
-      // There is no way to report it any more.
+      // There is nowhere left to report this error.
       return
     }
   }
@@ -111,7 +118,7 @@ export class LogOutput {
 
   async #writeLines(lines: readonly Buffer[]): Promise<void> {
     const reported = this.#dropped
-    // The rest of a line that was cut is lost.
+    // If the last line was cut off, start a new line. The rest of that line is lost.
     const begin: Buffer[] = this.#isTorn ? [Buffer.from('\n')] : []
     if (reported > 0) begin.push(Buffer.from(this.#format(droppedLine(reported, this.#reason))))
     const text = Buffer.concat(lines)

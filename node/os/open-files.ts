@@ -1,15 +1,15 @@
 /**
- * Which processes have files below a directory open. A process in a container, or one that uses a bind mount, has other paths for the
- * same files, so that files are compared by device and by their path on it. Linux only; root sees the files of all users.
+ * Finds the processes that have files open below a directory. Containers and bind mounts give the same file different paths, so
+ * files are compared by device and by their path within that device. Linux only. Only root can see the files of all users.
  */
 import { readdirSync, realpathSync } from 'node:fs'
 import { nameOf, processIds, readProcessFile, readProcessLink, unlessUnreadable } from './processes.ts'
 
 export interface OpenFile {
   pid: number
-  /** Name of the program. */
+  /** The name of the program. */
   name: string
-  /** A file that it has open, by its path here. */
+  /** One of its open files, with the path as this process sees it. */
   file: string
 }
 
@@ -20,12 +20,12 @@ interface Mount {
   point: string
 }
 
-/** Paths are bytes, each of which is one character here. */
+/** The encoding of byte paths, in which each character stands for one byte. */
 const BYTES = 'latin1'
 
 /**
- * @param onlyWriters leaves out processes that can only read
- * @returns one file of each process other than this one
+ * Returns one open file for each process, other than this one, that uses the given paths.
+ * @param onlyWriters whether to ignore read-only access
  */
 export function openFilesBelow(paths: readonly string[], onlyWriters = false): OpenFile[] {
   if (process.platform !== 'linux') return []
@@ -41,7 +41,7 @@ export function openFilesBelow(paths: readonly string[], onlyWriters = false): O
     const real = unlessUnreadable(() => realpathSync(path))
     return real === null ? [] : [{ path, place: placeOf(Buffer.from(real).toString(BYTES), own) }]
   })
-  /** By mounts, since many processes have the same libraries and logs open. */
+  /** Caches lookups per mount namespace, because many processes have the same libraries and logs open. */
   const known = new Map<Mount[], Map<string, string | undefined>>()
   const pathOf = (file: string, seen: Mount[]): string | undefined => {
     const paths = known.get(seen) ?? new Map<string, string | undefined>()
@@ -64,10 +64,10 @@ export function openFilesBelow(paths: readonly string[], onlyWriters = false): O
   })
 }
 
-/** The device, and the path on it. */
+/** Returns a key that consists of the file's device and its path within that device. */
 function placeOf(path: string, mounts: readonly Mount[]): string {
   let best: Mount | undefined
-  // A later mount covers an earlier one.
+  // A later mount hides an earlier mount at the same point.
   for (const mount of mounts)
     if (isBelow(path, mount.point) && mount.point.length >= (best?.point.length ?? 0)) best = mount
   if (best === undefined) return path
@@ -78,7 +78,7 @@ function placeOf(path: string, mounts: readonly Mount[]): string {
 const isBelow = (path: string, directory: string): boolean =>
   directory === '/' || path === directory || path.startsWith(`${directory}/`)
 
-/** Tables of mounts write spaces and other special characters as octal escapes. */
+/** Decodes a field of a mount table, in which spaces and other special characters are written as octal escapes. */
 export const unescapeMountField = (field: string): string =>
   field.replace(/\\([0-7]{3})/g, (_, octal) => String.fromCharCode(Number.parseInt(octal, 8)))
 
@@ -92,7 +92,7 @@ function readMounts(pid: number | 'self'): Mount[] {
   })
 }
 
-/** Open and mapped files of a process. */
+/** Yields the open and memory-mapped files of a process. */
 function* filesOf(pid: number): Iterable<{ file: string; isWritable(): boolean }> {
   for (const descriptor of unlessUnreadable(() => readdirSync(`/proc/${pid}/fd`)) ?? []) {
     const file = readProcessLink(pid, `fd/${descriptor}`, BYTES)
@@ -112,6 +112,6 @@ function* filesOf(pid: number): Iterable<{ file: string; isWritable(): boolean }
 function isOpenForWriting(pid: number, descriptor: string): boolean {
   const text = readProcessFile(pid, `fdinfo/${descriptor}`)
   const flags = Number.parseInt(/^flags:\s+(\d+)/m.exec(text)?.[1] ?? '0', 8)
-  // The lowest two bits: 0 only reads.
+  // The lowest two bits are the access mode, and 0 means read-only.
   return (flags & 3) !== 0
 }

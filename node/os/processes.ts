@@ -1,4 +1,4 @@
-/** Processes of the host: which there are, which of them have ended, and signals to them. Most of it reads /proc of Linux. */
+/** Lists, inspects and signals the processes of this host. Most functions read Linux's /proc. */
 
 import { execFile } from 'node:child_process'
 import { accessSync, constants, readdirSync, readFileSync, readlinkSync, statSync } from 'node:fs'
@@ -9,21 +9,21 @@ import { isAtLimit } from './system-errors.ts'
 
 const run = promisify(execFile)
 
-/** What `/proc/PID/stat` says of a process. */
+/** The fields of `/proc/PID/stat`. */
 export interface ProcessStatus {
-  /** `R`, `S`, `T` when it is stopped, `Z` when it has ended … */
+  /** The state letter, such as `R` (running), `S` (sleeping), `T` (stopped) or `Z` (zombie). */
   state: string
   parent: number
   group: number
-  /** Flags of the kernel. */
+  /** The kernel's `PF_*` flags. */
   flags: number
-  /** Processor time of the process and of its ended children, in ticks. */
+  /** The CPU time of the process and its exited children, in clock ticks. */
   ticks: number
-  /** Ticks from the start of the system to that of the process. */
+  /** The start time of the process, in clock ticks since boot. */
   started: string
 }
 
-/** Linux only. @param task a process (`12`) or one of its threads (`12/task/13`) @returns null if it is gone */
+/** Returns the status of a task, or null if it is gone. Linux only. @param task a process (`12`) or one of its threads (`12/task/13`) */
 export function statusOf(task: number | string): ProcessStatus | null {
   const text = unlessGone(() => readFileSync(`/proc/${task}/stat`, 'latin1'))
   if (text === null) return null
@@ -34,17 +34,17 @@ export function statusOf(task: number | string): ProcessStatus | null {
   return { state: fields[0]!, parent, group, flags, ticks, started: fields[19]! }
 }
 
-/** Linux only. */
+/** Returns the PIDs of all processes. Linux only. */
 export const processIds = (): number[] =>
   readdirSync('/proc')
     .map(Number)
     .filter((pid) => pid > 0)
 
-/** The threads of a process; none if it is gone. Linux only. */
+/** Returns the threads of a process, or an empty list if it is gone. Linux only. */
 export const tasksOf = (pid: number): string[] =>
   (unlessGone(() => readdirSync(`/proc/${pid}/task`)) ?? []).map((task) => `${pid}/task/${task}`)
 
-/** A process and its descendants, itself first. Linux only. */
+/** Returns a process followed by its descendants. Linux only. */
 export function familyOf(pid: number): number[] {
   const family = [pid]
   for (const member of family) {
@@ -56,34 +56,34 @@ export function familyOf(pid: number): number[] {
   return family
 }
 
-/** Flag of the kernel for a thread that is ending, which will not run its program again. */
+/** The kernel flag of a thread that is exiting and will never run user code again. */
 const PF_EXITING = 4
 
-/** Whether no thread of a process will run its program again, although the system may still be freeing its memory. Linux only. */
+/** Returns whether all threads of a process are exiting or gone, although the kernel may still be freeing its memory. Linux only. */
 export const isEnding = (pid: number): boolean =>
   tasksOf(pid).every((task) => ((statusOf(task)?.flags ?? PF_EXITING) & PF_EXITING) !== 0)
 
-/** Whether no thread of a process runs. Linux only. */
+/** Returns whether all threads of a process are stopped or have exited. Linux only. */
 export const isStopped = (pid: number): boolean =>
   tasksOf(pid).every((task) => 'TtZX'.includes(statusOf(task)?.state ?? 'X'))
 
-/** When a process started, in a unit of the system; null if it has ended, or is a zombie. */
+/** Returns an opaque value for the start time of a process, or null if it has exited or is a zombie. */
 export async function startTimeOf(pid: number): Promise<string | null> {
   if (process.platform !== 'linux') return await askPs('lstart', pid)
   const status = statusOf(pid)
-  // A zombie without threads has no open files, and its parent may never wait for it.
+  // Treat a zombie without other threads as gone. It has no open files, and its parent may never reap it.
   if (status === null || (status.state === 'Z' && tasksOf(pid).length <= 1)) return null
   return `${bootId()}/${status.started}`
 }
 
-/** Differs after each start of the system. Linux only. */
+/** Returns an ID that changes with every boot. Linux only. */
 export const bootId = (): string => readFileSync('/proc/sys/kernel/random/boot_id', 'utf8').trim()
 
-/** A file of a process in /proc. It is empty if the process has exited, or if this user may not look into it. Linux only. */
+/** Reads a process's file in /proc. Returns an empty string if the process has exited or this user may not inspect it. Linux only. */
 export const readProcessFile = (pid: number | 'self', name: string, encoding: BufferEncoding = 'latin1'): string =>
   unlessUnreadable(() => readFileSync(`/proc/${pid}/${name}`, encoding)) ?? ''
 
-/** The same for the target of a symlink there, such as `cwd`. */
+/** Like `readProcessFile`, but reads the target of a symlink such as `cwd`. */
 export const readProcessLink = (pid: number | 'self', name: string, encoding: BufferEncoding = 'utf8'): string =>
   unlessUnreadable(() => readlinkSync(`/proc/${pid}/${name}`, encoding)) ?? ''
 
@@ -93,16 +93,16 @@ export const nameOf = (pid: number): string => readProcessFile(pid, 'comm', 'utf
 export const residentOf = (pid: number): number =>
   1024 * Number(/^VmRSS:\s+(\d+) kB$/m.exec(readProcessFile(pid, 'status'))?.[1] ?? 0)
 
-/** The user that has started a process; null if it has ended. Linux only. */
+/** Returns the real user ID of a process, or null if it has exited. Linux only. */
 export function userOf(pid: number): number | null {
   const [, user] = /^Uid:\s+(\d+)/m.exec(readProcessFile(pid, 'status')) ?? []
   return user === undefined ? null : Number(user)
 }
 
-/** To whom the files belong that a process makes; null if it has ended. Linux only. */
+/** Returns the user and group that own the files a process creates, or null if it has exited. Linux only. */
 export function creatorOf(pid: number): { uid: number; gid: number } | null {
   const text = readProcessFile(pid, 'status')
-  // Real, effective and saved ones come first.
+  // The file system ID is the fourth value, after the real, effective and saved IDs.
   const [uid, gid] = ['Uid', 'Gid'].map((name) => new RegExp(`^${name}:(?:\\s+\\d+){3}\\s+(\\d+)`, 'm').exec(text)?.[1])
   return uid === undefined ? null : { uid: Number(uid), gid: Number(gid) }
 }
@@ -124,7 +124,7 @@ export const findProgram = (name: string, directories = process.env['PATH'] ?? '
     .map((directory) => join(directory, name))
     .find(isExecutable) ?? null
 
-/** For systems other than Linux. */
+/** Reads a field of a process with `ps`, for systems other than Linux. Returns null if the process does not exist. */
 export async function askPs(field: string, pid: number): Promise<string | null> {
   try {
     const { stdout } = await run('ps', ['-o', `${field}=`, '-p', String(pid)])
@@ -136,7 +136,7 @@ export async function askPs(field: string, pid: number): Promise<string | null> 
   }
 }
 
-/** Sends a signal to a process, or to a group (a negative id), that may have ended. */
+/** Sends a signal to a process, or to a process group if `pid` is negative. It does nothing if the target has exited. */
 export function signal(pid: number, name: NodeJS.Signals): void {
   unlessGone(() => process.kill(pid, name))
 }
@@ -144,7 +144,7 @@ export function signal(pid: number, name: NodeJS.Signals): void {
 /** Kills a process group by its leader. The group may have ended already. */
 export const killGroup = (pid: number): void => signal(-pid, 'SIGKILL')
 
-/** Synchronous, since /proc answers at once and the thread pool would take longer. */
+/** Runs `read`, and returns null if the process is gone. It is synchronous, because reading /proc is faster than using the thread pool. */
 export function unlessGone<T>(read: () => T): T | null {
   try {
     return read()
@@ -154,10 +154,10 @@ export function unlessGone<T>(read: () => T): T | null {
   }
 }
 
-/** Other users' processes hide most, and the system does not tell paths longer than a page. */
+/** The errors for unreadable /proc entries: the process belongs to another user, or a path is longer than a memory page. */
 const HIDDEN: ReadonlySet<unknown> = new Set(['EACCES', 'EPERM', 'ENAMETOOLONG'])
 
-/** The same where the process may belong to another user. */
+/** Like `unlessGone`, but also returns null if the entry cannot be read, as with another user's process. */
 export function unlessUnreadable<T>(read: () => T): T | null {
   try {
     return unlessGone(read)
@@ -167,44 +167,44 @@ export function unlessUnreadable<T>(read: () => T): T | null {
   }
 }
 
-/** The mounts of a process that has ended, and is still listed, are an invalid argument (EINVAL). */
+/** EINVAL is included because reading the mounts of a zombie process fails with that code. */
 const isGone = (error: unknown): boolean => hasCode(error, 'ENOENT', 'ESRCH', 'EINVAL')
 
-/** A moment, by the processes and threads that the system had started until then. */
+/** A snapshot of the kernel's task counters. It is used to tell which PIDs may have been assigned since. */
 export interface TaskCounts {
-  /** How many it had started. */
+  /** The number of processes and threads started since boot. */
   readonly started: number
-  /** How many there were. */
+  /** The number of processes and threads that currently exist. */
   readonly alive: number
-  /** The id that it gave last. */
+  /** The most recently assigned PID. */
   readonly pid: number
 }
 
-/** Undefined on other systems than Linux, and where /proc does not have them. */
+/** Returns the current task counters, or undefined if the system does not provide them. */
 export function taskCounts(): TaskCounts | undefined {
   if (process.platform !== 'linux') return undefined
   const read = (file: string): string => unlessUnreadable(() => readFileSync(file, 'latin1')) ?? ''
   const [, started] = /^processes (\d+)$/m.exec(read('/proc/stat')) ?? []
   const [, alive, pid] = /\/(\d+) (\d+)/.exec(read('/proc/loadavg')) ?? []
-  // Some systems have these files without the figures.
+  // Some systems provide these files but omit the numbers.
   if (started === undefined || alive === undefined || Number(pid) === 0) return undefined
   return { started: Number(started), alive: Number(alive), pid: Number(pid) }
 }
 
-/** The first ids are not given again. */
+/** The kernel skips the PIDs below this value when it wraps around. */
 const RESERVED_IDS = 300
 
 /**
- * Ids that the system may have given since a moment: it gives them in order, begins again at the highest, and skips those in use.
- *
- * @param started how many processes and threads it has started until now
+ * Returns a predicate for the PIDs that may have been assigned since a snapshot. The kernel assigns PIDs in order, wraps around
+ * at `highest`, and skips PIDs that are in use.
+ * @param started the current number of processes and threads started since boot
  */
 export function idsSince(since: TaskCounts, started: number, highest: number): (pid: number) => boolean {
   const most = started - since.started + since.alive + RESERVED_IDS
   return (pid) => (pid - since.pid + highest) % highest <= most
 }
 
-/** The same until now; all ids without a moment. */
+/** Like `idsSince`, with the current counters. Without a snapshot, the predicate accepts all PIDs. */
 export function recentIds(since: TaskCounts | undefined): (pid: number) => boolean {
   const now = since && taskCounts()
   if (since === undefined || now === undefined) return () => true

@@ -1,11 +1,11 @@
 /**
- * Work that a process repeats for as long as it runs. All of it is done at the same moments: a process at rest uses its processor time
- * to wake up, not to work.
+ * Runs periodic tasks from one shared timer. Their times are aligned, because an idle process spends more CPU time on waking up
+ * than on the tasks themselves.
  */
 interface Work {
   everyMs: number
   run(): void
-  /** On the clock of `performance.now()`, ms. */
+  /** The time of the next run, as measured by `performance.now()`. */
   at: number
 }
 
@@ -16,7 +16,7 @@ const works = new Set<Work>()
 let timer: NodeJS.Timeout | undefined
 let firesAt = Number.POSITIVE_INFINITY
 
-/** Moments are multiples of the interval. The first one comes after half of an interval or more. */
+/** Returns the next multiple of the interval that is at least half an interval after `from`. */
 const nextAfter = (from: number, everyMs: number): number => Math.ceil((from + everyMs / 2) / everyMs) * everyMs
 
 function schedule(): void {
@@ -33,11 +33,11 @@ function fire(): void {
   for (const work of due) work.at = nextAfter(now, work.everyMs)
   firesAt = Number.POSITIVE_INFINITY
   schedule()
-  // One may have ended another.
+  // An earlier task in this loop may have cancelled a later task.
   for (const work of due) if (works.has(work)) perform(work)
 }
 
-/** An error ends the process, as one of any timer does. Where the program goes on after it, so does the work of others. */
+/** Runs a task. An error is rethrown asynchronously, so it is an uncaught exception as with any timer but does not skip the other tasks. */
 function perform(work: Work): void {
   try {
     work.run()
@@ -48,7 +48,7 @@ function perform(work: Work): void {
   }
 }
 
-/** Does not keep the process alive. Returns a function that ends the repetition. */
+/** Calls `run` periodically without keeping the process alive. Returns a function that cancels the task. */
 export function repeat(everyMs: number, run: () => void): () => void {
   const work: Work = { everyMs, run, at: nextAfter(performance.now(), everyMs) }
   works.add(work)

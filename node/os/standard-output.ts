@@ -1,6 +1,6 @@
 /**
- * Standard output of a command (SPEC C1). Its exit code is that of its outcome, whatever happens to the output: a reader may have seen
- * enough and close the pipe, as `head` does. Only an output that a file should have kept, and that is not whole, is a failure.
+ * Handles write errors on a command's stdout (SPEC C1). A closed pipe does not affect the exit code, because a reader such as
+ * `head` may simply have seen enough. Any other write error, such as a full disk, makes the command fail.
  */
 import { errorCode } from '../../src/error-codes.ts'
 import { obstacle } from './system-errors.ts'
@@ -14,20 +14,16 @@ export class StandardOutput {
       if (error.code !== 'EPIPE') this.#failure ??= error
       this.#closed.abort()
     })
-    // Messages without a reader change no outcome.
+    // A failure to write to stderr never affects the exit code.
     process.stderr.on('error', () => undefined)
   }
 
-  /** Aborts when further output has nowhere to go. */
+  /** Aborted when stdout can no longer be written. */
   get closed(): AbortSignal {
     return this.#closed.signal
   }
 
-  /**
-   * Waits until everything is written.
-   * @param program named in the message
-   * @returns the exit code
-   */
+  /** Waits until all output has been written, and returns the final exit code. @param program the name to use in an error message */
   async finish(program: string, code: number): Promise<number> {
     await new Promise<void>((resolve) => process.stdout.write('', () => resolve()))
     // The stream reports an error after the callback of the write that failed.

@@ -1,4 +1,4 @@
-/** Errors of the operating system in words, for messages (SPEC C11), and which of them mean a limit or a full disk. */
+/** Describes operating system errors in plain words (SPEC C11), and recognizes errors caused by resource limits or a full disk. */
 
 import { constants, homedir } from 'node:os'
 import { dirname } from 'node:path'
@@ -26,26 +26,29 @@ const WORDS: Readonly<Record<string, string>> = {
   ENETUNREACH: 'no route to that network'
 }
 
-/** The cause of an error in words if its code is known, else its message. */
+/** Returns a plain description of an error if its code is known, and its message otherwise. */
 export function obstacle(error: unknown): string {
   const { code, message } = error as NodeJS.ErrnoException
   const known = isOverQuota(error) ? 'EDQUOT' : (code ?? /\bE[A-Z]{4,}\b/.exec(message)?.[0])
   return WORDS[known ?? ''] ?? message
 }
 
-/** Node has no name for this error: its code reads "Unknown system error -122". */
+/** Compares the errno, because Node.js has no name for EDQUOT and reports "Unknown system error -122". */
 const isOverQuota = (error: unknown): boolean => (error as NodeJS.ErrnoException).errno === -constants.errno.EDQUOT
 
 const LIMITS: ReadonlySet<unknown> = new Set(['EAGAIN', 'EMFILE', 'ENFILE', 'ENOMEM'])
 
-/** Whether an error means a limit on processes, open files or memory, which is temporary and no fault of the failing code. */
+/**
+ * Returns whether an error was caused by a limit on processes, open files or memory. Such errors are temporary and not the
+ * code's fault.
+ */
 export function isAtLimit(error: unknown): boolean {
   return error instanceof Error && (LIMITS.has(errorCode(error)) || isAtLimit(error.cause))
 }
 
 const SQLITE_FULL = 13
 
-/** Whether an error means a full disk or a used-up quota, which is temporary and no fault of the failing code. */
+/** Returns whether an error was caused by a full disk or an exceeded quota. Such errors are temporary and not the code's fault. */
 export function lacksSpace(error: unknown): boolean {
   if (!(error instanceof Error)) return false
   const { code, errcode, name, cause } = error as NodeJS.ErrnoException & { errcode?: number; cause?: unknown }
@@ -56,7 +59,10 @@ export function lacksSpace(error: unknown): boolean {
 const isDiskFailure = (error: unknown): boolean =>
   error instanceof Error && (hasCode(error, 'EIO', 'EROFS', 'ESTALE') || isDiskFailure(error.cause))
 
-/** A path that cannot be used is usually a mistake in the command, and is refused as `Usage`. This corrects that where the disk is at fault. */
+/**
+ * Reclassifies a `Usage` refusal as `NoSpace` or `DiskFailure` if the disk caused it. An unusable path is otherwise assumed to
+ * be a mistake in the command.
+ */
 export function blamingDisk(error: unknown): unknown {
   if (!(error instanceof Refusal) || error.code !== 'Usage') return error
   const { problem, cause } = error
@@ -65,13 +71,13 @@ export function blamingDisk(error: unknown): unknown {
   return isDiskFailure(cause) ? new Refusal('DiskFailure', problem, { fix, cause }) : error
 }
 
-/** For `catch`: names a full disk `NoSpace`, so that the daemon does not blame the version that was running. */
+/** A `catch` handler that rethrows a full-disk error as `NoSpace`, so that the daemon does not blame the running version. */
 export function namingFullDisk(cause: unknown): never {
   const isNamed = cause instanceof Refusal && cause.code === 'NoSpace'
   throw lacksSpace(cause) && !isNamed ? new Refusal('NoSpace', errorMessage(cause), { cause }) : cause
 }
 
-/** For `catch`: refuses a file that cannot be read. */
+/** Returns a `catch` handler that throws a Refusal for a file that cannot be read. */
 export function unreadable(path: string, remedy: string): (cause: unknown) => never {
   return (cause) => {
     const usual = obstacle(cause) === WORDS['EACCES'] ? 'let the user that runs this program read it' : remedy
@@ -80,7 +86,7 @@ export function unreadable(path: string, remedy: string): (cause: unknown) => ne
   }
 }
 
-/** For `catch`: refuses a file that cannot be written. */
+/** Returns a `catch` handler that throws a Refusal for a file that cannot be written. */
 export function unwritable(path: string): (cause: unknown) => never {
   return (cause) => {
     // For a new file this code means that its directory is missing.
@@ -91,13 +97,13 @@ export function unwritable(path: string): (cause: unknown) => never {
   }
 }
 
-/** Runs `read` on the contents of a file, and names the file in its refusals. */
+/** Runs `read`, and adds the file's path to any Refusal that it throws. */
 export function ofFile<Result>(path: string, read: () => Result): Result {
   try {
     return read()
   } catch (error) {
     if (!(error instanceof Refusal)) throw error
-    // The name of the file replaces the expected kind at the beginning of the message.
+    // If the message starts with the kind of document, replace that prefix with the path.
     const problem = error.problem.replace(/^(root\.json|entry|statement): /, '')
     throw new Refusal(error.code, `${path}: ${problem}`, { fix: error.fix, cause: error })
   }

@@ -1,4 +1,4 @@
-/** Units of systemd as they are in force: with drop-ins, specifiers and aliases, which the file of a unit does not show. */
+/** Reads the effective settings of systemd units. Unlike the unit file, they reflect drop-ins, specifiers and aliases. */
 import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
 import { Refusal } from '../../src/errors.ts'
@@ -6,8 +6,8 @@ import { Refusal } from '../../src/errors.ts'
 const run = promisify(execFile)
 
 /**
- * The values of these properties, as `systemctl show` prints them; of a property that this systemd does not know there is none.
- * @throws Refusal if systemd does not run here, or knows no such unit
+ * Returns the given properties as `systemctl show` prints them. Properties that this systemd does not know are omitted.
+ * @throws Refusal if systemd is not running or the unit does not exist
  */
 export async function showUnit<Name extends string>(
   unit: string,
@@ -34,21 +34,21 @@ export async function showUnit<Name extends string>(
 
 const MANAGER = 'org.freedesktop.systemd1'
 
-/** Names in paths of D-Bus have letters and digits only. */
+/** Returns the D-Bus object path of a unit. All characters other than letters and digits must be escaped. */
 const pathOf = (id: string): string =>
   `/org/freedesktop/systemd1/unit/${id.replace(/[^A-Za-z0-9]/g, (one) => `_${one.charCodeAt(0).toString(16).padStart(2, '0')}`)}`
 
 /**
- * The words of the command that starts the unit, with its variables not replaced yet. `systemctl show` does not tell words apart that
- * contain spaces.
- * @param id the name of the unit in systemd, no alias
- * @returns null if the bus does not answer
+ * Returns the `ExecStart` arguments of a unit, with variables unexpanded. It uses D-Bus, because `systemctl show` is ambiguous
+ * for arguments that contain spaces.
+ * @param id the unit's real name, not an alias
+ * @returns null if D-Bus does not respond
  */
 export async function commandWords(id: string): Promise<string[] | null> {
   const property = [pathOf(id), `${MANAGER}.Service`, 'ExecStart']
   try {
     const { stdout } = await run('busctl', ['--json=short', 'get-property', MANAGER, ...property])
-    // Each command is its path, its words, and how it ended last.
+    // Each command is a tuple of its path, its arguments and details of its last run.
     const { data } = JSON.parse(stdout) as { data: [string, string[]][] }
     return data[0]?.[1] ?? null
   } catch {

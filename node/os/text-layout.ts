@@ -1,8 +1,8 @@
-/** Text as it fits a terminal (SPEC C13): tables, lines that wrap or are cut, times and peers in short. */
+/** Formats text for a terminal (SPEC C13): tables, wrapped or truncated lines, times, sizes and colours. */
 import { styleText } from 'node:util'
 import { formatDuration } from '../../src/schedule/duration.ts'
 
-/** Columns as wide as their widest cell; the last one is not padded. */
+/** Formats a table in which each column is as wide as its widest cell. The last column is not padded. */
 export function table(rows: readonly (readonly string[])[]): string {
   const widths = (rows[0] ?? []).map((_, column) => Math.max(...rows.map((row) => row[column]?.length ?? 0)))
   return rows
@@ -13,10 +13,10 @@ export function table(rows: readonly (readonly string[])[]): string {
     .join('\n')
 }
 
-/** A last column that is narrower than this moves below its row. */
+/** If less than this width is left for the last column, it is printed below its row. */
 const NARROWEST_COLUMN = 32
 
-/** A table whose last column continues on further lines, so that nothing of it is cut off. */
+/** Formats a table whose last column wraps instead of being truncated. */
 export function wrappedTable(rows: readonly (readonly string[])[], columns: number): string {
   const starts = table(rows.map((row) => [...row.slice(0, -1), '|'])).split('\n')
   return rows
@@ -30,14 +30,14 @@ export function wrappedTable(rows: readonly (readonly string[])[], columns: numb
     .join('\n')
 }
 
-/** Lines cut at the edge: wrapped ones would tear a table. */
+/** Truncates each line to the terminal width. Wrapping would break the layout of a table. */
 export const cut = (text: string, columns: number): string =>
   text
     .split('\n')
     .map((line) => (line.length <= columns ? line : `${line.slice(0, columns - 1)}…`))
     .join('\n')
 
-/** The first lines, where there are more than fit; the last one then says how many are missing. */
+/** Truncates text to `rows` lines. The last line then says how many lines were omitted. */
 export function heightCut(text: string, rows: number): string {
   const lines = text.split('\n')
   if (lines.length <= rows) return text
@@ -47,7 +47,7 @@ export function heightCut(text: string, rows: number): string {
 
 export const oneLine = (text: string): string => text.replace(/\s*[\r\n\u2028\u2029]+\s*/g, ' ').trim()
 
-/** A copy of plain data in which each text is one line, so that what users wrote keeps to its place in a table or a sentence. */
+/** Returns a copy of plain data with every string collapsed to one line, so that user input cannot break a table or a sentence. */
 export function inOneLine<Plain>(data: Plain): Plain {
   if (typeof data === 'string') return oneLine(data) as Plain
   if (Array.isArray(data)) return data.map(inOneLine) as Plain
@@ -59,7 +59,7 @@ export function inOneLine<Plain>(data: Plain): Plain {
   return Object.fromEntries(entries) as Plain
 }
 
-/** Lines broken between words; what follows a break is indented by two more. */
+/** Wraps lines at word boundaries. Continuation lines are indented by two more spaces. */
 export function wrapped(text: string, columns: number): string {
   return text
     .split('\n')
@@ -80,7 +80,7 @@ function wrappedLine(line: string, columns: number): string {
   return lines.join('\n')
 }
 
-/** How long ago, and when: '4m (since 2026-11-23 18:40:01Z)'. */
+/** Formats an elapsed time together with its start, such as '4m (since 2026-11-23 18:40:01Z)'. */
 export function sinceWhen(sinceMs: number, nowMs: number): string {
   const when = new Date(sinceMs)
     .toISOString()
@@ -91,7 +91,7 @@ export function sinceWhen(sinceMs: number, nowMs: number): string {
 
 const KIB = 1024
 
-/** '812 B', '3.4 KiB', '12 MiB' */
+/** Formats a size, such as '812 B', '3.4 KiB' or '12 MiB'. */
 export function sayBytes(bytes: number): string {
   if (bytes < KIB) return `${bytes} B`
   const [amount, unit] = bytes < KIB * KIB ? [bytes / KIB, 'KiB'] : [bytes / KIB / KIB, 'MiB']
@@ -100,13 +100,13 @@ export function sayBytes(bytes: number): string {
 
 const BAR = 24
 
-/** @param share 0…1 */
+/** Draws a progress bar. @param share the completed fraction, from 0 to 1 */
 export function bar(share: number): string {
   const full = Math.round(Math.min(1, Math.max(0, share)) * BAR)
   return `${'█'.repeat(full)}${'░'.repeat(BAR - full)}`
 }
 
-/** What lines of answers mean, by how they read: colours only repeat what the words say. The first that fits counts. */
+/** The colours of output lines, chosen by the first pattern that matches. Colour never carries information that the text does not. */
 const COLOURS: readonly [pattern: RegExp, colour: Parameters<typeof styleText>[0]][] = [
   [/^[A-Z]+( {2,}[A-Z][A-Z\d ]*)+$|: steps to version \d+$/, 'bold'],
   [
