@@ -1,7 +1,7 @@
 /**
- * The directory of one adoption, `adoptions/CLASS` in the data directory of the peer (SPEC Z3): the requests of `upstart adopt` to the
- * peer, and the copy of the service's data until the object has it. All of it belongs to the peer's user: also root works there
- * with the rights of that user.
+ * The working directory of one adoption, `adoptions/CLASS` in the peer's data directory (SPEC Z3). It holds the requests from
+ * `upstart adopt` to the peer, and the copy of the service's data until the object takes it over. Everything in it belongs to
+ * the peer's user, and root accesses it with that user's permissions.
  */
 
 import { constants, fstatSync, readFileSync, statSync } from 'node:fs'
@@ -15,18 +15,17 @@ import { filesOf } from '../../sqlite/object-state.ts'
 
 export const directoryOf = (data: string, name: string): string => join(data, 'adoptions', name)
 export const copyOf = (data: string, name: string): string => join(directoryOf(data, name), 'data')
-/** Where the copy is out of reach of a peer that does not answer. */
+/** The path that the copy is moved to so that an unresponsive peer cannot install it later. */
 export const withdrawnCopyOf = (data: string, name: string): string => join(directoryOf(data, name), 'withdrawn')
 
-/** State directory of a trial start, and the copy in it. */
+/** The state directory of a trial start. `trialCopyOf` gives the location of the data inside it. */
 export const trialOf = (data: string, name: string): string => join(directoryOf(data, name), 'trial')
 export const trialCopyOf = (data: string, name: string): string => filesOf(trialOf(data, name), spaceOf('current', 0))
 
 /**
- * Does something in the data directory with the rights of the peer's user.
- *
- * @param act is given the path of the data directory. It is relative where only root can go through the directories above, as for some
- *   volumes of containers
+ * Runs `act` with the permissions of the peer's user.
+ * @param act receives the path of the data directory. The path is relative if only root can traverse its parent directories, as
+ * with some container volumes.
  */
 export function asPeer<T>(data: string, act: (data: string) => T): T {
   const owner = statSync(data)
@@ -40,7 +39,7 @@ export function asPeer<T>(data: string, act: (data: string) => T): T {
   }
 }
 
-/** Writes the whole file or nothing. @param isDurable also when the power fails. @default true */
+/** Writes a JSON file atomically. @param isDurable whether the file must survive a power failure. @default true */
 export function writeJson(file: string, value: unknown, isDurable = true): void {
   // The owner matters for a peer that runs as root in the directory of another user.
   const owner = statSync(dirname(file))
@@ -49,7 +48,7 @@ export function writeJson(file: string, value: unknown, isDurable = true): void 
 
 const MAX_JSON_BYTES = 2 ** 20
 
-/** Undefined if there is no such file. A FIFO in its place does not block the reader. */
+/** Reads a JSON file, or returns undefined if it does not exist. It does not block if the path is a FIFO. */
 export function readJson<T>(file: string): T | undefined {
   using opened = unlessMissing(() => new HeldFile(file, constants.O_RDONLY | ITSELF), undefined)
   if (opened === undefined) return undefined

@@ -1,6 +1,7 @@
 /**
- * Brings a service with its data under the peer of its host, and back (SPEC Z4 to Z8). At each moment one of the two has the data
- * and may run: the service until the peer commits the installation, the object until the peer releases it.
+ * Moves an existing service and its data under the peer on its host, and moves it back again (SPEC Z4 to Z8). At any moment
+ * exactly one side owns the data and may run. The service owns it until the peer commits the installation, and the object then
+ * owns it until the peer releases it.
  */
 
 import { statSync } from 'node:fs'
@@ -27,11 +28,11 @@ import { openFileText, processesOfUnit, runCommand, untilStopped, userOfService 
 import { askPeer, type Request, type RequestedOrder, type View } from './peer-requests.ts'
 import { checkMounts, checkPort, checkSpace, existingOf } from './preconditions.ts'
 
-/** Trial starts on data that is written to while it is copied, which may leave a copy that no program can read. */
+/** A failed trial start is retried, because data that changes during the copy may leave the copy inconsistent. */
 const MAX_TRIALS = 3
-/** Bound on the end of the service after the command that stops it, and on its start. */
+/** The timeout for the service to exit after its stop command, and for it to start. */
 const SERVICE_MS = 60_000
-/** Bound on the time in which the peer takes a port that is free. */
+/** How long the peer may take to bind the port once it is free. */
 const PORT_MS = 5_000
 /** How long the command watches a server after its adoption is complete, in order to report whether it runs and is ready. */
 const WATCH_MS = 2_000
@@ -42,57 +43,64 @@ export type Plan = Pick<
   'sources' | 'port' | 'addresses' | 'commands' | 'unit' | 'owner' | 'bytes' | 'untouchedSince'
 >
 
-/** What the class may reach when it starts beside its service: not the network, or what the peer allows it; or it does not start. */
+/**
+ * How the class is started on trial next to its service: without network access, with the network access that the peer allows,
+ * or not at all.
+ */
 export type TrialReach = 'offline' | 'network' | 'none'
 
 export interface ServiceAdoptionInit {
-  /** Data directory of the peer. */
+  /** The data directory of the peer. */
   data: string
-  /** The class. */
+  /** The name of the class. */
   name: string
   plan: Plan
-  /** The longest pause that the operator accepts, ms; null: any. */
+  /** The longest downtime that the operator accepts, in milliseconds, or null if there is no limit. */
   atMostMs: number | null
   trial: TrialReach
   /** Whether the class is a server (SPEC X15). */
   isServer: boolean
-  /** Keeps clients from the port while it changes hands, and from the service for so long before it stops. */
+  /** Holds back clients during the handover of the port, starting `ms` milliseconds before the service stops. */
   hold?: { clients: ClientHold; ms: number } | undefined
-  /** Reports what is done now. */
+  /** Reports progress to the operator. */
   say(text: string): void
 }
 
 export interface Outcome {
-  /** How long neither of the two served, ms. Clients that came meanwhile have waited. */
+  /** The downtime in milliseconds. Clients that arrived during this time had to wait. */
   pauseMs: number
-  /** Of the data, and what of it was copied during the pause. */
+  /** The total size of the data. `changedBytes` is the part that was copied during the downtime. */
   bytes: number
   changedBytes: number
-  /** What was not copied, and other things to know. */
+  /** Notes for the operator, such as files that were not copied. */
   notes: string[]
-  /** For an adopted server: whether it is ready, and why it is not. */
+  /** For an adopted server, whether it is ready, and the reason if it is not. */
   server?: { ready: boolean; reason: string }
-  /** The requests to the addresses that the service had. */
+  /** The results of probing the addresses that the service listened on. */
   addresses?: Probe[]
 }
 
 const timeText = (ms: number): string =>
   ms < 1_000 ? `${Math.ceil(ms)} ms` : `${(ms / 1000).toFixed(ms < 10_000 ? 1 : 0)} s`
 
+/**
+ * Runs one `upstart adopt` command. Each step is recorded in the journal before it begins, so that an interrupted command can
+ * be resumed or undone by running it again.
+ */
 export class ServiceAdoption {
   readonly #init: ServiceAdoptionInit
   readonly #notes = new Set<string>()
-  /** Size of the data when it was copied last. */
+  /** The size of the data when it was last copied. */
   #bytes: number
-  /** Of the service, if it is known. */
+  /** The user that runs the service, if known. */
   #owner: Owner | undefined
-  /** What earlier passes copied, which the next one need not read again. */
+  /** The files that earlier passes have copied, so that the next pass can skip them. */
   #copied: CopiedFiles | undefined
-  /** Where the copy will lie when the class starts on it. */
+  /** The directory that the copy will be in when the class starts on it. */
   #place: string
-  /** The peer takes the port as soon as the service has released it. Peers of earlier commits do not. */
+  /** Whether the peer binds the port as soon as the service releases it. Earlier releases do not. */
   #isPortAwaited = false
-  /** The processes that had the port before the stop. A server may close its port first, and save its data afterwards. */
+  /** The processes that listened on the port before the stop. A server may close its port first and save its data afterwards. */
   #listeners: number[] = []
   #untouchedSince: number | undefined
 
@@ -105,9 +113,9 @@ export class ServiceAdoption {
   }
 
   /**
-   * Copies the data while the service runs, then stops it, and has the peer install the object. After a failure the service runs again.
-   *
-   * @param isStopped an earlier run has stopped the service, or begun to
+   * Copies the data while the service is running, stops the service, and has the peer install the object. After a failure, the
+   * service is restarted.
+   * @param isStopped whether an earlier run has already stopped the service or begun to stop it
    * @throws Refusal
    */
   async adopt(isStopped: boolean): Promise<Outcome> {
@@ -127,18 +135,18 @@ export class ServiceAdoption {
     try {
       await this.#prepare()
       await this.#disableService()
-      // The shorter the last pass before the stop ago, the less is left to copy.
+      // Copy once more just before the stop, so that as little as possible is left for the downtime.
       if (!isStopped) await this.#copyForth()
       this.#isPortAwaited = (await this.#ask('listen')).trial !== undefined
       begun = performance.now()
       await this.#holdClients()
       await this.#stopService()
-      // The port of a server opens only after the commit.
+      // A server's port opens only after the commit, so its clients are released later.
       if (!isServer) await this.#init.hold?.clients.releaseWhenOpen(this.#isPortAwaited ? PORT_MS : 0)
       copied = await this.#copyForth()
       this.#checkWhole(copied)
       this.#checkElapsed(begun)
-      // A supervisor that the commands do not know of would have started it again.
+      // Check again, in case a supervisor that the commands do not cover has restarted the service.
       await this.#untilStopped(0)
     } catch (error) {
       return await this.#goBack(error)
@@ -148,13 +156,13 @@ export class ServiceAdoption {
     return await this.complete(copied, begun)
   }
 
-  /** Finds what would fail only after the stop (SPEC Z10). @throws Refusal */
+  /** Checks for problems that would otherwise appear only after the service has stopped (SPEC Z10). @throws Refusal */
   async #checkAhead(): Promise<void> {
     const { data, name, plan, trial, isServer, say } = this.#init
     await checkPort(plan)
     await this.#configureListeners()
     await this.#untilTried()
-    // The peer ended while it had the copy for a trial.
+    // Take the copy back if the peer exited in the middle of a trial.
     asPeer(data, (at) => moveDirectory(trialCopyOf(at, name), copyOf(at, name)))
     await checkSpace(this.#pairsToPeer())
     if (isServer) return trial === 'none' ? undefined : await this.#try()
@@ -167,7 +175,7 @@ export class ServiceAdoption {
     await this.#try()
   }
 
-  /** @throws Refusal unless the peer is going to listen wherever the service does */
+  /** Has the peer configure its listeners. @throws Refusal if it would not listen on every address that the service listens on */
   async #configureListeners(): Promise<void> {
     const { name, plan, isServer, say } = this.#init
     const { port } = plan
@@ -189,7 +197,7 @@ export class ServiceAdoption {
     if (addresses.length > 0) say(`the peer will listen at ${values.join(', ')}`)
   }
 
-  /** Starts the class on a copy while the service runs. What it changes there is undone by the next pass. @throws Refusal */
+  /** Starts the class on a copy while the service keeps running. The next copy pass reverts whatever the trial changed. @throws Refusal */
   async #try(): Promise<void> {
     const { name, trial, isServer, say } = this.#init
     let { changedBytes } = await this.#copyAhead(() => this.#copyForth())
@@ -197,7 +205,7 @@ export class ServiceAdoption {
     for (let trials = 1; ; trials++) {
       await this.#ask('try', { network: trial === 'network', paths: this.#paths })
       const failure = await this.#untilTried()
-      // It has written to the copy, so that all of it is compared again.
+      // The trial has written to the copy, so compare all files again.
       this.#copied = undefined
       if (failure === undefined) return
       if (changedBytes === 0 || trials === MAX_TRIALS) {
@@ -210,7 +218,7 @@ export class ServiceAdoption {
     }
   }
 
-  /** @returns why the last trial failed; undefined if it did not */
+  /** Waits for a running trial to finish. Returns why it failed, or undefined if it did not fail. */
   async #untilTried(): Promise<string | undefined> {
     let { trial } = await this.#ask('look')
     for (; trial?.state === 'running'; { trial } = await this.#ask('look')) await pause(POLL_MS)
@@ -218,7 +226,7 @@ export class ServiceAdoption {
     return trial?.state === 'failed' ? trial.failure : undefined
   }
 
-  /** The copy is whole: the peer installs the object on it. After a failure the service runs again. @throws Refusal */
+  /** Has the peer install the object on the completed copy. If the installation fails, the service is restarted. @throws Refusal */
   async complete(copied?: Mirrored, begun = performance.now()): Promise<Outcome> {
     const { name, say } = this.#init
     say(`the peer installs ${name} on it`)
@@ -244,8 +252,9 @@ export class ServiceAdoption {
   }
 
   /**
-   * The adoption is complete, whether or not the server becomes ready: it may need members that are not adopted yet.
-   * @throws Refusal if the server exits, or uses the old place of the data
+   * Watches an adopted server briefly. The adoption succeeds even if the server does not become ready, because it may need
+   * members that are not adopted yet.
+   * @throws Refusal if the server exits or uses the old location of the data
    */
   async #watchServer(outcome: Outcome): Promise<Outcome> {
     const { name, hold } = this.#init
@@ -269,7 +278,10 @@ export class ServiceAdoption {
     return { ...outcome, addresses, server: { ready: server.isReady, reason: server.isReady ? '' : server.reason } }
   }
 
-  /** Copies the data back while the object runs, then stops the object, and starts the service. @throws Refusal */
+  /**
+   * Reverses the adoption. It copies the data back while the object is running, then stops the object and starts the service.
+   * @throws Refusal
+   */
   async undo(view: View, discardFuture: boolean): Promise<Outcome> {
     const { name, say } = this.#init
     const [opened] = openFilesBelow(this.#paths)
@@ -283,7 +295,7 @@ export class ServiceAdoption {
     let begun = performance.now()
     let copied: Mirrored | undefined
     let isHeld = view.isHeld === true
-    // An earlier run has released the data.
+    // The directory is null if the peer has already released the data in an earlier run.
     if (view.directory !== null) {
       const back = view.directory
       try {
@@ -306,7 +318,7 @@ export class ServiceAdoption {
     return this.#outcome(copied, backAt - begun)
   }
 
-  /** The object has the data, and serves again if it was to return it. */
+  /** Abandons an undo. The object keeps the data and resumes serving. */
   async keep(): Promise<void> {
     await this.#ask('start')
     if (this.#init.isServer) this.#untouchedSince ??= Date.now()
@@ -314,21 +326,20 @@ export class ServiceAdoption {
   }
 
   /**
-   * The peer has let go of the data: enables and starts the service, unless it runs already.
-   *
-   * @param isHeld the peer still has the port
-   * @returns when the service was back
+   * Enables and starts the service, unless it is already running. The peer must have released the data.
+   * @param isHeld whether the peer still holds the port
+   * @returns the time at which the service was available again
    */
   async restartService(isHeld = false): Promise<number> {
     const { plan, hold } = this.#init
     const { enable, start } = plan.commands
     await this.#run('enable', enable)
     if (isHeld) {
-      // The data is the service's already, so it starts in any case.
+      // The service already owns the data again, so start it even if the clients cannot be held.
       await hold?.clients.holdNew().catch(({ message }: Error) => this.#notes.add(message))
       await this.#vacate()
     }
-    // The command that starts it may itself connect to it.
+    // Release the clients concurrently, because the start command may itself connect to the service.
     void hold?.clients.releaseWhenOpen(SERVICE_MS)
     const failure = (await this.#isServiceBack()) ? undefined : await this.#run('start', start)
     const end = performance.now() + SERVICE_MS
@@ -342,13 +353,13 @@ export class ServiceAdoption {
       await pause(POLL_MS)
     }
     const backAt = performance.now()
-    // Until then the journal has the command enable it again.
+    // Make the result durable before the journal moves on. Until then, a rerun would enable the service again.
     await this.#run('sync', 'sync')
     this.#enter('copying')
     return backAt
   }
 
-  /** A peer that has ended meanwhile has no port. */
+  /** Asks the peer to close the port. An unreachable peer is assumed to have exited, which also frees the port. */
   async #vacate(): Promise<void> {
     try {
       await this.#ask('vacate', { port: this.#init.plan.port })
@@ -357,7 +368,7 @@ export class ServiceAdoption {
     }
   }
 
-  /** Its port alone does not show it, since a peer that does not answer may have it still. */
+  /** Returns whether the service is running again. An open port is not proof, because an unresponsive peer may still hold it. */
   async #isServiceBack(): Promise<boolean> {
     const { data, plan } = this.#init
     if (plan.port === null) return openFilesBelow(this.#paths).length > 0
@@ -367,7 +378,7 @@ export class ServiceAdoption {
     return holders.length === 0 || holders.some(({ pid }) => !peers.includes(pid))
   }
 
-  /** The service starts again after a failure, or since the operator gives the adoption up. */
+  /** Cancels the adoption and restarts the service, after a failure or at the operator's request. */
   async cancel(): Promise<void> {
     await this.#withdraw()
     this.#enter('restarting')
@@ -392,7 +403,11 @@ export class ServiceAdoption {
     )
   }
 
-  /** @param told as the peer says, which has another path in a container, and whose user must not have root copy other files */
+  /**
+   * Returns the pairs for copying the data back.
+   * @param told the state directory that the peer reported. Only its validated suffix is used, because paths differ in a
+   * container, and because the peer's user must not be able to make root copy other files.
+   */
   #pairsToService(told: string): Pair[] {
     const { data, name } = this.#init
     const place = told.split(`/objects/${name}/`).at(-1)!
@@ -404,7 +419,7 @@ export class ServiceAdoption {
     )
   }
 
-  /** What stops a service may take its disk along, which leaves an empty directory. */
+  /** Fails if the data has become empty. Stopping a service may also unmount its disk, which leaves an empty directory. */
   #checkWhole({ bytes }: Mirrored): void {
     if (bytes > 0 || this.#bytes === 0) return
     throw new Refusal('Usage', `${this.#paths.join(', ')} was empty when the service had stopped`, {
@@ -412,7 +427,7 @@ export class ServiceAdoption {
     })
   }
 
-  /** From the places of the service to the copy. Links into the data lead to where it will be. */
+  /** Copies the service's data to the peer. Absolute symlinks into the data are redirected to its future location. */
   async #copyForth(): Promise<Mirrored> {
     const moves = this.#init.plan.sources.map((one) => ({ from: one.path, to: placeIn(this.#place, one) }))
     return await this.#copy(this.#pairsToPeer(), { moves })
@@ -423,7 +438,7 @@ export class ServiceAdoption {
     return await this.#copy(this.#pairsToService(directory), { moves, keepsPackages: true })
   }
 
-  /** What other users can put in the way of root is refused. */
+  /** Runs one copy pass. Symlinks that other users could have planted to redirect root are rejected. */
   async #copy(pairs: Pair[], init: CopyInit): Promise<Mirrored> {
     const [first, ...others] = pairs.filter(({ isOptional }) => isOptional !== true).map(({ from }) => from)
     const deviceOf = (path: string): number | undefined => statSync(path, { throwIfNoEntry: false })?.dev
@@ -434,7 +449,7 @@ export class ServiceAdoption {
     return await mirror(pairs, { ...init, bases, copied: this.#copied })
   }
 
-  /** @returns the last pass, which shows how long the copy takes when nothing runs */
+  /** Runs the pre-copy loop. Returns the last pass, whose duration predicts the copy time during the downtime. */
   async #copyAhead(copy: () => Promise<Mirrored>): Promise<Mirrored> {
     const { say } = this.#init
     const first = await copy()
@@ -467,7 +482,7 @@ export class ServiceAdoption {
     })
   }
 
-  /** Resolves when the object's process is started. @throws Refusal if it does not start */
+  /** Has the peer start the object's process, and waits for it. @throws Refusal if it does not start */
   async #prepare(): Promise<void> {
     const { data, name } = this.#init
     for (
@@ -488,7 +503,7 @@ export class ServiceAdoption {
       throw new Refusal('Usage', `${unit} could not be kept from starting (${failure})`, {
         fix: 'run the command as root'
       })
-    // What that changed must outlive a power cut, after which two services would run otherwise.
+    // The service must stay disabled after a power failure. Otherwise it would run in addition to the object.
     await this.#run('sync', 'sync')
   }
 
@@ -506,7 +521,7 @@ export class ServiceAdoption {
   async #stopService(): Promise<void> {
     const { plan, isServer, say } = this.#init
     say('the service stops')
-    // Process 1 may hold the port for a socket unit.
+    // Ignore PID 1, which may hold the port for a systemd socket unit.
     if (isServer && plan.port !== null)
       this.#listeners = holdersOf(plan.port).flatMap(({ pid }) => (pid === 1 ? [] : pid))
     const failure = await this.#run('stop', plan.commands.stop)
@@ -517,7 +532,10 @@ export class ServiceAdoption {
     )
   }
 
-  /** @param isUnitEnough systemd knows the processes of a unit, while a look at all open files takes a tenth of a second */
+  /**
+   * Waits for the service to stop.
+   * @param isUnitEnough whether to rely on the unit's process list and skip the scan of open files, which takes about 100 ms
+   */
   #untilStopped(boundMs: number, isUnitEnough = false): Promise<void> {
     const { unit } = this.#init.plan
     return untilStopped(async () => {
@@ -530,7 +548,7 @@ export class ServiceAdoption {
     }, boundMs)
   }
 
-  /** Who has the port, if it is not the peer, which takes it as soon as it can. */
+  /** Describes who is holding the port, or returns undefined if the port is free or the peer has already taken it. */
   async #heldPort(): Promise<string | undefined> {
     const { port } = this.#init.plan
     if (port === null || !(await isPortTaken(port))) return undefined
@@ -542,7 +560,10 @@ export class ServiceAdoption {
     return `port ${port} is still in use${holder === undefined ? '' : ` by process ${holder.pid} (${holder.name})`}`
   }
 
-  /** @returns why the command failed, which also becomes a note: what counts is whether the service runs */
+  /**
+   * Runs one of the operator's commands. A failure is returned and added to the notes rather than thrown, because only the
+   * resulting state of the service matters.
+   */
   async #run(flag: string, command: string): Promise<string | undefined> {
     const { data, name } = this.#init
     const failure = await runCommand(command, join(makeRecords(data, name), `${flag}.log`))
@@ -550,7 +571,7 @@ export class ServiceAdoption {
     return failure
   }
 
-  /** @throws Refusal if the object has the data, and does not serve it */
+  /** Waits until the object is serving. @throws Refusal if it is not serving within the timeout */
   async #untilServing(): Promise<void> {
     const { name } = this.#init
     for (const end = performance.now() + SERVICE_MS; ; await pause(POLL_MS)) {
@@ -565,7 +586,7 @@ export class ServiceAdoption {
     }
   }
 
-  /** Takes the installation back, unless the peer has committed it: then it goes on. */
+  /** Cancels the installation after an error, restarts the service, and throws a Refusal that explains the error. */
   async #goBack(error: unknown): Promise<never> {
     const { say } = this.#init
     const cause = errorMessage(error)
@@ -575,7 +596,7 @@ export class ServiceAdoption {
     throw new Refusal('Usage', `${problem}; the service runs again, with its data as it was`, { cause: error })
   }
 
-  /** The peer installs nothing from now on. A peer that does not answer cannot do so without the copy. */
+  /** Makes sure that the peer does not install the object. If the peer is unreachable, the copy is moved out of its reach instead. */
   async #withdraw(): Promise<void> {
     const { data, name } = this.#init
     try {
@@ -610,11 +631,11 @@ export class ServiceAdoption {
 export const describeServerTrial = (name: string): string =>
   `the files of ${name} are checked on the copy, and its "check" command runs if it has one. The server itself is not tried, because a second copy must never meet the other members`
 
-/** Why the class does not start beside its service; undefined if it can, or is not to. */
+/** Returns why a requested trial start is not possible, or undefined if it is possible or was not requested. */
 function trialObstacle(reach: TrialReach, isEarlier: boolean, isConfined: boolean): string | undefined {
   if (reach === 'none') return undefined
   if (isEarlier) return 'its peer runs an earlier release; restart it'
-  // It would have the network, and perhaps the port of the service.
+  // Without a sandbox the trial would have network access, and might bind the service's port.
   return isConfined || reach === 'network'
     ? undefined
     : 'its peer does not confine it (see "upstart doctor"); --trial network'
@@ -625,7 +646,7 @@ const portOf = (listener: string): number | undefined => {
   return 'port' in place ? place.port : undefined
 }
 
-/** To whom new files at a path belong. */
+/** Returns the owner for new files at a path, which is the owner of its nearest existing ancestor. */
 function ownerOf(path: string): Owner {
   const { uid, gid } = statSync(existingOf(path))
   return { uid, gid }
@@ -633,7 +654,7 @@ function ownerOf(path: string): Owner {
 
 const placeIn = (directory: string, { name }: Source): string => (name === '' ? directory : join(directory, name))
 
-/** While neither of the two serves, a closed terminal or Ctrl-C must not end the command: it goes on, or goes back by itself. */
+/** Ignores Ctrl-C and a closed terminal. During the downtime, the command must either finish or restart the service. */
 function ignoreInterrupts(): void {
   for (const signal of ['SIGINT', 'SIGHUP'] as const) process.on(signal, () => undefined)
   process.stderr.on('error', () => undefined)

@@ -1,6 +1,7 @@
 /**
- * Keeps clients away from a port while it changes hands (SPEC Z4). The kernel drops their packets, and they send them again: they wait,
- * where a closed port would refuse them. The rules belong to a process of nft, which ends with this one, so a crash leaves none behind.
+ * Holds back clients during the handover of a port (SPEC Z4). An nftables rule drops their packets, so they retransmit and wait
+ * instead of being refused by a closed port. The rules are owned by an `nft` child process that exits with this process, so a
+ * crash leaves no rules behind.
  */
 import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process'
 import { setTimeout as pause } from 'node:timers/promises'
@@ -8,7 +9,7 @@ import { Refusal } from '../../../src/errors.ts'
 import { connectionsOn, isPortTaken } from '../../os/listening-ports.ts'
 
 const POLL_MS = 10
-/** Users other than root often lack these in their PATH. */
+/** These directories are often missing from the PATH of non-root users. */
 const SYSTEM_PATH = '/usr/sbin:/sbin'
 
 export class ClientHold {
@@ -16,7 +17,7 @@ export class ClientHold {
   readonly #table: string
   readonly #nft: ChildProcessWithoutNullStreams
   readonly #ended: Promise<void>
-  /** Why nft has not done what it was told. */
+  /** Resolves with the reason if nft fails or exits. */
   readonly #failure: Promise<string>
   #said = ''
   #isReleased = false
@@ -24,7 +25,7 @@ export class ClientHold {
   private constructor(port: number) {
     this.#port = port
     this.#table = `inet upstart_adopt_${process.pid}`
-    // Without a home it writes no history, and in a session of its own Ctrl-C does not reach it.
+    // Without a home directory nft writes no history file. A separate session protects it from Ctrl-C.
     const env = { PATH: `${process.env['PATH']}:${SYSTEM_PATH}`, HOME: '/nonexistent' }
     const nft = spawn('nft', ['--interactive'], { env, detached: true })
     this.#nft = nft
@@ -34,14 +35,14 @@ export class ClientHold {
       nft.stderr.once('data', (text: Buffer) => resolve(text.toString().split('\n')[0]!))
       nft.once('close', () => resolve('it has ended'))
     })
-    // Its end is reported by the next command.
+    // Ignore write errors. If nft has exited, the next command reports that.
     nft.stdin.on('error', () => undefined)
     nft.stdout.on('data', (text: Buffer) => {
       this.#said += text
     })
   }
 
-  /** Holds nobody yet. @throws Refusal if this host or user cannot hold clients */
+  /** Creates the nftables table without holding any clients yet. @throws Refusal if this host or user cannot use nftables */
   static async prepare(port: number): Promise<ClientHold> {
     const hold = new ClientHold(port)
     const table = hold.#table
@@ -52,16 +53,16 @@ export class ClientHold {
     return hold
   }
 
-  /** Connections that are open go on. */
+  /** Holds new connections. Established connections are not affected. */
   async holdNew(): Promise<void> {
     await this.#drop('new', 'tcp flags & (syn | ack) == syn')
   }
 
   /**
-   * Leaves the service without requests for a time, in which it can answer and write. Open connections get that time first, to end by
-   * themselves. Of those that stay, requests are held, too; acknowledgements pass, so that answers arrive.
-   *
-   * @returns how many connections have stayed
+   * Holds all requests, so that the service can finish its responses and writes. Established connections first get `ms` to
+   * close. Requests on the remaining connections are then held for another `ms`. ACKs still pass, so that responses can be
+   * delivered.
+   * @returns the number of connections that are still open
    */
   async holdAll(ms: number): Promise<number> {
     await this.holdNew()
@@ -72,7 +73,7 @@ export class ClientHold {
     return connectionsOn(this.#port)
   }
 
-  /** Releases the clients when a program listens for them, or when the time is over. */
+  /** Releases the clients as soon as a program listens on the port, or after `boundMs`. */
   async releaseWhenOpen(boundMs: number): Promise<void> {
     const end = performance.now() + boundMs
     while (!this.#isReleased && performance.now() < end && !(await isPortTaken(this.#port))) await pause(POLL_MS)
@@ -90,7 +91,10 @@ export class ClientHold {
     await this.#command(`add rule ${this.#table} held tcp dport ${this.#port} ${packets} drop ${comment}`, comment)
   }
 
-  /** nft says nothing of a success, so the table is listed after it. @param expected in that list */
+  /**
+   * Runs an nft command. nft prints nothing on success, so the table is listed afterwards.
+   * @param expected a string that must appear in the listing
+   */
   async #command(line: string, expected: string): Promise<void> {
     const { stdin, stdout } = this.#nft
     const listed = Promise.withResolvers<undefined>()

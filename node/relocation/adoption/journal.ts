@@ -1,9 +1,9 @@
 /**
- * What `upstart adopt` has begun (SPEC Z6). Each step is durable before anything of it happens, so that the command, run again
- * after a crash, continues or goes back.
+ * The write-ahead journal of `upstart adopt` (SPEC Z6). Each step is recorded durably before it begins, so that rerunning the
+ * command after a crash can continue or undo the adoption.
  *
- * The journal has paths that are copied and commands that are run. It lies in the directory of the adoption; where another user than
- * root can write there, root keeps it in a directory of its own.
+ * The journal contains paths to copy and commands to run, so root must be able to trust it. It is normally stored in the
+ * adoption's directory. If a non-root user can write there, root stores it in a private directory instead.
  */
 
 import { createHash } from 'node:crypto'
@@ -22,55 +22,61 @@ import { asPeer, directoryOf, readJson, writeJson } from './adoption-directory.t
 import type { Commands } from './old-service.ts'
 
 /**
- * In this order, and back:
- * - `copying`: the service runs, and nothing has changed for it;
- * - `stopping`: the service may have stopped; its data is the only whole one;
- * - `installing`: the copy is whole, and the peer is to install the object on it;
- * - `adopted`: the object has the data;
- * - `returning`: the data is copied back, and the object may have stopped;
- * - `restarting`: the service has the data, and is started again.
+ * The steps of an adoption and of its undo, in order:
+ * - `copying`: the service is running and unaffected.
+ * - `stopping`: the service may have stopped, and it has the only complete data.
+ * - `installing`: the copy is complete, and the peer should install the object on it.
+ * - `adopted`: the object owns the data.
+ * - `returning`: the data is being copied back, and the object may have stopped.
+ * - `restarting`: the service owns the data again and is being started.
  */
 export type Step = 'copying' | 'stopping' | 'installing' | 'adopted' | 'returning' | 'restarting'
 
 export interface Journal {
   format: 1
   step: Step
-  /** ISO 8601. */
+  /** When the step began, in ISO 8601 format. */
   since: string
   sources: Source[]
-  /** Port of the service; null: it has none. */
+  /** The port of the service, or null if it has none. */
   port: number | null
-  /** Where the service listened. Absent in journals of earlier releases. */
+  /** The addresses that the service listened on. Earlier releases did not record them. */
   addresses?: readonly ListeningAddress[] | undefined
   commands: Commands
-  /** The systemd unit that the commands stop and start. Absent without one, and in journals of earlier commits. */
+  /** The systemd unit that the commands stop and start, if there is one. Earlier releases did not record it. */
   unit?: string
-  /** The user of the service, if it is another one than root. Absent in journals of earlier commits. */
+  /** The user that runs the service, unless it is root. Earlier releases did not record it. */
   owner?: Owner | undefined
-  /** Size of the data when it was copied last. */
+  /** The size of the data when it was last copied. */
   bytes: number
-  /** For a server: since when nothing may write to the old place of the data, ms. Absent once the data is being copied back. */
+  /**
+   * For a server, the time after which nothing may write to the old location of the data, in milliseconds since the epoch. It
+   * is cleared when the data is copied back.
+   */
   untouchedSince?: number | undefined
 }
 
 export interface KnownJournal {
   journal: Journal
-  /** Another user can have changed it: root must not use more of it than the step. */
+  /** Whether another user could have modified the journal. If so, root may trust only its step. */
   isForeign: boolean
 }
 
-/** In the directory of an adoption whose journal root keeps elsewhere. Earlier commits refuse to continue there. */
+/**
+ * A stub in the adoption's directory that points to a journal stored elsewhere by root. Its format number makes earlier
+ * releases refuse to continue.
+ */
 interface Pointer {
   format: 2
   records: string
-  /** For the peer, which cannot read that journal. Absent in pointers of earlier commits. */
+  /** A copy of the step for the peer, which cannot read root's journal. Earlier releases did not write it. */
   step?: Step
 }
 
 const FILE = 'journal.json'
 const RECORDS = '/var/lib/upstart-adoptions'
 
-/** The directory with the journal, and with the output of the commands that it names. */
+/** Returns the directory that holds the journal and the output of the journal's commands. */
 export function recordsOf(data: string, name: string): string {
   const directory = directoryOf(data, name)
   if (process.geteuid?.() !== 0 || belongsToRoot(directory)) return directory
@@ -81,14 +87,14 @@ export function recordsOf(data: string, name: string): string {
 export function readJournal(data: string, name: string): KnownJournal | undefined {
   const [directory, records] = [directoryOf(data, name), recordsOf(data, name)]
   const isOfPeer = records === directory || asPeer(data, (at) => existsSync(join(directoryOf(at, name), FILE)))
-  // The data directory was deleted since, and another peer begins in its place.
+  // Without the pointer, root's journal is stale: the data directory has been deleted, and a new peer now uses its path.
   if (!isOfPeer) return undefined
   const own = readJson<Journal | Pointer>(join(records, FILE))
   if (own !== undefined) return { journal: checked(own, join(records, FILE)), isForeign: false }
   if (records === directory) return undefined
   const file = join(directory, FILE)
   const journal = asPeer(data, (at) => readJson<Journal | Pointer>(join(directoryOf(at, name), FILE)))
-  // Root's own journal is gone. The directory does not say more than that there was one.
+  // A pointer without root's journal is useless, so treat the journal as missing.
   if (journal === undefined || 'records' in journal) return undefined
   return { journal: checked(journal, file), isForeign: true }
 }
@@ -102,7 +108,7 @@ function checked(journal: Journal | Pointer, file: string): Journal {
   throw new Refusal('NewerFormat', `${file} is of a later release`, { fix: 'run the command of that release' })
 }
 
-/** Durable when it returns. */
+/** Records the start of a step. The journal is durable on return. */
 export function enterStep(
   data: string,
   name: string,
@@ -135,7 +141,7 @@ export function enterStep(
   asPeer(data, (at) => writeJson(join(directoryOf(at, name), FILE), pointer))
 }
 
-/** @returns the directory of `recordsOf`, which exists from now on */
+/** Creates the directory given by `recordsOf` if necessary, and returns it. */
 export function makeRecords(data: string, name: string): string {
   const records = recordsOf(data, name)
   if (records !== directoryOf(data, name)) makeDirectories(records, 0o700)
@@ -143,9 +149,8 @@ export function makeRecords(data: string, name: string): string {
 }
 
 /**
- * Held until the process ends, since there is one file for requests to the peer.
- *
- * @throws Refusal `Locked` if another command is at work, `Usage` if the peer has not made the directory
+ * Locks the adoption until this process exits. Only one command may run at a time, because there is a single request file.
+ * @throws Refusal `Locked` if another command is running, or `Usage` if the peer has not created the directory
  */
 export function lockAdoption(data: string, name: string): DatabaseSync {
   try {
@@ -156,13 +161,13 @@ export function lockAdoption(data: string, name: string): DatabaseSync {
       fix: `start one that has no state of it with --adopt ${name}`
     })
   }
-  // The peer takes the lock for an instant, to see whether a command is at work.
+  // Wait briefly, because the peer takes the lock for an instant to check whether a command is running.
   const lock = tryLock(lockOf(data, name), statSync(data), data, 500)
   if (lock !== undefined) return lock
   throw new Refusal('Locked', `another "upstart adopt ${name}" is at work`, { fix: 'wait until it has ended' })
 }
 
-/** For a user who is not that of the peer. */
+/** Creates the error for a user who cannot access the peer's data directory. */
 const strange = (data: string, cause: unknown): Refusal =>
   new Refusal('Usage', `--data ${data}: ${obstacle(cause)}`, {
     fix: 'run the command as root, or as the user of the peer',
@@ -172,15 +177,15 @@ const strange = (data: string, cause: unknown): Refusal =>
 const lockOf = (data: string, name: string): string => join(directoryOf(data, name), 'command.lock')
 
 /**
- * Whether a command has ended between the stop of the service and the installation, or before the service ran again, as by a power cut:
- * perhaps neither of the two runs until it is repeated. Asked by the peer.
+ * Returns whether a command was interrupted during the downtime, for example by a power failure. If so, possibly neither the
+ * service nor the object runs until the command is repeated. The peer calls this.
  */
 export function isInterrupted(data: string, name: string): boolean {
   const step = readJson<Journal | Pointer>(join(directoryOf(data, name), FILE))?.step
   return (step === 'stopping' || step === 'installing' || step === 'restarting') && !isAtWork(data, name)
 }
 
-/** Whether a command is at work, as the peer sees it. */
+/** Returns whether an `upstart adopt` command is currently running. The peer calls this. */
 export function isAtWork(data: string, name: string): boolean {
   const lock = tryLock(lockOf(data, name), statSync(data), data)
   lock?.close()

@@ -1,4 +1,4 @@
-/** The addresses on which a service listens before its adoption, and whether clients still reach it there afterwards (SPEC Z16). */
+/** Finds the addresses that a service listens on before its adoption, and checks that they still respond afterwards (SPEC Z16). */
 import { once } from 'node:events'
 import { get } from 'node:http'
 import { connect } from 'node:net'
@@ -16,21 +16,24 @@ import {
 } from '../../os/listening-ports.ts'
 
 const PROBE_MS = 10_000
-/** The peer itself responds with these when it does not pass a request on. */
+/** The HTTP statuses that the peer itself returns when it does not forward a request. */
 const OF_PEER = [421, 502, 503]
 
 export interface Probe {
-  /** `HOST:PORT`. */
+  /** The address as `HOST:PORT`. */
   address: string
   reached: boolean
   /** The status of the response, or the error. */
   result: string
 }
 
-/** Where a service that is not a server listens on the port that its peer takes over, and what changes for its clients. */
+/**
+ * Returns the addresses on which a program listens on `port`, with notes on what will change for its clients. Servers use
+ * `OldServer` instead.
+ */
 export function readAddresses(port: number): { addresses: ListeningAddress[]; notes: string[] } {
   const addresses = addressesOn(port).map((address) => ({ address, port }))
-  // Process 1 holds the sockets of all socket units.
+  // Ignore PID 1, which holds the sockets of all systemd socket units.
   const processes = holdersOf(port).flatMap(({ pid }) => (pid === 1 ? [] : pid))
   const others = addressesOf(processes).filter((one) => one.port !== port)
   const notes = [
@@ -42,7 +45,7 @@ export function readAddresses(port: number): { addresses: ListeningAddress[]; no
   return { addresses, notes }
 }
 
-/** A wildcard stands for every address of the host. Link-local addresses are left out, because they need an interface. */
+/** Expands a wildcard to all addresses of the host. Link-local addresses are skipped, because they require an interface name. */
 function expand({ address, port }: ListeningAddress): ListeningAddress[] {
   if (!isWildcard(address)) return [{ address, port }]
   const own = Object.values(networkInterfaces()).flatMap((all) => all ?? [])
@@ -54,7 +57,7 @@ function expand({ address, port }: ListeningAddress): ListeningAddress[] {
 async function probe(place: ListeningAddress, isHttp: boolean): Promise<Probe> {
   const address = formatAddress(place)
   const options = { host: place.address, port: place.port, signal: AbortSignal.timeout(PROBE_MS) }
-  // The peer sends the same request as its health check, so the service is used to it.
+  // Request `/health`, which is safe because the peer's own health check sends the same request.
   const client = isHttp ? get({ ...options, path: '/health', agent: false }) : connect(options)
   try {
     const [response] = await once(client, isHttp ? 'response' : 'connect')
@@ -68,7 +71,7 @@ async function probe(place: ListeningAddress, isHttp: boolean): Promise<Probe> {
   }
 }
 
-/** Sends a request to each address from this host. A server gets only a connection, because its protocol is unknown. */
+/** Probes each address from this host. For a server it only opens a connection, because the protocol is unknown. */
 export function probeAddresses(addresses: readonly ListeningAddress[], isHttp: boolean): Promise<Probe[]> {
   const places = new Map(addresses.flatMap(expand).map((one) => [formatAddress(one), one]))
   return Promise.all([...places.values()].map((one) => probe(one, isHttp)))

@@ -1,6 +1,6 @@
 /**
- * What is special about the adoption of a server (SPEC X15). The server is never started on trial, and after its commit it cannot fail back.
- * So everything that can be learned from the old service's processes and sockets is checked before that service stops.
+ * The extra checks for adopting a server (SPEC X15). A server is never started on trial, and there is no automatic fallback
+ * after its commit. So everything that the old service's processes and sockets reveal is checked before that service stops.
  */
 import { lstatSync, type Stats } from 'node:fs'
 import { Refusal } from '../../../src/errors.ts'
@@ -13,7 +13,7 @@ import { processesOfUnit } from './old-service.ts'
 import type { ServerView } from './peer-requests.ts'
 
 export interface OldServerInit {
-  /** The class. */
+  /** The name of the class. */
   name: string
   server: ServerView
   /** Where the old service has its data. */
@@ -23,9 +23,9 @@ export interface OldServerInit {
   port: number | undefined
 }
 
-/** The old service as it runs now. Only processes that this user may look into are seen. */
+/** A snapshot of the old service's processes and sockets. It covers only the processes that this user may inspect. */
 export class OldServer {
-  /** The port by which the adoption sees whether the service runs; null if none is known. */
+  /** The port that is used to detect whether the service is running, or null if none is known. */
   readonly port: number | null
   readonly #init: OldServerInit
   readonly #pids: readonly number[]
@@ -58,7 +58,7 @@ export class OldServer {
     throw new Refusal('Usage', problem, { fix: 'restart the peer with a higher --server-memory-limit' })
   }
 
-  /** What changes for the clients of the service. */
+  /** Returns notes on what will change for the service's clients. */
   notes(): string[] {
     const { name, server } = this.#init
     const outer = server.ports.map(([port]) => port)
@@ -81,7 +81,10 @@ function isKept(address: string, { addresses }: ServerView): boolean {
   return addresses.includes(address) || addresses.includes(address.includes(':') ? '::' : '0.0.0.0')
 }
 
-/** A server need not have a file open, but then it usually runs in its directory. So does a shell, which does not listen. */
+/**
+ * Returns the processes that write to these paths, or that have their working directory there and listen on a port. A server
+ * may have no file open, and requiring a listener excludes shells.
+ */
 export function usersOf(paths: readonly string[]): number[] {
   if (process.platform !== 'linux') return []
   const runsThere = (pid: number): boolean => {
@@ -92,14 +95,15 @@ export function usersOf(paths: readonly string[]): number[] {
 }
 
 /**
- * The old place of the data must not change while the peer has the data. If it has changed, then the old service was started again, or the
- * server reaches that place by an absolute path. Copying the peer's data there would overwrite acknowledged writes.
- *
- * @param sinceMs when the old service had stopped, by the clock of the host
+ * Checks that nothing has written to the old location of the data since the adoption. Such a write means that the old service
+ * was restarted, or that the server uses an absolute path to that location. Copying the peer's data back would then overwrite
+ * acknowledged writes.
+ * @param sinceMs when the old service stopped, by the host's clock
  * @throws Refusal
  */
 export function checkUntouched(name: string, paths: readonly string[], sinceMs: number): void {
-  // A new owner or mode changes only the ctime, and a file may have come with an mtime in the future.
+  // Require both timestamps to be newer. `chown` and `chmod` change only the ctime, and a file may have had an mtime in the
+  // future.
   const isWritten = (status: Stats): boolean => status.isFile() && Math.min(status.mtimeMs, status.ctimeMs) > sinceMs
   const findWritten = (path: string): string | undefined => {
     const status = lstatSync(path, { throwIfNoEntry: false })

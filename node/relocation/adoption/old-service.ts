@@ -1,6 +1,6 @@
 /**
- * The service that had the data before the peer (SPEC Z5). The operator's commands stop and start it; whether it has stopped is
- * seen by its port and by its open files, not by their exit codes.
+ * Controls the service that owned the data before the adoption (SPEC Z5). The operator's commands stop and start it. Whether it
+ * has stopped is determined from its port and its open files, not from the exit codes of those commands.
  */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -12,7 +12,7 @@ import { holdersOf } from '../../os/listening-ports.ts'
 import { type OpenFile, openFilesBelow } from '../../os/open-files.ts'
 import { creatorOf, processIds, readProcessFile } from '../../os/processes.ts'
 
-/** Commands of a shell. `disable` keeps the service from starting by itself, and `enable` lifts that. */
+/** The shell commands that control the service. `disable` keeps it from starting automatically, and `enable` reverses that. */
 export interface Commands {
   stop: string
   disable: string
@@ -21,9 +21,9 @@ export interface Commands {
 }
 
 const POLL_MS = 25
-/** Runs a command of the operator. @returns how it failed, with the last line that it wrote */
+/** Runs one of the operator's commands. If it fails, returns its exit status and its last line of output. */
 export async function runCommand(command: string, log: string): Promise<string | undefined> {
-  // A service that the command starts outlives this process, and goes on writing to the file.
+  // Send the output to a file rather than a pipe, because a service that the command starts outlives this process.
   const output = openSync(log, 'w', 0o600)
   const child = spawn(command, { shell: true, detached: true, stdio: ['ignore', output, output] })
   closeSync(output)
@@ -33,7 +33,7 @@ export async function runCommand(command: string, log: string): Promise<string |
   return `${signal ?? `exit code ${code}`}${said === '' ? '' : `: ${said}`}`
 }
 
-/** Why it cannot be seen here whether a process has files below these paths open; undefined if it can. */
+/** Returns why this process cannot see who has files open below these paths, or undefined if it can. */
 export function hiddenProcesses(paths: readonly string[]): string | undefined {
   if (process.platform !== 'linux') return 'this system does not show which processes have files open'
   const user = process.getuid?.()
@@ -43,19 +43,19 @@ export function hiddenProcesses(paths: readonly string[]): string | undefined {
 
 export const openFileText = ({ pid, name, file }: OpenFile): string => `process ${pid} (${name}) has ${file} open`
 
-/** The systemd unit to which a process belongs; undefined if it has ended, or belongs to none. */
+/** Returns the systemd unit of a process, or undefined if the process has exited or belongs to no unit. */
 export function unitOf(pid: number): string | undefined {
   const groups = readProcessFile(pid, 'cgroup', 'utf8')
-  // With both versions of control groups mounted only one has a line with the unit.
+  // If both cgroup v1 and v2 are mounted, only one of their lines names the unit.
   return /\/([^/\n]+\.service)(?:\/|$)/m.exec(groups)?.[1]
 }
 
-/** Processes of a unit. One with `KillMode=process` leaves some when it stops. */
+/** Returns the processes of a unit. With `KillMode=process`, some may survive after the unit has stopped. */
 export const processesOfUnit = (unit: string): number[] => processIds().filter((pid) => unitOf(pid) === unit)
 
 /**
- * The user of a service that runs, to whom its new files belong: a directory of root may be open to its group. Undefined if root runs
- * it, or if it cannot be found.
+ * Returns the user of a running service, or undefined if it is root or cannot be determined. The owner of the directory is not
+ * a reliable guide, because a service may write to a root-owned directory through its group.
  */
 export function userOfService(paths: readonly string[], port: number | null, unit?: string): Owner | undefined {
   if (process.geteuid?.() !== 0 || process.platform !== 'linux') return undefined
@@ -65,15 +65,14 @@ export function userOfService(paths: readonly string[], port: number | null, uni
     ...(port === null ? [] : holdersOf(port).map(({ pid }) => pid)),
     ...(unit === undefined ? [] : processesOfUnit(unit))
   ]
-  // Servers that fork have a process of root, too.
+  // Skip root, because a forking server also has a master process that runs as root.
   return found.map(creatorOf).find((owner) => owner !== null && owner.uid !== 0) ?? undefined
 }
 
 /**
- * Waits until the service has ended.
- *
- * @param remains what there still is of it, as clauses
- * @throws Refusal with the first of them
+ * Waits until the service has stopped.
+ * @param remains returns a description of each sign that it is still running
+ * @throws Refusal with the first such description after `boundMs`
  */
 export async function untilStopped(remains: () => Promise<string[]>, boundMs: number): Promise<void> {
   const end = performance.now() + boundMs

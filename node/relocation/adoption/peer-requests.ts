@@ -1,6 +1,6 @@
 /**
- * How `upstart adopt` and the peer of this host talk (SPEC Z3): by two files in the data directory, which need neither port nor
- * key. Each request may come twice, after a crash of either.
+ * The protocol between `upstart adopt` and the local peer (SPEC Z3). It uses a request file and a response file in the data
+ * directory, so it needs no port or key. A request may be delivered twice if either side crashes.
  */
 import { randomUUID } from 'node:crypto'
 import { join } from 'node:path'
@@ -12,12 +12,12 @@ import { removeFile } from '../../files/removed-trees.ts'
 import { asPeer, directoryOf, readJson, writeJson } from './adoption-directory.ts'
 
 /**
- * Beyond the orders of the core:
- * - `look`: nothing changes;
- * - `check`: is refused if a listener of the class could not be opened once the service has ended;
- * - `try`: the class starts on the copy while the service runs; for a server only its `check` runs;
- * - `listen`: its listeners open as soon as the service has ended, and their requests wait;
- * - `vacate`: listeners that `stop` was to hold close, since the service starts.
+ * The core's adoption commands, plus the following:
+ * - `look` only returns the current view.
+ * - `check` fails if a listener of the class could not be opened after the service stops.
+ * - `try` starts the class on the copy while the service is running. For a server, only its `check` hook runs.
+ * - `listen` opens the listeners as soon as the service has stopped, and holds their requests.
+ * - `vacate` closes the listeners that `stop` kept open, so that the service can start.
  */
 export type RequestedOrder = AdoptionOrder | 'look' | 'check' | 'try' | 'listen' | 'vacate'
 
@@ -25,73 +25,85 @@ export interface Request {
   id: string
   order: RequestedOrder
   discardFuture?: boolean
-  /** For `stop`: the listeners stay open until `vacate`, and their requests wait for the service. Earlier commits close them. */
+  /**
+   * For `stop`, whether to keep the listeners open until `vacate` and hold their requests for the service. Earlier releases
+   * always close them.
+   */
   holdsPorts?: boolean
-  /** For `vacate` and `check`: where the service listens; null: it has no port. */
+  /** For `vacate` and `check`, the port of the service, or null if it has none. */
   port?: number | null
-  /** For `check`: the peer first configures listeners for these addresses of `port` (SPEC Z16). Earlier releases ignore them. */
+  /**
+   * For `check`, the addresses on which the peer should first configure listeners for `port` (SPEC Z16). Earlier releases
+   * ignore this field.
+   */
   addresses?: readonly string[]
-  /** For `try`: where the service has its data. @default unknown */
+  /** For `try`, the paths of the service's data, if known. */
   paths?: readonly string[]
-  /** For `try`: the program may use the network, if the peer allows it to the class. */
+  /** For `try`, whether the program may use the network, provided that the peer allows the class to use it. */
   network?: boolean
 }
 
-/** A start of the class beside the service. */
+/** A trial start of the class while the service is still running. */
 export interface Trial {
   readonly state: 'running' | 'passed' | 'failed'
   readonly failure: string
 }
 
-/** What the peer adds about a class that is a server (SPEC X15). */
+/** The additional information that the peer reports for a server (SPEC X15). */
 export interface ServerView {
   /** The `ports` of the recipe: the port of the peer, and the port of the server. */
   ports: [number, number][]
-  /** Where the peer listens on them; empty means loopback. */
+  /** The addresses on which the peer listens on those ports. An empty list means loopback. */
   addresses: readonly string[]
   memoryLimitMib: number | null
   /** Whether the `ready` hook passes. */
   isReady: boolean
   /** Whether the server has exited by itself recently. */
   hasCrashed: boolean
-  /** Why it is not ready. */
+  /** The reason why the server is not ready. */
   reason: string
 }
 
-/** An adopted class, as its peer sees it. */
+/** The peer's view of a class that is being adopted. */
 export interface View {
   peer: string
   step: Adoption['step']
-  /** Why the last installation failed; empty if it did not. */
+  /** Why the last installation failed, or an empty string if it did not fail. */
   failure: string
-  /** All but the data is there. */
+  /** Whether the peer has everything it needs apart from the data. */
   ready: boolean
-  /** The object's process is started, and waits for the data. */
+  /** Whether the object's process has started and is waiting for the data. */
   prepared: boolean
-  /** Why the object waits, or fails. */
+  /** Why the object is waiting or failing. */
   reason: string
-  /** The version that has the data here; 0: none. */
+  /** The version that owns the data on this peer, or 0 if there is none. */
   version: number
   serves: boolean
-  /** Its processes or its listeners are about to change. */
+  /** Whether the object's processes or listeners are about to change. */
   busy: boolean
-  /** Directory with the data of the object, if it has any. */
+  /** The directory that holds the object's data, or null if it has none. */
   directory: string | null
-  /** Where the data will lie once the class is installed; null: no installation has begun. */
+  /** The directory that will hold the data once the class is installed, or null if no installation has begun. */
   place?: string | null
   /** Other peers that host the class. */
   others: string[]
-  /** The `--proxy` listeners of the class, as the flag has them, and why they are closed; empty if they are open. */
+  /**
+   * The `--proxy` listeners of the class. `value` is the flag's value, and `obstacle` says why the listener is closed, or is
+   * empty if it is open.
+   */
   listeners: { value: string; obstacle: string }[]
-  /** The last trial start; null: none since the peer started. Undefined in peers of earlier commits, which know no trials. */
+  /**
+   * The last trial start, or null if there has been none since the peer started. Undefined for earlier releases, which do not
+   * support trials.
+   */
   trial?: Trial | null
-  /** Whether its listeners are open until `vacate`. Undefined in peers of earlier commits. */
+  /** Whether the listeners stay open until `vacate`. Undefined for earlier releases. */
   isHeld?: boolean
-  /** Whether the peer confines hosted code, so that a trial has no network. */
+  /** Whether the peer sandboxes hosted code, so that a trial has no network access. */
   isConfined?: boolean
-  /** Whether an upgrade that the peer knows has the class. Undefined in peers of earlier releases. */
+  /** Whether the class appears in any upgrade that the peer knows. Undefined for earlier releases. */
   isKnown?: boolean
-  /** Whether the class serves HTTP, so that `check` can configure its listeners. Undefined in peers of earlier releases. */
+  /** Whether the class serves HTTP, so that `check` can configure its listeners. Undefined for earlier releases. */
   isHttp?: boolean
   /** Undefined if the class is not a server. */
   server?: ServerView | undefined
@@ -99,15 +111,18 @@ export interface View {
 
 type Answer = { id: string } & ({ view: View } | { refusal: string })
 
-/** Pause between two looks for an answer, and for a request while they come. Clients wait meanwhile. */
+/** The polling interval for responses, and for requests while a command is active. It is short because clients wait in the meantime. */
 export const POLL_MS = 10
-/** A supervisor may be starting the peer. */
+/** The response timeout is long, because a supervisor may still be starting the peer. */
 const ANSWER_MS = 20_000
 
 const requestFile = (data: string, name: string): string => join(directoryOf(data, name), 'request.json')
 const answerFile = (data: string, name: string): string => join(directoryOf(data, name), 'answer.json')
 
-/** A power cut may leave an empty file, whose sender has ended with it. */
+/**
+ * Reads a request or a response. An unparsable file is ignored, because a power failure can leave it empty and its sender is
+ * then gone too.
+ */
 function received<T>(file: string): T | undefined {
   try {
     return readJson<T>(file)
@@ -117,7 +132,7 @@ function received<T>(file: string): T | undefined {
   }
 }
 
-/** @throws Refusal `Usage` if the peer refuses, `Unreachable` if it does not answer */
+/** Sends a request and waits for the response. @throws Refusal `Usage` if the peer refuses, or `Unreachable` if it does not respond */
 export async function askPeer(
   data: string,
   name: string,
@@ -137,8 +152,8 @@ export async function askPeer(
 }
 
 /**
- * The peer's side: answers the request that waits. Both files stay, so that a peer that is killed before it has answered does so in its
- * next life. Returns false if nothing waits.
+ * Handles the pending request on the peer's side, and returns false if there is none. Neither file is deleted, so a peer that
+ * is killed before responding handles the request after its restart.
  */
 export async function answerRequest(
   data: string,

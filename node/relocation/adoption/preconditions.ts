@@ -1,4 +1,4 @@
-/** What would fail only after the service has stopped, and is found before (SPEC Z10). */
+/** Checks in advance for problems that would otherwise appear only after the service has stopped (SPEC Z10). */
 import { execFile } from 'node:child_process'
 import { existsSync, readFileSync, statSync } from 'node:fs'
 import { dirname } from 'node:path'
@@ -16,7 +16,7 @@ import { unitOf } from './old-service.ts'
 
 const run = promisify(execFile)
 
-/** @throws Refusal `NoSpace` if the copies do not fit beside what is there of them already */
+/** @throws Refusal `NoSpace` if there is not enough room for the data that has not been copied yet */
 export async function checkSpace(pairs: readonly Pair[]): Promise<void> {
   const missing = new Map<string, number>()
   for (const { from, to } of pairs) {
@@ -33,9 +33,9 @@ export async function checkSpace(pairs: readonly Pair[]): Promise<void> {
 }
 
 /**
- * What is copied to the place of a disk that is not mounted is hidden once it is, and the service goes on with old data.
- *
- * @param table which disks the system mounts when it boots
+ * Checks that the disks of these paths are mounted. Data copied to an empty mount point would be hidden by a later mount, and
+ * the service would continue with stale data.
+ * @param table the file that lists the disks mounted at boot
  * @throws Refusal
  */
 export function checkMounts(paths: readonly string[], table = '/etc/fstab'): void {
@@ -56,7 +56,7 @@ export function checkMounts(paths: readonly string[], table = '/etc/fstab'): voi
   }
 }
 
-/** The path, or the directory above it that exists. */
+/** Returns the path itself if it exists, and otherwise its nearest existing ancestor. */
 export const existingOf = (path: string): string => (existsSync(path) ? path : existingOf(dirname(path)))
 
 async function bytesOf(path: string): Promise<number> {
@@ -65,7 +65,7 @@ async function bytesOf(path: string): Promise<number> {
   return status.isDirectory() ? await sizeOf(path) : allocatedBytes(status)
 }
 
-/** @throws Refusal if the commands would leave the port with another program */
+/** @throws Refusal if the port would still be held by another program after the stop command */
 export async function checkPort({ port, unit, commands }: Pick<Journal, 'port' | 'unit' | 'commands'>): Promise<void> {
   if (port === null) return
   const holders = holdersOf(port)
@@ -82,7 +82,7 @@ export async function checkPort({ port, unit, commands }: Pick<Journal, 'port' |
   if (unit === undefined) return
   for (const { pid, name } of holders) {
     const other = unitOf(pid)
-    // A server that forks has children which end with their request.
+    // The process may be gone already, because a forking server has short-lived children.
     if (other === unit || !existsSync(`/proc/${pid}`)) continue
     const [whose, fix] =
       other === undefined ? ['', '--port with the port of that unit'] : [` of ${other}`, `--unit ${other}`]
@@ -92,7 +92,7 @@ export async function checkPort({ port, unit, commands }: Pick<Journal, 'port' |
   }
 }
 
-/** The socket unit that listens on a port, as `systemctl list-sockets` has it. */
+/** Returns the socket unit that listens on a port, according to `systemctl list-sockets`. */
 async function socketUnitOf(port: number): Promise<string | undefined> {
   const { stdout } = await run('systemctl', ['list-sockets', '--full', '--plain', '--no-legend'])
   const line = stdout.split('\n').find((one) => one.trim().split(/\s+/)[0]?.endsWith(`:${port}`))

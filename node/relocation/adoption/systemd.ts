@@ -1,17 +1,17 @@
 /**
- * The commands that `--unit NAME` stands for (SPEC Z9), from what systemd knows of the unit at that moment: drop-ins, aliases and the
- * units that start it are taken into account.
+ * Derives the stop, start, disable and enable commands for `--unit NAME` from the unit's current state in systemd (SPEC Z9).
+ * Drop-ins, aliases and triggering units are taken into account.
  *
- * The unit is kept from starting by a drop-in with a condition that never holds. Unlike `systemctl disable` this removes no links,
- * also covers units that others want, and unlike a mask in /run it outlives the next boot.
+ * The unit is disabled with a drop-in whose condition is never true. Unlike `systemctl disable`, this removes no symlinks and
+ * also works for units that other units want. Unlike a mask in /run, it survives a reboot.
  */
 import { Refusal } from '../../../src/errors.ts'
 import { showUnit } from '../../os/systemd-unit.ts'
 import type { Commands } from './old-service.ts'
 
-/** The last one by name, so that no other resets its condition. */
+/** This name sorts last, so that no other drop-in can reset the condition. */
 const DROP_IN = 'zz-upstart-adopted.conf'
-/** There is always a root directory. */
+/** The condition is never true, because the root directory always exists. */
 const SETTINGS = ['[Unit]', '# upstart adopt: a peer has the data of this service.', 'ConditionPathExists=!/']
 
 /** Properties of a unit, as `systemctl show` prints them. */
@@ -21,9 +21,9 @@ export interface Unit {
   ActiveState: string
   UnitFileState: string
   Transient: string
-  /** Sockets, paths and timers that start it. */
+  /** The socket, path and timer units that start this unit. */
   TriggeredBy: string
-  /** Units that end with it. */
+  /** The units that stop when this unit stops. */
   BoundBy: string
 }
 
@@ -33,7 +33,7 @@ const PROPERTIES = [
 ] satisfies (keyof Unit)[]
 
 export interface UnitPlan {
-  /** Its name in systemd, where an alias was given. */
+  /** The real name of the unit, even if an alias was given. */
   unit: string
   commands: Commands
   notes: string[]
@@ -52,7 +52,7 @@ export async function planUnit(name: string): Promise<UnitPlan> {
 
 async function readUnit(name: string): Promise<Unit> {
   const shown = await showUnit(name, PROPERTIES)
-  // systemd leaves out what it does not know.
+  // systemd omits the properties that it does not know.
   return Object.fromEntries(PROPERTIES.map((property) => [property, shown[property] ?? ''])) as Record<
     keyof Unit,
     string
@@ -64,7 +64,7 @@ const namesIn = (list: string): string[] => list.split(' ').filter((name) => nam
 function obstacleTo({ LoadState, UnitFileState, Transient }: Unit): string | undefined {
   if (LoadState === 'masked' || UnitFileState.startsWith('masked')) return 'it is masked; run "systemctl unmask" first'
   if (LoadState !== 'loaded') return `systemd cannot load it (${LoadState}); see "systemctl status"`
-  // The unit is gone once it has stopped.
+  // A transient unit disappears when it stops.
   if (Transient === 'yes') return 'it was made by systemd-run and could not be started again; write a unit file for it'
   return undefined
 }
@@ -73,7 +73,7 @@ export function planOf(unit: Unit, triggers: readonly Unit[]): UnitPlan {
   const all = [unit, ...triggers]
   const names = (units: readonly Unit[]): string => units.map(({ Id }) => `'${Id}'`).join(' ')
   const active = all.filter(({ ActiveState }) => /^(active|activating|reloading)$/.test(ActiveState))
-  // Nothing is, where an earlier run of the command has stopped them.
+  // If no unit is active, an earlier run of the command has stopped them, so fall back to the service and its enabled triggers.
   const started = active.length > 0 ? active : all.filter((one) => one === unit || one.UnitFileState === 'enabled')
   const files = all.map(({ Id }) => ({ directory: `/etc/systemd/system/${Id}.d`, Id }))
   const write = files.map(
@@ -83,14 +83,14 @@ export function planOf(unit: Unit, triggers: readonly Unit[]): UnitPlan {
   const remove = files.map(
     ({ directory }) => `rm -f '${directory}/${DROP_IN}' && { rmdir '${directory}' 2> /dev/null || true; }`
   )
-  // Says whether systemd has read it: another manager may own the directory.
+  // Verify that systemd has loaded the drop-in, because another tool may manage that directory.
   const check = files.map(({ Id }) => `systemctl show --property=DropInPaths '${Id}' | grep -qF ${DROP_IN}`)
   const bound = namesIn(unit.BoundBy)
   return {
     unit: unit.Id,
     commands: {
       disable: [...write, 'systemctl daemon-reload', ...check].join(' && '),
-      // Units that require it would stop with it, and the peer serves them from now on.
+      // Ignore dependencies, so that units that require the service keep running. The peer serves them from now on.
       stop: `systemctl --job-mode=ignore-dependencies stop ${names([...triggers, unit])}`,
       enable: [...remove, 'systemctl daemon-reload'].join(' && '),
       start: `systemctl start ${names(started.toReversed())}`

@@ -1,3 +1,6 @@
-/** The warning for a server that goes back to an earlier state (SPEC X16). The peer cannot tell whether it takes part in a consensus protocol. */
+/**
+ * Returns the warning for a server that is reset to an earlier state (SPEC X16). The peer cannot tell whether the server uses a
+ * consensus protocol, so it always warns.
+ */
 export const describeAmnesia = (name: string, since: 'the backup' | 'the export'): string =>
   `the server ${name} has forgotten every vote and write since ${since}. If it is a member of a consensus cluster, such as etcd, running it like this can make the cluster lose acknowledged writes. While the other members have a quorum, replace the member by the vendor's procedure instead`

@@ -1,6 +1,6 @@
 /**
- * Copies the data of a peer, also while it runs (SPEC D34). Files are copied while the objects go on; then these stand still for as
- * long as it takes to copy what has changed since.
+ * Backs up a peer's data, even while the peer is running (SPEC D34). The files are first copied while the objects keep serving.
+ * The objects are then paused just long enough to copy what has changed since.
  */
 
 import { existsSync, mkdirSync, realpathSync } from 'node:fs'
@@ -25,9 +25,12 @@ import { type About, describe } from './contents.ts'
 import { giveNotice } from './notices.ts'
 import { hasObjects, pauseObjects } from './paused-objects.ts'
 
-/** What a backup has beside the store. The rest is made again: caches, the disk reserve, records of processes. */
+/**
+ * What a backup contains in addition to the store. Caches, the disk reserve and process records are omitted, because the peer
+ * recreates them.
+ */
 const COPIED = ['objects', 'bundles', 'adoptions', 'logs', 'peer.key', 'delivered.ticket']
-/** An upgrade may begin or end between two looks at the store. */
+/** The copy is retried if an upgrade makes progress between two reads of the store. */
 const MAX_TRIES = 20
 const RETRY_MS = 100
 
@@ -36,20 +39,20 @@ export interface BackupInit {
   /** The directory to write. It must not exist. */
   to: string
   release: string
-  /** The longest time that the objects may stand still, ms. */
+  /** The longest acceptable pause of the objects, in milliseconds. */
   atMostMs: number
   say(text: string): void
 }
 
 export interface Backup extends About {
-  /** How long the objects stood still, ms; 0 if none ran. */
+  /** How long the objects were paused, in milliseconds, or 0 if none were running. */
   pauseMs: number
   bytes: number
   /** Sockets, FIFOs and devices, which are not copied. */
   leftOut: string[]
-  /** What the system did not let the copy have, as sentences. */
+  /** Descriptions of the metadata that could not be preserved. */
   unkept: string[]
-  /** Which files of the configuration are missing, and why. */
+  /** Notes on which configuration files are missing from the backup, and why. */
   notes: string[]
 }
 
@@ -73,7 +76,7 @@ export async function backUp(init: BackupInit): Promise<Backup> {
   })
 }
 
-/** @param to directory for data of a peer, which is written @throws Refusal unless it can be made */
+/** Checks that a copy of the peer's data can be written to the new directory `to`. @throws Refusal if it cannot */
 export function checkPlace(data: string, to: string): void {
   checkPeerExists(data)
   if (existsSync(to))
@@ -94,7 +97,7 @@ async function copyData(init: BackupInit, draft: string): Promise<Backup> {
   say('copying while the objects serve')
   const spareBundles = await copier.leaveOutSpareBundles()
   const first = await copier.copy(COPIED)
-  // The notice comes only after the first pass, which takes longest, because it makes the WAL of each object grow.
+  // Notify the objects only after the long first pass, because their WALs keep growing while the notice is in effect.
   const endNotice = giveNotice(data)
   const { at, pauseMs, store, objects } = await copyInstant(init, copier, first).finally(endNotice)
   const { bytes, leftOut, unkept } = await copier.copy(COPIED.filter((name) => name !== 'objects'))
@@ -122,16 +125,16 @@ interface Instant {
   at: string
   pauseMs: number
   store: StoredPeer
-  /** The pass over the objects before the pause. */
+  /** The result of the last pass over the objects before the pause. */
   objects: Mirrored
 }
 
-/** Copies changes while they get fewer, and the rest while the objects stand still. */
+/** Takes a consistent snapshot. It repeats the copy while the changes keep shrinking, and then copies the rest with the objects paused. */
 async function copyInstant({ data, atMostMs, say }: BackupInit, copier: DataCopier, first: Mirrored): Promise<Instant> {
   await catchUp(first, () => copier.copy(COPIED))
   for (let tries = 1; tries <= MAX_TRIES; tries++) {
     const before = stepsOf(await copier.copyStore())
-    // What it takes while nothing stands still is what the pause will take.
+    // The duration of this pass predicts the length of the pause.
     const objects = await copier.copy(['objects'])
     if (objects.ms > atMostMs && (await hasObjects(data)))
       throw new Refusal(
@@ -162,13 +165,13 @@ async function copyInstant({ data, atMostMs, say }: BackupInit, copier: DataCopi
   throw new Refusal('Usage', `${data}: an upgrade is under way`, { fix: 'make the backup when it has ended' })
 }
 
-/** Brings a draft up to date with a data directory. The whole draft is synced at the end, when no object waits for that. */
+/** Brings the draft of a backup up to date with a data directory. It does not sync, because the whole draft is synced after the pause. */
 class DataCopier {
   readonly #data: string
   readonly #draft: string
-  /** What has not changed since is not read again, least of all while the objects stand still. */
+  /** Tracks the copied files, so that unchanged files are not read again. This matters most while the objects are paused. */
   readonly #copied: CopiedFiles | undefined
-  /** Object → the attempt with its state, by the last copy of the store. */
+  /** Maps each object to the attempt that holds its state, according to the latest copy of the store. */
   #attempts = new Map<string, string>()
   #spareBundles: ReadonlySet<string> = new Set()
 
@@ -184,7 +187,10 @@ class DataCopier {
     return store
   }
 
-  /** Only a running peer knows which bundles other peers hold, so the backup of a stopped peer has all of them. @returns their hashes */
+  /**
+   * Excludes the unneeded bundles that other peers hold, and returns their hashes. Only a running peer knows which these are,
+   * so the backup of a stopped peer includes all bundles.
+   */
   async leaveOutSpareBundles(): Promise<string[]> {
     const { hints, incarnation } = await this.copyStore()
     const spare = hints?.spare
@@ -213,7 +219,10 @@ class DataCopier {
     return top === 'bundles' && this.#spareBundles.has(name.split('.', 1)[0]!)
   }
 
-  /** Copies of a state for its next version are as large as it is and change all the time, and a peer that starts removes them. */
+  /**
+   * Returns whether a path belongs to a working copy for an upgrade. Such copies are large, change constantly, and are deleted
+   * when a peer starts.
+   */
   #isOfUpgrade(path: string): boolean {
     const [top, object = '', attempt, name] = path.split('/', 4)
     const current = top === 'objects' ? this.#attempts.get(object) : undefined
@@ -223,12 +232,15 @@ class DataCopier {
 }
 
 /**
- * Whether a path in a data directory is one that the peer itself has made. An operator may have put a link there, since another disk
- * has more room. All below are files of objects.
+ * Returns whether the peer itself created this path in the data directory. A symlink there is followed, because an operator may
+ * have moved the contents to a larger disk. Deeper paths are the objects' own files.
  */
 const isPlace = (path: string): boolean => /^([^/]+|objects\/[^/]+(\/[^/]+)?)$/.test(path)
 
-/** Which versions and directories the objects have, and where each is in its upgrade. A server can change its version in one directory. */
+/**
+ * Returns a fingerprint of each object's version, directory and upgrade phase. The directory alone is not enough, because a
+ * server can be upgraded in place.
+ */
 const stepsOf = ({ objects }: StoredPeer): string =>
   JSON.stringify(objects.map(({ object, current, phase }) => [object, current, phase]))
 

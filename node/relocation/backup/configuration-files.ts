@@ -1,6 +1,7 @@
 /**
- * The configuration file, the root and the ticket of a peer in its backup (SPEC D34, D35). They lie outside the data directory, and a new host
- * needs them. The environment files of services are never included, because they hold secrets that operators manage separately.
+ * Backs up and restores a peer's configuration file, trust root and ticket (SPEC D34, D35). They are stored outside the data
+ * directory, but a new host needs them. The environment files of services are never included, because they hold secrets that
+ * operators manage separately.
  */
 import { existsSync, mkdirSync, readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
@@ -11,18 +12,21 @@ import { writeAtomically, writeWhole } from '../../files/whole-file.ts'
 import { obstacle, unwritable } from '../../os/system-errors.ts'
 import type { PeerHints } from '../../store/peer-hints.ts'
 
-/** The directory in a backup, and the only names that it may have. */
+/** The subdirectory of a backup that holds these files. `NAMES` lists the only files allowed in it. */
 export const CONFIGURATION = 'configuration'
 const NAMES = ['peer.yaml', 'root.json', 'peer.ticket']
 const MAX_BYTES = 4 * 2 ** 20
 
 export interface CopiedConfiguration {
-  /** The name of each copied file → the path that it had. */
+  /** Maps the name of each copied file to its original path. */
   paths: Record<string, string>
   notes: string[]
 }
 
-/** The peer names the paths, so root reads them with the permissions of the peer's user. */
+/**
+ * Copies the configuration files into the draft. The paths come from the peer, so root reads them with the permissions of the
+ * peer's user.
+ */
 export function copyConfiguration(data: string, draft: string, hints: PeerHints | undefined): CopiedConfiguration {
   const lacking = (why: string) => ({
     paths: {},
@@ -60,7 +64,7 @@ function readSmallFile(path: string): Buffer | string {
   }
 }
 
-/** The files of a backup that `restoreConfiguration` writes: the path in `directory` → the contents. @throws Refusal */
+/** Returns the files for `restoreConfiguration` to write, as a map from target path to contents. @throws Refusal */
 export function planConfiguration(backup: string, directory: string, replace: boolean): Map<string, Buffer> {
   const names = NAMES.filter((name) => existsSync(join(backup, CONFIGURATION, name)))
   const files = new Map(names.map((name) => [join(directory, name), readFileSync(join(backup, CONFIGURATION, name))]))
@@ -78,6 +82,6 @@ export async function restoreConfiguration(directory: string, files: ReadonlyMap
   } catch (error) {
     unwritable(directory)(error)
   }
-  // The user of the peer has to read them, and none of them holds a key.
+  // The files are world-readable, because the peer's user has to read them and none of them contains a private key.
   for (const [path, contents] of files) await writeWhole(path, contents, 0o644)
 }

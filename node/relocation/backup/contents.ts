@@ -1,7 +1,7 @@
 /**
- * What a backup says of itself (SPEC D34): `backup.json`, and `SHA256SUMS`, which `sha256sum --check` reads, too. Files that are mostly
- * holes are in `DATASUMS`, whose checksums are of their data alone. A copy that was damaged on its way, or is not complete, is not
- * restored. Paths are byte paths.
+ * Writes and verifies the metadata of a backup (SPEC D34), so that a damaged or incomplete backup is never restored. The
+ * metadata consists of `backup.json` and `SHA256SUMS`, which `sha256sum --check` can also verify. Very sparse files are listed
+ * in `DATASUMS` instead, with checksums that cover only their data. Paths are byte paths.
  */
 import { isUtf8 } from 'node:buffer'
 import { createHash } from 'node:crypto'
@@ -21,11 +21,11 @@ const ABOUT = 'backup.json'
 const SUMS = 'SHA256SUMS'
 const DATA_SUMS = 'DATASUMS'
 /**
- * A backup has the lowest format that describes it, so that earlier releases restore what they can. Format 2 has files in `DATASUMS`, or
- * names that are not UTF-8. Format 3 has a configuration.
+ * The newest backup format. Each backup uses the lowest format that suffices, so that earlier releases can restore it if
+ * possible. Format 2 adds `DATASUMS` and file names that are not UTF-8. Format 3 adds the configuration files.
  */
 const FORMAT = 3
-/** From so many bytes on, the holes of a file are left out of its checksum. */
+/** If the holes in a file exceed this size, they are excluded from its checksum. */
 const LARGE_HOLES = 64 * 1024 * 1024
 
 const aboutSchema = z.looseObject({
@@ -35,15 +35,15 @@ const aboutSchema = z.looseObject({
   peer: z.string(),
   fleet: z.string(),
   release: z.string(),
-  /** The data directory, into which links may lead. */
+  /** The original data directory, which absolute symlinks may point into. */
   data: z.string().optional(),
-  /** Links in the backup: tools that copy a backup may leave them out. */
+  /** The number of symlinks in the backup. It is verified because some copy tools drop symlinks. */
   links: z.int().min(0).optional(),
-  /** The name of each file in `configuration` → the path that it had. */
+  /** Maps the name of each file in `configuration` to its original path. */
   configuration: z.record(z.string(), z.string()).optional(),
   /** The bundles that were left out, because the peer did not need them and another peer held them. */
   spareBundles: z.array(z.string()).optional(),
-  /** Object → the version that it ran, the number of the directory with its state, and whether it is a server. */
+  /** For each object, its version, the number of its state directory, and whether it is a server. */
   objects: z.record(
     z.string(),
     z.looseObject({ version: z.int().min(1), attempt: z.int().min(0), server: z.literal(true).optional() })
@@ -52,7 +52,7 @@ const aboutSchema = z.looseObject({
 
 export type About = z.infer<typeof aboutSchema>
 
-/** Completes a backup. The files are in it already. */
+/** Completes a backup by writing its checksums and `backup.json`. All other files must already be in place. */
 export async function describe(backup: string, about: Omit<About, 'format' | 'links'>): Promise<void> {
   const lists = { [SUMS]: [] as string[], [DATA_SUMS]: [] as string[] }
   const { files, links } = entriesIn(backup)
@@ -88,14 +88,16 @@ export function readAbout(backup: string): About {
   })
 }
 
-/** Earlier releases take names for UTF-8, and two line breaks of Unicode for the end of a line. */
+/**
+ * Returns whether earlier releases can read this name from a checksum list. They assume UTF-8, and treat U+2028 and U+2029 as
+ * line ends.
+ */
 const isReadEarlier = (path: string): boolean => isUtf8(systemPath(path)) && !/\xe2\x80[\xa8\xa9]/.test(path)
 
 /**
- * Compares a copy of a backup with the list in the backup.
- *
- * @param copy directory with the files, which may be the backup itself
- * @throws Refusal DamagedStore, with the file
+ * Verifies a copy of a backup against the backup's checksums.
+ * @param copy the directory to verify, which may be the backup itself
+ * @throws Refusal DamagedStore, naming the file
  */
 export async function verify(backup: string, copy: string): Promise<void> {
   const fix = 'copy the backup again, or take an earlier one'
@@ -117,7 +119,7 @@ export async function verify(backup: string, copy: string): Promise<void> {
     })
 }
 
-/** What lies beside the peer's own files in a backup. */
+/** The metadata files that a backup contains in addition to the peer's files. */
 export const OWN_FILES: ReadonlySet<string> = new Set([ABOUT, SUMS, DATA_SUMS])
 
 interface Entries {
@@ -135,7 +137,10 @@ function entriesIn(backup: string): Entries {
   return found
 }
 
-/** @param isData each block of the file that is not all zeros with its position, and the length: not what holes it has */
+/**
+ * Hashes a file.
+ * @param isData whether to hash only the non-zero blocks, their offsets and the file's length, so that holes need not be read
+ */
 async function hashOf(directory: string, path: string, isData: boolean): Promise<string> {
   const hash = createHash('sha256')
   using file = withPlace(join(bytePath(directory), path), openReadable)
@@ -153,7 +158,7 @@ async function hashOf(directory: string, path: string, isData: boolean): Promise
   return hash.digest('hex')
 }
 
-/** As `sha256sum` writes it: a line whose name has a line break or a backslash begins with a backslash. */
+/** Formats a line as `sha256sum` does. If the name contains a line break or a backslash, the line starts with a backslash. */
 function lineOf(hash: string, path: string): string {
   const escaped = path.replace(/[\\\n\r]/g, (one) => ({ '\\': '\\\\', '\n': '\\n', '\r': '\\r' })[one]!)
   return `${escaped === path ? '' : '\\'}${hash}  ${escaped}`
@@ -161,7 +166,7 @@ function lineOf(hash: string, path: string): string {
 
 function fieldsIn(backup: string, list: string): [path: string, hash: string][] {
   const file = join(backup, list)
-  // Earlier backups, and most of today's, have no second list.
+  // `DATASUMS` is optional. Most backups have no sparse files, and earlier releases never wrote it.
   if (list === DATA_SUMS && !existsSync(file)) return []
   const lines = readFileSync(file, 'latin1').split('\n')
   return lines.filter((line) => line !== '').map((line) => fieldsOf(line, list))

@@ -1,4 +1,4 @@
-/** Tells the processes of a peer's objects that a backup copies their state, so that each leaves the file of its store as it is (SPEC D34). */
+/** Notifies a peer's objects that a backup is running, so that they stop checkpointing into their stores' main files (SPEC D34). */
 
 import { closeSync, openSync } from 'node:fs'
 import { join } from 'node:path'
@@ -9,14 +9,15 @@ import { removeFile } from '../../files/removed-trees.ts'
 import { WORK_PREFIX } from '../../host/process-mark.ts'
 import { BACKUP_NOTICE, NOTICE_MS } from '../../sqlite/object-state.ts'
 
-/** Also reaches processes that start meanwhile, and replaces what the end of another backup has removed. */
+/** The notice is rewritten at this interval. That reaches newly started processes, and restores it if another backup has removed it. */
 const REPEAT_MS = NOTICE_MS / 10
 
-/** @param data data directory of a peer, which may run or not @returns a function that ends the notice */
+/** Starts announcing a backup. @param data the data directory of a running or stopped peer @returns a function that withdraws the notice */
 export function giveNotice(data: string): () => void {
   const write = (): void =>
     inEachProcess(data, (directory) => {
-      // Hosted code may write to the directory, so root neither follows a link there nor writes to a file that it finds.
+      // Hosted code can write to this directory, so always create a new file rather than follow a symlink or open an existing
+      // file.
       removeFile(directory.at(BACKUP_NOTICE))
       closeSync(openSync(directory.at(BACKUP_NOTICE), NEW_FILE, 0o600))
     })
@@ -37,7 +38,10 @@ function inEachProcess(data: string, use: (workDirectory: HeldDirectory) => void
   )
 }
 
-/** A process may have ended, and the disk may be full or read-only. Without a notice the pause is longer, and its length is reported. */
+/**
+ * Uses a directory and ignores system errors, such as those from an exited process or a full or read-only disk. A missing
+ * notice only makes the pause longer, and the length of the pause is reported.
+ */
 function tryIn(open: () => HeldDirectory, use: (directory: HeldDirectory) => void): void {
   try {
     using directory = open()

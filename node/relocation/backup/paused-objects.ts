@@ -1,6 +1,7 @@
 /**
- * Stops the objects of a peer for a moment, so that the files of all of them are copied as they are at one instant (SPEC D34). To
- * the objects it is as if the host had been busy: calls wait, and what a copy holds is what a crash at that instant would have left.
+ * Briefly pauses all objects of a peer with SIGSTOP, so that a backup captures their files at a single instant (SPEC D34). To
+ * the objects this looks like a busy host, and calls simply wait. The copy contains what a crash at that instant would have
+ * left.
  */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -15,27 +16,26 @@ import { askPs, isStopped, signal, type TaskCounts, taskCounts } from '../../os/
 import { obstacle } from '../../os/system-errors.ts'
 
 const POLL_MS = 2
-/** A process stops at once, unless it waits for its disk. */
+/** A process stops immediately unless it is waiting for disk I/O. */
 const STOP_TIMEOUT_MS = 10_000
-/** The peer restarts an object that does not answer for half a minute. */
+/** The pause must be shorter than 30 seconds, after which the peer restarts an unresponsive object. */
 const LONGEST_PAUSE_MS = 25_000
 
 export interface Pause {
-  /** Whether there was nothing to stop. */
+  /** Whether there were no processes to pause. */
   isEmpty: boolean
-  /** Whether it took too long, so that the objects go on already: what was copied is of no use. */
+  /** Returns whether the pause has timed out. If so, the objects have already resumed and the copy is inconsistent. */
   isOver(): boolean
-  /** Whether all of them still stand still, and no other process of an object was started since. */
+  /** Returns whether all processes are still stopped and no new object process has started. */
   isWhole(): Promise<boolean>
   end(): Promise<void>
 }
 
 /**
- * One at a time: the end of one pause would end another one, too.
- *
- * @param data data directory of a peer, which may run or not
- * @param longestMs after this time the objects go on, whatever the disk does
- * @throws Refusal Usage if its processes belong to another user
+ * Pauses the objects. Only one pause can be active at a time, because ending one pause would end the other too.
+ * @param data the data directory of a running or stopped peer
+ * @param longestMs the objects resume after this time, even if the disk hangs
+ * @throws Refusal Usage if the processes belong to another user
  */
 export async function pauseObjects(data: string, longestMs = LONGEST_PAUSE_MS): Promise<Pause> {
   const endTurn = (await hasObjects(data)) ? await takeTurn(join(data, 'host')) : () => undefined
@@ -55,7 +55,7 @@ async function stopObjects(data: string, longestMs: number): Promise<Pause> {
   const end = async (): Promise<void> => {
     await Promise.all(guards.map(endGuard))
   }
-  // All that there was at the beginning of a look has stopped when the next one begins, which looks at newer processes only.
+  // Each scan stops all processes that existed when it began, so the next scan only has to examine newer processes.
   let since: TaskCounts | undefined
   const newcomers = async (): Promise<number[]> =>
     (await runningProcesses(data, paused, since)).filter((one) => !paused.includes(one))
@@ -90,24 +90,24 @@ async function untilStopped(paused: readonly number[], data: string): Promise<vo
   }
 }
 
-/** Whether processes run that may write to the state of objects. */
+/** Returns whether any running process may write to the state of the objects. */
 export const hasObjects = async (data: string): Promise<boolean> => (await runningProcesses(data)).length > 0
 
-/** On Linux all processes of objects, elsewhere their groups (negative). */
+/** Returns the PIDs of all object processes on Linux. On other systems it returns their process groups, as negative numbers. */
 async function runningProcesses(data: string, known: readonly number[] = [], since?: TaskCounts): Promise<number[]> {
   const directory = join(data, 'host')
   const leaders = await new ProcessRecords(join(directory, 'processes')).running()
   if (process.platform !== 'linux') return leaders.map((pid) => -pid)
   const found = await processesOf(markOfHost(directory), [...leaders, ...known], since)
   if (since !== undefined || leaders.every(isMarked)) return found
-  // Of a peer without marks. What has left its group and overwritten its environment is found by what it writes to.
+  // The peer runs a release that does not mark processes. Find detached processes by the files that they have open for writing.
   const writers = openFilesBelow([join(data, 'objects')], true).map(({ pid }) => pid)
   return [...new Set([...found, ...writers])]
 }
 
 /**
- * A process that lets the objects go on as soon as its input ends, hence also if this program is killed, or when their time is over:
- * this program may be waiting for a disk. It has a session of its own, so that no key in a terminal ends it.
+ * Starts a watchdog that resumes the objects when its stdin closes or the time is up. That covers this program being killed or
+ * hanging on the disk. The watchdog runs in its own session, so Ctrl-C does not kill it.
  */
 async function startGuard(paused: readonly number[], longestMs: number): Promise<ChildProcess> {
   const resume = paused.map((one) => `kill -s CONT -- ${one}`).join('; ')
@@ -137,7 +137,7 @@ function stop(one: number): void {
 
 async function areStopped(paused: readonly number[]): Promise<boolean> {
   if (process.platform === 'linux') return paused.every(isStopped)
-  // Elsewhere nothing confines programs, and they stop with the leader of their group.
+  // Other systems have no sandbox, so programs stay in their leader's process group and stop with it.
   const states = await Promise.all(paused.map((one) => askPs('state', Math.abs(one))))
   return states.every((state) => state === null || state.startsWith('T'))
 }

@@ -1,4 +1,7 @@
-/** Puts a backup in the place of a peer's data (SPEC D35): verified, prepared beside it, and then in force at once or not at all. */
+/**
+ * Replaces a peer's data with a backup (SPEC D35). The backup is copied next to the current data and verified, and then takes
+ * effect atomically.
+ */
 
 import { existsSync, lchownSync, lstatSync, mkdirSync, readdirSync, statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
@@ -32,13 +35,13 @@ import { type About, OWN_FILES, readAbout, verify } from './contents.ts'
 export interface RestoreInit {
   backup: string
   data: string
-  /** Deletes what is in the data directory. */
+  /** Whether existing peer data in the directory may be deleted. */
   replace: boolean
-  /** Backups of the other members, where no member of a group has its state left. */
+  /** Backups of the other group members, for the case that every member has lost its state. */
   members: readonly string[]
-  /** To whom a directory belongs that is made. @default the owner of the one above it */
+  /** The owner of the data directory if it has to be created. By default it gets the owner of its parent. */
   owner?: Owner | undefined
-  /** The directory that gets the configuration, the root and the ticket. @default they are not written */
+  /** The directory to write the configuration file, the trust root and the ticket to. By default they are not restored. */
   configuration?: string | undefined
   say(text: string): void
 }
@@ -46,18 +49,18 @@ export interface RestoreInit {
 export interface RestoredObject {
   object: string
   version: number
-  /** The groups that fill it before it votes; none: it has what the copy has. */
+  /** The replica groups that the object must catch up from before it votes. If the list is empty, it simply uses the restored state. */
   groups: string[]
 }
 
 export interface Restored {
   about: About
-  /** The user to whom the data belongs, who has to run the peer. */
+  /** The user that owns the data. The peer must run as this user. */
   owner: number
   objects: RestoredObject[]
-  /** Rows of replicated classes that came from the copies of other members. */
+  /** The number of rows of replicated classes that were merged from the backups of other members. */
   merged: number
-  /** The files of the configuration that were written. */
+  /** The configuration files that were written. */
   configuration: string[]
 }
 
@@ -87,7 +90,8 @@ export async function restore(init: RestoreInit): Promise<Restored> {
   try {
     return await withUnfinishedFile(draft, async () => {
       await asOwner(() => removeTree(draft))
-      // Until it is complete, only root can reach what root writes: its files are opened by their paths.
+      // If the peer's user cannot reach the directory, root has to open the files by path, so keep the draft private to root
+      // until it is complete.
       if (!isReached) mkdirSync(draft, { mode: 0o700 })
       const writer = isReached ? owner : ROOT
       say('copying')
@@ -95,7 +99,7 @@ export async function restore(init: RestoreInit): Promise<Restored> {
       await copy(pairsOf(backup, draft))
       say('comparing checksums')
       await verify(backup, draft)
-      // It was copied only to be verified.
+      // The configuration was copied only so that it could be verified.
       await asOwner(() => removeTree(join(draft, CONFIGURATION)))
       for (const { path } of members) await verify(path, path)
       const prepared = await prepareObjects(about, {
@@ -122,13 +126,14 @@ export async function restore(init: RestoreInit): Promise<Restored> {
 
 const ROOT: Owner = { uid: 0, gid: 0 }
 
-/** The copy is whole: makes it the data of the peer. */
+/** Makes the completed draft the peer's data. */
 async function enter(data: string, draft: string): Promise<void> {
   await syncTree(draft)
-  // The peer may have been started meanwhile.
+  // Lock the store again, because the peer may have been started in the meantime.
   const release = ownStore(data)
   try {
-    // They would go on writing, and the next start would not know of them any more.
+    // Kill leftover processes first. They would keep writing, and the restore deletes the records by which the next start would
+    // find them.
     const host = join(data, 'host')
     if (existsSync(host)) await endSurvivors(host, join(data, 'objects'))
     enterRestored(data)
@@ -137,14 +142,13 @@ async function enter(data: string, draft: string): Promise<void> {
   }
 }
 
-/** Links with a whole path into the data of the peer follow it to another directory. */
+/** Redirects absolute symlinks into the old data directory if the backup is restored to a different directory. */
 const movesOf = ({ data: from }: About, to: string): Move[] => (from === undefined || from === to ? [] : [{ from, to }])
 
 /**
- * Makes the directory if it is missing, for its owner: the peer runs as that user.
- *
- * @param wanted undefined: that of the directory, or of the one above it
- * @throws Refusal if it belongs to another user
+ * Creates the data directory if it is missing, and returns its owner, who will run the peer.
+ * @param wanted the owner, or undefined to use the owner of the directory or its parent
+ * @throws Refusal if the directory belongs to another user
  */
 function makeDataDirectory(data: string, wanted: Owner | undefined): Owner {
   const present = statSync(data, { throwIfNoEntry: false })
@@ -164,7 +168,10 @@ function makeDataDirectory(data: string, wanted: Owner | undefined): Owner {
   return owner
 }
 
-/** @param wanted undefined: the owner of the directory above. Only root may give it away */
+/**
+ * Creates a directory and its parents. Only root can assign them to another user.
+ * @param wanted the owner, or undefined to use the parent's owner
+ */
 function makeFor(directory: string, wanted: Owner | undefined): Owner {
   const parent = dirname(directory)
   const above = statSync(parent, { throwIfNoEntry: false }) ?? makeFor(parent, wanted)
@@ -197,11 +204,15 @@ function checkReplaced(data: string, replace: boolean): void {
   })
 }
 
-/** Keeps a peer from starting on the present data. @returns how to let it @throws Refusal Locked if it runs */
+/**
+ * Locks the current store, so that no peer can start on it.
+ * @returns a function that releases the lock
+ * @throws Refusal Locked if the peer is running
+ */
 function ownStore(data: string): () => void {
   const file = storeFile(data)
   if (!existsSync(file)) return () => undefined
-  // A damaged store is what a backup is for, so that it is not opened as a store.
+  // Use SQLite directly rather than `openStore`, because the store may be damaged, which is a common reason to restore.
   const database = new DatabaseSync(file, { timeout: 0 })
   try {
     database.exec('PRAGMA locking_mode = EXCLUSIVE; BEGIN EXCLUSIVE')
@@ -241,11 +252,11 @@ interface Preparation {
   draft: string
   members: readonly string[]
   copy(pairs: Pair[]): Promise<unknown>
-  /** Databases are opened with the rights of the user to whom they belong. */
+  /** Runs `use` with the permissions of the data's owner. Databases must be opened this way. */
   asOwner<Result>(use: () => Result | Promise<Result>): Promise<Result>
 }
 
-/** Replicated classes are known by what their objects store: the code of the peer need not run for this. */
+/** Prepares the restored state of replicated classes. They are recognized by their stored data, so none of their code has to run. */
 async function prepareObjects(
   { objects }: About,
   { draft, members, copy, asOwner }: Preparation
@@ -269,7 +280,10 @@ async function prepareObjects(
   return { objects: prepared, merged }
 }
 
-/** Opening a store writes to it, so that copies of the backups' are opened. */
+/**
+ * Returns the pairs for copying another member's store to `scratch`. Opening a store writes to it, so the backup is never
+ * opened directly.
+ */
 function stateOf(member: string, object: string, scratch: string): Pair[] {
   const held = readAbout(member).objects[object]
   const directory = held === undefined ? undefined : join(member, 'objects', object, String(held.attempt))

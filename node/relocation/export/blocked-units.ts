@@ -1,9 +1,9 @@
 /**
- * Keeps the units of an export from starting once its peer has returned (SPEC Z15). Such a unit would take the port of the service at the next
- * boot, and clients would write to the old copy of the data.
+ * Keeps the units of an export from starting after its peer has rejoined the fleet (SPEC Z15). Otherwise such a unit would take
+ * the service's port at the next boot, and clients would write to a stale copy of the data.
  *
- * The block is a file in the export, whose absence is a condition of each unit. So it also holds for copies of a unit and for a unit that is
- * enabled later, and it does not affect the unit of the same name in a later export.
+ * Each unit starts only if a marker file is absent from the export. The block therefore also covers copies of the unit and
+ * units that are enabled later, but does not affect a unit of the same name in a later export.
  */
 import { execFile } from 'node:child_process'
 import { existsSync, readFileSync, realpathSync } from 'node:fs'
@@ -17,11 +17,11 @@ import { showUnit } from '../../os/systemd-unit.ts'
 const run = promisify(execFile)
 const RETURNED = 'returned.txt'
 
-/** The line of a unit that the block relies on. @param directory of the export */
+/** Returns the line in a unit file that checks for the marker. @param directory the directory of the export */
 export const conditionOf = (directory: string): string =>
   `ConditionPathExists=!${join(directory, RETURNED).replaceAll('%', '%%')}`
 
-/** The block is durable when this resolves. @param units the names of their files in the export @returns notes for the operator */
+/** Durably blocks the units of an export. @param units the names of their files in the export @returns notes for the operator */
 export async function blockUnits(directory: string, units: readonly string[]): Promise<string[]> {
   const notes: string[] = []
   try {
@@ -37,14 +37,14 @@ export async function blockUnits(directory: string, units: readonly string[]): P
   return notes
 }
 
-/** The units of earlier releases lack the condition, and so do those of an export that was moved. */
+/** Adds the condition to a unit that lacks it, because an earlier release wrote the unit or the export was moved. */
 async function addCondition(file: string, directory: string): Promise<void> {
   const text = existsSync(file) ? readFileSync(file, 'utf8') : undefined
   if (text === undefined || text.split('\n').includes(conditionOf(directory))) return
   await writeWhole(file, Buffer.from(`${text}\n[Unit]\n${conditionOf(directory)}\n`))
 }
 
-/** Disabling also frees the name of the unit for the next export. */
+/** Stops and disables a unit of this export, which also frees its name for the next export. */
 async function disable(unit: string, directory: string): Promise<string[]> {
   const shown = await showUnit(unit, ['FragmentPath', 'WorkingDirectory']).catch((error: unknown) => {
     // There is no systemd here, or it does not know the unit.
@@ -55,7 +55,7 @@ async function disable(unit: string, directory: string): Promise<string[]> {
   if (!existsSync(place) || !realpathSync(place).startsWith(`${realpathSync(directory)}/`)) return []
   try {
     await addCondition(file, directory)
-    // It may be waiting for a restart.
+    // Stop the unit first, because it may be waiting for an automatic restart.
     await run('systemctl', ['stop', '--', unit])
     await run('systemctl', ['disable', '--', unit])
     await run('sync')

@@ -1,6 +1,4 @@
-/**
- * The end of a peer whose data is exported (SPEC Z12). Once it has left, no object starts again until it is returned.
- */
+/** Waits for a peer to leave its fleet before its data is exported (SPEC Z12). After leaving, it starts no objects until it rejoins. */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
@@ -13,10 +11,10 @@ import { serverIn } from './packed-program.ts'
 import { isRunning } from './stopped-peer.ts'
 
 const POLL_MS = 500
-/** A peer that leaves ends its objects within five seconds, except for servers, which have their own time. */
+/** A leaving peer stops its objects within five seconds. Servers get their own stop timeout in addition to this limit. */
 const OBJECTS_MS = 30_000
 
-/** Resolves when the peer has left. @param look called now and then */
+/** Resolves when the peer has left. @param look called periodically while waiting */
 export async function untilLeft(data: string, look: () => Promise<void>): Promise<void> {
   while (!(await readHeld(data)).isAway) {
     await look()
@@ -24,7 +22,7 @@ export async function untilLeft(data: string, look: () => Promise<void>): Promis
   }
 }
 
-/** Resolves when no process of an object writes any more. A killed peer leaves some. @throws Refusal */
+/** Resolves when no object process can write anymore. Processes left behind by a killed peer are killed. @throws Refusal */
 export async function untilObjectsEnded(data: string): Promise<void> {
   const host = join(data, 'host')
   const servers = (await readHeld(data)).objects.filter(({ isServer }) => isServer)

@@ -1,6 +1,6 @@
 /**
- * The key-value store of an object as lines of JSON, which other programs read (SPEC Z14): what its class has stored, and what only callers of
- * other versions see.
+ * Exports an object's key-value store as JSON Lines for other programs (SPEC Z14). One file has the entries of the class, and a
+ * second file has the data that only callers of other versions see.
  */
 
 import { writeFileSync } from 'node:fs'
@@ -14,37 +14,38 @@ import type { StoredEntry } from '../../library/replicated/values.ts'
 import { ObjectState } from '../../sqlite/object-state.ts'
 import { type ClassCode, convertValues } from './replicated-values.ts'
 
-/** Characters that are written at a time. */
+/** The number of characters to buffer before writing. */
 const BATCH = 1024 * 1024
-/** Values that are held in memory at a time, and converted by one process. */
+/** The number of values that are held in memory and converted by one child process. */
 const VALUES_AT_A_TIME = 20_000
 
 export interface WrittenEntries {
-  /** Number of lines in each file. Without any for other versions there is no such file. */
+  /** The number of lines in each file. The file for other versions is not created if it would be empty. */
   entries: number
   others: number
-  /** So many of the other lines are values of a replicated class that its version cannot read. */
+  /** How many lines in the second file are replicated values that the current version cannot read. */
   unreadable: number
-  /** Groups that agree on some of the entries: other members may have newer ones. */
+  /** The groups that replicate some of the entries. Their other members may have newer values. */
   groups: string[]
 }
 
 interface Line {
   key: string
   value: Value
-  /** Of a replicated class. The largest one over all members is the newest. */
+  /** For a replicated class, the group and the ballot. The value with the highest ballot across all members is the newest. */
   group?: string | null
   ballot?: string
-  /** The version whose callers see it. */
+  /** The version whose callers see this entry. */
   version?: number
-  /** For a value that the version cannot read: the form in which it is stored, and why. */
+  /** For a value that the current version cannot read, the form in which it is stored. `failure` gives the reason. */
   form?: string
   failure?: string
 }
 
 /**
- * @param attempt directory with a copy of the store, which is opened
- * @param to the two files; undefined: a program has no entries of its own
+ * Writes both files.
+ * @param attempt a directory with a copy of the store
+ * @param to the output paths. `entries` is undefined for a program, which has no entries of its own.
  */
 export function writeEntries(
   attempt: string,
@@ -64,13 +65,13 @@ export function writeEntries(
   }
 }
 
-/** The groups of which a replicated class has values; null stands for a peer without one. */
+/** Returns the groups for which a replicated class has stored values. Null stands for a peer that is in no group. */
 export const groupsOf = (own: KeyValueStore): (string | null)[] => [
   ...groupsIn(own),
   ...(new StateCells(own, null).stage === 'empty' ? [] : [null])
 ]
 
-/** @param unreadable gets the values that cannot be converted to the form of the class */
+/** Yields the entries of the class. @param unreadable collects the values that cannot be converted to the current form */
 function* entriesOf(
   own: KeyValueStore,
   groups: readonly (string | null)[],
@@ -109,7 +110,7 @@ function* inBatches<Item>(items: Iterable<Item>): Iterable<Item[]> {
   yield batch
 }
 
-/** What simulation objects have stored, and what forms keep beside an entry for other versions. */
+/** Yields the unreadable values, the state of simulation objects, and the extra data that forms keep for other versions. */
 function* othersOf(
   state: ObjectState,
   own: KeyValueStore,
@@ -126,7 +127,7 @@ function* othersOf(
       for (const [key, value] of rows.entries(space)) yield { version: Number.parseInt(space, 10), key, value }
 }
 
-/** @param isExpected whether the file is written without any lines, too @returns their number */
+/** Writes the lines and returns their number. @param isExpected whether to create the file even if there are no lines */
 function writeLines(file: string, lines: Iterable<Line>, isExpected = true): number {
   let [count, text] = [0, '']
   const write = (): void => {

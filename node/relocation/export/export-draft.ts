@@ -1,4 +1,7 @@
-/** The directory in which an export is prepared (SPEC Z12). It outlives a failure, because the service is down until the export is complete. */
+/**
+ * The directory in which an export is prepared (SPEC Z12). It is kept after a failure so that a retry is fast, because the
+ * service is down until the export is complete.
+ */
 import { chmodSync, lstatSync, mkdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
@@ -10,27 +13,27 @@ import { emptyDirectory, removeFile, removeTree } from '../../files/removed-tree
 import { PARTIAL, writeAtomically } from '../../files/whole-file.ts'
 import type { HeldData } from './held-objects.ts'
 
-/** The draft's description of itself. It is not part of the finished export. */
+/** The file that records the draft's progress. It is not part of the finished export. */
 const PROGRESS = '.progress.json'
-/** This directory has the copies of stores and the unpacked archives, which are removed when the export is complete. */
+/** The subdirectory for copies of stores and unpacked archives. It is deleted when the export is complete. */
 export const STORES = '.stores'
 
 interface Progress {
   peer: string
-  /** The object and version that each directory of the draft is a copy of, by the name of the class. */
+  /** Maps each class name to the object and version that its directory in the draft was copied from. */
   classes: Record<string, string>
-  /** The ports of the peer's listeners, by class and version. Only a running peer can tell them. */
+  /** The ports of the peer's listeners, by class and version. They are saved because only a running peer can report them. */
   ports: Record<string, number | undefined>
   stamps?: SavedStamps | undefined
 }
 
 /**
- * A later run of the command continues in the draft of an earlier one, and copies only what differs. The draft is trusted only if this user
- * has created it for the same peer. A directory in it is kept only if it is a copy of the version that the peer has now.
+ * A resumable draft. A later run of the command reuses it and copies only the differences. The draft is trusted only if this
+ * user created it for the same peer. A directory in it is kept only if it was copied from the version that the peer has now.
  */
 export class ExportDraft {
   readonly path: string
-  /** Is undefined until `prepare` has run, and on file systems whose times cannot be trusted. */
+  /** The record of copied files. It is undefined until `prepare` has run, and on file systems with unreliable timestamps. */
   copied: CopiedFiles | undefined
   readonly #data: string
   readonly #to: string
@@ -42,7 +45,7 @@ export class ExportDraft {
     this.#to = to
   }
 
-  /** Creates the draft, or removes from it whatever does not belong to the present objects of the peer. */
+  /** Creates the draft, or deletes everything in it that does not belong to the peer's current objects. */
   async prepare(
     { peer, objects }: HeldData,
     findPort: (className: string, version: number) => number | undefined
@@ -51,7 +54,7 @@ export class ExportDraft {
     if (before === undefined) {
       await this.drop()
       mkdirSync(this.path)
-      // The user of a service has to get through this directory. Its entries keep their own modes.
+      // The service's user must be able to traverse this directory. Its entries keep their own modes.
       chmodSync(this.path, 0o755)
     }
     const classes = Object.fromEntries(
@@ -66,7 +69,7 @@ export class ExportDraft {
       ports[key] = findPort(className, version) ?? ports[key]
     }
     this.#progress = { peer, classes, ports }
-    // The stamps can be large, so they are not written again while the service is down.
+    // Save only if the classes have changed. The stamps can be large, and the service may be down at this point.
     if (!isDeepStrictEqual(classes, before?.classes)) this.saveProgress()
   }
 
@@ -74,14 +77,14 @@ export class ExportDraft {
     return this.#progress?.ports[`${className}@${version}`]
   }
 
-  /** Records which files are copied, so that a later run need not even read them. Without that it compares them by content. */
+  /** Records which files have been copied, so that a later run can skip them instead of comparing their contents. */
   saveProgress(): void {
     if (this.#progress === undefined) return
     const text = JSON.stringify({ ...this.#progress, stamps: this.copied?.save() } satisfies Progress)
     writeAtomically(join(this.path, PROGRESS), text, { mode: 0o600 })
   }
 
-  /** Gives the draft, which is complete and durable, the name of the export. */
+  /** Renames the draft to its final name. The draft must be complete and durable. */
   publish(): void {
     moveDurably(this.path, this.#to)
     removeFile(join(this.#to, PROGRESS))

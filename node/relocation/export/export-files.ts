@@ -1,4 +1,4 @@
-/** What an export says of itself, and what the peer remembers of it (SPEC Z12, Z15). */
+/** Reads and writes the metadata of an export, and the marker by which the peer remembers the export (SPEC Z12, Z15). */
 import { join } from 'node:path'
 import { z } from 'zod'
 import { Refusal } from '../../../src/errors.ts'
@@ -7,16 +7,16 @@ import { lacksSpace, obstacle } from '../../os/system-errors.ts'
 import { asPeer, readJson, writeJson } from '../adoption/adoption-directory.ts'
 
 const ABOUT = 'export.json'
-/** In the data directory of the peer. Earlier releases do not look at it. */
+/** The marker file in the peer's data directory. Earlier releases ignore it. */
 const MARK = 'exported.json'
 
 const aboutSchema = z.looseObject({
   format: z.literal(1),
-  /** When the peer had left. */
+  /** When the export was completed, after the peer had left. */
   at: z.iso.datetime(),
   peer: z.string(),
   fleet: z.string(),
-  /** That in which it left. In a later one its objects may have written what the export lacks. */
+  /** The incarnation in which the peer left. In a later incarnation its objects may have written data that the export lacks. */
   incarnation: z.int().min(0),
   objects: z.record(
     z.string(),
@@ -24,12 +24,15 @@ const aboutSchema = z.looseObject({
       class: z.string(),
       version: z.int().min(1),
       attempt: z.int().min(0),
-      /** Path of its data in the export. */
+      /** The path of the object's data within the export. */
       data: z.string(),
-      /** File of its unit; null: it is no program. */
+      /** The name of its unit file, or null if the object is neither a program nor a server. */
       unit: z.string().nullable(),
       server: z.literal(true).optional(),
-      /** For a class: the digest of its author's code, by which another fleet recognizes the format. Earlier releases lack it. */
+      /**
+       * For a class, the digest of its author's code, by which another fleet recognizes the data format. Earlier releases did
+       * not write it.
+       */
       code: z.string().optional()
     })
   )
@@ -37,16 +40,16 @@ const aboutSchema = z.looseObject({
 
 export type About = z.infer<typeof aboutSchema>
 
-/** The services of an export may write to their data from now on, which the peer does not know. */
+/** Records that the exported services may be changing their copy of the data without the peer's knowledge. */
 export interface Mark {
   format: 1
   at: string
   to: string
-  /** Their classes. */
+  /** The class names of the exported services. */
   services: string[]
-  /** Those of them that are servers. */
+  /** The services that are servers. */
   servers?: string[]
-  /** A copy from `to` into the peer has begun and not ended: the peer has parts of both. */
+  /** Whether a copy from `to` back into the peer is unfinished, so that the peer's data is a mixture of old and new. */
   isHalfReturned?: boolean
 }
 
@@ -61,7 +64,7 @@ export function readAbout(directory: string): About {
   })
 }
 
-/** @throws Refusal NoSpace, which names the disk of the peer: that of an export is often another one */
+/** Writes the marker. @throws Refusal NoSpace, which names the peer's disk because the export is often on a different disk */
 export function mark(data: string, services: Mark): void {
   try {
     asPeer(data, (at) => writeJson(join(at, MARK), services))
@@ -78,7 +81,7 @@ export const readMark = (data: string): Mark | undefined => asPeer(data, (at) =>
 
 export const removeMark = (data: string): void => asPeer(data, (at) => removeFile(join(at, MARK)))
 
-/** @throws Refusal if the data of the peer is a mixture, since `return --from` was interrupted */
+/** @throws Refusal if an interrupted `return --from` has left the peer's data half copied */
 export function checkWhole(data: string): void {
   const found = readMark(data)
   if (found?.isHalfReturned !== true) return
@@ -87,7 +90,7 @@ export function checkWhole(data: string): void {
   })
 }
 
-/** @throws Refusal if the peer returns to data that a service may have changed elsewhere */
+/** @throws Refusal if an exported service may have changed its copy of the data, so that the peer's data may be stale */
 export function checkUnchanged(data: string): void {
   const { to, at, services, servers = [] } = readMark(data) ?? { services: [] }
   if (services.length === 0) return

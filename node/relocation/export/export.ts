@@ -1,6 +1,7 @@
 /**
- * Gives the objects of a peer back as what they are without it (SPEC Z12): a program as the service that it is, with its data and a unit; the
- * state of a class as files. Data is copied while the objects serve, and again once they have ended for good.
+ * Exports a peer's objects so that they can be used without the peer (SPEC Z12). A program becomes a standalone service with
+ * its data and a systemd unit. The state of a class is written as files. The data is copied while the objects are serving, and
+ * again after they have stopped.
  */
 
 import { execFileSync } from 'node:child_process'
@@ -32,11 +33,11 @@ import { missingFiles } from './server-files.ts'
 import { isExecutable, type ServiceUnit, serverUnitOf, unitOf } from './service-unit.ts'
 
 export interface ExportInit {
-  /** Data directory of the peer. */
+  /** The data directory of the peer. */
   data: string
   /** The directory to write. */
   to: string
-  /** Ports by which clients reach a version of a class at present. */
+  /** Returns the port on which clients currently reach a version of a class. */
   ports(className: string, version: number): number | undefined
   say(text: string): void
 }
@@ -44,13 +45,13 @@ export interface ExportInit {
 export interface ExportedObject {
   className: string
   version: number
-  /** Whole path of its unit; null: it is no program. */
+  /** The absolute path of the unit file, or null if the object is neither a program nor a server. */
   unit: string | null
-  /** Where it will listen; null: on a socket, or nowhere. */
+  /** The port that the service will listen on, or null if it uses a Unix socket or does not listen. */
   port: number | null
-  /** Of a class. */
+  /** For a class, the number of exported entries. */
   entries: number
-  /** Only for a server: the port that the peer held → the port that clients must use now. */
+  /** For a server, maps each port that the peer held to the port that clients must use now. */
   ports?: Record<number, number>
 }
 
@@ -63,12 +64,16 @@ interface Plan {
   held: HeldObject
   program: PackedProgram | undefined
   server: PackedServer | undefined
-  /** Its directory in the draft. */
+  /** The object's directory in the draft. */
   directory: string
   owner: Owner | undefined
   pairs: Pair[]
 }
 
+/**
+ * One run of an export. `copyAhead` runs while the peer is still in its fleet, and `complete` runs after it has left. The
+ * target directory appears only when the export is complete and durable.
+ */
 export class Export {
   readonly draft: ExportDraft
   readonly #init: ExportInit
@@ -90,7 +95,7 @@ export class Export {
     await checkSpace(plans.flatMap(({ pairs }) => pairs.filter(({ from }) => existsSync(from))))
     say('copying before the peer leaves')
     await catchUp(await this.#copy(plans), () => this.#copy(plans))
-    // Packages take long to copy, and do not change.
+    // Copy the packages now, because they take a long time and do not change.
     for (const plan of plans) await this.#completeFiles(plan)
     this.draft.saveProgress()
     const [obstacle] = plans.flatMap((plan) => this.#verify(plan, held))
@@ -98,7 +103,7 @@ export class Export {
       throw new Refusal('Usage', `${obstacle}. The peer has not left`, { fix: 'correct that, and repeat the command' })
   }
 
-  /** The peer has left, and its objects have ended: completes the copy. @throws Refusal */
+  /** Completes the export after the peer has left and its objects have stopped. @throws Refusal */
   async complete(): Promise<Exported> {
     const { data, to, say } = this.#init
     const held = await readHeld(data)
@@ -121,7 +126,7 @@ export class Export {
     for (const plan of plans) {
       await this.#completeFiles(plan)
       objects.push(this.#write(plan, held, about, notes))
-      // Only the mode of the data directory kept other users from these files.
+      // Keep the files private. Until now, only the mode of the data directory has protected them from other users.
       chmodSync(plan.directory, 0o700)
     }
     await removeTree(join(this.#draft, STORES))
@@ -144,7 +149,7 @@ export class Export {
       const owner = this.#ownerOf(held)
       const own = filesOf(attempt, spaceOf('current', 0))
       const pair = (from: string, to: string): Pair => ({ from, to, isOptional: true, ...(owner && { owner }) })
-      // Until the peer has left, a migration may still replace the directory.
+      // The directory is optional until the peer has left, because a migration may still replace it.
       if (server !== undefined)
         return { held, program, server, directory, owner, pairs: [{ ...pair(own, directory), isOptional: !isAway }] }
       const packages = (program?.packed?.trees ?? []).map((tree) =>
@@ -161,7 +166,7 @@ export class Export {
     })
   }
 
-  /** A program runs as the user that it had before its peer adopted it, or as that of the peer. */
+  /** Returns the user for an exported program: the user that it had before its adoption, or else the peer's user. */
   #ownerOf({ object }: HeldObject): Owner | undefined {
     const { data } = this.#init
     if (process.geteuid?.() !== 0) return undefined
@@ -172,7 +177,7 @@ export class Export {
 
   async #copy(plans: readonly Plan[]): Promise<Mirrored> {
     const { data, to } = this.#init
-    // Links into the state lead to where it will be.
+    // Redirect absolute symlinks into the state to its final location in the export.
     const moves = plans.flatMap(({ pairs: [state] }) => [
       { from: state!.from, to: state!.to.replace(this.#draft, () => to) }
     ])
@@ -194,7 +199,7 @@ export class Export {
     return { className, module: join(bundle, module), owner: process.geteuid?.() === 0 ? { uid, gid } : undefined }
   }
 
-  /** @returns the unit of a program or server, and the path of its data in the export; undefined for a class */
+  /** Returns the unit of a program or server together with the path of its data in the export, or undefined for a class. */
   #unitOf({ held, program, server, owner }: Plan, { peer, group }: HeldData): [ServiceUnit, string] | undefined {
     const { className: name, version } = held
     const { to, ports } = this.#init
@@ -202,14 +207,14 @@ export class Export {
     const init = { name, version, peer, group, exported: to, directory: home, state: home, user: userOf(owner) }
     if (server !== undefined) return [serverUnitOf(init, server.recipe), name]
     if (program === undefined) return undefined
-    // After a rollback, clients still use the listener of the version that it has brought back.
+    // After a rollback, clients still use the listener of the version that the rollback restored.
     const port = ports(name, version) ?? ports(name, releaseOf(held.module) ?? version)
     const own = { ...init, program: program.program, port }
     if (program.program.directory !== undefined) return [unitOf(own), name]
     return [unitOf({ ...own, directory: join(home, 'program'), state: join(home, 'state') }), join(name, 'state')]
   }
 
-  /** @returns why a service would not start without its peer @throws Refusal if the values of a class could not be converted */
+  /** Returns the reasons why the exported service could not start. @throws Refusal if the code that converts a class's values cannot run */
   #verify(plan: Plan, peer: HeldData): string[] {
     const [unit] = this.#unitOf(plan, peer) ?? []
     const { className, isReplicated } = plan.held
@@ -238,7 +243,7 @@ export class Export {
     writeFileSync(join(this.#draft, unit.file), unit.text)
     if (unit.variables !== undefined)
       writeFileSync(join(this.#draft, unit.variables.file), unit.variables.text, { mode: 0o600 })
-    // The peer has left, so an obstacle must not keep the data from its owner.
+    // The peer has already left, so report problems as notes rather than withhold the data from its owner.
     notes.push(...this.#verify(plan, peer), ...unit.notes)
     about.objects[object] = { ...of, data: data!, unit: unit.file, ...(server && { server: true }) }
     const exported = { className, version, unit: join(this.#init.to, unit.file), port: unit.port, entries: 0 }
@@ -261,7 +266,7 @@ export class Export {
       { version, code: this.#codeOf(held) },
       { entries, others: join(this.#draft, file) }
     )
-    // Exactly as the class has stored them, for another fleet.
+    // Also export the store itself, so that another fleet can import it unchanged.
     if (program === undefined) move(join(store, STATE_FILE), join(directory, STATE_FILE))
     return { ...written, file }
   }
@@ -278,10 +283,11 @@ function describeEntries(className: string, written: WrittenEntries & { file: st
   ].filter((note) => note !== false)
 }
 
-/** The files of a program that runs beside its state, as they are when its peer starts it. */
+/** Installs the files of a program that are kept separately from its state, in the same layout that its peer used. */
 async function installProgram({ directory, owner }: Plan, { program, packed, bundle }: PackedProgram): Promise<void> {
   const [place, packages] = [join(directory, 'program'), join(directory, 'packages')]
-  // An earlier run may have given the directory to the program's user, who could put symlinks in the way of root.
+  // Take the directory back first. An earlier run may have given it to the program's user, who could plant symlinks to redirect
+  // root.
   if (owner !== undefined && existsSync(directory)) lchownSync(directory, 0, 0)
   for (const tree of [place, packages]) await removeTree(tree)
   mkdirSync(place, { recursive: true })
@@ -295,20 +301,20 @@ async function installProgram({ directory, owner }: Plan, { program, packed, bun
   lchownSync(directory, owner.uid, owner.gid)
 }
 
-/** @throws Refusal if its objects may have run since `before` */
+/** @throws Refusal if the peer's objects may have run since `before` */
 function checkAway(data: string, before: HeldData, now: HeldData): void {
   if (!now.isAway || now.incarnation !== before.incarnation)
     throw new Refusal('Usage', `the peer of ${data} was returned to its fleet meanwhile`, { fix: 'repeat the command' })
 }
 
-/** The name of the user of a unit; undefined for root, and if the export was not made by root. */
+/** Returns the user name for a unit, or undefined if the owner is root or the export is not made by root. */
 function userOf(owner: Owner | undefined): string | undefined {
   if (owner === undefined || owner.uid === 0) return undefined
   const { uid } = owner
   try {
     return execFileSync('id', ['-un', '--', String(uid)], { encoding: 'utf8' }).trim()
   } catch {
-    // A user of a container need not have a name on its host.
+    // A container's user may have no name on the host, so use the numeric ID.
     return String(uid)
   }
 }

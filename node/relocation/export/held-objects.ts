@@ -1,6 +1,6 @@
 /**
- * The objects of a peer as its store has them (SPEC Z12): their versions, where their state lies, and the code that runs on it. A copy of the
- * store is read, so that the peer may run.
+ * Reads the objects of a peer from its store (SPEC Z12): their versions, their state directories and their code. It reads a
+ * copy of the store, so the peer may be running.
  */
 import { join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
@@ -8,15 +8,15 @@ import { findServer } from '../../../src/upgrade/server.ts'
 import { type InstalledObject, readStoredPeer, type StoredPeer } from '../../store/stored-peer.ts'
 
 export interface HeldObject {
-  /** The name of its class in version 1. */
+  /** The name of the object, which is the name that its class had in version 1. */
   object: string
   className: string
   version: number
-  /** Number of the directory with its state. */
+  /** The number of its state directory. */
   attempt: number
-  /** The same as a path. */
+  /** The path of its state directory. */
   directory: string
-  /** The unpacked bundle with its code, and the module of its class there. */
+  /** The directory of the unpacked bundle. `module` is the path of the class's module within it. */
   bundle: string
   module: string
   isServer: boolean

@@ -1,6 +1,6 @@
 /**
- * The command of a program, from the module that `pack` has made of it (SPEC Y1). Bundles of all releases have it there as one literal,
- * which is read without running the module.
+ * Extracts a program's command from the module that `pack` generated (SPEC Y1). In the bundles of all releases it is a single
+ * literal, so it can be read without running the module.
  */
 
 import { hash } from 'node:crypto'
@@ -16,7 +16,7 @@ import type { PackedServer } from '../../runtime/server/server-runtime.ts'
 
 export interface PackedProgram {
   program: ObjectProgram
-  /** Files that travel as an archive. */
+  /** The files that are included in the bundle as an archive. */
   packed: PackedFiles | undefined
   /** The directory that the paths of its files are relative to. */
   bundle: string
@@ -24,10 +24,13 @@ export interface PackedProgram {
 
 type Node = ParseResult['program']['body'][number] | { type: string }
 
-/** `pack` gives the module of every program such a name. The author of a class may have chosen it, too. */
+/** `pack` gives every program's module this suffix. The suffix is not conclusive, because the author of a class may use it too. */
 const PROGRAM_SUFFIX = '.object.js'
 
-/** @param module path of a built module @returns undefined if its class is no program @throws Refusal if its command cannot be found */
+/**
+ * Returns the program that a built module describes, or undefined if it is not a program.
+ * @throws Refusal if its command cannot be found
+ */
 export function programIn(module: string): PackedProgram | undefined {
   if (!module.endsWith(PROGRAM_SUFFIX)) return undefined
   const { found, bundle } = findInModules(module, programArguments) ?? {}
@@ -37,12 +40,12 @@ export function programIn(module: string): PackedProgram | undefined {
   }
   const [program, , installer] = found
   const packed = installer as PackedFiles | undefined
-  // Its files have their paths in the bundle, which the schema for authors refuses.
+  // Leave `files` out of the validation. It holds paths within the bundle, which the schema for authors rejects.
   const { files = [], ...others } = program as Partial<ObjectProgram>
   return { program: { ...objectProgramSchema.parse(others), files }, packed, bundle }
 }
 
-/** @param module path of the built module of a server @throws Refusal if it has no recipe */
+/** Returns the server that a built module describes. @throws Refusal if it has no recipe */
 export function serverIn(module: string): PackedServer {
   const recipeOf = (node: Node) =>
     node.type === 'ObjectExpression' ? (literal(node) as Partial<PackedServer>).recipe : undefined
@@ -55,8 +58,8 @@ const undescribed = (module: string, what: string): Refusal =>
   new Refusal('DamagedStore', `${module} does not describe ${what}`, { fix: 'restore a backup of the peer' })
 
 /**
- * Identifies the code that the author of a class wrote, whichever version and directory it was packed as.
- * @returns undefined if the module does not show which parts are the author's
+ * Returns a digest of the code that the class's author wrote, independent of the version and directory that it was packed with.
+ * Returns undefined if the author's code cannot be identified in the module.
  */
 export function digestOfClass(module: string): string | undefined {
   const parts = [...modulesOf(module)].flatMap(({ text }) => [...sourceParts(text).values()].map((part) => part.trim()))
@@ -64,7 +67,10 @@ export function digestOfClass(module: string): string | undefined {
   return distinct.length === 0 ? undefined : hash('sha256', JSON.stringify(distinct))
 }
 
-/** A module, and the modules of the bundle that it imports. The module of a rollback only wraps that of the version which it brings back. */
+/**
+ * Yields a module and the bundle's modules that it imports. Imports matter because a rollback's module only wraps the module of
+ * the restored version.
+ */
 function* modulesOf(module: string): Iterable<{ path: string; text: string; syntax: ParseResult['program'] }> {
   const paths = new Set([module])
   for (const path of paths) {
@@ -86,7 +92,10 @@ function findInModules<Found>(module: string, read: (node: Node) => Found | unde
   return undefined
 }
 
-/** The arguments of `objectOf`, whatever the bundler calls it: an object with a command, and the directory of the bundle. */
+/**
+ * Matches the call to `objectOf` by its shape, because the bundler may rename it. Returns its arguments, which start with an
+ * object that has a command and the bundle's directory.
+ */
 function programArguments(node: Node): unknown[] | undefined {
   const { type, arguments: given } = node as { type: string; arguments?: Node[] }
   if (type !== 'CallExpression' || given?.[0]?.type !== 'ObjectExpression' || given[1]?.type !== 'MemberExpression')
@@ -95,7 +104,7 @@ function programArguments(node: Node): unknown[] | undefined {
   return Array.isArray((program as Partial<ObjectProgram>).command) ? [program, directory, installer] : undefined
 }
 
-/** The first result of `read` for a node of the syntax tree. */
+/** Searches a syntax tree, and returns the first result of `read` that is not undefined. */
 function find<Found>(node: unknown, read: (node: Node) => Found | undefined): Found | undefined {
   if (Array.isArray(node)) {
     for (const one of node) {
@@ -108,7 +117,7 @@ function find<Found>(node: unknown, read: (node: Node) => Found | undefined): Fo
   return read(node as Node) ?? find(Object.values(node), read)
 }
 
-/** The value of a literal. Of a call it is that of the first argument, and undefined for what is no literal. */
+/** Evaluates a literal. A call evaluates to its first argument, and any other expression evaluates to undefined. */
 function literal(node: unknown): unknown {
   const one = node as Record<string, any> & { type: string }
   switch (one.type) {

@@ -1,7 +1,8 @@
 /**
- * The values of a replicated class in the form of the version that runs (SPEC Z14). Members convert a value only when it is read, so a store has
- * values of several forms, and the conversions are code of the bundle. That code runs in a child process, as the user of the peer and without
- * the right to write files or to start programs. Started as a program, this file is that child.
+ * Converts the values of a replicated class to the form of the running version (SPEC Z14). Members convert values only when
+ * they are read, so a store contains several forms, and converting them requires code from the bundle. That code runs in a
+ * child process as the peer's user, without permission to write files or start programs. This file is also the entry point of
+ * that child process.
  */
 import { spawnSync } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
@@ -15,7 +16,7 @@ import { type Form, keyOf } from '../../library/replicated/form.ts'
 import { type FormedEntry, valueIn } from '../../library/replicated/formed-entry.ts'
 
 const BOUND_MS = 300_000
-/** The code of the class may print to stdout, so the response has a descriptor of its own. */
+/** The file descriptor for the response. Stdout is not used, because the class's code may print to it. */
 const RESPONSE = 3
 
 export interface ClassCode {
@@ -29,7 +30,7 @@ export interface ClassCode {
 export type Converted = { value: Value } | { failure: string }
 
 interface Response {
-  /** The key of the form of the class. It is undefined if the class is not replicated. */
+  /** The key of the class's form, or undefined if the class is not replicated. */
   form: string | undefined
   values: Converted[]
 }
@@ -77,6 +78,6 @@ if (process.argv[1] === import.meta.filename) {
     console.error(errorMessage(error).split('\n', 1)[0])
     process.exit(1)
   })
-  // The module may have left timers.
+  // Exit explicitly, because the imported module may have started timers.
   process.exit(0)
 }

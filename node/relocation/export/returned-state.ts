@@ -1,6 +1,7 @@
 /**
- * The ways back of an export (SPEC Z15). To its own peer: what its services have written since goes to the objects, which have all else. To a peer of
- * another fleet: its classes begin with the state of the old ones. The export stays as it is, so that an interrupted copy is repeated.
+ * Imports an export back into a peer (SPEC Z15). If it is the original peer, the objects receive what the exported services
+ * have written since. If it is a peer of another fleet, its classes start with the exported state. The export's data is never
+ * modified, so an interrupted copy can be repeated.
  */
 
 import { existsSync, mkdirSync, readdirSync, realpathSync } from 'node:fs'
@@ -28,15 +29,19 @@ const OWN = spaceOf('current', 0)
 
 export interface ReturnInit {
   data: string
-  /** The export, whose services have stopped. */
+  /** The directory of the export. Its services must have stopped. */
   from: string
-  /** What the peer has, and the export lacks, may be deleted. */
+  /** Whether data that the peer has but the export lacks may be deleted. */
   isReplaced: boolean
-  /** The operator states that the classes of the peer store their data as those of the export did. */
+  /** Whether the operator confirms that the peer's classes use the same data format as the exported classes. */
   isSameFormat?: boolean
 }
 
-/** Afterwards the peer may return. @returns notes, such as what was not taken over and why @throws Refusal */
+/**
+ * Copies the exported data into the peer, after which the peer may rejoin its fleet.
+ * @returns notes, such as what was not imported and why
+ * @throws Refusal
+ */
 export async function takeDataBack(init: ReturnInit): Promise<string[]> {
   const { data, from } = init
   checkPeerExists(data)
@@ -51,7 +56,7 @@ export async function takeDataBack(init: ReturnInit): Promise<string[]> {
     return notes
   }
   return await withTemporaryDirectory(join(tmpdir(), 'upstart-state-'), async (scratch) => {
-    // The first half of the same copy is nothing that would be lost.
+    // Data left by an interrupted import of the same export can safely be overwritten.
     const earlier = readMark(data)
     const isReplaced = init.isReplaced || (earlier?.isHalfReturned === true && earlier.to === from)
     const found = Object.values(about.objects).map((one) =>
@@ -61,7 +66,7 @@ export async function takeDataBack(init: ReturnInit): Promise<string[]> {
     const pairs = found.flatMap((one) => (one instanceof Refusal ? [] : one))
     if (omitted[0] !== undefined && pairs.length === 0) throw omitted[0]
     await checkCopy(pairs)
-    // No object may start on half of it.
+    // Take the peer out of its fleet, so that no object starts on half-copied data.
     if (!held.isAway && !takeOut(data))
       throw new Refusal('Locked', `the peer of ${data} runs`, { fix: 'stop it, and repeat the command' })
     await copy(init, about, pairs)
@@ -69,7 +74,11 @@ export async function takeDataBack(init: ReturnInit): Promise<string[]> {
   })
 }
 
-/** The peer returns without the changes in its last export, whose services must not run again either. @returns notes @throws Refusal */
+/**
+ * Lets the peer rejoin without the changes in its last export, and blocks the export's services from running again.
+ * @returns notes for the operator
+ * @throws Refusal
+ */
 export async function abandonExport(data: string): Promise<string[]> {
   const { to, services = [] } = readMark(data) ?? {}
   if (to === undefined || services.length === 0) return []
@@ -132,8 +141,8 @@ function ownPairs(about: About, held: HeldData, { data, from, isReplaced }: Retu
 }
 
 /**
- * The code of the class has to read the state: version 1 of the new fleet has that of the exported version.
- * @returns a refusal for an object that comes into another fleet by other means
+ * Returns the pairs for importing a class into another peer, whose code must be able to read the exported state. For a program,
+ * a server or a replicated class, it returns a Refusal that explains how to bring it in instead.
  */
 function otherPairs(
   one: About['objects'][string],
@@ -183,7 +192,11 @@ function otherPairs(
   ]
 }
 
-/** Version numbers mean something only within one fleet, so in another fleet the code has to be the same. @throws Refusal */
+/**
+ * Checks that the class can read the exported data. Version numbers are meaningful only within one fleet, so across fleets the
+ * code must match.
+ * @throws Refusal
+ */
 function checkFormat(exported: About['objects'][string], found: HeldObject, isSameFleet: boolean): void {
   const { class: name, version, code } = exported
   if (isSameFleet && version === found.version) return
@@ -202,7 +215,7 @@ function checkFormat(exported: About['objects'][string], found: HeldObject, isSa
   )
 }
 
-/** A copy is opened, since that writes to it. */
+/** Opens a copy of a store, because opening a store writes to it. */
 function openCopy(directory: string, scratch: string): ObjectState {
   mkdirSync(scratch)
   for (const name of [STATE_FILE, `${STATE_FILE}-wal`])
@@ -216,8 +229,9 @@ function countEntries(attempt: string, scratch: string): number {
 }
 
 /**
- * What other versions knew is of the old fleet: numbers of versions mean something else in the new one.
- * @returns path of a store without it; undefined for a replicated class
+ * Builds a store with only the class's own entries. Data for other versions is dropped, because version numbers mean something
+ * else in the new fleet.
+ * @returns the path of the new store, or undefined for a replicated class
  */
 function stateOf(exported: string, scratch: string): string | undefined {
   using old = openCopy(exported, `${scratch}-old`)
@@ -228,7 +242,7 @@ function stateOf(exported: string, scratch: string): string | undefined {
   return join(scratch, STATE_FILE)
 }
 
-/** A service need not have a file open at this moment, but runs in its directory. */
+/** Describes a process that is using the directory. Working directories are checked too, because a service may have no file open. */
 function userOf(directory: string): string | undefined {
   const [opened] = openFilesBelow([directory])
   if (opened !== undefined) return `process ${opened.pid} (${opened.name}) has ${opened.file} open`

@@ -1,6 +1,6 @@
 /**
- * The files of an exported server (SPEC X17). A peer installs them only after the commit, so it may have stopped with the files of the
- * previous version in place. It also keeps packages outside of the server's directory. The export completes both from the bundle.
+ * Completes the files of an exported server from its bundle (SPEC X17). A peer installs files only after the commit, so it may
+ * have stopped with the previous version's files still in place. It also keeps packages outside the server's directory.
  */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
@@ -9,10 +9,9 @@ import { installedArchive, planInstallation, unpackDurably } from '../../library
 import type { PackedServer } from '../../runtime/server/server-runtime.ts'
 
 /**
- * What has to be copied into the exported directory in addition to the server's own directory. The copier does the writing, because it
- * follows no symlink that the server has left in the way of root.
- *
- * @param scratch a directory for the unpacked archive, which later calls use again
+ * Returns what must be copied into the export in addition to the server's own directory. The copier does the writing, because
+ * it does not follow symlinks that the server may have planted to redirect root.
+ * @param scratch a directory for the unpacked archive, which later calls reuse
  */
 export async function missingFiles(
   { recipe, bundle }: PackedServer,
@@ -24,7 +23,7 @@ export async function missingFiles(
   const unpacked = await unpackDurably(bundle, packed, scratch)
   const { directories, replaced, removed } = planInstallation(unpacked, packed, directory)
   const added = directories.filter((path) => !existsSync(join(directory, path)))
-  // The copier removes a file that its source lacks.
+  // Removed files are listed too, because the copier deletes a target whose source is missing.
   return [...added, ...replaced, ...removed, ...packed.trees].map((path) => ({
     from: join(unpacked, path),
     to: join(directory, path),

@@ -1,4 +1,4 @@
-/** The unit by which systemd starts a program or a server as its peer did (SPEC Z13, X17). */
+/** Generates a systemd unit that starts a program or server the same way as its peer did (SPEC Z13, X17). */
 
 import { accessSync, constants, readFileSync, statSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
@@ -12,38 +12,38 @@ import { findProgram } from '../../os/processes.ts'
 import { commandWords } from '../../runtime/server/hook.ts'
 import { conditionOf } from './blocked-units.ts'
 
-/** Where a program listens if neither its upgrade nor its peer tells a port that its clients know. */
+/** The default port, used if neither the upgrade nor the peer specifies the port that clients use. */
 const ANY_PORT = 8080
 
 export interface UnitInit {
-  /** Name of the class. */
+  /** The name of the class. */
   name: string
   version: number
   program: ObjectProgram
-  /** Absolute paths: the export, the directory in which the program starts, and its state. */
+  /** The absolute paths of the export, the program's working directory, and its state. */
   exported: string
   directory: string
   state: string
-  /** Of the peer, for programs that read them. */
+  /** The peer's ID and group, for programs that read them from the environment. */
   peer: string
   group: string
-  /** User by name; undefined: root. */
+  /** The name of the user to run as, or undefined for root. */
   user: string | undefined
-  /** Port by which clients of this version reach it at present; undefined if it is not known. */
+  /** The port on which clients currently reach this version, or undefined if it is not known. */
   port: number | undefined
 }
 
 export interface ServiceUnit {
-  /** Name of its file. */
+  /** The name of the unit file. */
   file: string
   text: string
   /** An environment file that belongs next to the unit. It may hold secrets. */
   variables?: { file: string; text: string }
   /** The program that it starts. */
   program: string
-  /** Why it would not start, apart from a missing program. */
+  /** The reasons why the unit would not start, other than a missing program. */
   obstacles: string[]
-  /** Null: it listens on a socket. */
+  /** The port that the service listens on, or null if it uses a Unix socket. */
   port: number | null
   notes: string[]
 }
@@ -63,7 +63,7 @@ export function unitOf(init: UnitInit): ServiceUnit {
   return { ...written, port: listens, notes: notesOn(name, program, port, listens) }
 }
 
-/** The unit of a server (SPEC X17). Its `port` is the first one that the server has behind the recipe's `ports`. */
+/** Generates the unit of a server (SPEC X17). The returned `port` is the server's own port for the first entry in the recipe's `ports`. */
 export function serverUnitOf(init: Omit<UnitInit, 'program' | 'port'>, recipe: ServerProgram): ServiceUnit {
   const { name } = init
   const { environment, stop, ports } = recipe
@@ -104,7 +104,7 @@ interface UnitParts {
   command: readonly string[]
   environment: ObjectProgram['environment']
   variables: Record<string, string>
-  /** Further lines of these two sections. */
+  /** Additional lines for the [Unit] and [Service] sections. */
   ofUnit: readonly string[]
   ofService: readonly string[]
 }
@@ -119,7 +119,7 @@ function writeUnit(
   }
   const variables = { PATH, HOME: directory, LANG: 'C.UTF-8', ...fixed }
   const { corrected, obstacles } = compareReadings(environment, fixed)
-  // The unit that a peer has adopted may have the plain name, and is still kept from starting.
+  // Add a suffix, because the originally adopted unit may have the plain name and is still disabled.
   const base = `${unitName(name)}-exported`
   const own =
     corrected.length === 0 ? undefined : { file: `${base}.env`, text: CORRECTIONS + formatVariables(corrected) }
@@ -139,7 +139,7 @@ function writeUnit(
     ...(user === undefined ? [] : [`User=${user}`]),
     `WorkingDirectory=${directory.replaceAll('%', '%%')}`,
     ...Object.entries(variables).map(([variable, value]) => `Environment=${quoted(`${variable}=${value}`, false)}`),
-    // systemd reads these paths as patterns.
+    // Escape wildcards, because systemd treats these paths as glob patterns.
     ...files.map((path) => `EnvironmentFile=${path.replaceAll('%', '%%').replace(/[*?[\\]/g, String.raw`\$&`)}`),
     `ExecStart=${[quoted(program), ...others.map((word) => quoted(word))].join(' ')}`,
     ...ofService,
@@ -155,9 +155,10 @@ const CORRECTIONS =
   '# The peer gave the program these values, which systemd would not take from the environment file before this one.\n'
 
 /**
- * A peer accepts lines that begin with `export`, and its own variables override the file. In a unit the file overrides `Environment=`.
+ * Finds the variables that systemd would set differently from the peer. A peer accepts lines that begin with `export`, and its
+ * own variables override the file, whereas in a unit the file overrides `Environment=`.
  * @param fixed the variables that the peer sets
- * @returns the variables that systemd would set differently, with the values that the peer gave them
+ * @returns those variables with the values that the peer gave them
  */
 function compareReadings(environment: ObjectProgram['environment'], fixed: Readonly<Record<string, string>>) {
   try {
@@ -186,7 +187,7 @@ function nodeNotes(name: string, command: readonly string[]): string[] {
   return [`${name} runs with the node in ${node}: before you remove that, name another one in its unit`]
 }
 
-/** What the program had from its peer, and its operator has to look after. */
+/** Returns notes on what the peer provided for the program and the operator now has to take care of. */
 function notesOn(name: string, program: ObjectProgram, known: number | undefined, port: number | null): string[] {
   const { command, listen, calls, early } = program
   const called = Object.keys(calls).join(', ')
@@ -201,12 +202,12 @@ function notesOn(name: string, program: ObjectProgram, known: number | undefined
   ].filter((note) => note !== false)
 }
 
-/** systemd wants the whole path of a program, and looks in other places than peers. */
+/** Resolves a program to an absolute path, because systemd searches different directories than the peer does. */
 function programAt(name: string, directory: string): string {
   return name.includes('/') ? resolve(directory, name) : (findProgram(name, PATH) ?? name)
 }
 
-/** A word as systemd reads it. In commands it replaces variables, too, which are for the program itself. */
+/** Quotes a word for a unit file. In commands, `$` is escaped too, so that systemd does not expand variables meant for the program. */
 function quoted(word: string, isCommand = true): string {
   const escaped = word.replace(/[\\"]/g, String.raw`\$&`).replaceAll('\n', String.raw`\n`).replaceAll('%', '%%')
   const text = isCommand ? escaped.replaceAll('$', '$$$$') : escaped

@@ -1,4 +1,4 @@
-/** A stopped peer leaves its fleet by its own store (SPEC Z12): no object starts until it is returned. */
+/** Takes a stopped peer out of its fleet by writing directly to its store (SPEC Z12). The peer then starts no objects until it rejoins. */
 
 import { statSync } from 'node:fs'
 import { resolve } from 'node:path'
@@ -40,7 +40,10 @@ export const takeOut = (data: string): boolean =>
 
 export const isRunning = (data: string): boolean => !changeStopped(data, () => undefined)
 
-/** SQLite opens a store by its whole path, and above some volumes of containers only root can go through. */
+/**
+ * Checks that the peer's user can reach the directory. SQLite uses absolute paths, and only root can traverse the parents of
+ * some container volumes.
+ */
 function checkReached(data: string): void {
   try {
     statSync(data)
