@@ -1,6 +1,6 @@
 /**
- * Addresses of peers as multiaddrs: parsing, classification, and where others can dial this peer (SPEC N23). libp2p does not
- * announce public addresses that no other host has confirmed; here the operator chooses what is listened on and announced.
+ * Parses and classifies multiaddrs, and determines where other peers can dial this peer (SPEC N23). libp2p announces a public
+ * address only after another host has confirmed it. We let the operator choose which addresses are listened on and announced.
  */
 import { BlockList, isIP } from 'node:net'
 import { networkInterfaces } from 'node:os'
@@ -19,29 +19,33 @@ export interface AddressComponents {
   addressManager: { confirmObservedAddr(address: Multiaddr, options: { type: 'transport'; ttl: number }): void }
 }
 
-/** A peer's record holds no more. */
+/** The maximum number of addresses in a peer's record. */
 const MAX_ADDRESSES = 8
 
+/** Manages the addresses that this peer listens on and announces. */
 export class OwnAddresses {
   readonly #peer: string
   readonly #announced: readonly string[]
   readonly #components: AddressComponents
 
-  /** @param announced each ending in the peer's id */
+  /** @param announced Additional addresses to announce. Each must end in the peer's id. */
   constructor(peer: string, announced: readonly string[], components: AddressComponents) {
     this.#peer = peer
     this.#announced = announced
     this.#components = components
   }
 
-  /** At most 8, each ending in the peer's id: announced ones first; loopback addresses only where there is no other. */
+  /**
+   * Returns up to 8 addresses, each ending in the peer's id. Announced addresses come first. Loopback addresses are included
+   * only if there are no others.
+   */
   all(): string[] {
     const listened = this.listened()
     const outward = [...new Set([...this.#announced, ...listened.filter((address) => !isLoopback(address))])]
     return (outward.length > 0 ? outward : listened).slice(0, MAX_ADDRESSES)
   }
 
-  /** Listens at these addresses only. Connections that came in at an address that is no longer listened on end. */
+  /** Replaces the listen addresses. Connections that were accepted on a removed address are closed. */
   async listen(addresses: readonly string[]): Promise<void> {
     const { transportManager } = this.#components
     const isKept = (own: readonly Multiaddr[]): boolean => own.some((address) => addresses.includes(address.toString()))
@@ -53,7 +57,7 @@ export class OwnAddresses {
     await transportManager.listen(addresses.filter((address) => !known.includes(address)).map((one) => multiaddr(one)))
   }
 
-  /** With a wildcard, the addresses that the interfaces have now. */
+  /** Returns the listen addresses. A wildcard is expanded to the current addresses of the network interfaces. */
   listened(): string[] {
     const addresses = this.#components.transportManager.getAddrs()
     // libp2p's relay sends its clients only addresses that count as confirmed.
@@ -70,7 +74,10 @@ export const hostAddresses = (): string[] =>
     .filter(({ internal, scopeid }) => !internal && (scopeid ?? 0) === 0)
     .map(({ family, address }) => `/${family === 'IPv6' ? 'ip6' : 'ip4'}/${address}`)
 
-/** A multiaddr with the peer's id at its end. Throws Refusal `Unreachable` for a malformed address, or one of another peer. */
+/**
+ * Parses an address and appends the peer's id if it is missing. Throws Refusal `Unreachable` if the address is malformed or
+ * belongs to another peer.
+ */
 export function parseAddress(peer: string, address: string): Multiaddr {
   let parsed: Multiaddr
   try {
@@ -84,7 +91,7 @@ export function parseAddress(peer: string, address: string): Multiaddr {
   return parsed
 }
 
-/** The peer that an address ends with. Throws Refusal `Usage`. */
+/** Returns the peer id at the end of an address. Throws Refusal `Usage` if the address is malformed or has no id. */
 export function peerOfAddress(address: string): string {
   let named: string | undefined
   try {

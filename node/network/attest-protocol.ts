@@ -1,6 +1,6 @@
 /**
- * The protocol `attest` (SPEC I6, I7): a process proves that it is alive, to the peer that asks or to one that forwards the
- * request. Two such proofs show whether two connections lead to different processes with one identity.
+ * The `attest` protocol (SPEC I6, I7), with which a process proves that it is alive. A request is sent directly or forwarded by
+ * another peer. Comparing two such proofs shows whether two connections lead to different processes that share one identity.
  */
 
 import { randomBytes } from 'node:crypto'
@@ -26,9 +26,9 @@ import type { Wire } from './wire.ts'
 export const ATTEST = 'attest'
 
 const MAX_FRAME_BYTES = 2 * MAX_ATTESTATION_BYTES + 1024
-/** Wires served at once. An inquiry needs one for about a second. */
+/** The maximum number of wires served concurrently. An inquiry uses a wire for about a second. */
 const MAX_WIRES = 16
-/** Requests on one wire, and how long it may be open, ms. An inquiry sends four. */
+/** Limits on the number of requests per wire and on its lifetime. An inquiry sends four requests. */
 const MAX_REQUESTS = 16
 const WIRE_MS = 30_000
 const ANSWER_MS = 5_000
@@ -37,17 +37,20 @@ export const OPEN_TIMEOUT_MS = 5_000
 const bytes = bytesSchema(MAX_ATTESTATION_BYTES)
 /** Unknown fields are ignored, so that later releases can add some. */
 const requestSchema = z.object({
-  /** The nonce or attestation to answer, after the attestation that it answers, if any. */
+  /**
+   * The last item is the nonce or attestation to respond to. If that item is itself a response to an attestation, the earlier
+   * attestation comes first.
+   */
   chain: z.array(bytes).min(1).max(2),
-  /** The peer whose process is meant. @default the one that is asked */
+  /** The peer that should attest. Defaults to the peer that receives the request. */
   of: peerIdSchema.optional()
 })
-/** No attestation: the peer that was asked is not connected with the one that is meant. */
+/** The attestation is missing if the receiver of the request is not connected to the target peer. */
 const replySchema = z.object({ attestation: bytes.optional() })
 
 export type AttestRequest = z.infer<typeof requestSchema>
 
-/** Undefined where the peer that is meant is not connected. */
+/** Handles a request. Resolves with undefined if the target peer is not connected. */
 export type AttestAnswer = (request: AttestRequest, from: string) => Promise<Uint8Array | undefined>
 
 export async function serveAttest(wires: Pick<Wires, 'serve'>, answer: AttestAnswer): Promise<void> {
@@ -74,7 +77,10 @@ export class AttestWire extends RequestWire<z.infer<typeof replySchema>> {
     super(wire, { maxRequestBytes: MAX_FRAME_BYTES, maxReplyBytes: MAX_FRAME_BYTES, replySchema, answerMs: ANSWER_MS })
   }
 
-  /** Throws Refusal `Unreachable`, also where the peer that was asked is not connected with the one that is meant. */
+  /**
+   * Requests an attestation. Throws Refusal `Unreachable` if there is no response or the remote peer is not connected to the
+   * target peer.
+   */
   async ask(request: AttestRequest): Promise<Uint8Array> {
     const { attestation } = await this.request(request)
     if (attestation === undefined) throw this.unanswered('it is not connected to that peer')
@@ -84,19 +90,20 @@ export class AttestWire extends RequestWire<z.infer<typeof replySchema>> {
 
 /** A process that can be asked for attestations. */
 export interface Respondent {
-  /** Undefined where the release of the process does not know the protocol. Throws Refusal `Unreachable`. */
+  /** Resolves with undefined if the process runs a release without this protocol. Throws Refusal `Unreachable`. */
   ask(chain: readonly Uint8Array[]): Promise<Uint8Array | undefined>
   close(): void
 }
 
+/** Requests attestations from a remote process over a wire that is opened on first use. */
 export class WireRespondent implements Respondent {
   readonly #open: (signal: AbortSignal) => Promise<Wire | undefined>
   readonly #of: string | undefined
   #wire: AttestWire | undefined
 
   /**
-   * @param open undefined where the other end does not speak the protocol
-   * @param of the peer that is meant, where another one forwards the request to it
+   * @param open Opens the wire, or resolves with undefined if the remote end does not support the protocol.
+   * @param of The target peer, if the remote end only forwards the request.
    */
   constructor(open: (signal: AbortSignal) => Promise<Wire | undefined>, of?: string) {
     this.#open = open
@@ -117,10 +124,13 @@ export class WireRespondent implements Respondent {
   }
 }
 
-/** Two live processes, in the order of the respondents; undefined: of a release that attests nothing. */
+/** Two live processes, in the order of the respondents. An item is undefined if that process runs a release that cannot attest. */
 export type ProcessPair = readonly [Attestation | undefined, Attestation | undefined]
 
-/** Whether two respondents are different processes of one peer (SPEC I6). Undefined where that is not proven. Throws Refusal. */
+/**
+ * Checks whether two respondents are different processes of the same peer (SPEC I6). Returns both processes if that is proven,
+ * and undefined otherwise. Throws Refusal.
+ */
 export async function inquire(
   peer: string,
   form: AttestationForm,

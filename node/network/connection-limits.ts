@@ -1,14 +1,17 @@
-/** Limits on inbound connections (SPEC N20). Beyond a limit the least valuable connection is evicted, not the new one refused. */
+/**
+ * Limits the number of inbound connections (SPEC N20). At the limit, the least valuable connection is evicted to make room for
+ * the new connection.
+ */
 import type { Connection, ConnectionGater, Libp2p, MultiaddrConnection } from '@libp2p/interface'
 import type { Multiaddr } from '@multiformats/multiaddr'
 import { type SlotHolder, SlotPool } from './slot-pool.ts'
 
 export interface ConnectionLimitsInit {
-  /** Inbound connections at once. */
+  /** The maximum number of concurrent inbound connections. */
   maxConnections: number
-  /** Connections at once whose handshake is not over yet. */
+  /** The maximum number of connections that have not finished their handshake. */
   maxPending: number
-  /** Connections are refused until this is true. */
+  /** Connections are refused while this returns false. */
   accepting(): boolean
 }
 
@@ -33,7 +36,10 @@ export class ConnectionLimits {
     node.addEventListener('connection:open', ({ detail }) => this.#addOpen(detail))
   }
 
-  /** A connection without a handshake would hold its slot until the time-out. */
+  /**
+   * Makes a pending connection evictable. Otherwise a connection that never completes its handshake would hold its slot until
+   * it times out.
+   */
   #addPending(raw: MultiaddrConnection, slots: SlotPool): boolean {
     const slot: SlotHolder = {
       holder: networkOf(raw.remoteAddr),
@@ -53,7 +59,7 @@ export class ConnectionLimits {
     if (connection.direction !== 'inbound') return
     const slot: SlotHolder = {
       holder: networkOf(connection.remoteAddr),
-      // Neighbours have wires of several protocols in both directions.
+      // This favours neighbours, which have streams for several protocols in both directions.
       value: () => connection.streams.length,
       evict: () => connection.abort(new Error('too many connections from this network'))
     }
@@ -62,14 +68,14 @@ export class ConnectionLimits {
   }
 }
 
-/** The network that a connection counts for: an IPv4 address, or the first 64 bits of an IPv6 address. */
+/** Returns the network that a connection is counted against: its IPv4 address, or the first 64 bits of its IPv6 address. */
 export function networkOf(address: Multiaddr): string {
   const host = String(address.getComponents().find(({ name }) => name === 'ip4' || name === 'ip6')?.value ?? address)
   if (!host.includes(':')) return host
   const [front = [], back] = host.split('::').map((part) => part.split(':').filter((group) => group !== ''))
   const zeros = back === undefined ? 0 : 8 - front.length - back.length
   const half = [...front, ...Array<string>(zeros).fill('0'), ...(back ?? [])].slice(0, 4)
-  // Loopback and IPv4-mapped addresses are kept whole.
+  // Loopback and IPv4-mapped addresses are not truncated.
   return half.every((group) => /^0+$/.test(group))
     ? host
     : half.map((group) => Number.parseInt(group, 16).toString(16)).join(':')

@@ -1,4 +1,4 @@
-/** Why an address does not lead to a peer (SPEC J8). Causes are distinguished, since each has a fix of its own. */
+/** Explains why a peer could not be dialled at an address (SPEC J8). We distinguish the causes because each needs a different fix. */
 
 import { multiaddr } from '@multiformats/multiaddr'
 import { errorMessage } from '../../src/error-codes.ts'
@@ -8,13 +8,16 @@ import { withoutPeer } from './addresses.ts'
 import { DialError } from './dialer.ts'
 
 export type DialCause =
-  /** A peer with another key answers: the host was installed again, or another peer has its address. */
+  /** A peer with a different key responded. Either the host was reinstalled, or another peer has taken over its address. */
   | 'other-peer'
-  /** The peer answers, but does not speak the protocols of this fleet. */
+  /** The peer responded but does not support this fleet's protocols. */
   | 'other-fleet'
-  /** The connection is accepted, but no handshake follows: another program, a forwarded port without a target, or a peer that is starting. */
+  /**
+   * The connection was accepted but no handshake followed. The listener may be another program, a forwarded port without a
+   * target, or a peer that is still starting.
+   */
   | 'no-peer'
-  /** Packets are dropped on the way, or the host is off. */
+  /** Packets are being dropped, or the host is down. */
   | 'silent'
   | 'refused'
   | 'no-route'
@@ -23,16 +26,16 @@ export type DialCause =
   | 'other'
 
 export interface FailedAddress {
-  /** As it was given; empty where there was none. */
+  /** The address as it was passed in, or an empty string if the peer has no address. */
   address: string
   cause: DialCause
-  /** The peer that answers in place of the one that was dialled, or null. */
+  /** The peer that responded instead of the dialled peer, or null if there was none. */
   answering: string | null
-  /** One clause that includes the address. */
+  /** A description of the failure, including the address. */
   text: string
 }
 
-/** Where addresses fail in different ways, the first of these causes is reported. */
+/** If addresses fail for different reasons, the cause that comes first in this list is reported. */
 const ORDER: readonly DialCause[] = [
   'other-peer',
   'other-fleet',
@@ -53,10 +56,10 @@ const CODES: Readonly<Record<string, DialCause>> = {
   EAI_AGAIN: 'unknown-name'
 }
 
-/** libp2p has no error code for this. */
+/** Matches libp2p's message for an unexpected peer key, which has no error code. */
 const OTHER_KEY = /identity key (\w+) does not match/
 
-/** '10.0.0.3 port 4001' */
+/** Formats a multiaddr for display, for example '10.0.0.3 port 4001'. */
 export function hostAndPort(address: string): string {
   const [, host, port] = /^\/(?:ip[46]|dns[46]?)\/([^/]+)\/tcp\/(\d+)/.exec(address) ?? []
   return host === undefined ? withoutPeer(address) : `${host} port ${port}`
@@ -64,12 +67,9 @@ export function hostAndPort(address: string): string {
 
 const normal = (address: string): string => withoutPeer(multiaddr(address).toString())
 
-/**
- * The failure of a dial at each of these addresses, except those that were not tried.
- * @param error thrown by the transport or the network
- */
+/** Returns the failure for each address that was tried. @param error The error thrown by the transport or the network. */
 export function failedAddresses(error: unknown, addresses: readonly string[]): FailedAddress[] {
-  // The cause of a refusal is the dialer's error.
+  // A Refusal wraps the dialer's error as its cause.
   const found = error instanceof Refusal && error.cause !== undefined ? error.cause : error
   if (!(found instanceof DialError)) return addresses.map((address) => failedAddress(address, found))
   const errors = new Map(found.failures.map((one) => [normal(one.address.toString()), one.error]))
@@ -79,13 +79,13 @@ export function failedAddresses(error: unknown, addresses: readonly string[]): F
   })
 }
 
-/** The most informative failure. */
+/** Returns the most informative failure. */
 export function mostTelling(failed: readonly FailedAddress[]): FailedAddress {
   const [first] = ORDER.flatMap((cause) => failed.filter((one) => one.cause === cause))
   return first ?? failed[0] ?? { address: '', cause: 'no-address', answering: null, text: 'it announces no address' }
 }
 
-/** Why a dial failed, address by address, and the fix. */
+/** Describes why each address failed and suggests a fix. */
 export function dialFailureText(error: unknown, addresses: readonly string[]): string {
   const failed = failedAddresses(error, addresses)
   const fix = failed.every(({ cause }) => cause === 'other-peer')
@@ -113,7 +113,7 @@ function textOf(cause: DialCause, where: string, answering: string | null, error
     case 'refused':
       return `${where} refuses connections: nothing listens there`
     case 'no-route':
-      // Firewalls that reject packets answer so, too.
+      // A firewall that rejects packets causes the same error.
       return `there is no way to ${where}: a firewall rejects connections, or no route leads there`
     case 'unknown-name':
       return `the name of ${where} is not found`
@@ -125,7 +125,7 @@ function textOf(cause: DialCause, where: string, answering: string | null, error
 function causeOf(error: unknown): DialCause {
   const { name, code } = error as NodeJS.ErrnoException
   if (error instanceof Refusal && error.code === 'WrongFleet') return 'other-fleet'
-  // Noise is the first protocol that both ends must speak.
+  // Noise is the first protocol to be negotiated, so a program that is not a peer fails here.
   if (name === 'EncryptionFailedError') return OTHER_KEY.test(errorMessage(error)) ? 'other-peer' : 'no-peer'
   if (name === 'HandshakeTimeoutError') return 'no-peer'
   if (name === 'TimeoutError') return 'silent'

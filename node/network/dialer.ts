@@ -1,21 +1,22 @@
 /**
- * Dials a peer at all its addresses, staggered, the last one that worked first, until one answers (SPEC N22). libp2p tries them
- * one after another, each until its time-out, so an address that drops packets would delay every call to that peer.
+ * Dials all addresses of a peer with staggered starts until one connects (SPEC N22). The address that worked last is tried
+ * first. libp2p waits for each address to time out before it tries the next, so an address that drops packets would delay every
+ * call to that peer.
  */
 import type { Connection, MultiaddrConnection } from '@libp2p/interface'
 import type { Multiaddr } from '@multiformats/multiaddr'
 
-/** From the start of one attempt to the next: the last of eight addresses is tried within a second. */
+/** The delay between the starts of two attempts. It is short enough to try eight addresses within a second. */
 const STAGGER_MS = 125
-/** Time for a handshake before another address may begin its own. */
+/** How long a handshake may run before a handshake on another address is started. */
 const HANDSHAKE_STAGGER_MS = 1_000
-/** Long, since a host that starts dozens of peers is slow to accept connections. */
+/** This timeout is long because a host that is starting dozens of peers is slow to accept connections. */
 const ACCEPT_TIMEOUT_MS = 10_000
 export const DIAL_TIMEOUT_MS = 20_000
-/** Peers whose last working address is stored. */
+/** The maximum number of peers whose last working address is remembered. */
 const MAX_REMEMBERED = 4_096
 
-/** Opens a connection to one address. When aborted, it closes what it has opened. */
+/** Opens a connection to one address. If the signal aborts, the function closes anything that it has opened. */
 export type Dial = (address: Multiaddr, signal: AbortSignal) => Promise<Connection>
 
 export interface DialFailure {
@@ -23,9 +24,9 @@ export interface DialFailure {
   error: Error
 }
 
-/** A peer was reached at none of its addresses. */
+/** Thrown when a peer could not be reached at any of its addresses. */
 export class DialError extends Error {
-  /** In the order in which they failed. */
+  /** The failures, in the order in which they occurred. */
   readonly failures: readonly DialFailure[]
 
   constructor(failures: readonly DialFailure[]) {
@@ -35,6 +36,7 @@ export class DialError extends Error {
   }
 }
 
+/** Runs at most one dial per peer at a time, and remembers which address last worked for each peer. */
 export class Dialer {
   readonly #dial: Dial
   readonly #dials = new Map<string, PeerDial>()
@@ -46,8 +48,9 @@ export class Dialer {
   }
 
   /**
-   * Resolves when there is a connection. Dials of one peer are shared; an abort ends this wait, and the dial itself when
-   * nothing else waits for it. @throws DialError, or the signal's reason
+   * Resolves once a connection exists. Concurrent callers share one dial per peer. Aborting the signal rejects this call, and
+   * cancels the dial if no other caller is waiting.
+   * @throws DialError, or the signal's reason
    */
   async dial(peer: string, addresses: readonly Multiaddr[], signal?: AbortSignal): Promise<void> {
     signal?.throwIfAborted()
@@ -55,12 +58,12 @@ export class Dialer {
     await dial.settled(signal)
   }
 
-  /** Holds up a connection that was accepted until its handshake may begin. */
+  /** Called when the remote host has accepted a connection. Resolves when the handshake may begin. */
   async accepted({ remoteAddr }: Pick<MultiaddrConnection, 'remoteAddr'>): Promise<void> {
     await this.#attempts.get(remoteAddr)?.accepted(remoteAddr)
   }
 
-  /** The peer has opened a connection itself, which ends the dial. */
+  /** Called when the peer has connected to us, which makes our dial unnecessary. */
   connected(peer: string): void {
     this.#dials.get(peer)?.connected()
   }
@@ -90,13 +93,13 @@ export class Dialer {
   }
 }
 
-/** One address that is being dialled. */
+/** An attempt to connect to one address. It aborts itself if the connection or the handshake times out. */
 class Attempt {
   readonly address: Multiaddr
   readonly #controller = new AbortController()
   readonly #startedAt = performance.now()
   #timer = setTimeout(() => this.abort(noAnswer()), ACCEPT_TIMEOUT_MS)
-  /** Starts the handshake; set while that has to wait. */
+  /** Starts the handshake. It is set only while the attempt waits for its turn. */
   proceed: (() => void) | undefined
   hasHandshake = false
 
@@ -123,15 +126,19 @@ class Attempt {
   }
 }
 
+/**
+ * A dial of one peer across all its addresses. It settles exactly once: when a connection exists, when all addresses have
+ * failed, or when it is cancelled.
+ */
 class PeerDial {
   readonly #left: Multiaddr[]
   readonly #dial: Dial
-  /** Called with the address that answered, if any. */
+  /** Called when the dial is over, with the address that connected, if any. */
   readonly #ended: (address?: Multiaddr) => void
   readonly #attempts = new Set<Attempt>()
   readonly #failures: DialFailure[] = []
   readonly #outcome = Promise.withResolvers<void>()
-  /** The attempt whose handshake runs. They run one at a time, since each costs both ends processor time. */
+  /** The attempt whose handshake is in progress. Handshakes take turns because each costs CPU time on both ends. */
   #handshaking: Attempt | undefined
   #timer: NodeJS.Timeout | undefined
   #waiting = 0
@@ -143,7 +150,7 @@ class PeerDial {
     this.#ended = ended
   }
 
-  /** Starts the next step: a handshake that waits, else the next address. */
+  /** Starts a waiting handshake if there is one, and otherwise dials the next address. */
   readonly next = (): void => {
     clearTimeout(this.#timer)
     this.#handshaking = undefined
@@ -184,7 +191,10 @@ class PeerDial {
     })
   }
 
-  /** A running handshake continues: the peer may have ended its own dial in favour of this one. */
+  /**
+   * Finishes the dial because the peer has connected to us. Handshakes in progress continue, since the peer may have cancelled
+   * its own dial in favour of ours.
+   */
   connected(): void {
     if (this.#isOver) return
     this.#end()
@@ -243,6 +253,6 @@ class PeerDial {
 }
 
 const noAnswer = (): Error => Object.assign(new Error('no answer'), { name: 'TimeoutError' })
-/** The host accepts connections, but does not speak as a peer. */
+/** The error for a host that accepts the connection but does not complete the handshake. */
 const noHandshake = (): Error =>
   Object.assign(new Error('the connection is accepted, and no peer answers'), { name: 'HandshakeTimeoutError' })

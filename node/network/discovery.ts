@@ -1,6 +1,7 @@
 /**
- * Discovers peers of the fleet on the local network by multicast DNS (SPEC N17). The service name is derived from the fleet's
- * root, so fleets on one network stay apart. A discovered peer is an address to dial, and proves nothing.
+ * Discovers peers of the fleet on the local network with multicast DNS (SPEC N17). The service name is derived from the fleet's
+ * trust root, so fleets that share a network do not find each other. Announcements are not authenticated: they only provide
+ * addresses to dial.
  */
 
 import type { PeerDiscovery, Startable } from '@libp2p/interface'
@@ -13,11 +14,11 @@ export interface DiscoveryEvents {
   alone(): boolean
 }
 
-/** Every peer answers every query, so queries are rare. A peer also sends one when it starts. */
+/** The interval between queries. It is long because every peer responds to every query. A peer also sends a query when it starts. */
 const QUERY_MS = 60 * 60_000
-/** A peer without a session repeats its query after this time: packets may be lost, and others start later. */
+/** The query interval while a peer has no session. Packets may be lost, and other peers may start later. */
 const QUERY_ALONE_MS = 10_000
-/** Announcements accepted in this time, since any host of the local network can send them. */
+/** The maximum number of announcements accepted per QUERY_ALONE_MS. Any host on the local network can send announcements. */
 const MAX_FOUND = 256
 
 export type MulticastService = PeerDiscovery & Startable
@@ -25,7 +26,7 @@ export type MulticastService = PeerDiscovery & Startable
 /** Service names have at most 15 letters and digits (RFC 6335). */
 export const serviceTagOf = (fleet: string): string => `_up${fleet.slice(0, 13)}._udp.local`
 
-/** For libp2p's configuration. */
+/** Returns the mDNS service factory for libp2p's configuration. */
 export const multicastService = (fleet: string) => mdns({ serviceTag: serviceTagOf(fleet), interval: QUERY_MS })
 
 export class Discovery {
@@ -49,7 +50,7 @@ export class Discovery {
       this.#found = 0
       if (alone()) void this.#query()
     }
-    // Announcements that arrived before the listener was added are lost.
+    // Query now, because announcements that arrived before the listener was added were lost.
     query()
     this.#timer = setInterval(query, QUERY_ALONE_MS).unref()
   }
@@ -59,10 +60,10 @@ export class Discovery {
     this.#timer = undefined
   }
 
-  /** The service sends a query when it starts. */
+  /** Sends a query by restarting the service, which always queries on start. */
   async #query(): Promise<void> {
     await this.#service.stop()
-    // Not after `close`: libp2p has stopped the service.
+    // Do not restart after `close`, because libp2p has stopped the service by then.
     if (this.#timer !== undefined) await this.#service.start()
   }
 }

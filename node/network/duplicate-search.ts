@@ -1,6 +1,7 @@
 /**
- * Finds processes that run with one identity, as after a copied data directory (SPEC I6, I7): those with this peer's own
- * identity (`OwnDuplicates`), and those behind two sessions of another peer (`PeerDuplicates`).
+ * Detects processes that share one identity, for example after a data directory was copied (SPEC I6, I7). `OwnDuplicates` looks
+ * for processes with this peer's identity. `PeerDuplicates` checks whether two sessions of another peer lead to different
+ * processes.
  */
 import { randomBytes } from 'node:crypto'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -25,32 +26,36 @@ import { createNode, Libp2pTransport } from './transport.ts'
 import { protocolOf, type Wire } from './wire.ts'
 
 const TICK_MS = 5_000
-/** How often processes that know of each other check that both still live, ms: several times within a lease. */
+/** How often duplicate processes check that both are still alive. Several checks fit into one lease. */
 const SEARCH_MS = 20_000
-/** The longest pause where no process answers, ms. */
+/** The maximum interval between searches when no process responds. */
 const MAX_SEARCH_MS = 5 * 60_000
-/** How often suspected addresses are dialled, ms. */
+/** The minimum interval between dials of suspected addresses. */
 const SUSPECT_MS = 60_000
-/** Peers that forwarded requests to this process, and may be connected with the other one. */
+/**
+ * How many intermediaries are remembered. An intermediary is a peer that forwarded a request to this process, so it may be
+ * connected to the duplicate.
+ */
 const MAX_INTERMEDIARIES = 8
 
 export interface OwnDuplicatesInit {
   readonly network: Pick<Network, 'peer' | 'fleet' | 'serve' | 'wire' | 'reachable' | 'addresses'>
   readonly form: AttestationForm
-  /** The known addresses of a peer. */
+  /** Returns the known addresses of a peer. */
   addressesOf(peer: string): readonly string[]
-  /** The role of this process among those with its identity has changed. */
+  /** Called when this process's role or its set of known duplicates changes. */
   changed(status: DuplicateStatus): void
   failed(error: unknown): void
-  /** This process stopped for another one before it was restarted. @default false */
+  /** Whether this process had stopped in favour of a duplicate before it was restarted. @default false */
   readonly hasYielded?: boolean
-  /** How often the state is checked while other processes are known, ms. @default 5000 */
+  /** How often the status is checked while duplicates are known, in milliseconds. @default 5000 */
   readonly tickMs?: number
 }
 
 /**
- * Answers every peer that asks whether this process lives. It searches for other processes only where records with its key
- * appear that it did not sign, and as long as such a process is known.
+ * Responds to attestation requests and searches for other processes with this peer's identity. A search starts only when a
+ * record appears that has this peer's key but was not signed by this process. Searches continue for as long as a duplicate is
+ * known.
  */
 export class OwnDuplicates {
   readonly #init: OwnDuplicatesInit
@@ -60,7 +65,7 @@ export class OwnDuplicates {
   #status: DuplicateStatus = { role: 'undecided', others: [] }
   /** Last known addresses of other processes. */
   #elsewhere: readonly string[] = []
-  /** Addresses in records that this process did not sign, until they are dialled. */
+  /** Addresses that have yet to be dialled, taken from records that this process did not sign. */
   #suspected: string[] = []
   #suspectAt = 0
   #searchAt = 0
@@ -76,7 +81,10 @@ export class OwnDuplicates {
     this.#process = new OwnProcess({ peer: network.peer, form, draw, hasYielded })
   }
 
-  /** Called before the network accepts connections: a process that does not answer is taken for one of an older release. */
+  /**
+   * Starts serving the protocol. Call this before the network accepts connections, or other peers will assume that this process
+   * runs an older release.
+   */
   async serve(): Promise<void> {
     await serveAttest(this.#init.network, (request, from) => this.#answer(request, from))
   }
@@ -90,7 +98,7 @@ export class OwnDuplicates {
     this.#process.onNeighboursChanged(hasNeighbours, performance.now())
   }
 
-  /** A record with this peer's key, not signed by this process, names these addresses. */
+  /** Reports the addresses in a record that has this peer's key but was not signed by this process. */
   suspect(addresses: readonly string[]): void {
     const own = this.#init.network.addresses()
     this.#suspected = addresses.filter((address) => !own.includes(address))
@@ -126,7 +134,7 @@ export class OwnDuplicates {
     return attestation
   }
 
-  /** Reports a changed role, and runs the timer as long as another process may exist. */
+  /** Reports status changes, and keeps the timer running for as long as a duplicate may exist. */
   #update(): void {
     const status = this.#process.status(performance.now())
     const before = this.#status
@@ -146,7 +154,8 @@ export class OwnDuplicates {
     if (this.#searching !== undefined || this.#closing.signal.aborted) return
     const now = performance.now()
     const { role, others } = this.#status
-    // One process searches for both: the stopped one, which is idle, or this one where the other's release cannot.
+    // Only one of the two processes searches. Normally that is the stopped process, since it is idle. This process also
+    // searches if the duplicate's release cannot.
     const isSearcher = role === 'stopped' || others.some(({ process }) => process === null)
     if (this.#suspected.length > 0 && this.#suspectAt <= now) {
       this.#suspectAt = now + SUSPECT_MS
@@ -179,7 +188,7 @@ export class OwnDuplicates {
   }
 }
 
-/** The part of a status that operators see: without the time at which the others were last seen. */
+/** Serializes the part of a status that operators see. The times at which the duplicates were last seen are omitted. */
 const roleAndOthers = ({ role, others }: DuplicateStatus): string =>
   JSON.stringify([role, others.map(({ process, addresses }) => [process, addresses])])
 
@@ -188,18 +197,21 @@ interface Search {
   readonly fleet: string
   readonly form: AttestationForm
   readonly self: Respondent
-  /** Where the other process may be, then peers that may be connected with it. */
+  /** The possible addresses of the duplicate, followed by peers that may be connected to it. */
   readonly contacts: readonly Contact[]
   readonly signal: AbortSignal
 }
 
-/** Another process of this peer, and the address at which it answered, its own or that of an intermediary. */
+/** A duplicate and the address at which it responded. The address may belong to an intermediary. */
 interface FoundProcess {
   readonly processes: ProcessPair
   readonly address: string
 }
 
-/** libp2p refuses to dial its own peer id, so the search has a node with a key of its own. */
+/**
+ * Tries each contact until a duplicate is found. libp2p refuses to dial its own peer id, so the search uses a temporary node
+ * with a new key.
+ */
 async function findProcess(search: Search): Promise<FoundProcess | undefined> {
   const { contacts, signal } = search
   const transport = new Libp2pTransport(await createNode({ key: await createPeerKey(), listen: [] }, () => false))
@@ -238,33 +250,33 @@ async function inquireAt(
   }
 }
 
-/** A contact that does not answer, or not as a peer, says nothing about the others. */
+/** Ignores a contact that is unreachable or is not a peer, so that the remaining contacts are still tried. */
 function ignoreRefusal(error: unknown): undefined {
   if (!(error instanceof Refusal)) throw error
 }
 
-/** Open sessions of one peer that a new one is compared with, and comparisons of one peer that may wait. */
+/** Per-peer limits on the open sessions that are tracked for comparison, and on queued comparisons. */
 const MAX_SESSIONS = 4
 const MAX_WAITING = 8
-/** How long messages of a new session are held up for the comparison, ms: a dead connection does not answer. */
+/** The longest time that a new session's messages wait for the comparison. A dead connection would never respond. */
 const HOLD_MS = 1_000
-/** How often two sessions are compared where one does not answer, and the pause between, ms. */
+/** How many times a comparison is attempted if a session does not respond, and the delay between attempts. */
 const MAX_ATTEMPTS = 3
 const PAUSE_MS = 5_000
 
 export interface PeerDuplicatesInit {
   readonly fleet: string
   readonly form: AttestationForm
-  /** A peer has two live processes. */
+  /** Called when a peer turns out to have two live processes. */
   found(peer: string, processes: ProcessPair): void
   failed(error: unknown): void
-  /** @default 5000 */
+  /** The delay between attempts at a comparison, in milliseconds. @default 5000 */
   readonly pauseMs?: number
 }
 
 /**
- * Compares sessions of one peer that came over two connections. Usually the older connection is about to end. Where both lead
- * to live processes, the inquiry also informs the two of each other.
+ * Compares the sessions of a peer that has two connections to this peer. Usually the older connection is about to close. If
+ * both lead to live processes, the inquiry also tells each process about the other.
  */
 export class PeerDuplicates {
   readonly #init: PeerDuplicatesInit
@@ -279,8 +291,9 @@ export class PeerDuplicates {
   }
 
   /**
-   * A session of a peer began on this wire. Undefined where it is the only one. Else resolves with whether to accept its
-   * messages, after HOLD_MS at the latest: false if its process has stopped for another one.
+   * Registers a new session. Returns undefined if the peer has no other open session. Otherwise returns a promise that resolves
+   * within HOLD_MS with whether to accept the session's messages. They are rejected if the session's process has stopped in
+   * favour of a duplicate.
    */
   onSession(wire: Wire): Promise<boolean> | undefined {
     const { peer } = wire
@@ -297,7 +310,7 @@ export class PeerDuplicates {
     })
   }
 
-  /** The last connection with a peer ended. */
+  /** Called when the last connection to a peer has closed. */
   onDisconnected(peer: string): void {
     this.#sessions.delete(peer)
   }
@@ -306,7 +319,7 @@ export class PeerDuplicates {
     this.#closing.abort()
   }
 
-  /** Whether to accept the newer session. */
+  /** Queues a comparison and resolves with whether to accept the newer session. */
   async #queue(older: Wire, newer: Wire): Promise<boolean> {
     const { peer } = newer
     const comparing = this.#comparing.get(peer) ?? { waiting: 0, last: Promise.resolve(true) }
@@ -340,7 +353,7 @@ export class PeerDuplicates {
         if (processes !== undefined) found(newer.peer, processes)
         return processes?.[1]?.role !== 'stopped'
       } catch (error) {
-        // Usually the older connection is dead, and will end.
+        // A Refusal usually means that the older connection is dead and will close soon.
         if (!(error instanceof Refusal)) throw error
       } finally {
         for (const one of respondents) one.close()

@@ -1,4 +1,7 @@
-/** Connections with peers of earlier releases (SPEC J3). They close a session if a message has a field or kind that they do not know. */
+/**
+ * Compatibility with peers that run earlier releases (SPEC J3). Such peers close a session if a message has a field or kind
+ * that they do not know.
+ */
 
 import { randomBytes } from 'node:crypto'
 import { EARLIER_RELEASES } from '../../src/earlier-releases.ts'
@@ -16,7 +19,7 @@ export const OVERLAY_VERSIONS: readonly OverlayVersion[] = [
 /** Version 1.1.0 sends a piece of a bundle in one message. */
 export const sendsWholePieces = (version: OverlayVersion): boolean => version === '1.1.0'
 
-/** A message that is sent to many neighbours is converted once. */
+/** Caches conversions, so that a message sent to many neighbours is converted only once. */
 const converted = new WeakMap<Message, Message>()
 
 /** Returns the message as a peer of that version can read it, or undefined if the version has no such message. */

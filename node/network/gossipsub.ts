@@ -1,6 +1,6 @@
 /**
- * Epidemic broadcast of entries and statements over gossipsub (SPEC N5). These are signed themselves, so messages have no
- * signature of their publisher, and their ids are hashes of their content: a message that two peers publish travels once.
+ * Broadcasts entries and statements over gossipsub (SPEC N5). Entries and statements are already signed, so publishers do not
+ * sign the gossip messages. A message's id is the hash of its content, so a message that two peers publish is deduplicated.
  */
 import { createHash } from 'node:crypto'
 import {
@@ -17,11 +17,14 @@ import { MAX_STATEMENT_BYTES } from '../../src/statements/statement.ts'
 import { MAX_ENTRY_BYTES } from '../../src/upgrade/manifest.ts'
 import { type Gossip, type GossipEvents, type GossipTopic, protocolOf, type Verdict } from './wire.ts'
 
-/** The same for all peers: gossipsub drops the sender of a larger RPC, while the connection stays. */
+/** All peers must use the same limit. When an RPC is too large, gossipsub drops its sender but leaves the connection open. */
 const MAX_RPC_BYTES = 1024 * 1024
-/** A peer that does not read loses its gossip stream at this many unsent bytes. Anti-entropy still serves it. */
+/** A peer's gossip stream is closed when this many bytes are waiting to be sent to it. The peer still catches up through anti-entropy. */
 const MAX_UNSENT_BYTES = 8 * 1024 * 1024
-/** Messages queued while no peer is subscribed. Dropped ones are still in the log and the set of statements. */
+/**
+ * The maximum number of messages queued while no peer is subscribed. A dropped message is still in the upgrade log or the set
+ * of statements.
+ */
 export const MAX_OUTBOX = 256
 
 export const MAX_BYTES: Record<GossipTopic, number> = { entry: MAX_ENTRY_BYTES * 2, statement: MAX_STATEMENT_BYTES }
@@ -34,7 +37,10 @@ const RESULTS: Record<Verdict, TopicValidatorResult> = {
 
 export const gossipTopics = (fleet: string): string[] => TOPICS.map((topic) => protocolOf(fleet, topic))
 
-/** Between gossipsub's thresholds: messages of such a peer are accepted, and none are sent to it. */
+/**
+ * The score of a peer that is not admitted. It lies between gossipsub's thresholds, so that we accept the peer's messages but
+ * send it none.
+ */
 const NOT_ADMITTED_SCORE = -60
 
 export interface GossipInit {
@@ -51,7 +57,7 @@ export function gossipOptions({ topics, admits }: GossipInit): Partial<Gossipsub
     firstMessageDeliveriesWeight: 0,
     firstMessageDeliveriesDecay: 0.5,
     firstMessageDeliveriesCap: 1,
-    // P3 and P3b penalize honest peers on topics that are quiet for weeks.
+    // Disable the mesh delivery scores (P3 and P3b), which would penalize honest peers on topics that are quiet for weeks.
     meshMessageDeliveriesWeight: 0,
     meshMessageDeliveriesDecay: 0.5,
     meshMessageDeliveriesCap: 1,
@@ -67,8 +73,8 @@ export function gossipOptions({ topics, admits }: GossipInit): Partial<Gossipsub
     allowedTopics: topics,
     globalSignaturePolicy: StrictNoSign,
     msgIdFn: (message) => createHash('sha256').update(message.topic).update(message.data).digest(),
-    // Entries are rare and small, and neighbours few: nearly all are in the mesh, and the others receive message ids for
-    // ten heartbeats. Duplicates cost less than a round of anti-entropy.
+    // Entries are rare and small, and a peer has few neighbours. We therefore put nearly all neighbours in the mesh and
+    // advertise message ids to the rest for ten heartbeats. Duplicates cost less than a round of anti-entropy.
     D: 8,
     Dlo: 6,
     Dhi: 16,
@@ -83,7 +89,7 @@ export function gossipOptions({ topics, admits }: GossipInit): Partial<Gossipsub
     maxInboundDataLength: MAX_RPC_BYTES,
     maxOutboundBufferSize: MAX_UNSENT_BYTES,
     scoreParams: {
-      // A fleet on one host, or behind one NAT, shares an address.
+      // Peers on the same host or behind the same NAT legitimately share an IP address.
       IPColocationFactorWeight: 0,
       appSpecificScore: (peer) => (admits(peer) ? 0 : NOT_ADMITTED_SCORE),
       appSpecificWeight: 1,
@@ -94,12 +100,15 @@ export function gossipOptions({ topics, admits }: GossipInit): Partial<Gossipsub
 
 const BEAT_MS = 1_000
 const RESTING_BEAT_MS = 10_000
-/** After its backoff a pruned link may be formed again when so many beats have passed at most: the library forgets backoffs every 15. */
+/**
+ * The maximum number of heartbeats between the expiry of a backoff and the regrafting of the pruned peer. The library clears
+ * expired backoffs every 15 heartbeats.
+ */
 const FORGOTTEN_BEATS = 17
-/** Scores decay with the heartbeat, not by a timer of their own. */
+/** Disables the library's decay timer. We decay scores on each heartbeat instead. */
 const NEVER_MS = 2 ** 31 - 1
 
-/** Of the library's class, which its interface does not show. */
+/** Members of the library's class that its public interface does not expose. */
 interface Beating extends GossipSub {
   readonly opts: { heartbeatInterval: number; mcacheLength: number; pruneBackoff: number }
   readonly score: { background(): void }
@@ -110,8 +119,9 @@ interface Beating extends GossipSub {
 type Components = GossipSubComponents & { events: TypedEventTarget<Libp2pEvents> }
 
 /**
- * Gossipsub's heartbeat maintains its mesh and tells others of recent messages, once a second. A peer at rest would do little else than
- * wake up for it, so it slows down while there is no recent message and no change of neighbours (SPEC N28).
+ * Creates a gossipsub service whose heartbeat slows down while there are no recent messages or changes of neighbours (SPEC
+ * N28). The heartbeat maintains the mesh and advertises recent messages. At its normal rate of once a second, it would cause
+ * most of an idle peer's wakeups.
  */
 export function restingGossipsub(options: Partial<GossipsubOpts>): (components: Components) => GossipSub {
   const create = gossipsub({
@@ -121,7 +131,7 @@ export function restingGossipsub(options: Partial<GossipsubOpts>): (components: 
   })
   return (components) => {
     const made = create(components) as Beating
-    // A message is told of for fewer beats than it is kept.
+    // Stay active for as long as a message is cached, which covers the time during which it is advertised.
     const activeMs = made.opts.mcacheLength * BEAT_MS
     let activeUntil = 0
     let roused: NodeJS.Timeout | undefined
@@ -146,14 +156,14 @@ export function restingGossipsub(options: Partial<GossipsubOpts>): (components: 
     }
     let decayedAt = performance.now()
     made.addEventListener('gossipsub:heartbeat', () => {
-      // One step of decay is that of a second.
+      // Apply one decay step for each elapsed second.
       for (; decayedAt + BEAT_MS / 2 < performance.now(); decayedAt += BEAT_MS) made.score.background()
     })
     return made
   }
 }
 
-/** For libp2p's configuration. */
+/** Returns the gossipsub service factory for libp2p's configuration. */
 export const gossipService = (init: GossipInit): ReturnType<typeof restingGossipsub> =>
   restingGossipsub(gossipOptions(init))
 
@@ -163,6 +173,7 @@ interface GossipNode {
   services: { pubsub?: GossipSub }
 }
 
+/** Implements `Gossip` with gossipsub. Published messages wait in a bounded outbox until a subscribed peer is reachable. */
 export class GossipsubGossip implements Gossip {
   readonly #node: GossipNode
   readonly #pubsub: GossipSub
@@ -232,12 +243,12 @@ export class GossipsubGossip implements Gossip {
     for (const [id, { topic, bytes }] of this.#outbox) {
       if (this.#reachable(topic).length === 0) continue
       this.#outbox.delete(id)
-      // The stream broke or the node stops: retry with the next publication.
+      // If the stream broke or the node is stopping, requeue the message for the next flush.
       this.#pubsub.publish(this.#topics.get(topic)!, bytes).catch(() => this.#outbox.set(id, { topic, bytes }))
     }
   }
 
-  /** Subscribed peers with an outbound stream: the subscription arrives before that is open. */
+  /** Returns the subscribed peers to which we have an outbound stream. A subscription can arrive before that stream is open. */
   #reachable(topic: GossipTopic): string[] {
     const subscribers = this.#pubsub.getSubscribers(this.#topics.get(topic)!)
     const reachable = subscribers.filter((peer) =>

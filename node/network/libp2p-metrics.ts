@@ -1,10 +1,10 @@
-/** libp2p's own metrics (SPEC W9). A file of its own, since its import slows the start, and few peers need it. */
+/** Exposes libp2p's own metrics (SPEC W9). This is a separate module because importing it slows startup and few peers need it. */
 import { prometheusMetrics } from '@libp2p/prometheus-metrics'
 import { Registry } from 'prom-client'
 
 export interface Libp2pMetrics {
   metrics: ReturnType<typeof prometheusMetrics>
-  /** In the text format of Prometheus. */
+  /** Returns the metrics in the Prometheus text format. */
   text(): Promise<string>
 }
 

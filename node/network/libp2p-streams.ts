@@ -1,6 +1,7 @@
 /**
- * libp2p's streams as wires (SPEC N2), with fewer system calls below them: its muxer, encryption and socket each write their
- * parts one by one, and each received frame is answered with a window update. For small calls that was most of their cost.
+ * Adapts libp2p streams to the `Wire` interface (SPEC N2), and patches libp2p to make fewer system calls. By default the muxer,
+ * the encryption layer and the socket write each fragment separately, and every received frame triggers a window update. That
+ * overhead dominates the cost of small calls.
  */
 import type { Socket } from 'node:net'
 import { noise } from '@chainsafe/libp2p-noise'
@@ -13,10 +14,10 @@ export const NEGOTIATION_TIMEOUT_MS = 20_000
 export const CLOSE_TIMEOUT_MS = 2_000
 const PING_INTERVAL_MS = 10_000
 
-/** Relayed connections to peers that also have a direct one: new wires are opened on that. */
+/** Relayed connections to peers that also have a direct connection. New wires use the direct connection. */
 export const superseded = new WeakSet<Connection>()
 
-/** Undefined where the peer does not speak the protocol. Throws Refusal `Unreachable`. */
+/** Opens a wire, or returns undefined if the peer does not support the protocol. Throws Refusal `Unreachable`. */
 export async function openWire(
   connection: Connection,
   protocol: string,
@@ -34,6 +35,7 @@ export async function openWire(
   }
 }
 
+/** A wire backed by a libp2p stream. It calls the `closed` handler at most once. */
 export class StreamWire implements Wire {
   readonly peer: string
   readonly #stream: Stream
@@ -69,7 +71,7 @@ export class StreamWire implements Wire {
       handlers.closed(reason)
     }
     stream.addEventListener('close', (event) => closed(event.error?.message ?? 'closed'))
-    // `end`, not `remoteCloseWrite`: data that was sent before the close is delivered first.
+    // Listen for `end` rather than `remoteCloseWrite`, so that data sent before the close is delivered first.
     stream.addEventListener('end', () => {
       if (!this.#closed) void this.close()
       closed('closed by the other end')
@@ -104,7 +106,7 @@ export class StreamWire implements Wire {
     try {
       await this.#stream.close({ signal: AbortSignal.timeout(CLOSE_TIMEOUT_MS) })
     } catch (error) {
-      // The stream broke meanwhile, or the other end does not read.
+      // The stream broke in the meantime, or the remote end is not reading.
       this.#stream.abort(error instanceof Error ? error : new Error('it ended before all was sent'))
     }
   }
@@ -119,8 +121,8 @@ export class StreamWire implements Wire {
 }
 
 /**
- * Pauses a stream safely. `Stream.resume` first delivers what is buffered and then reopens the window, so a pause in between
- * would be undone, and the stream's buffer would overflow.
+ * Pauses and resumes a stream safely. `Stream.resume` delivers buffered data before it reopens the window. Pausing during that
+ * delivery would have no effect, and the stream's buffer would overflow.
  */
 export class FlowControl {
   readonly #stream: Stream
@@ -149,8 +151,8 @@ export class FlowControl {
 type Muxer = ReturnType<ReturnType<ReturnType<typeof yamux>>['createStreamMuxer']>
 
 /**
- * yamux, with writes on an ended connection dropped. It announces a new stream in a microtask of its own; if the connection
- * ended in between, the write would throw where nothing can catch it, and end the process.
+ * Creates a yamux muxer that drops writes to a closed connection. yamux announces each new stream in a microtask. If the
+ * connection closed before that microtask ran, the write would throw an uncaught exception and crash the process.
  */
 export function muxer(): ReturnType<typeof yamux> {
   const streamOptions = { maxStreamWindowSize: WIRE_WINDOW_BYTES, maxReadBufferLength: 2 * WIRE_WINDOW_BYTES }
@@ -177,9 +179,11 @@ export function muxer(): ReturnType<typeof yamux> {
 }
 
 /**
- * Ends a connection whose peer does not answer pings. Both ends ping at once: yamux widens a stream's window only when it knows
- * the round-trip time, and distant connections would be slow until then. From then on the end that dialled pings, and the other one
- * only after an interval in which nothing arrived: between peers at rest pings are most of what wakes them up.
+ * Aborts a connection whose peer stops responding to pings.
+ *
+ * Both ends ping immediately, because yamux grows a stream's window only once it knows the round-trip time. Until then,
+ * high-latency connections are slow. Afterwards the dialling end pings regularly, while the accepting end pings only after an
+ * interval without incoming data. This matters because pings cause most wakeups of idle peers.
  */
 export function keepAlive(
   muxer: Pick<Muxer, 'ping' | 'onData' | 'status'>,
@@ -205,25 +209,28 @@ export function keepAlive(
   connection.addEventListener('close', end)
 }
 
-/** Smaller buffers are left to the collector, and smaller messages to noise: it decrypts them in place. */
+/** Buffers below this size are left to the garbage collector. Messages below this size are left to noise, which decrypts them in place. */
 const FREED_BYTES = 16 * 1024
 
-/** Whether bytes have a large buffer of their own, as all have that noise or a socket has made for one message or read. */
+/**
+ * Whether the bytes are large and occupy their entire buffer. This holds for the large buffers that noise or a socket allocates
+ * for a single message or read.
+ */
 const isAlone = ({ buffer, byteLength }: Uint8Array): boolean =>
   byteLength >= FREED_BYTES && byteLength === buffer.byteLength
 
-/** Frees memory that nothing uses any more. Left to the collector, the buffers of bundles would make it run often. */
+/** Frees an unused buffer immediately. Otherwise, transferring a bundle would trigger frequent garbage collections. */
 const free = (buffer: ArrayBufferLike): void => void (buffer as ArrayBuffer).transfer(0)
 
 /**
- * What a socket may queue before its streams wait, bytes. By default that is one message of noise, and each time that one has left, every
- * stream of the connection is told.
+ * How many bytes a socket may queue before it applies backpressure. The default is a single noise message, and every drain
+ * notifies all streams of the connection.
  */
 const QUEUED_BYTES = 1024 * 1024
 
 /**
- * All writes to a socket in one tick leave in one system call, at the end of that tick. What noise has encrypted is freed when it is
- * written.
+ * Combines all writes to a socket within one tick into a single system call at the end of the tick. Large encrypted buffers are
+ * freed once they have been written.
  */
 function coalesceWrites(socket: Pick<Socket, 'write' | 'cork' | 'uncork' | 'writableLength'>): void {
   const write = socket.write.bind(socket) as (...args: unknown[]) => boolean
@@ -246,29 +253,32 @@ function coalesceWrites(socket: Pick<Socket, 'write' | 'cork' | 'uncork' | 'writ
 
 type Bytes = Iterable<Uint8Array> & { byteLength: number }
 
-/** Buffers that nothing uses once their last byte is encrypted. */
+/** Buffers that can be freed once their last byte has been encrypted. */
 const spent = new WeakSet<ArrayBufferLike>()
 
 function freeSpent(connection: { sendData(bytes: Bytes): unknown }): void {
   const sendData = connection.sendData.bind(connection)
   connection.sendData = (bytes) => {
-    // The streams above count these bytes as sent first.
+    // Free on the next tick, because the streams above this layer first have to count these bytes as sent.
     for (const { buffer, byteOffset, byteLength } of bytes)
       if (byteOffset + byteLength === buffer.byteLength && spent.has(buffer)) process.nextTick(free, buffer)
     return sendData(bytes)
   }
 }
 
-/** The parts of a noise connection that cut what it receives into messages, and decrypt them. */
+/** The internals of a noise connection that split received data into messages and decrypt them. */
 interface Decoding {
   decoder?: { lengthDecoder(received: { byteLength: number; getUint16(at: number): number }): number }
   handshake: { decrypt(message: Bytes): Bytes }
   decrypt(message: Bytes): Bytes
 }
-/** How the decoder is told that no further message has arrived. */
+/** Thrown to tell the decoder that the next message has not arrived yet. */
 const NO_LENGTH = new RangeError('the length of a message is not complete')
 
-/** Whenever it has read all that arrived, noise's own function makes an error, and its stack costs more than to decrypt a call. */
+/**
+ * Makes the decoder throw a preallocated error. By default, noise creates a new error whenever it runs out of input, and
+ * capturing the stack trace costs more than decrypting a call.
+ */
 function readLengthsQuietly({ decoder }: Decoding): void {
   if (decoder === undefined) return
   decoder.lengthDecoder = (received) => {
@@ -278,9 +288,11 @@ function readLengthsQuietly({ decoder }: Decoding): void {
 }
 
 /**
- * noise's own function copies each message first, for a cipher that it uses for small ones only. A buffer of the socket is freed with
- * the large message that ends there, unless something else may be in it: a small message, which is decrypted in place, or the end of
- * the handshake, which comes before the first message.
+ * Decrypts large messages without copying them. noise copies every message first, although only its cipher for small messages
+ * needs the copy.
+ *
+ * A socket buffer is freed after the large message that ends in it, unless the buffer may still hold live data. That data is
+ * either a small message, which is decrypted in place, or the end of the handshake, which precedes the first message.
  */
 function decryptWithoutCopy(connection: Decoding): void {
   const decrypt = connection.decrypt.bind(connection)
@@ -301,7 +313,10 @@ function decryptWithoutCopy(connection: Decoding): void {
 
 type Secured = Promise<{ connection: unknown }>
 
-/** noise, on sockets whose writes are coalesced. It is the first component that receives every connection, in and out. */
+/**
+ * Creates a noise encrypter that coalesces socket writes. We hook in here because noise is the first component to see every
+ * inbound and outbound connection.
+ */
 export function coalescingNoise(): ReturnType<typeof noise> {
   const create = noise()
   return (components) => {
@@ -312,7 +327,7 @@ export function coalescingNoise(): ReturnType<typeof noise> {
         const secured = await secure.call(made, connection as never, ...rest)
         readLengthsQuietly(secured.connection as Decoding)
         freeSpent(secured.connection as Parameters<typeof freeSpent>[0])
-        // What comes from a relay lies in buffers that other streams use, too.
+        // Skip relayed connections, whose buffers are shared with other streams.
         if (connection.socket !== undefined) decryptWithoutCopy(secured.connection as Decoding)
         return secured
       }) as never
@@ -329,10 +344,13 @@ interface WindowUpdates {
   recvWindowCapacity: number
   sendWindowUpdate(): void
 }
-/** From this state on an update carries no other flag. */
+/** The yamux stream state from which window updates no longer carry other flags. */
 const ESTABLISHED = 3
 
-/** Sends a window update when half of the window is used, not after each frame. The sender never waits for it. */
+/**
+ * Sends a window update once half of the window has been used, instead of after every frame. That is early enough for the
+ * sender not to stall.
+ */
 function updateWindowByHalves(stream: Stream): void {
   const updates = stream as unknown as WindowUpdates
   const send = updates.sendWindowUpdate

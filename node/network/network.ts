@@ -1,6 +1,6 @@
 /**
- * The network of one peer (SPEC N1, N2, N5, N6): sessions with other peers of the fleet, ordered messages, gossip, and wires for
- * other protocols. Tests also run it in memory.
+ * The network layer of a peer (SPEC N1, N2, N5, N6). It provides sessions with ordered messages to other peers of the fleet,
+ * gossip, and wires (byte streams) for other protocols. Tests can run it on an in-memory transport.
  */
 
 import { Refusal } from '../../src/errors.ts'
@@ -24,40 +24,40 @@ import {
 } from './wire.ts'
 
 export interface NetworkInit extends Omit<TransportInit, 'gossip' | 'discover' | 'relays'> {
-  /** The fleet's hash, 64 hex digits: there are no sessions with peers of other fleets. */
+  /** The fleet's hash, as 64 hex digits. Sessions are established only with peers of the same fleet. */
   fleet: string
-  /** Discover peers on the local network, and be discovered (SPEC N17). @default false */
+  /** Whether to discover peers on the local network and be discoverable there (SPEC N17). @default false */
   mdns?: boolean
-  /** Limits on what this peer relays for others (SPEC N24). @default it relays nothing */
+  /** Limits on the traffic that this peer relays for others (SPEC N24). By default the peer does not act as a relay. */
   relay?: RelayLimits
-  /** How often connections are checked, ms; one that is unused three times in a row is closed. @default 15000 */
+  /** How often connections are checked, in milliseconds. A connection found unused three times in a row is closed. @default 15000 */
   sweepMs?: number
 }
 
-/** The consumer of the network. */
+/** The callbacks through which the network reports to its consumer. */
 export interface NetworkHandlers {
-  /** A peer of this fleet became reachable, or stopped being so; strictly alternating per peer. */
+  /** Called when a session with a peer of this fleet begins. For each peer, `connected` and `disconnected` strictly alternate. */
   connected(peer: string): void
   disconnected(peer: string, reason: string): void
-  /** A valid message. The sender is held up until the returned promise settles. */
+  /** Called with each valid message. Reading from the sender is paused until the returned promise settles. */
   message(peer: string, message: Message): void | Promise<void>
-  /** Called before an entry or statement is delivered or forwarded; `reject` ends the session of the peer that sent it. */
+  /** Called before an entry or statement is delivered or forwarded. Returning `reject` closes the sender's session. */
   validate(topic: GossipTopic, bytes: Uint8Array, from: string): Verdict
-  /** Whether broadcasts are sent to a peer (SPEC A6). @default to every peer */
+  /** Whether broadcasts are sent to a peer (SPEC A6). By default they are sent to every peer. */
   admits?(peer: string): boolean
-  /** Whether this peer relays connections from and to another one. @default for those that it admits */
+  /** Whether this peer relays connections to and from the given peer. Defaults to `admits`. */
   relaysFor?(peer: string): boolean
   published(from: string, topic: GossipTopic, bytes: Uint8Array): void
   addresses(addresses: string[]): void
-  /** A peer of this fleet announced itself on the local network. */
+  /** Called when a peer of this fleet announces itself on the local network. */
   found?(peer: string, addresses: string[]): void
-  /** The addresses of this peer's relays have changed; at first there are none. */
+  /** Called when the addresses of this peer's relays change. Initially the peer has no relays. */
   relays?(addresses: string[]): void
-  /** The addresses of a peer, for direct dials while its connection is relayed. @default none */
+  /** Returns a peer's addresses, which are used to dial it directly while its connection is relayed. */
   addressesOf?(peer: string): readonly string[]
   /**
-   * A peer began a session over this wire. If an earlier one is open, two processes may have its identity (SPEC I6). Messages
-   * are held up until the returned promise settles, and dropped if it resolves with false.
+   * Called when a peer begins a session on this wire. If an earlier session is still open, two processes may share the peer's
+   * identity (SPEC I6). Messages are held back until the returned promise settles, and are dropped if it resolves with false.
    */
   entered?(wire: Wire): Promise<boolean> | undefined
 }
@@ -66,7 +66,10 @@ export interface NetworkHandlers {
 export interface Wires {
   readonly peer: string
   readonly fleet: string
-  /** Dials if there is no connection; `signal` aborts that. Throws Refusal: `Unreachable`, or `WrongFleet` where the peer does not speak the protocol. */
+  /**
+   * Opens a wire, dialling the peer first if necessary. `signal` aborts the attempt. Throws Refusal `Unreachable`, or
+   * `WrongFleet` if the peer does not support the protocol.
+   */
   wire(peer: string, addresses: string[], name: string, signal?: AbortSignal): Promise<Wire>
   serve(name: string, accept: (wire: Wire) => void): Promise<void>
   reachable(peer: string): boolean
@@ -75,9 +78,9 @@ export interface Wires {
 const SESSION_TIMEOUT_MS = 10_000
 const DEFAULT_SWEEP_MS = 15_000
 const MAX_UNUSED_SWEEPS = 3
-/** After `withdraw`, ms. Three sweeps take less than the retry pause of a refused caller. */
+/** The sweep interval after `withdraw`. Three sweeps take less time than a refused caller waits before it retries. */
 const WITHDRAWN_SWEEP_MS = 200
-/** How often the outbound wire of a session may break before the connection is closed. */
+/** How many times a session's outbound wire is reopened before the connection is closed. */
 const MAX_REOPENED = 3
 const REOPEN_DELAY_MS = 250
 
@@ -99,25 +102,30 @@ export async function createNetwork(init: NetworkInit): Promise<Network> {
   return network
 }
 
-/** What `connect` waits for. */
+/** The result of waiting for a session in `connect`. */
 type Outcome = 'member' | 'stranger' | 'gone'
 
 interface Session {
   readonly peer: string
   readonly outbound: Outbound
-  /** The peer speaks the overlay's protocol, and `connected` was called. */
+  /** Whether the peer supports the overlay protocol and has been reported to the `connected` handler. */
   member: boolean
   isOpening: boolean
-  /** Why this peer ends the session; reported by `disconnected`. */
+  /** Why this peer is closing the session. It is passed to the `disconnected` handler. */
   reason: string
   reopened: number
   unusedSweeps: number
 }
 
+/**
+ * Keeps one session per connected peer, from the first connection until the last connection closes. A peer is reported as
+ * connected only after it has shown that it supports this fleet's overlay protocol. A periodic sweep closes connections that no
+ * protocol uses.
+ */
 export class Network implements Wires {
   readonly peer: string
   readonly fleet: string
-  /** Undefined where the transport has none. */
+  /** Undefined if the transport does not support relays. */
   readonly relays: Relays | undefined
   readonly #transport: Transport
   readonly #gossip: Gossip
@@ -129,7 +137,7 @@ export class Network implements Wires {
   readonly #sweepMs: number
   #handlers: NetworkHandlers | undefined
   #endSweeps: () => void = () => undefined
-  /** As last reported to the consumer. */
+  /** The addresses that were last reported to the consumer, joined with commas. */
   #addresses = ''
   #isWithdrawn = false
   #closed = false
@@ -158,7 +166,7 @@ export class Network implements Wires {
     for (const protocol of this.#overlay) await this.#transport.handle(protocol, (wire) => this.#accept(wire))
   }
 
-  /** Accepts connections and begins sessions from now on. */
+  /** Starts accepting connections and establishing sessions. */
   start(handlers: NetworkHandlers): void {
     this.#handlers = handlers
     this.#transport.start({
@@ -186,18 +194,18 @@ export class Network implements Wires {
     })
   }
 
-  /** Where this peer can be dialled: at most 8, each ending in `/p2p/<peer>`. */
+  /** Returns up to 8 addresses at which this peer can be dialled, each ending in `/p2p/<peer>`. */
   addresses(): string[] {
     return this.#transport.addresses()
   }
 
-  /** Listens at these addresses only. */
+  /** Replaces the listen addresses. */
   async listen(addresses: readonly string[]): Promise<void> {
     await this.#transport.listen(addresses)
     this.#reportAddresses()
   }
 
-  /** Peers of the fleet with a session. */
+  /** Returns the peers of this fleet that have a session with this peer. */
   peers(): string[] {
     return [...this.#sessions.values()].filter((session) => session.member).map((session) => session.peer)
   }
@@ -212,12 +220,12 @@ export class Network implements Wires {
     this.#checkNotWithdrawn(peer)
     if (this.#sessions.get(peer)?.member === true) return
     await this.#transport.dial(peer, addresses)
-    // The connection may have served calls only until now.
+    // The connection may have been used only for calls so far.
     const session = this.#sessions.get(peer)
     if (session?.member === true) return
     const ended = () => unreachable(peer, 'the connection ended before a session began')
     if (session === undefined) throw ended()
-    // From here on: the dial has a time limit of its own, which is longer.
+    // Start the session timeout only now, because the dial has its own, longer timeout.
     const outcome = this.#outcome(peer)
     void this.#openSession(session)
     switch (await outcome) {
@@ -233,25 +241,31 @@ export class Network implements Wires {
     }
   }
 
-  /** Ends the session. With `blame` all connections are aborted, calls included; else they stay while other protocols use them. */
+  /**
+   * Closes the session. With `blame`, all connections to the peer are aborted, even if calls are in flight. Without it, nothing
+   * is closed while other protocols use the connections.
+   */
   disconnect(peer: string, reason: string, blame = false): void {
     const session = this.#sessions.get(peer)
     if (session === undefined) return
-    // A change of neighbours must not cut calls.
+    // A change of neighbours must not interrupt calls.
     if (!blame && this.#transport.inUse(peer, this.#overlay)) return
     session.reason = reason
     session.outbound.end(reason, blame)
     this.#hangUp(session, blame)
   }
 
-  /** Queues a message for a connected peer, in order; does nothing for others. Queued messages are lost with the connection. */
+  /**
+   * Queues a message for in-order delivery. Does nothing if the peer is not connected. Queued messages are lost if the
+   * connection closes.
+   */
   send(peer: string, message: Message): void {
     this.#sessions.get(peer)?.outbound.send(message)
   }
 
   /**
-   * The same of a piece, which other messages overtake. Resolves when it was sent, or cannot be. Bytes that have a buffer of their own
-   * are freed then.
+   * Queues a piece of a bundle at a lower priority than other messages. Resolves when the piece has been sent or can no longer
+   * be sent. If the piece's bytes do not share their buffer, the buffer is freed at that point.
    */
   async sendPiece(peer: string, message: MessageOf<'piece'>): Promise<void> {
     await this.#sessions.get(peer)?.outbound.sendPiece(message)
@@ -277,8 +291,8 @@ export class Network implements Wires {
   }
 
   /**
-   * Ends all sessions and begins no new one. Connections are closed after half a second, in which calls are still refused with
-   * an answer. Connections with protocols other than these stay open.
+   * Closes all sessions and prevents new sessions. Connections stay open for about half a second more, so that callers receive
+   * a refusal. A connection is kept if it carries a protocol other than the overlay and `protocols`.
    */
   async withdraw(protocols: readonly string[]): Promise<void> {
     const ended = [...this.#overlay, ...protocols.map((name) => protocolOf(this.fleet, name))]
@@ -305,7 +319,7 @@ export class Network implements Wires {
     await this.#transport.close()
   }
 
-  /** Other peers would take a connection of this process for one of the process that replaces it. */
+  /** A withdrawn process must not dial, because other peers would mistake it for the process that replaces it. */
   #checkNotWithdrawn(peer: string): void {
     if (this.#isWithdrawn) throw unreachable(peer, 'this process has withdrawn from its fleet')
   }
@@ -335,7 +349,7 @@ export class Network implements Wires {
       this.#handlers?.disconnected(peer, session.reason === '' ? 'the connection ended' : session.reason)
   }
 
-  /** Opens the outbound wire of a session. A peer that does not know the protocol is of another fleet, or a client. */
+  /** Opens the outbound wire of a session. A peer that does not support the protocol is either a client or a member of another fleet. */
   async #openSession(session: Session): Promise<void> {
     if (session.isOpening || session.outbound.attached) return
     session.isOpening = true
@@ -357,7 +371,7 @@ export class Network implements Wires {
     }
   }
 
-  /** In the newest version that both speak; undefined where there is none. */
+  /** Opens a wire with the newest protocol version that both peers support. Returns undefined if they have no version in common. */
   async #openOverlay(peer: string): Promise<{ wire: Wire; version: OverlayVersion } | undefined> {
     for (const [index, version] of OVERLAY_VERSIONS.entries()) {
       const wire = await this.#transport.open(peer, this.#overlay[index]!)
@@ -366,12 +380,12 @@ export class Network implements Wires {
     return undefined
   }
 
-  /** The outbound wire ended while a connection is open: open another wire, a few times. */
+  /** Handles the loss of the outbound wire while the connection is still open. The wire is reopened up to MAX_REOPENED times. */
   #lost(session: Session, reason: string): void {
     if (this.#sessions.get(session.peer) !== session || session.reason !== '' || this.#closed) return
     session.reopened += 1
     if (session.reopened <= MAX_REOPENED) {
-      // Usually the other end is closing the connection. After the delay only a connection that stays gets a new wire.
+      // Usually the remote end is closing the connection. Wait briefly, and reopen the wire only if the connection survives.
       setTimeout(() => {
         if (this.#sessions.get(session.peer) === session && session.reason === '') void this.#openSession(session)
       }, REOPEN_DELAY_MS).unref()
@@ -439,7 +453,10 @@ export class Network implements Wires {
     for (const settled of waiting) settled(outcome)
   }
 
-  /** With a wildcard they are those of the host's interfaces, which change without an event. */
+  /**
+   * Notifies the consumer if the addresses have changed. This is also polled, because a wildcard expands to the addresses of
+   * the host's interfaces, which change without an event.
+   */
   #reportAddresses(): void {
     const addresses = this.addresses()
     if (addresses.join() === this.#addresses) return
@@ -447,7 +464,7 @@ export class Network implements Wires {
     this.#handlers?.addresses(addresses)
   }
 
-  /** Closes unused connections: of peers that use no protocol, and of members that gossipsub has dropped. */
+  /** Closes the connections of peers that use no protocol, and of members that gossipsub has dropped. */
   #closeUnused(): void {
     this.#reportAddresses()
     this.relays?.tick()
@@ -464,7 +481,7 @@ export class Network implements Wires {
     }
   }
 
-  /** After `withdraw`: by now callers were refused, and call the other process. */
+  /** Closes connections after `withdraw`. After a few sweeps, callers have been refused and have switched to the other process. */
   #closeWithdrawn(ended: readonly string[]): void {
     for (const session of this.#sessions.values()) {
       session.unusedSweeps += 1

@@ -1,6 +1,6 @@
 /**
- * The control protocol (SPEC N15): requests of operators, whose machine need not be a peer. Requests on one wire are answered in
- * order. The number of wires, the size of requests and their time are bounded.
+ * The control protocol (SPEC N15), which carries operators' requests. The operator's machine does not have to be a peer.
+ * Requests on a wire are handled in order. The number of wires, the size of a request and the time to send it are all limited.
  */
 
 import { z } from 'zod'
@@ -29,26 +29,32 @@ export interface ControlClient {
   ticket?: string
 }
 
-/** The daemon's side. A thrown Refusal is sent to the operator with its name. Any other error is a fault of this peer, and ends the wire. */
+/**
+ * The daemon's request handlers. A thrown Refusal is sent to the operator with its name. Any other error is treated as a fault
+ * of this peer and aborts the wire.
+ */
 export interface ControlHandlers {
   /** Throws Refusal if the client may not read the state of this peer (SPEC A7). */
   admit(client: ControlClient): void
   status(): unknown
   history(): unknown
-  /** Accepted, or the missing pieces of its bundle: after `injectPiece` of each, the client sends the entry again. */
+  /**
+   * Accepts an entry, or returns the pieces of its bundle that are missing. The client then uploads each piece with
+   * `injectPiece` and sends the entry again.
+   */
   injectEntry(bytes: Uint8Array, client: ControlClient): Promise<EntryAnswer>
   /** Resolves when the piece is durable. */
   injectPiece(bundle: string, index: number, bytes: Uint8Array, client: ControlClient): Promise<void>
   injectStatement(bytes: Uint8Array): Promise<string>
   injectRoot(bytes: Uint8Array): Promise<string>
-  /** Roots after version `after`, ascending. */
+  /** Returns the trust roots newer than version `after`, in ascending order. */
   roots(after: number): readonly Uint8Array[]
-  /** Entries and statements of this peer with their signers, entries first, from this index on. */
+  /** Lists this peer's entries and then its statements, with their signers, starting at index `from`. */
   signed(from: number): readonly SignedItem[] | Promise<readonly SignedItem[]>
   /** The signed entry of an upgrade. */
   entry(hash: string): Uint8Array
   piece(bundle: string, index: number): Promise<Uint8Array>
-  /** A program on this host acquires a lock, or releases it. */
+  /** Acquires a lock for a program on this host, or releases it if `change` is null. */
   lock(token: string, name: string, change: LockChange | null): Promise<string>
   /** Called with errors other than Refusal. */
   fault(error: unknown): void
@@ -69,16 +75,16 @@ export interface LockChange {
 }
 
 export interface ControlLimits {
-  /** Wires served at once; beyond it the one that was idle longest is closed (SPEC N20). @default 16 */
+  /** The maximum number of concurrent wires. At the limit, the wire that has been idle longest is closed (SPEC N20). @default 16 */
   wires?: number
-  /** Bound on the time to receive a request, and on the pause before it, ms. @default 30000 */
+  /** The time allowed for receiving a request, including the idle time before it, in milliseconds. @default 30000 */
   requestMs?: number
 }
 
 const MAX_REQUEST_BYTES = MAX_PIECE_BYTES + 4096
 const MAX_REPLY_BYTES = 8 * 1024 * 1024
 const MAX_TEXT = 2_000
-/** Items in one answer, which then has at most 4 MiB. */
+/** The maximum number of items in a response. It keeps the response within 4 MiB. */
 const MAX_SIGNED = 1_024
 const CONTROL = 'control'
 const OTHER_RELEASE = "use the tool of the peer's release"
@@ -155,7 +161,7 @@ export async function serveControl(wires: Wires, handlers: ControlHandlers, limi
   })
 }
 
-/** Ends a wire whose client is too slow with a request, so that it does not hold a slot. */
+/** Aborts a wire whose client takes too long to send a request, so that the client cannot hold a slot indefinitely. */
 class RequestTimer implements SlotHolder {
   readonly #wire: Wire
   readonly #ms: number
@@ -185,14 +191,14 @@ class RequestTimer implements SlotHolder {
     this.#receivedAt = performance.now()
   }
 
-  /** Waits for a request. */
+  /** Starts the timeout for the next request. */
   start(): void {
     this.#isAnswering = false
     this.onData()
     this.#timer = setTimeout(() => this.#wire.abort(`no request within ${exactDuration(this.#ms)}`), this.#ms).unref()
   }
 
-  /** The peer handles a request. */
+  /** Suspends the timeout while the peer handles a request. */
   stop(): void {
     this.#isAnswering = true
     clearTimeout(this.#timer)
@@ -237,7 +243,7 @@ async function answerTo(request: ControlRequest, handlers: ControlHandlers, clie
       return { answer: 'accepted', text: await handlers.injectStatement(request.bytes) }
     case 'inject-root':
       return { answer: 'accepted', text: await handlers.injectRoot(request.bytes) }
-    // Without a ticket: clients need the roots to verify anything else, and they are no secret.
+    // No ticket is required. The roots are public, and clients need them to verify everything else.
     case 'roots':
       return { answer: 'roots', roots: handlers.roots(request.after).slice(0, MAX_ROOTS_TOLD) }
     case 'signed':
@@ -254,7 +260,7 @@ async function answerTo(request: ControlRequest, handlers: ControlHandlers, clie
   }
 }
 
-/** Throws Refusal `Unreachable` or `WrongFleet`. */
+/** Opens a control wire to a peer. Throws Refusal `Unreachable` or `WrongFleet`. */
 export async function openControl(
   wires: Wires,
   peer: string,
@@ -264,7 +270,7 @@ export async function openControl(
   return new Control(await wires.wire(peer, addresses, CONTROL), answerMs)
 }
 
-/** The operator's side of a wire. */
+/** The client that operators use to send control requests. */
 export class Control extends RequestWire<Reply> {
   constructor(wire: Wire, answerMs: number) {
     const fix = 'run this again: what it acknowledged is stored'
@@ -301,7 +307,7 @@ export class Control extends RequestWire<Reply> {
     return expected(await this.#request({ op: 'inject-root', bytes: root }), 'accepted').text
   }
 
-  /** Roots after version `after`, as many as fit into one answer. */
+  /** Returns as many trust roots newer than version `after` as fit into one response. */
   async roots(after: number): Promise<Uint8Array[]> {
     return expected(await this.#request({ op: 'roots', after }), 'roots').roots
   }
@@ -312,13 +318,13 @@ export class Control extends RequestWire<Reply> {
     for (let page = MAX_SIGNED; page === MAX_SIGNED; ) {
       const answer = expected(await this.#request({ op: 'signed', from: items.length }), 'signed')
       page = answer.items.length
-      // A later release may have other kinds of statements, which are of the operator role.
+      // A later release may add kinds of statements. They are treated as belonging to the operator role.
       items.push(...(answer.items as SignedItem[]))
     }
     return items
   }
 
-  /** The entry of an upgrade and the pieces of its bundle are not verified here. */
+  /** Fetches the entry of an upgrade. The caller must verify it, and likewise any bundle piece that it fetches. */
   async entry(hash: string): Promise<Uint8Array> {
     return expected(await this.#request({ op: 'entry', hash }), 'bytes').bytes
   }

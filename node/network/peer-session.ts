@@ -1,7 +1,7 @@
 /**
- * The session with one peer (SPEC N6): a long-lived wire in each direction, with length-prefixed CBOR messages. The sending end
- * has a bounded queue, in which pieces wait for all other messages; the receiving end validates, and reads no faster than its
- * consumer.
+ * The two halves of a session with a peer (SPEC N6). A session uses a long-lived wire in each direction and carries
+ * length-prefixed CBOR messages. The sender has a bounded queue in which bundle pieces have the lowest priority. The receiver
+ * validates each message and reads no faster than its consumer.
  */
 
 import { MAX_MESSAGE_BYTES, type Message, type MessageOf, messageSchema } from '../../src/overlay/protocol/messages.ts'
@@ -13,11 +13,17 @@ import { IncomingPiece, OutgoingPiece, type PartMessage, partOf, RECEIVED } from
 import { SendWindow } from './send-window.ts'
 import type { Wire } from './wire.ts'
 
-/** Above this the session with a slow peer ends. After it reconnects, anti-entropy sends what it lacks. */
+/**
+ * The session with a slow peer is closed when its queue would exceed this size. After the peer reconnects, anti-entropy sends
+ * what it missed.
+ */
 export const MAX_QUEUED_BYTES = 64 * 1024 * 1024
 const frames = new WeakMap<Message, [Uint8Array]>()
 
-/** A message for many neighbours is encoded once, and a piece is not copied. Throws Refusal `Malformed` or `Oversize`. */
+/**
+ * Encodes a message. Frames are cached, so a message for many neighbours is encoded once. A piece's bytes are not copied.
+ * Throws Refusal `Malformed` or `Oversize`.
+ */
 function frameOfMessage(message: Message): Uint8Array[] {
   if (message.kind === 'piece') return frameAround(message, MAX_MESSAGE_BYTES)
   let frame = frames.get(message)
@@ -29,7 +35,7 @@ function frameOfMessage(message: Message): Uint8Array[] {
 }
 
 interface Queued {
-  /** Undefined for one of the session itself. */
+  /** Undefined for the session's own frames, such as acknowledgements. */
   message: Message | undefined
   frame: readonly Uint8Array[]
   length: number
@@ -37,6 +43,10 @@ interface Queued {
 
 const lengthOf = (frame: readonly Uint8Array[]): number => frame.reduce((sum, one) => sum + one.byteLength, 0)
 
+/**
+ * The sending half of a session. Messages are sent in order, and pieces are sent only while no other message is waiting. The
+ * queue outlives any single wire and never exceeds MAX_QUEUED_BYTES.
+ */
 export class Outbound {
   readonly #overflow: (reason: string) => void
   #wire: Wire | undefined
@@ -58,7 +68,7 @@ export class Outbound {
     return this.#wire !== undefined
   }
 
-  /** Sends the queue on this wire. When the wire ends, `lost` is called, and messages on it may be lost. */
+  /** Starts sending the queue on this wire. `lost` is called when the wire closes. Messages in flight at that time may be lost. */
   attach(wire: Wire, version: OverlayVersion, lost: (reason: string) => void): void {
     this.#wire = wire
     this.#version = version
@@ -87,8 +97,8 @@ export class Outbound {
   }
 
   /**
-   * Resolves when the last part has been sent, or the session has ended. Bytes that have a buffer of their own are freed then: the caller
-   * must not use them afterwards.
+   * Resolves when the last part has been sent or the session has closed. The caller must not use the bytes afterwards, because
+   * their buffer is freed unless it is shared.
    */
   sendPiece(message: MessageOf<'piece'>): Promise<void> {
     const { byteLength } = message.bytes
@@ -100,12 +110,12 @@ export class Outbound {
     })
   }
 
-  /** A part of a piece has arrived from the other end. */
+  /** Acknowledges a part of a piece that the remote end has sent. */
   confirmPart(): void {
     this.#enqueue(undefined, [RECEIVED])
   }
 
-  /** The other end has confirmed a part. */
+  /** Called when the remote end acknowledges a part. */
   onReceived(): void {
     this.#window.onReceived()
     this.#pump()
@@ -156,7 +166,7 @@ export class Outbound {
     }
   }
 
-  /** All parts of a frame go on one wire. */
+  /** Writes all chunks of a frame to the same wire. */
   #write(frame: readonly Uint8Array[]): void {
     const wire = this.#wire
     for (const bytes of frame) if (wire?.open) this.#isWritable = wire.send(bytes)
@@ -189,9 +199,9 @@ export class Outbound {
 export interface MessageHandlers {
   /** The wire is paused until the returned promise settles. */
   receive(message: Message): void | Promise<void>
-  /** A part of a piece has arrived, or the other end has confirmed one. */
+  /** Called when a part of a piece or an acknowledgement of a part arrives. */
   part(kind: PartMessage['kind']): void
-  /** The other end sent a malformed message; nothing after it is read. */
+  /** Called when the remote end sends a malformed message. Nothing after that message is read. */
   broken(reason: string): void
   closed(reason: string): void
 }
@@ -256,7 +266,7 @@ export class Inbound {
     }
   }
 
-  /** Undefined for what concerns the session only. */
+  /** Parses a decoded frame. Returns undefined for acknowledgements and for parts that do not complete a piece. */
   #receive(value: unknown): Message | undefined {
     const part = partOf(value)
     if (part === undefined) return parsedMessage(value)

@@ -1,6 +1,6 @@
 /**
- * Pieces travel in parts (SPEC N6), so that other messages pass between them: on a thin line a piece takes seconds. Each part is
- * confirmed by the receiver.
+ * Splits bundle pieces into parts for sending, and reassembles them (SPEC N6). A piece can take seconds on a slow link, so
+ * other messages must be able to pass between its parts. The receiver acknowledges each part.
  */
 
 import { z } from 'zod'
@@ -19,19 +19,19 @@ const bytes = z.custom<Uint8Array>((value) => value instanceof Uint8Array && val
 const partSchema = z.discriminatedUnion('kind', [
   z.strictObject({
     kind: z.literal('part'),
-    /** Of the first part: the piece that begins. */
+    /** Identifies the piece. Only the first part has this field. */
     piece: z.tuple([hashSchema, pieceIndex]).optional(),
-    /** Bytes of the piece that follow in other parts. */
+    /** The number of bytes of the piece that follow in later parts. */
     left: z.int().min(0).max(MAX_PIECE_BYTES),
     bytes
   }),
-  /** The next part has arrived. */
+  /** Acknowledges the oldest unacknowledged part. */
   z.strictObject({ kind: z.literal('received') })
 ])
 export type PartMessage = z.infer<typeof partSchema>
 type Part = Extract<PartMessage, { kind: 'part' }>
 
-/** Undefined for any other message. @throws Refusal Malformed */
+/** Validates a part or an acknowledgement. Returns undefined for any other message. @throws Refusal Malformed */
 export function partOf(value: unknown): PartMessage | undefined {
   const kind = (value as { kind?: unknown } | null)?.kind
   return kind === 'part' || kind === 'received' ? validated(partSchema, value, 'message') : undefined
@@ -42,7 +42,7 @@ export const RECEIVED = frameOf({ kind: 'received' }, MAX_MESSAGE_BYTES)
 /** A piece that is being sent. */
 export class OutgoingPiece {
   readonly message: Piece
-  /** Called once: all of it was sent, or it never will be. */
+  /** Called once, when the piece has been sent completely or abandoned. */
   readonly ended: () => void
   #at = 0
 
@@ -55,7 +55,7 @@ export class OutgoingPiece {
     return this.#at >= this.message.bytes.byteLength
   }
 
-  /** The frame of the next part; undefined while the window has no room. */
+  /** Returns the frame of the next part, or undefined if the send window is full. */
   next(window: SendWindow): readonly Uint8Array[] | undefined {
     const { room } = window
     if (room === 0) return undefined
@@ -68,7 +68,7 @@ export class OutgoingPiece {
     return frameAround(next, MAX_MESSAGE_BYTES)
   }
 
-  /** The wire has ended: another one begins with the first part. */
+  /** Rewinds to the first part, so that the piece can be resent on a new wire. */
   restart(): void {
     this.#at = 0
   }
@@ -80,7 +80,7 @@ export class IncomingPiece {
   #parts: Uint8Array[] = []
   #left = 0
 
-  /** Returns the piece with its last part. @throws Refusal Malformed */
+  /** Adds a part. Returns the complete piece if this was its last part. @throws Refusal Malformed */
   add(part: Part): Piece | undefined {
     const isFirst = part.piece !== undefined
     const isNext = isFirst ? this.#left === 0 : this.#left === part.left + part.bytes.byteLength
@@ -95,7 +95,7 @@ export class IncomingPiece {
     const [bundle, index] = this.#piece!
     if (parts.length === 1) return { kind: 'piece', bundle, index, bytes: parts[0]! }
     const bytes = joined(parts)
-    // Left to the collector, the parts would make it run often.
+    // Free the parts now to avoid frequent garbage collections.
     for (const { buffer } of parts.filter(isUnshared)) (buffer as ArrayBuffer).transfer(0)
     return { kind: 'piece', bundle, index, bytes }
   }

@@ -1,6 +1,6 @@
 /**
- * The relays through which others reach this peer (SPEC N24). A peer that others cannot dial holds reservations at members that
- * it is connected to, and announces their addresses in its annex. libp2p opens the relayed connections.
+ * Manages the relays through which other peers reach this peer (SPEC N24). A peer that cannot be dialled reserves a slot on
+ * members that it is connected to, and announces their addresses in its annex. libp2p opens the relayed connections.
  */
 import { circuitRelayTransport, RELAY_V2_HOP_CODEC } from '@libp2p/circuit-relay-v2'
 import type { Connection, PeerId, Transport } from '@libp2p/interface'
@@ -16,33 +16,40 @@ interface ReservationStore {
 }
 
 export interface RelayClientInit {
-  /** Where this peer can be dialled without a relay. */
+  /** Returns the addresses at which this peer can be dialled directly. */
   addresses(): readonly string[]
-  /** The addresses of the relays have changed. */
+  /** Called when the addresses of the relays change. */
   changed(relays: string[]): void
 }
 
-/** Relays that a peer with private addresses only looks for by itself. */
+/** The number of relays that a peer looks for automatically if all its addresses are private. */
 const WANTED_RELAYS = 2
 const MAX_RELAYS = 4
-/** A relay that is away stays announced for this long, ms: it may only restart. */
+/** How long an offline relay is still announced, since it may just be restarting. */
 const FORGET_MS = 5 * 60_000
-/** Pause after the first refusal, ms: a new neighbour may not have read this peer's ticket yet. Each later pause is four times as long. */
+/**
+ * The delay after the first refusal. It is short because a new neighbour may simply not have read this peer's ticket yet. The
+ * delay quadruples with each further refusal.
+ */
 const FIRST_RETRY_MS = 500
-/** Many connections may open and close at once. */
+/** Changes are debounced because many connections may open or close at once. */
 const DEBOUNCE_MS = 50
 
 interface Relay {
   readonly id: PeerId
-  /** Its address for others; undefined until it has granted a reservation. */
+  /** The address at which other peers reach the relay, or undefined until it has granted a reservation. */
   address: string | undefined
-  /** When to ask for a reservation, ms; infinity while a request is in flight. */
+  /** When to request a reservation, in `performance.now()` time. It is Infinity while a request is in flight. */
   askAt: number
   refusals: number
-  /** When it last held a reservation, ms. */
+  /** When the relay last held a reservation for this peer, in `performance.now()` time. */
   heldAt: number
 }
 
+/**
+ * Keeps reservations on up to MAX_RELAYS relays, retries refused requests with backoff, and reports the relays' addresses
+ * whenever they change.
+ */
 export class RelayClient {
   readonly #relays = new Map<string, Relay>()
   /** Connected peers that are relays. */
@@ -51,11 +58,11 @@ export class RelayClient {
   #components: Components | undefined
   #reservations: ReservationStore | undefined
   #announced = ''
-  /** When the timer fires, ms. */
+  /** When the timer will fire, in `performance.now()` time. */
   #tickAt = Number.POSITIVE_INFINITY
   #timer: NodeJS.Timeout | undefined
 
-  /** For libp2p's configuration. */
+  /** The transport factory for libp2p's configuration. */
   readonly transport = (components: Components): Transport => {
     const made = circuitRelayTransport()(this.#restricted(components)) as Transport & {
       reservationStore: ReservationStore
@@ -83,7 +90,7 @@ export class RelayClient {
     this.#init = undefined
   }
 
-  /** Asks a connected peer for a reservation. Resolves with whether there is one now. */
+  /** Requests a reservation from a connected peer. Resolves with whether the reservation is now held. */
   async reserve(peer: string): Promise<boolean> {
     const connection = this.#connections().find(({ remotePeer }) => remotePeer.toString() === peer)
     if (connection === undefined || !this.#servers.has(peer)) return false
@@ -98,7 +105,10 @@ export class RelayClient {
     return this.#relays.has(peer)
   }
 
-  /** Looks for relays if this peer has private addresses only, asks them for reservations, and drops those that stay away. */
+  /**
+   * Drops relays that have been offline too long, looks for new relays if all of this peer's addresses are private, and
+   * requests missing reservations.
+   */
   tick(): void {
     if (this.#init === undefined) return
     const now = performance.now()
@@ -130,7 +140,10 @@ export class RelayClient {
     return this.#reservations!.hasReservation(id)
   }
 
-  /** Relays with public addresses that this peer has dialled, if it has private ones only: they cannot dial it. */
+  /**
+   * Returns the relays that this peer has dialled at a public address. The list is empty if this peer has a public address
+   * itself, since it can then be dialled directly.
+   */
   #candidates(): PeerId[] {
     if (this.#init!.addresses().some((address) => !isPrivate(multiaddr(address)))) return []
     return this.#connections()
@@ -166,7 +179,7 @@ export class RelayClient {
       relay.askAt = 0
       relay.refusals = 0
     } catch {
-      // The relay is full, does not admit this peer, or has gone away.
+      // The relay is full, does not admit this peer, or has disconnected.
       const waitMs = FIRST_RETRY_MS * 4 ** relay.refusals
       relay.refusals += 1
       relay.askAt = performance.now() + waitMs
@@ -175,7 +188,10 @@ export class RelayClient {
     this.#announce()
   }
 
-  /** The address that this peer dialled. For a relay that dialled this peer, an address that the relay announces. */
+  /**
+   * Returns the address at which this peer dialled the relay. If the relay dialled this peer instead, returns an address that
+   * the relay announces.
+   */
   #addressOf(peer: string, announced: readonly Multiaddr[]): string | undefined {
     const connections = this.#connections().filter(({ remotePeer }) => remotePeer.toString() === peer)
     const own = connections.find(({ direction }) => direction === 'outbound')?.remoteAddr
@@ -192,8 +208,8 @@ export class RelayClient {
   }
 
   /**
-   * The components that libp2p's transport may use. With all of them it would ask every relay for a reservation, and accept
-   * relayed connections from relays that have none.
+   * Restricts the components that libp2p's transport can use. Unrestricted, it would request a reservation from every relay and
+   * accept relayed connections from relays that hold no reservation for us.
    */
   #restricted(components: Components): Components {
     const { peerId, peerStore, connectionManager, transportManager, randomWalk, events, logger } = components

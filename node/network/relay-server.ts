@@ -1,7 +1,8 @@
 /**
- * Relays connections between members that cannot reach each other directly (SPEC N24, N26), by libp2p's circuit relay. libp2p
- * limits the bytes and minutes of a relayed connection, which would cut calls and bundles short. Here the number of connections
- * and their common rate are limited, and a reservation lasts as long as the connection over which it was made.
+ * Relays connections between members that cannot reach each other directly, using libp2p's circuit relay (SPEC N24, N26). By
+ * default, libp2p limits the size and duration of a relayed connection, which would interrupt calls and bundle transfers. We
+ * limit the number of connections and their combined bandwidth instead. A reservation lasts as long as the connection on which
+ * it was made.
  */
 import { circuitRelayServer } from '@libp2p/circuit-relay-v2'
 import type { AbortOptions, Connection, PeerId, Startable, Stream } from '@libp2p/interface'
@@ -12,24 +13,28 @@ type Components = Parameters<ReturnType<typeof circuitRelayServer>>[0]
 type Library = ReturnType<ReturnType<typeof circuitRelayServer>>
 
 export interface RelayLimits {
-  /** Relayed by this peer for all others together, bytes a second. */
+  /** The total bandwidth for all relayed connections, in bytes per second. */
   bytesPerSecond: number
-  /** Peers that others reach through this one. @default 512 */
+  /** The maximum number of peers that can be reached through this relay. @default 512 */
   maxReservations?: number
-  /** Relayed connections; beyond it the peer with the most connections loses its least recently used one. @default 512 */
+  /**
+   * The maximum number of relayed connections. At the limit, the peer with the most connections loses its least recently used
+   * connection.
+   * @default 512
+   */
   maxCircuits?: number
 }
 
-/** What a peer relays. */
+/** The current state and traffic of a relay. */
 export interface Relayed {
-  /** Peers that others reach through this one. */
+  /** The peers that can be reached through this relay. */
   reservations: string[]
   circuits: { from: string; to: string; bytes: number }[]
-  /** Since the start. */
+  /** The total number of bytes relayed since startup. */
   bytes: number
 }
 
-/** The steps of libp2p's server that have access to the two streams of a relayed connection. */
+/** The internal methods of libp2p's server that have access to the two streams of a relayed connection. */
 interface Hops extends Startable {
   handleReserve(hop: { connection: Connection }, options: AbortOptions): Promise<void>
   handleConnect(hop: { stream: { unwrap(): Stream }; connection: Connection }, options: AbortOptions): Promise<void>
@@ -42,11 +47,12 @@ interface End {
   readonly peer: string
 }
 
-/** The longest time of a timer, ms: reservations do not expire. */
+/** The longest delay that a timer supports. We use it so that reservations do not expire. */
 const FOREVER_MS = 2 ** 31 - 1
-/** Relayed connections that one peer opens, and relayed connections to one peer. */
+/** The maximum number of relayed connections from one peer, and likewise to one peer. */
 const MAX_CIRCUITS_PER_PEER = 128
 
+/** Wraps libp2p's relay server to serve only admitted peers, enforce `RelayLimits` and count the relayed traffic. */
 export class RelayServer implements Startable {
   readonly #admits: (peer: string) => boolean
   readonly #library: Library & Hops
@@ -54,10 +60,10 @@ export class RelayServer implements Startable {
   readonly #circuits = new Set<Circuit>()
   readonly #slots: SlotPool
   readonly #rate: ByteRateLimit
-  /** Relayed by connections that have ended. */
+  /** The number of bytes relayed by connections that have since closed. */
   #endedBytes = 0
 
-  /** @param admits whether a peer may have reservations and relayed connections here */
+  /** @param admits Returns whether a peer may use this relay. */
   constructor(
     admits: (peer: string) => boolean,
     { bytesPerSecond, maxReservations = 512, maxCircuits = 512 }: RelayLimits,
@@ -94,13 +100,13 @@ export class RelayServer implements Startable {
     }
   }
 
-  /** Whether a peer's connection carries relayed connections of others, or may have to. */
+  /** Whether the connection to a peer is needed because the peer has a reservation or a relayed connection here. */
   needs(peer: string): boolean {
     if (this.#reserved.has(peer)) return true
     return [...this.#circuits].some(({ from, to }) => from === peer || to === peer)
   }
 
-  /** The components that libp2p's server may use. */
+  /** Restricts the components that libp2p's server can use. */
   #confined(components: Components): Components {
     const { registrar, peerStore, addressManager, peerId, privateKey, connectionManager, logger } = components
     const isAdmitted = (peer: PeerId): boolean => this.#admits(peer.toString())
@@ -110,7 +116,8 @@ export class RelayServer implements Startable {
         denyInboundRelayReservation: (peer) => !isAdmitted(peer),
         denyOutboundRelayedConnection: (from, to) => !isAdmitted(from) || !isAdmitted(to)
       },
-      // The server uses the first connection to a peer, and a relayed one cannot carry another.
+      // Hide relayed connections. The server picks the first connection to a peer, and a relayed connection cannot be used for
+      // relaying.
       connectionManager: Object.assign(Object.create(connectionManager) as typeof connectionManager, {
         getConnections: (peer?: PeerId) => connectionManager.getConnections(peer).filter(({ direct }) => direct)
       })
@@ -126,7 +133,7 @@ export class RelayServer implements Startable {
       if (signal === undefined) return
       this.#reserved.add(remotePeer.toString())
       signal.clear()
-      // libp2p's renewal would set the timer again.
+      // Prevent libp2p from restarting the expiry timer when the reservation is renewed.
       signal.reset = () => undefined
     }
     events.addEventListener('peer:disconnect', (event) => {
@@ -136,7 +143,10 @@ export class RelayServer implements Startable {
     })
   }
 
-  /** libp2p opens the stream to the destination, and unwraps that of the source when it pipes the two. */
+  /**
+   * Hooks into libp2p to capture both streams of each relayed connection. libp2p opens the destination stream first, and
+   * unwraps the source stream when it pipes the two together.
+   */
   #watchCircuits(): void {
     const destinations = new WeakMap<AbortOptions, End>()
     const connect = this.#library.handleConnect.bind(this.#library)
@@ -172,22 +182,22 @@ export class RelayServer implements Startable {
   }
 }
 
-/** Buffered here for the slower end, each way, bytes. */
+/** The number of bytes buffered per direction before reading from the faster end is paused. */
 const MAX_QUEUED_BYTES = 256 * 1024
-/** After a pause, the bytes of this time may pass at once, ms. */
+/** The burst allowance after an idle period, expressed as time at the full rate. */
 const BURST_MS = 250
 
 /** A rate limit that all relayed connections share. */
 export class ByteRateLimit {
   readonly #bytesPerMs: number
-  /** When the bytes that have passed are within the rate again, ms. */
+  /** The time at which the bytes relayed so far will be back within the rate limit, in `performance.now()` time. */
   #clearAt = 0
 
   constructor(bytesPerSecond: number) {
     this.#bytesPerMs = bytesPerSecond / 1000
   }
 
-  /** Returns how long the caller has to pause, ms. */
+  /** Accounts for relayed bytes and returns how long the caller must pause, in milliseconds. */
   spend(bytes: number): number {
     const now = performance.now()
     this.#clearAt = Math.max(this.#clearAt, now - BURST_MS) + bytes / this.#bytesPerMs
@@ -206,13 +216,13 @@ interface CircuitInit {
 }
 
 /**
- * One relayed connection. libp2p pipes the two streams without regard to how fast either end reads; here each is read no faster
- * than the other one sends.
+ * A relayed connection with backpressure. libp2p pipes the two streams regardless of how fast either end reads. This class
+ * reads from each stream no faster than the other stream can send.
  */
 class Circuit implements SlotHolder {
   readonly from: string
   readonly to: string
-  /** Relayed so far, in both directions. */
+  /** The number of bytes relayed so far in both directions. */
   bytes = 0
   readonly #streams: readonly Stream[]
   #usedAt = performance.now()
@@ -247,7 +257,7 @@ class Circuit implements SlotHolder {
   }
 }
 
-/** Reads `from` no faster than `to` sends and the rate allows. `passed` is called with the bytes of each chunk. */
+/** Reads from `from` no faster than `to` can send and the rate limit allows. `passed` is called with the size of each chunk. */
 function pace(from: Stream, to: Stream, rate: ByteRateLimit, passed: (bytes: number) => void): void {
   let queuedBytes = 0
   let pause: NodeJS.Timeout | undefined

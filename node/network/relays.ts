@@ -1,6 +1,6 @@
 /**
- * What a peer has to do with relays (SPEC N24): those by which others reach it, what it relays for others, and the change
- * from relayed connections to direct ones.
+ * Coordinates a peer's use of relays (SPEC N24). It manages the relays through which this peer is reached, runs this peer's own
+ * relay server, and replaces relayed connections with direct connections when possible.
  */
 import type { Connection, PeerId, Startable } from '@libp2p/interface'
 import type { Multiaddr } from '@multiformats/multiaddr'
@@ -10,20 +10,20 @@ import { RelayClient } from './relay-reservations.ts'
 import { type Relayed, type RelayLimits, RelayServer } from './relay-server.ts'
 
 export interface RelaysEvents {
-  /** Where this peer can be dialled without a relay. */
+  /** Returns the addresses at which this peer can be dialled directly. */
   ownAddresses(): readonly string[]
-  /** The same of another peer. */
+  /** Returns the known addresses of another peer. */
   addresses(peer: string): readonly string[]
-  /** Whether a peer may use this one as a relay. */
+  /** Whether the given peer may use this peer as a relay. */
   admits(peer: string): boolean
-  /** The addresses of this peer's relays have changed. */
+  /** Called when the addresses of this peer's relays change. */
   relays(addresses: string[]): void
 }
 
 export interface RelaysReport {
-  /** Peer → the relay of its connection. */
+  /** Maps each peer that is connected only through a relay to that relay. */
   via: Record<string, string>
-  /** Undefined where this peer relays nothing. */
+  /** Undefined if this peer does not act as a relay. */
   relayed: Relayed | undefined
 }
 
@@ -38,12 +38,12 @@ export class Relays {
   #directDialer: DirectDialer | undefined
   #isClosed = false
 
-  /** @param limits undefined: this peer relays nothing */
+  /** @param limits The limits of the relay server, or undefined if this peer does not act as a relay. */
   constructor(limits: RelayLimits | undefined) {
     this.#limits = limits
   }
 
-  /** For libp2p's configuration. */
+  /** The transport factory for libp2p's configuration. */
   get transport(): RelayClient['transport'] {
     return this.#client.transport
   }
@@ -71,12 +71,12 @@ export class Relays {
     )
   }
 
-  /** Asks a connected peer to be a relay of this one, since other peers cannot dial this one. Resolves with whether it is one now. */
+  /** Asks a connected peer to act as a relay for this peer, which others cannot dial. Resolves with whether it agreed. */
   reserve(peer: string): Promise<boolean> {
     return this.#client.reserve(peer)
   }
 
-  /** From now on this peer opens no connection for relays, and keeps none open for them. */
+  /** Stops opening connections for relaying, and stops keeping existing connections open for that purpose. */
   close(): void {
     this.#isClosed = true
     this.#client.close()
@@ -87,7 +87,7 @@ export class Relays {
     this.#directDialer?.tick()
   }
 
-  /** Whether a connection must stay open for relaying, though no protocol of this peer uses it. */
+  /** Whether the connection to a peer must stay open for relaying, even if none of our protocols uses it. */
   needs(peer: string): boolean {
     return !this.#isClosed && (this.#client.has(peer) || this.#server?.needs(peer) === true)
   }
@@ -105,7 +105,7 @@ function directOnly(peer: string, addresses: readonly string[]): Multiaddr[] {
   return addresses.filter((address) => !address.includes('/p2p-circuit')).map((address) => parseAddress(peer, address))
 }
 
-/** The relay in a relayed address. */
+/** Returns the id of the relay in a relayed address. */
 function relayIn(address: Multiaddr): string {
   const components = address.getComponents()
   const circuit = components.findIndex(({ name }) => name === 'p2p-circuit')
@@ -125,18 +125,21 @@ export interface RelayedNode {
   }
 }
 
-/** From a new relayed connection to the first direct dial: at once where the peer opened it, since it may now be reachable. */
+/**
+ * The delay between a new relayed connection and the first direct dial. There is no delay if the remote peer opened the
+ * connection, because that peer may have become reachable.
+ */
 const [FIRST_INBOUND_MS, FIRST_OUTBOUND_MS] = [0, 60_000]
 const MAX_RETRY_MS = 60 * 60_000
 const BACKOFF_FACTOR = 4
 
 /**
- * Replaces relayed connections by direct ones (SPEC N24): dials relayed peers directly from time to time, and closes a relayed
- * connection beside a direct one when no call uses it.
+ * Replaces relayed connections with direct connections (SPEC N24). It periodically dials relayed peers directly. Once a direct
+ * connection exists, the relayed connection is closed as soon as no call uses it.
  */
 class DirectDialer {
   readonly #node: RelayedNode
-  /** The peer's own addresses, without those of relays. */
+  /** Returns a peer's direct addresses. */
   readonly #addresses: (peer: string) => readonly Multiaddr[]
   readonly #dials = new Map<string, { at: number; retryMs: number }>()
 
@@ -186,18 +189,25 @@ class DirectDialer {
     this.#node.services.dialer.dial(peer, addresses).catch(() => this.#dials.has(peer))
   }
 
-  /** gossipsub opens one stream for a peer, on its first connection, and no other when that connection closes. */
+  /**
+   * Restarts gossip on a remaining connection. gossipsub opens a single stream per peer, on the first connection, and does not
+   * replace it when that connection closes.
+   */
   #restoreGossip(peer: PeerId): void {
     const left = this.#node.getConnections(peer).filter(({ status }) => status === 'open')
     const isGossiping = left.some(({ streams }) =>
       streams.some(({ direction, protocol }) => direction === 'outbound' && protocol.startsWith('/meshsub/'))
     )
-    // After identification libp2p reports the peer to gossipsub again. A failure ends the connection, which is an event itself.
+    // Running identify makes libp2p report the peer to gossipsub again. A failure closes the connection, which is handled by
+    // the close event.
     const other = left.find(({ direct }) => direct) ?? left[0]
     if (other !== undefined && !isGossiping) this.#node.services.identify.identify(other).catch(() => other.status)
   }
 }
 
-/** Sessions and gossip start again on the direct connection; a call would be cut. */
+/**
+ * Whether closing the connection could interrupt a call. Sessions and gossip do not count, because they restart on the direct
+ * connection.
+ */
 const isCalling = ({ streams }: Connection): boolean =>
   streams.some(({ protocol }) => protocol.startsWith('/upstart/') && !/\/overlay\//.test(protocol))

@@ -1,24 +1,24 @@
 /**
- * How much of pieces may be on its way on one connection (SPEC N6). Whatever is given to the system waits there in one row with
- * all later messages and calls, so no more is given than the line carries within a short time: its rate is measured by what the
- * other end confirms.
+ * Limits how many bytes of bundle pieces are in flight on a connection (SPEC N6). Data handed to the kernel delays all later
+ * messages and calls, so we hand over only as much as the link can carry in a short time. The link's bandwidth is estimated
+ * from the receiver's acknowledgements.
  */
 
-/** On a busy line messages wait about this long for pieces, and twice the shortest time that a part took, ms. */
+/** The target queueing delay. On a busy link, messages wait behind pieces for about this long plus twice the shortest round trip. */
 const DELAY_MS = 100
-/** Of the first parts, and at least. */
+/** The initial and minimum size of the window. */
 const LEAST_BYTES = 16 * 1024
 const MOST_BYTES = 4 * 1024 * 1024
-/** Parts in a full window: a message waits for one of them at most in this process. */
+/** The number of parts in a full window. Within this process, a message waits behind at most one part. */
 const PARTS = 4
-/** Times between two calls may be too short for the clock. */
+/** A lower bound on measured durations, which may be shorter than the clock's resolution. */
 const LEAST_MS = 0.05
-/** After this time the line is measured again, once all that is on its way has arrived, ms. */
+/** After this interval, the window is drained and a new measurement begins. */
 const MEASURED_MS = 10_000
 
 /**
- * The best that parts have shown within some seconds. A receiver that is busy delays many of them, and only the quickest show what
- * the line can do.
+ * The highest bandwidth and shortest round trip observed in one interval. A busy receiver delays many parts, so only the
+ * fastest parts show the link's capacity.
  */
 interface Measurement {
   readonly since: number
@@ -31,7 +31,7 @@ const emptyMeasurement = (since: number): Measurement => ({ since, bytesPerMs: 0
 interface Part {
   readonly bytes: number
   readonly sentAt: number
-  /** What had been confirmed when it was sent, and when that was. */
+  /** The total bytes acknowledged when this part was sent, and the time of the last acknowledgement. */
   readonly confirmed: number
   readonly confirmedAt: number
 }
@@ -49,7 +49,7 @@ export class SendWindow {
     this.#now = now
   }
 
-  /** Twice what the line carries in a round trip, so that a faster line shows. */
+  /** The window size. It exceeds twice the bandwidth-delay product, so that an increase in bandwidth can be detected. */
   get #limit(): number {
     const bytesPerMs = Math.max(this.#current.bytesPerMs, this.#previous.bytesPerMs)
     if (bytesPerMs === 0) return LEAST_BYTES
@@ -57,7 +57,7 @@ export class SendWindow {
     return Math.max(LEAST_BYTES, Math.min(MOST_BYTES, bytesPerMs * (2 * leastMs + DELAY_MS)))
   }
 
-  /** Length of the next part; 0: wait until one is confirmed. */
+  /** The size of the next part, or 0 if the sender must wait for an acknowledgement. */
   get room(): number {
     if (this.#inFlight > 0 && this.#now() > this.#current.since + MEASURED_MS) return 0
     const limit = this.#limit
@@ -78,7 +78,7 @@ export class SendWindow {
     this.#inFlight += bytes
   }
 
-  /** The other end has received the next part. */
+  /** Called when the remote end acknowledges the oldest part in flight. */
   onReceived(): void {
     const part = this.#parts.shift()
     if (part === undefined) return

@@ -1,26 +1,26 @@
 /**
- * A bounded pool of slots (SPEC N20). When it is full the least valuable holder is evicted, so idle early clients cannot lock
- * others out, operators included.
+ * A bounded pool of slots (SPEC N20). When the pool is full, the least valuable slot is evicted, so idle clients that arrived
+ * early cannot lock out operators or other clients.
  */
 
 export interface SlotHolder {
-  /** The peer or network that the slot counts for. The one with the most slots loses one. */
+  /** The peer or network that the slot is counted against. Eviction picks the holder with the most slots. */
   readonly holder: string
-  /** Of one holder's slots the least valuable is evicted. Infinity: never. */
+  /** Among a holder's slots, the slot with the lowest value is evicted. A slot whose value is Infinity is never evicted. */
   value(): number
   evict(): void
 }
 
 export class SlotPool {
   readonly #max: number
-  /** In the order of arrival: of equals the first is evicted. */
+  /** The occupied slots in order of arrival. Ties are broken by evicting the oldest slot. */
   readonly #holders = new Set<SlotHolder>()
 
   constructor(max: number) {
     this.#max = max
   }
 
-  /** False only if the pool is full and no holder may be evicted. */
+  /** Takes a slot, evicting another if necessary. Returns false if the pool is full and no slot can be evicted. */
   acquire(one: SlotHolder): boolean {
     if (this.#holders.size >= this.#max) {
       const evicted = this.#leastValuable()

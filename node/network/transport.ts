@@ -1,4 +1,7 @@
-/** The transport over libp2p: TCP, noise, yamux (SPEC N1, N2). Its limits allow a whole fleet on one host. */
+/**
+ * Implements `Transport` with libp2p, using TCP, noise and yamux (SPEC N1, N2). The limits are high enough to run a whole fleet
+ * on one host.
+ */
 import type { GossipSub } from '@chainsafe/libp2p-gossipsub'
 import { type Identify, identify } from '@libp2p/identify'
 import type { Connection, Libp2p, PeerId } from '@libp2p/interface'
@@ -29,21 +32,21 @@ import { type Transport, type TransportEvents, unreachable, type Wire } from './
 
 export interface TransportInit {
   key: PeerKey
-  /** Multiaddrs to listen on; empty: dial only. */
+  /** The multiaddrs to listen on. If the list is empty, the node only dials. */
   listen: string[]
-  /** Multiaddrs to announce before those listened on: a forwarded port, a load balancer, a name. */
+  /** Multiaddrs to announce ahead of the listen addresses, such as a forwarded port, a load balancer or a DNS name. */
   announce?: string[]
-  /** Topics to gossip on; none: no gossip at all. */
+  /** The gossip configuration. Gossip is disabled if it is omitted. */
   gossip?: GossipInit
-  /** The fleet whose peers are discovered on the local network (SPEC N17). @default none */
+  /** The fleet whose peers are discovered on the local network (SPEC N17). Discovery is disabled if it is omitted. */
   discover?: string
-  /** Relays by which others reach this peer, and what it relays itself (SPEC N24). @default none */
+  /** The relay client and server (SPEC N24). Relaying is disabled if it is omitted. */
   relays?: Relays
-  /** libp2p's own metrics. @default none */
+  /** Collects libp2p's own metrics, if set. */
   metrics?: Libp2pMetrics['metrics'] | undefined
-  /** Inbound connections; beyond it the least valuable one is evicted (SPEC N20). @default 1000 */
+  /** The maximum number of inbound connections. At the limit, the least valuable connection is evicted (SPEC N20). @default 1000 */
   maxConnections?: number
-  /** The same of connections whose handshake is not over yet. @default 500 */
+  /** The maximum number of inbound connections that have not finished their handshake. @default 500 */
   maxPending?: number
 }
 
@@ -67,7 +70,10 @@ interface Components extends AddressComponents {
   connectionManager: { openConnection(address: Multiaddr, options: { signal: AbortSignal }): Promise<Connection> }
 }
 
-/** Only the connection manager resolves /dnsaddr, but it tries addresses one after another: other addresses bypass it. */
+/**
+ * Creates the dialer. Only /dnsaddr addresses go through the connection manager, which is needed to resolve them. Other
+ * addresses bypass it because it dials sequentially.
+ */
 const dialerOf = ({ transportManager, connectionManager }: Components): Dialer =>
   new Dialer(async (address, signal) => {
     const isList = address.getComponents()[0]?.name === 'dnsaddr'
@@ -82,7 +88,7 @@ export async function createNode(init: TransportInit, accepting: () => boolean):
   const announce = (init.announce ?? []).map((address) => parseAddress(init.key.peer, address).toString())
   const limits = new ConnectionLimits({ maxConnections, maxPending, accepting })
   let dialer: Dialer | undefined
-  // Programs that are no peers need not load these.
+  // These modules are imported lazily because programs that are not peers do not need them.
   const gossip = init.gossip && (await import('./gossipsub.ts')).gossipService(init.gossip)
   const multicast = init.discover && (await import('./discovery.ts')).multicastService(init.discover)
   const made = createLibp2p({
@@ -103,7 +109,7 @@ export async function createNode(init: TransportInit, accepting: () => boolean):
     },
     ...(init.metrics === undefined ? {} : { metrics: init.metrics }),
     connectionManager: {
-      // libp2p's own limits refuse new connections, so they lie beyond those of ConnectionLimits.
+      // libp2p refuses new connections at its limits, so we set them higher than the limits of ConnectionLimits.
       maxConnections: 2 * maxConnections + UNBOUNDED,
       inboundConnectionThreshold: UNBOUNDED,
       maxIncomingPendingConnections: UNBOUNDED,
@@ -114,7 +120,7 @@ export async function createNode(init: TransportInit, accepting: () => boolean):
       // The overlay decides which peers to redial.
       reconnectRetries: 0
     },
-    // It opens a stream for every ping, most of the traffic of an idle peer. The muxer pings instead.
+    // The monitor opens a stream for every ping, which would be most of an idle peer's traffic. The muxer pings instead.
     connectionMonitor: { enabled: false },
     services: {
       dialer: (components: Components) => {
@@ -134,7 +140,7 @@ export async function createNode(init: TransportInit, accepting: () => boolean):
   return node
 }
 
-/** A peer that cannot listen where it should does not start: no other peer would find it. */
+/** Throws a Refusal that explains why listening failed. The peer must not start, because no other peer could reach it. */
 function cannotListen(listen: readonly string[], cause: Error): never {
   const { message } = cause
   const failed = listen.filter((address) => message.includes(`\n  ${address}: `))
@@ -176,7 +182,7 @@ export class Libp2pTransport implements Transport {
       this.#ids.delete(peer)
       this.#events?.closed(peer)
     })
-    // Outbound connections emit this event too; the dialer opened those itself.
+    // Outbound connections emit this event too, but the dialer already knows about them.
     node.addEventListener('connection:open', ({ detail: { direction, remotePeer } }) => {
       if (direction === 'inbound') node.services.dialer.connected(remotePeer.toString())
     })
@@ -247,11 +253,14 @@ export class Libp2pTransport implements Transport {
     await this.#node.stop()
   }
 
-  /** Another peer may announce an address of this host: containers and home networks share private ranges. */
+  /**
+   * Filters out this peer's own addresses. Another peer may announce the same address, because containers and home networks
+   * reuse private ranges.
+   */
   #withoutOwn(targets: readonly Multiaddr[]): readonly Multiaddr[] {
     const own = this.#node.services.addresses.listened().map(withoutPeer)
     const others = targets.filter((target) => !own.includes(withoutPeer(target.toString())))
-    // With no other address, the failure of this dial names the peer that answers there.
+    // If no other address remains, dial anyway, so that the error names the peer that responds there.
     return others.length > 0 ? others : targets
   }
 

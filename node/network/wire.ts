@@ -1,12 +1,12 @@
 /**
- * The interfaces between our protocols and the network below them (SPEC N2): ordered byte streams between authenticated
- * peers, and broadcast. libp2p implements them (`transport.ts`, `gossipsub.ts`), and tests in memory.
+ * The interfaces between our protocols and the underlying network (SPEC N2): ordered byte streams between authenticated peers,
+ * and broadcast. `transport.ts` and `gossipsub.ts` implement them with libp2p. The tests have an in-memory implementation.
  */
 import { Refusal } from '../../src/errors.ts'
 
 export interface WireHandlers {
   data(chunk: Uint8Array): void
-  /** More may be sent, after `send` returned false. */
+  /** Called when sending may continue after `send` returned false. */
   drained?(): void
   /** Called once, when nothing more can be sent or received. */
   closed(reason: string): void
@@ -17,26 +17,29 @@ export interface Wire {
   /** The authenticated peer at the other end. */
   readonly peer: string
   readonly open: boolean
-  /** The wire is relayed, and a direct connection to the peer exists: open the next wire there. */
+  /**
+   * Whether the wire is relayed although a direct connection to the peer now exists. If so, the next wire should use the direct
+   * connection.
+   */
   readonly isSuperseded?: boolean
-  /** Accepts the bytes in any case; false asks to wait for `drained`. Throws if the wire is closed. */
+  /** Queues the bytes. Returns false if the caller should wait for `drained` before it sends more. Throws if the wire is closed. */
   send(bytes: Uint8Array): boolean
-  /** Begins delivery, including what arrived before. Called once. */
+  /** Starts delivering data, including any that has already arrived. It must be called only once. */
   listen(handlers: WireHandlers): void
-  /** Frees the buffer of these bytes when its last one has been sent. Called before that. */
+  /** Marks the buffer of these bytes to be freed once its last byte has been sent. Call this before sending that byte. */
   spend?(bytes: Uint8Array): void
-  /** Frees the memory of a received chunk of which the receiver has kept a copy only. */
+  /** Frees a received chunk that the receiver has copied and no longer needs. */
   release?(chunk: Uint8Array): void
   /** Stops delivery. The sender stops after at most WIRE_WINDOW_BYTES. */
   pause(): void
   resume(): void
-  /** Sends what is queued, then closes. Never rejects: if that fails, the wire is aborted. */
+  /** Flushes queued data and closes the wire. If that fails, the wire is aborted. The promise never rejects. */
   close(): Promise<void>
   /** Closes at once and discards what is queued. */
   abort(reason: string): void
   /**
-   * Another wire on the same connection, so to the same process. Undefined where that does not speak the protocol. Throws
-   * Refusal `Unreachable`.
+   * Opens another wire on the same connection, which therefore leads to the same process. Returns undefined if that process
+   * does not support the protocol. Throws Refusal `Unreachable`.
    */
   beside(protocol: string, signal?: AbortSignal): Promise<Wire | undefined>
 }
@@ -45,7 +48,10 @@ export interface Wire {
 export const WIRE_WINDOW_BYTES = 2 * 1024 * 1024
 
 export interface TransportEvents {
-  /** The first connection with a peer opened, the last one closed. Strictly alternating per peer. */
+  /**
+   * Called when the first connection to a peer opens. `closed` is called when the last connection closes, so the two strictly
+   * alternate.
+   */
   opened(peer: string): void
   closed(peer: string): void
   addresses(): void
@@ -53,23 +59,23 @@ export interface TransportEvents {
 
 export interface Transport {
   readonly peer: string
-  /** Where this peer can be dialled, each ending in `/p2p/<peer>`; empty for a peer that only dials. */
+  /** Returns the addresses at which this peer can be dialled, each ending in `/p2p/<peer>`. A peer that only dials has none. */
   addresses(): string[]
-  /** Listens at these addresses only. Throws the error of the system. */
+  /** Replaces the listen addresses. System errors are thrown unchanged. */
   listen(addresses: readonly string[]): Promise<void>
-  /** Accepts connections from now on. */
+  /** Starts accepting connections. */
   start(events: TransportEvents): void
   connected(peer: string): boolean
-  /** Whether a wire of one of our protocols, `except` these, is open with this peer. */
+  /** Whether any of our protocols, other than those in `except`, has an open wire to the peer. */
   inUse(peer: string, except: readonly string[]): boolean
   /** Resolves when a connection exists. Throws Refusal `Unreachable`. */
   dial(peer: string, addresses: string[], signal?: AbortSignal): Promise<void>
-  /** A new wire to a connected peer, or undefined where the peer does not speak the protocol. Throws Refusal `Unreachable`. */
+  /** Opens a wire to a connected peer, or returns undefined if the peer does not support the protocol. Throws Refusal `Unreachable`. */
   open(peer: string, protocol: string, signal?: AbortSignal): Promise<Wire | undefined>
   handle(protocol: string, accept: (wire: Wire) => void): Promise<void>
-  /** Open wires of the protocol stay open. */
+  /** Stops accepting new wires for the protocol. Existing wires stay open. */
   unhandle(protocol: string): Promise<void>
-  /** Closes all connections with a peer; `abrupt` without sending what is queued. */
+  /** Closes all connections to a peer. If `abrupt` is true, queued data is discarded. */
   hangUp(peer: string, abrupt: boolean): Promise<void>
   close(): Promise<void>
 }
@@ -82,22 +88,22 @@ export interface GossipEvents {
   admits(peer: string): boolean
   /** Called before a message is delivered or forwarded. It is synchronous, since waiting would stall all gossip. */
   validate(topic: GossipTopic, bytes: Uint8Array, from: string): Verdict
-  /** A message that `validate` accepted, once. */
+  /** Called once for each message that `validate` accepted. */
   deliver(from: string, topic: GossipTopic, bytes: Uint8Array): void
-  /** `from` forwarded a message that it should have rejected. */
+  /** Called when `from` has forwarded a message that it should have rejected. */
   rejected(from: string, topic: GossipTopic): void
 }
 
-/** Epidemic broadcast: fast, and without a guarantee. Anti-entropy guarantees delivery. */
+/** Fast, best-effort epidemic broadcast. Delivery is guaranteed separately, by anti-entropy. */
 export interface Gossip {
   start(events: GossipEvents): void
   publish(topic: GossipTopic, bytes: Uint8Array): void
-  /** Peers that gossip with this one on both topics. */
+  /** Returns the peers that gossip with this peer on both topics. */
   partners(): string[]
   close(): void
 }
 
-/** `name` may include the version of the protocol, as in `call/1.1.0`. @default 1.0.0 */
+/** Returns the fleet-specific id of a protocol. `name` may include a version, as in `call/1.1.0`. The default version is 1.0.0. */
 export const protocolOf = (fleet: string, name: string): string =>
   `/upstart/${fleet.slice(0, 16)}/${name.includes('/') ? name : `${name}/1.0.0`}`
 
@@ -110,7 +116,7 @@ export interface Duplex {
   sink(chunks: AsyncIterable<Uint8Array>): Promise<void>
 }
 
-/** A wire in the form that it-pipe connects, with back-pressure both ways. */
+/** Adapts a wire for it-pipe, with backpressure in both directions. */
 export function duplexOf(wire: Wire): Duplex {
   const chunks: Uint8Array[] = []
   let ended: string | undefined
