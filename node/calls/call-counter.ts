@@ -1,19 +1,25 @@
-/** What the code that passes calls and requests on needs in order to count them (SPEC Y25). */
+/** Shared definitions for counting the outcomes of forwarded calls and HTTP requests (SPEC Y25). */
 import { CallError } from '../../src/errors.ts'
 
-/** A client that gives up after it has waited this long has met a hang. One that leaves earlier has probably lost interest, ms. */
+/**
+ * If a client disconnects after waiting at least this long, the request counts as a hang. A client that disconnects sooner has
+ * probably just lost interest.
+ */
 export const ABANDONED_MS = 500
 
-/** Counts the calls of one version at one process. */
+/** Counts the calls that one process receives for one version. */
 export interface CallCounter {
-  /** @param error undefined for a success @param durationMs undefined where it has no meaning, as for a connection */
+  /**
+   * @param error The error, or undefined if the call succeeded.
+   * @param durationMs The latency, or undefined if it is meaningless, as it is for a whole connection.
+   */
   count(error: unknown, durationMs?: number): void
-  /** The error as which a response with this status counts; undefined if the status is no failure. */
+  /** Returns the error to count for a response with this status, or undefined if the status is not a failure. */
   failureOf(status: number): CallError | undefined
 }
 
 export const isCancellation = (error: unknown): boolean => error instanceof CallError && error.name === 'Cancelled'
 
-/** The error as which a hang is counted. */
+/** Returns the error that is counted for a hang. */
 export const hangError = (waitedMs: number): CallError =>
   new CallError('DeadlineExceeded', `a client waited ${(waitedMs / 1000).toFixed(1)} s and got no complete response`)

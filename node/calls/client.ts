@@ -1,4 +1,7 @@
-/** The calling end of a wire (SPEC N8, N9): many calls in flight, credit, deadlines, and the outcome of each when the wire breaks. */
+/**
+ * The calling end of a wire (SPEC N8, N9). It multiplexes calls, applies credit-based flow control, enforces deadlines, and
+ * determines the outcome of each call if the wire breaks.
+ */
 import { CallError, type CallErrorName, type Executed } from '../../src/errors.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
 import { type Call, nameOf } from '../encoding/call.ts'
@@ -18,31 +21,39 @@ import {
 } from './messages.ts'
 import { type HeadSeen, type LogHeadHeader, type Sendable, WriteBatch } from './write-batch.ts'
 
-/** Bytes of calls that may wait for credit of one callee. Above it, calls fail as Unavailable at once. */
+/** The maximum total size of the calls that wait for credit from one callee. Further calls fail immediately with `Unavailable`. */
 const MAX_WAITING_BYTES = 64 * 1024 * 1024
 const WAITING_RETRY_MS = 50
 
-/** A call until its callee has answered. It may have ended for its caller before that, and uses credit until then. */
+/**
+ * A call to which the callee has not responded yet. It keeps using credit until the response arrives, even if it has already
+ * timed out or been cancelled.
+ */
 interface PendingCall extends Sendable {
   readonly id: number
   readonly call: Call
   readonly frame: Parts
   readonly cost: number
-  /** In the time of `performance.now`; infinite once the call has ended for its caller. */
+  /** The deadline in `performance.now()` time, or Infinity once the caller's promise has been settled. */
   endsAt: number
-  /** Listens to the signal of the call, if it has one. */
+  /** The abort listener, if the call has a signal. */
   readonly cancel: (() => void) | undefined
   resolve(value: Encoded): void
   reject(error: CallError): void
 }
 
+/**
+ * Sends calls over one wire. The calls in flight never exceed WINDOW_BYTES, and further calls wait in order. Each call is
+ * settled exactly once. If the wire breaks, calls that were written to it fail with `OutcomeUnknown`, and the rest fail with
+ * `Unavailable`.
+ */
 export class CallClient {
   readonly #wire: Wire
   readonly #batch: WriteBatch
   readonly #reader = new FrameReader(MAX_FRAME_BYTES)
-  /** Sent and not answered. */
+  /** The calls that have been sent and await a response. */
   readonly #sent = new InFlight<PendingCall>()
-  /** Waiting for credit. */
+  /** The calls that are waiting for credit. */
   readonly #waiting = new Set<PendingCall>()
   readonly #deadlines = new Deadlines<PendingCall>(
     () => [...this.#sent.all(), ...this.#waiting],
@@ -69,22 +80,25 @@ export class CallClient {
     })
   }
 
-  /** Whether new calls should be sent here: the wire is open, and there is no more direct connection. */
+  /**
+   * Whether new calls should use this client. That is the case while the wire is open and has not been superseded by a direct
+   * connection.
+   */
   get isUsable(): boolean {
     return this.#wire.open && this.#wire.isSuperseded !== true
   }
 
-  /** Calls that have not ended for their callers. */
+  /** The number of calls whose callers are still waiting. */
   get inFlight(): number {
     return this.#inFlight
   }
 
-  /** How long the wire has been idle, ms; 0 while it is in use. */
+  /** Returns how long the wire has been idle, in milliseconds, or 0 if it is in use. */
   idleMs(now: number): number {
     return this.#sent.size > 0 || this.#waiting.size > 0 ? 0 : now - this.#idleSince
   }
 
-  /** Rejects with CallError. `Unavailable` only if the callee certainly did not receive the call. */
+  /** Sends a call. Rejects with CallError, which is `Unavailable` only if the callee definitely did not receive the call. */
   call(call: Call): Promise<Encoded> {
     return new Promise((resolve, reject) => {
       const id = ++this.#lastId
@@ -103,7 +117,7 @@ export class CallClient {
     })
   }
 
-  /** Ends a call for its caller. @returns false if it had ended before */
+  /** Marks a call as settled. Returns false if it was already settled. */
   #end(pending: PendingCall): boolean {
     if (pending.endsAt === Number.POSITIVE_INFINITY) return false
     pending.endsAt = Number.POSITIVE_INFINITY
@@ -151,7 +165,10 @@ export class CallClient {
     this.#batch.push(pending.frame, pending)
   }
 
-  /** Ends a call for its caller. If it was sent, the callee is told to cancel it, and its answer returns the credit. */
+  /**
+   * Fails a call without waiting for its response. If the call was sent, the callee is asked to cancel it, and the credit is
+   * released when the callee responds.
+   */
   #abandon(pending: PendingCall, name: CallErrorName, why: string): void {
     const isSent = this.#sent.get(pending.id) !== undefined
     this.#fault(pending, name, isSent ? why : `${why}; not executed`, { executed: isSent ? 'maybe' : 'no' })
@@ -176,7 +193,7 @@ export class CallClient {
       return
     }
     const pending = this.#sent.get(frame.id)
-    // The callee is faulty, so its answers to other calls cannot be trusted either.
+    // The callee is faulty, so its responses to other calls cannot be trusted either.
     if (pending === undefined)
       throw new CallError('OutcomeUnknown', `an answer to call ${frame.id}, which was not made`)
     this.#sent.delete(pending.id)

@@ -1,6 +1,6 @@
 /**
- * The wires for calls (SPEC N7 to N11): one per pair of peers and direction, opened on demand by the side that calls, closed when
- * it has been idle for a while.
+ * Manages the wires that carry calls (SPEC N7 to N11). There is one wire per pair of peers and direction. The caller opens it
+ * on demand and closes it after a period of inactivity.
  */
 import { CallError, notExecuted } from '../../src/errors.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
@@ -15,31 +15,35 @@ import { type HeadSeen, type HeadSource, LogHeadHeader, type TicketSource } from
 
 export interface CallsInit {
   wires: Wires
-  /** Log head and statements of this peer; absent in a program that is no peer. */
+  /** Provides this peer's upgrade log head and statement digest. Programs that are not peers omit it. */
   head?: HeadSource
   headSeen?: HeadSeen
-  /** A peer could not be reached at any known address. */
+  /** Called when a peer could not be reached at any known address. */
   unreached?(peer: string): void
-  /** What admits this program to a private fleet. */
+  /** Provides the ticket that admits this program to a private fleet. */
   ticket?: TicketSource
-  /** Calls of one caller that run at once. Others wait in the caller's own queue. @default 256 */
+  /** The maximum number of concurrently executing calls per caller. Further calls wait in a queue for that caller. @default 256 */
   concurrency?: number
-  /** A wire that was idle for this long is closed, ms. @default 60000 */
+  /** How long a wire may be idle before it is closed, in milliseconds. @default 60000 */
   idleMs?: number
 }
 
 export const CALL_PROTOCOL = 'call/1.1.0'
-/** The bound on dialling and opening a wire. It leaves time to call another replica. */
+/** The timeout for dialling and opening a wire. It is short enough to leave time for trying another replica. */
 const CONNECT_MS = 3_000
-/** A peer that cannot be reached may be restarting. */
+/** The suggested retry delay for an unreachable peer, which may be restarting. */
 const UNREACHED_RETRY_MS = 200
 
 export const createCalls = (init: CallsInit): Calls => new Calls(init)
 
+/**
+ * Owns a `CallClient` for each peer that this process calls, and a `CallServer` for each inbound wire. All wires of one caller
+ * share a concurrency limit.
+ */
 export class Calls {
   readonly #init: CallsInit
   readonly #clients = new Map<string, CallClient>()
-  /** Clients on relayed connections that a direct one replaced, until their last call has ended. */
+  /** Clients whose relayed connection has been superseded by a direct connection. They are kept until their last call completes. */
   readonly #replaced = new Set<CallClient>()
   readonly #connecting = new Map<string, Promise<CallClient>>()
   readonly #servers = new Set<CallServer>()
@@ -57,7 +61,10 @@ export class Calls {
     this.#endSweeps = repeat(idleMs / 4, () => this.#closeIdle(idleMs))
   }
 
-  /** Rejects with CallError; `Unavailable` only if the callee certainly did not receive the call. */
+  /**
+   * Calls a peer, connecting first if necessary. Rejects with CallError, which is `Unavailable` only if the callee definitely
+   * did not receive the call.
+   */
   call(peer: string, addresses: string[], call: Call): Promise<Encoded> {
     const client = this.#clients.get(peer)
     return client?.isUsable ? client.call(call) : this.#connectAndCall(peer, addresses, call)
@@ -83,11 +90,11 @@ export class Calls {
   }
 
   /**
-   * Accepts calls of other peers, and executes them with `serve`.
-   * @param admit why a peer may not call here; by default every peer may
+   * Accepts calls from other peers and executes them with `serve`.
+   * @param admit Returns an error if a peer is not allowed to call. By default, every peer is allowed.
    */
   async serve(serve: Serve, admit: Admit = () => undefined): Promise<void> {
-    // A program that only calls need not load what serves calls.
+    // The server is imported lazily because programs that only make calls do not need it.
     const { CallerQueue, CallServer } = await import('./server.ts')
     await this.#init.wires.serve(CALL_PROTOCOL, (wire) => {
       if (this.#isClosed) return wire.abort('this peer stops')
@@ -106,7 +113,10 @@ export class Calls {
     })
   }
 
-  /** All calls that need a wire share one attempt to open it. Each waits only until its own deadline or cancellation. */
+  /**
+   * Waits for a wire to the peer. Concurrent calls share one connection attempt, but each call stops waiting at its own
+   * deadline or cancellation.
+   */
   async #connected(peer: string, addresses: string[], { timeoutMs, signal }: Call): Promise<CallClient> {
     if (this.#isClosed) throw new CallError('Unavailable', 'this peer stops')
     let connecting = this.#connecting.get(peer)

@@ -1,6 +1,6 @@
 /**
- * The messages on a wire of calls (SPEC N8, N21), each checked before it is used. A call and a result are an array of fields,
- * followed by the arguments or the result as bytes, which no peer on the way decodes. All other messages are maps.
+ * Encodes and validates the messages of the call protocol (SPEC N8, N21). A call or a result is an array of fields followed by
+ * an opaque payload, which intermediate peers do not decode. All other messages are maps.
  */
 
 import { z } from 'zod'
@@ -14,13 +14,16 @@ import { Encoded } from '../encoding/encoded-value.ts'
 import { frameOf, frameWith, type Parts } from '../encoding/frames.ts'
 
 export const MAX_FRAME_BYTES = MAX_PAYLOAD_BYTES + 4096
-/** Credit of a wire: the bytes of calls that a caller may have in flight. A callee buffers no more per caller. */
+/**
+ * The flow control window of a wire: the total size of the calls that a caller may have in flight. It bounds how much the
+ * callee has to buffer.
+ */
 export const WINDOW_BYTES = 16 * 1024 * 1024
-/** The least that a call costs, so that the window also bounds the number of calls (4096). */
+/** The minimum credit that a call uses. This makes the window also limit the number of calls, to 4096. */
 export const MIN_COST_BYTES = 4096
 const MAX_TEXT = 1000
 
-/** A call with its number on the wire. */
+/** A call together with the id that identifies it on the wire. */
 export type CallFrame = Call & { kind: 'call'; id: number }
 export type ReplyFrame = { kind: 'reply'; id: number; value: Encoded }
 
@@ -51,7 +54,7 @@ const isArray = (payload: Uint8Array): boolean => payload[0]! >> 5 === ARRAY
 /** Flags of a call. */
 const HELD = 1
 const OBSERVERS_ONLY = 2
-/** The number of fields without the optional ones at the end, and with all of them, which may be null. */
+/** A call has either only the required fields or all fields. In the latter case, the optional fields at the end may be null. */
 const REQUIRED_FIELDS = 7
 const ALL_FIELDS = 11
 
@@ -142,7 +145,10 @@ export const costOf = (bytes: number): number => Math.max(bytes, MIN_COST_BYTES)
 
 type ErrorFrame = Extract<FromCallee, { kind: 'error' }>
 
-/** An error of an object's code: those with the name of a call error keep it, all others become `ApplicationError`. */
+/**
+ * Encodes an error thrown by an object's code. An error that has the name of a call error keeps that name. Any other error
+ * becomes an `ApplicationError`.
+ */
 export function errorFrame(id: number, error: unknown): ErrorFrame {
   const { name, message: text, retryAfterMs, serves } = encodeError(error, MAX_TEXT)
   if (!CALL_ERROR_NAMES.has(name)) return { kind: 'error', id, name: 'ApplicationError', text }
@@ -151,12 +157,12 @@ export function errorFrame(id: number, error: unknown): ErrorFrame {
     id,
     name,
     text,
-    // A frame that the other end refuses would end the wire, and every call on it.
+    // Clamp the value, because an invalid frame would make the remote end abort the wire and every call on it.
     ...(retryAfterMs === undefined ? {} : { retryAfterMs: Math.min(Math.round(retryAfterMs), MAX_TIMEOUT_MS) }),
     ...(serves === undefined ? {} : { serves: [...serves] })
   }
 }
 
-/** The name in a frame that was read is that of a call error. */
+/** Decodes an error frame. The cast is safe because the frame's schema accepts only names of call errors. */
 export const errorOf = ({ name, text, retryAfterMs, serves }: ErrorFrame): CallError =>
   decodeError({ family: 'call', name, message: text, retryAfterMs, serves }) as CallError

@@ -1,24 +1,32 @@
 /**
- * Decides how one HTTP request is counted (SPEC Y25). All paths use this class, so that they agree.
+ * Decides how an HTTP request is counted (SPEC Y25). Every code path that forwards requests uses this class, so all of them
+ * count alike.
  *
- * A request is counted exactly once, as soon as its outcome is certain. Its duration runs from the last byte of the request to the head of
- * the response, because the rest depends on the speed of the client. All times are from `performance.now`.
+ * A request is counted exactly once, as soon as its outcome is certain. Its duration is measured from the last byte of the
+ * request to the head of the response, because everything else depends on the client's speed. All times come from
+ * `performance.now`.
  */
 import type { CallError } from '../../src/errors.ts'
 import { ABANDONED_MS, type CallCounter, hangError, isCancellation } from './call-counter.ts'
 
-/** A service that is silent for this long hangs, even if its client still waits. This is half the soak of the default schedule, ms. */
+/**
+ * A service that is silent for this long is considered to hang, even if the client keeps waiting. This is half the soak time of
+ * the default schedule.
+ */
 export const HANG_MS = 30_000
-/** A hang counts as this status, which a proxy with a timeout would send. So the author of a service with long polls can exempt hangs. */
+/**
+ * A hang is treated as this status, which a proxy would send on a timeout. A service that uses long polling can therefore
+ * exempt hangs by exempting 504.
+ */
 const GATEWAY_TIMEOUT = 504
 
 export interface WatchedResponse {
   status: number
   /** Whether the length of the body is declared. A body without a length may be a stream, in which silence is normal. */
   hasLength: boolean
-  /** Event streams and connections that changed their protocol have no regular end. */
+  /** Whether the response has no natural end, like an event stream or an upgraded connection. */
   isEndless: boolean
-  /** The error with which an adapter has responded. */
+  /** The error that an adapter responded with, if any. */
   error?: CallError | undefined
 }
 
@@ -34,7 +42,7 @@ export class RequestWatch {
     this.#progressAt = now
   }
 
-  /** A part of a body has been passed on, in either direction. */
+  /** Called when a chunk of a body has been forwarded in either direction. */
   onProgress(now: number): void {
     this.#progressAt = now
   }
@@ -52,14 +60,14 @@ export class RequestWatch {
     this.#countHang(now, HANG_MS)
   }
 
-  /** The client has left while it waited for the service. */
+  /** Called when the client disconnects while it is waiting for the service. */
   onAbandoned(now: number): void {
     this.#countHang(now, ABANDONED_MS)
   }
 
-  /** @param error undefined if the response is complete */
+  /** @param error The error, or undefined if the response was complete. */
   end(error: unknown, now: number): void {
-    // Leaving is the normal way to end a stream, and many clients read only the head of a response.
+    // A disconnect after the head is not a failure. It is the normal way to end a stream, and many clients read only the head.
     const outcome = this.#response !== undefined && isCancellation(error) ? undefined : error
     this.#count(outcome, this.#durationMs ?? now - this.#progressAt)
   }

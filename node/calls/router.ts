@@ -1,6 +1,6 @@
 /**
- * Routes a call to a peer that can serve it (SPEC N12 to N14, N27): this one, one that hosts the class, or a member of a group. A
- * call that was certainly not executed is retried elsewhere, with the same id, until its deadline.
+ * Routes a call to a peer that can serve it (SPEC N12 to N14, N27). The target may be this peer, any peer that hosts the class,
+ * or a member of a group. A call that was definitely not executed is retried elsewhere with the same id until its deadline.
  */
 
 import { createHash, randomUUID } from 'node:crypto'
@@ -25,7 +25,7 @@ import {
 import type { Encoded } from '../encoding/encoded-value.ts'
 import type { Calls } from './connections.ts'
 
-/** A peer that may serve a call, as the directory knows it; its record may be old. */
+/** A peer that may be able to serve a call, according to its record. The record may be stale. */
 export interface Candidate {
   peer: string
   addresses: string[]
@@ -35,25 +35,31 @@ export interface Candidate {
 }
 
 export interface RouterInit {
-  /** Own peer id; null in a program that is no peer. */
+  /** This peer's id, or null in a program that is not a peer. */
   self: string | null
   calls: Pick<Calls, 'call' | 'inFlight'>
-  /** Executes calls at objects of this peer. */
+  /** Executes a call on one of this peer's own objects. */
   local?(call: ReceivedCall): Promise<Encoded>
-  /** One attempt at another peer. @default `calls.call` */
+  /** Makes one attempt to call another peer. @default `calls.call` */
   attempt?(candidate: Candidate, call: Call): Promise<Encoded>
-  /** Whether a result counts as a failed call, like an HTTP response with status 500. @default none does */
+  /** Whether a result counts as a failed call, like an HTTP response with status 500. By default, no result does. */
   isFailure?(call: Call, result: Encoded): boolean
   reachable(peer: string): boolean
-  /** The peers that may serve a call: the named one, members of the group, or all that host the class, this one included. */
+  /**
+   * Returns the peers that may serve a call. Depending on the target, these are the named peer, the members of the group, or
+   * all peers that host the class, including this peer.
+   */
   candidates(className: string, version: number, to: Target): Candidate[]
-  /** A roster of a group by its number, also an older one; undefined while it is not known here. */
+  /** Returns a group's roster by number, even if it has been superseded. Returns undefined if the roster is not known yet. */
   roster(group: string, number: number): Pick<Roster, 'members' | 'disputed'> | undefined
-  /** Whether the method is declared idempotent. @default never */
+  /** Whether the method is declared idempotent. By default, no method is. */
   idempotent?(className: string, version: number, method: string): boolean
-  /** First 16 hex digits of the entry that brought the version. */
+  /** Returns the first 16 hex digits of the hash of the entry that introduced the version. */
   entry?(className: string, version: number): string | undefined
-  /** Why no peer has the class at this version, or ever will; undefined if one may. @default one may */
+  /**
+   * Explains why no peer can ever host this version of the class, or returns undefined if a peer might. By default, any class
+   * might exist.
+   */
   absence?(className: string, version: number): string | undefined
 }
 
@@ -69,11 +75,14 @@ export interface CallCount {
 const DEFAULT_TIMEOUT_MS = 10_000
 const FIRST_BACKOFF_MS = 50
 const MAX_BACKOFF_MS = 1_000
-/** Hint for a class that the fleet does not have, ms. */
+/** The suggested retry delay for a class that does not exist in the fleet. */
 const ABSENT_RETRY_MS = 5_000
-/** A call is not retried with less time left: its outcome would probably become unknown. */
+/** A call is not retried if less time than this remains, because the retry would probably time out with an unknown outcome. */
 const MIN_ATTEMPT_MS = 50
-/** Callers choose the names: beyond this many combinations calls are counted together. */
+/**
+ * The maximum number of separate counters. Callers choose the class and method names, so further combinations share a catch-all
+ * counter.
+ */
 const MAX_COUNTED = 1_000
 
 /** The first crash may be the fault of another call. After a second crash, the call is not retried. */
@@ -84,22 +93,26 @@ interface Attempts {
   readonly call: Call
   readonly to: Target
   readonly deadline: number
-  /** The call may be repeated after an unknown outcome. */
+  /** Whether the call may be retried after an unknown outcome. */
   readonly isRepeatable: boolean
-  /** How often the object's process crashed during the call. */
+  /** How many times the object's process has crashed during the call. */
   crashes: number
-  /** The running attempt repeats the one before, at the same peer. */
+  /** Whether the current attempt is a retry on the same peer as the previous attempt. */
   isRepetition: boolean
-  /** From the last attempt that may have been executed: no later failure can make the outcome known. */
+  /** The error of the last attempt that may have been executed. Once it is set, no later failure can make the outcome known. */
   unknown: CallError | undefined
   /** Why the last attempt was not executed. */
   refusal: CallError | undefined
   /** The shortest `retryAfterMs` of this round. */
   retryMs: number
-  /** Whether a key and a roster have chosen a member. */
+  /** Whether the key and the roster have been resolved to a specific member. */
   hasMember: boolean
 }
 
+/**
+ * Chooses a peer for each call, retries failed attempts, and counts the outcomes. After an attempt with an unknown outcome, a
+ * call is retried only if it is idempotent or the caller supplied an id. Such a call is never reported as not executed.
+ */
 export class Router {
   readonly #init: RouterInit
   readonly #ids = randomUUID()
@@ -113,7 +126,7 @@ export class Router {
     this.#init = init
   }
 
-  /** Rejects with CallError. */
+  /** Encodes the arguments, routes the call and decodes the result. Rejects with CallError. */
   call(request: CallRequest): Promise<Value> {
     const { class: className, version, method, to = 'any', id, timeoutMs = DEFAULT_TIMEOUT_MS, signal } = request
     let args: Encoded
@@ -138,22 +151,25 @@ export class Router {
     return this.#route(call, to, id !== undefined).then(decoded)
   }
 
-  /** Routes a call of hosted code, whose arguments were encoded in its process. Rejects with CallError. */
+  /** Routes a call made by hosted code, whose process has already encoded the arguments. Rejects with CallError. */
   route(call: Call, to: Target): Promise<Encoded> {
     return this.#route({ ...call, callId: shortId(call.callId) }, to, false)
   }
 
-  /** Calls since the start, by class, version, method and outcome. */
+  /** Returns the number of calls since startup, by class, version, method and outcome. */
   counts(): CallCount[] {
     return [...this.#counted.values()].map((one) => ({ ...one }))
   }
 
-  /** Attempts since the start that were refused without being executed. */
+  /** Returns the number of attempts since startup that were refused without being executed. */
   refusals(): number {
     return this.#refusals
   }
 
-  /** Rounds over all candidates, with back-off between them. One async function, since most calls need one attempt only. */
+  /**
+   * Tries all candidates in rounds, with backoff between rounds. This is a single async function to keep the common case of one
+   * attempt cheap.
+   */
   async #route(call: Call, to: Target, hasOwnId: boolean): Promise<Encoded> {
     try {
       const attempts = this.#prepare(call, to, hasOwnId)
@@ -180,7 +196,7 @@ export class Router {
     }
   }
 
-  /** Completes and checks a call. */
+  /** Fills in and validates a call, and creates the state for its attempts. */
   #prepare(call: Call, to: Target, hasOwnId: boolean): Attempts {
     const { class: className, version, method, timeoutMs } = call
     const { entry, idempotent } = this.#init
@@ -204,10 +220,10 @@ export class Router {
     }
   }
 
-  /** What to do after a failed attempt. Throws if the error is final. */
+  /** Decides how to continue after a failed attempt. Throws if the error is final. */
   #after(attempts: Attempts, error: unknown): 'next candidate' | 'same candidate' {
     if (!(error instanceof CallError)) throw error
-    // Only the process that simulates the version can go on from there.
+    // Do not retry here. Only the process that simulates the version can recover from this error.
     if (error.name === 'Misplaced' && attempts.call.simulates !== undefined) throw finalError(attempts, error)
     if (error.name === 'Unavailable' || error.name === 'Misplaced') {
       attempts.isRepetition = false
@@ -221,12 +237,12 @@ export class Router {
     if (error.crash !== undefined) attempts.crashes += 1
     // A call that exhausted the memory would do so again, and other calls would fail with it.
     if (!attempts.isRepeatable || attempts.crashes >= MAX_CRASHES || error.crash === 'out-of-memory') throw error
-    // The same peer is tried once more: only it can recognise the id.
+    // Retry once on the same peer, because only that peer can recognise the call's id.
     attempts.isRepetition = !attempts.isRepetition
     return attempts.isRepetition ? 'same candidate' : 'next candidate'
   }
 
-  /** @throws CallError at once for a class that the fleet does not have (N13) */
+  /** Fails immediately if the class does not exist in the fleet (SPEC N13). @throws CallError */
   #checkPresence({ call, unknown }: Attempts): void {
     const absence = this.#init.absence?.(call.class, call.version)
     if (absence === undefined || unknown !== undefined) return
@@ -239,7 +255,10 @@ export class Router {
     return attempt?.(candidate, call) ?? calls.call(candidate.peer, candidate.addresses, call)
   }
 
-  /** Best first: peers that serve the version, then the one that the key chooses, else the nearest and least busy. */
+  /**
+   * Returns the candidates, best first. Peers that serve the version come first. Ties are broken by the key's hash if there is
+   * a key, and otherwise by proximity and load.
+   */
   #ordered(attempts: Attempts): Candidate[] {
     const { call } = attempts
     const { self, reachable, calls } = this.#init
@@ -266,7 +285,7 @@ export class Router {
     return ranked.map(({ candidate }) => candidate)
   }
 
-  /** The target, with the one member in place of a key and a roster; undefined while the roster is not known. */
+  /** Returns the target, resolving a key and a roster to a single member. Returns undefined if the roster is unknown or disputed. */
   #destination(attempts: Attempts): Target | undefined {
     const { to, call } = attempts
     if (!isPinned(to)) return to
@@ -282,7 +301,7 @@ export class Router {
     return undefined
   }
 
-  /** Counts a call, also one that was answered without the router. */
+  /** Counts a call. This is also used for calls that bypass the router. */
   count({ class: className, version, method }: Pick<Call, 'class' | 'version' | 'method'>, outcome: string): void {
     const last = this.#lastCounted
     if (last?.class === className && last.version === version && last.method === method && last.outcome === outcome) {
@@ -318,10 +337,13 @@ function checkTarget(call: Call, to: Target): void {
   if (fault !== undefined) throw new CallError('ApplicationError', `${nameOf(call)}: ${fault}; not sent`)
 }
 
-/** Rendezvous hashing. Every caller, in every release, must choose the same member: what is stored there is found nowhere else. */
+/**
+ * Computes the score for rendezvous hashing. Every caller in every release must choose the same member, because only that
+ * member stores the key's data.
+ */
 const scoreOf = (key: string, peer: string): number => hash53(`${key}\n${peer}`)
 
-/** The member with the highest score for a key, whatever the order of the roster; of equal ones that with the lower id. */
+/** Returns the member with the highest score for a key. Ties go to the lower peer id, so the order of the roster does not matter. */
 export function memberOf(key: string, members: readonly string[]): string {
   const scored = members.map((peer) => ({ peer, score: scoreOf(key, peer) }))
   return scored.reduce((best, one) =>
@@ -329,7 +351,7 @@ export function memberOf(key: string, members: readonly string[]): string {
   ).peer
 }
 
-/** The pause between two rounds. Throws if no time is left for another one, or the caller cancels. */
+/** Waits between two rounds. Throws if there is no time for another round or the caller cancels. */
 async function pause(attempts: Attempts, backoffMs: number): Promise<void> {
   const { call, deadline, unknown, retryMs } = attempts
   const hintMs = Number.isFinite(retryMs) ? retryMs : 0
@@ -341,15 +363,18 @@ async function pause(attempts: Attempts, backoffMs: number): Promise<void> {
   } catch {
     throw unknown ?? notExecuted('Cancelled', `${nameOf(call)}: cancelled by its caller; not executed`)
   }
-  // On a busy machine the pause takes longer than it was to.
+  // On a busy machine, the pause may have taken longer than requested.
   if (deadline - performance.now() < MIN_ATTEMPT_MS) throw expired(attempts)
 }
 
-/** The ids of nested calls grow with their depth. A retry shortens its id to the same hash. */
+/**
+ * Hashes an id that is too long, since the ids of nested calls grow with their depth. The hash is deterministic, so a retry
+ * gets the same id.
+ */
 const shortId = (id: string): string =>
   id.length <= MAX_CALL_ID_LENGTH ? id : createHash('sha256').update(id).digest('hex')
 
-/** No time is left for another attempt. */
+/** Returns the error for a call that has no time left for another attempt. */
 function expired({ call, to, unknown, refusal, hasMember }: Attempts): CallError {
   if (unknown !== undefined) return unknown
   const { timeoutMs } = call
@@ -365,8 +390,8 @@ function expired({ call, to, unknown, refusal, hasMember }: Attempts): CallError
 }
 
 /**
- * An error that ends the call, with what other attempts add to it. Its message ends with the outcome of the call, not with that of an
- * attempt.
+ * Combines a call's final error with the results of earlier attempts. The message ends with the outcome of the whole call
+ * rather than the outcome of the last attempt.
  */
 function finalError({ unknown, refusal }: Attempts, error: CallError): CallError {
   if (unknown !== undefined) {
@@ -379,7 +404,7 @@ function finalError({ unknown, refusal }: Attempts, error: CallError): CallError
   return new CallError('DeadlineExceeded', text, { executed: error.executed, cause: error })
 }
 
-/** The message of an attempt, without its outcome. */
+/** Returns an attempt's error message without the phrase that states whether it was executed. */
 const reasonOf = ({ message }: CallError): string =>
   message.replace(/; (it was )?not executed\b|; it may have been executed$/g, '')
 
@@ -388,7 +413,7 @@ function compare(one: number[], other: number[]): number {
   return 0
 }
 
-/** A call at an object of this peer: no network, but the same deadline, cancellation and errors. */
+/** Calls an object on this peer directly. Deadlines, cancellation and errors work as they do for a remote call. */
 async function callLocally(local: NonNullable<RouterInit['local']>, self: string, call: Call): Promise<Encoded> {
   const { timeoutMs, signal } = call
   const what = `${nameOf(call)} here`
@@ -415,15 +440,15 @@ async function callLocally(local: NonNullable<RouterInit['local']>, self: string
   }
 }
 
-/** A version of a class, by the number of the upgrade that brought it. */
+/** A version of a class. Its number is the number of the upgrade that introduced it. */
 export interface KnownClass {
   name: string
   version: number
-  /** The same for all versions of a class, whatever their names. */
+  /** The name of the object, which stays the same even if the class is renamed. */
   object: string
 }
 
-/** What is known in place of the class that is called. */
+/** Builds the message for an unknown class or version, listing the classes or versions that are known. */
 export function unknownClass(className: string, version: number, known: readonly KnownClass[]): string {
   if (known.length === 0) return `no upgrade is known here, so there is no class ${className} yet`
   const named = known.filter(({ name }) => name === className)
@@ -436,7 +461,10 @@ export function unknownClass(className: string, version: number, known: readonly
   return `class ${className} ${PHRASES.noSuchVersion} ${version}; known here: ${listed}`
 }
 
-/** The same if no upgrade can bring it any more: a later one may have this class, at a version of its own number. */
+/**
+ * Returns the message of `unknownClass` if this version of the class can never exist. Returns undefined if it exists or a
+ * future upgrade could introduce it.
+ */
 export function absence(className: string, version: number, known: readonly KnownClass[]): string | undefined {
   if (known.every((one) => one.version < version)) return undefined
   if (known.some((one) => one.name === className && one.version === version)) return undefined

@@ -1,4 +1,4 @@
-/** The serving end of a wire (SPEC N8, N9, N11): credit, deadlines, cancellation, and a queue for each caller. */
+/** The serving end of a wire (SPEC N8, N9, N11). It enforces flow control, deadlines and cancellation, and queues calls per caller. */
 import { CallError, Refusal } from '../../src/errors.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
 import type { CallSignal, ReceivedCall } from '../encoding/call.ts'
@@ -19,15 +19,15 @@ import {
 } from './messages.ts'
 import { type HeadSeen, type LogHeadHeader, WriteBatch } from './write-batch.ts'
 
-/** The wire is aborted when its caller leaves more bytes of answers unread. */
+/** The wire is aborted if the caller leaves more than this many bytes of responses unread. */
 const MAX_UNREAD_BYTES = 64 * 1024 * 1024
 
-/** Why a peer may not call here; undefined if it may (SPEC A7). */
+/** Returns an error if the peer is not allowed to call, and undefined otherwise (SPEC A7). */
 export type Admit = (peer: string, ticket: string | undefined) => CallError | undefined
 /** Executes a call. Errors other than CallError are sent as ApplicationError. */
 export type Serve = (call: ReceivedCall) => Promise<Encoded>
 
-/** Bounds the calls of one caller that run at once, over all its wires. The others wait here. */
+/** Limits how many calls from one caller execute concurrently, across all its wires. Further calls wait in arrival order. */
 export class CallerQueue {
   readonly #limit: number
   readonly #waiting = new Set<() => void>()
@@ -42,8 +42,9 @@ export class CallerQueue {
   }
 
   /**
-   * Calls `start` when the limit allows; `end` must follow.
-   * @param isHeld the caller holds an object, for which the calls that run here may be waiting: it starts at once
+   * Calls `start` as soon as the limit allows. Every started call must be followed by `end`.
+   * @param isHeld Whether the caller has a hold on an object. Such a call starts immediately, because the running calls may be
+   * waiting for that object.
    */
   enter(start: () => void, isHeld = false): void {
     if (isHeld || this.#running < this.#limit) {
@@ -67,14 +68,14 @@ export class CallerQueue {
 }
 
 /**
- * Nearly every call ends without an abort, and an AbortSignal of node with its one listener would cost more than all other work of a
- * daemon on a small call.
+ * A lightweight replacement for AbortSignal. Few calls are ever aborted, and Node's AbortSignal with one listener would cost
+ * more than all the daemon's other work for a small call.
  */
 class ReceivedCallSignal implements CallSignal {
   readonly includesDeadline = true
   aborted = false
   reason: unknown
-  /** Undefined if there are none, as for most of the time. */
+  /** Undefined while there are no listeners, which is most of the time. */
   #listeners: (() => void)[] | undefined
 
   abort(reason: Error): void {
@@ -101,20 +102,20 @@ class ReceivedCallSignal implements CallSignal {
 
 type Received = Pick<CallFrame, 'id'> & ReceivedCall
 
-/** A call from its arrival to its answer. */
+/** A call that has arrived and has not been responded to yet. */
 interface RunningCall {
   readonly id: number
   readonly call: Received
   readonly cost: number
   readonly signal: ReceivedCallSignal
   readonly start: () => void
-  /** In the time of `performance.now`: of a call that waits for its turn, earlier than its deadline. */
+  /** When the call expires, in `performance.now()` time. A call that is still queued expires before its deadline. */
   endsAt: number
   deadline: number
   isStarted: boolean
 }
 
-/** Time for the execution and the way back, as a share of the time for the call. */
+/** The fraction of a call's timeout that is reserved for executing it and returning the response. */
 const ANSWER_SHARE = 0.1
 const RETRY_AFTER_MS = 500
 
@@ -128,6 +129,10 @@ export interface CallServerInit {
   ended(): void
 }
 
+/**
+ * Serves the calls that arrive on one wire. Each call receives at most one response, which releases its credit. A protocol
+ * violation aborts the wire, and closing the wire cancels all its calls.
+ */
 export class CallServer {
   readonly #init: CallServerInit
   readonly #wire: Wire
@@ -198,7 +203,7 @@ export class CallServer {
     if (this.#calls.get(id) !== undefined) throw new Refusal('Malformed', `call ${id} is in flight already`)
     if (this.#usedCredit + cost > WINDOW_BYTES) throw new Refusal('Oversize', 'more was sent than the window allows')
     const signal = new ReceivedCallSignal()
-    // The frame becomes the call, which saves a copy.
+    // Reuse the frame object as the call, to avoid a copy.
     const call = frame as unknown as Received
     call.from = this.#wire.peer
     call.ticket = this.#ticket
@@ -213,13 +218,13 @@ export class CallServer {
     this.#deadlines.watch(running.endsAt)
   }
 
-  /** Early enough for the caller to receive the reason, and where it may call instead. */
+  /** Refuses a queued call shortly before its deadline, so that the caller still learns the reason and can try another peer. */
   #refuseWaiting(running: RunningCall): void {
     const text = 'too many calls of this caller wait here; not executed'
     this.#stop(running, new CallError('Unavailable', text, { retryAfterMs: RETRY_AFTER_MS }))
   }
 
-  /** A caller that is not admitted receives this error only, and may not keep the wire. */
+  /** Sends the error to a caller that is not admitted, and closes the wire unless earlier calls are still running. */
   #refuse(id: number, error: CallError): void {
     this.#wire.send(writeFrame(errorFrame(id, error)))
     if (this.#calls.size === 0) void this.#wire.close()
@@ -231,19 +236,19 @@ export class CallServer {
       const value = await this.#init.serve(running.endsAt === running.deadline ? running.call : this.#late(running))
       if (this.#isOpen(running)) this.#answer(running, writeReply(running.call, value))
     } catch (error) {
-      // Also where the result is too large to be sent: the call was executed, and its caller must be told so.
+      // This also handles a result that is too large to send. The call was executed, and the caller must be told so.
       if (this.#isOpen(running)) this.#answer(running, [writeFrame(errorFrame(running.id, error))])
     }
     this.#init.queue.end()
   }
 
-  /** A call whose turn has come, with the time that it has left. */
+  /** Returns a call that had to wait in the queue, with its timeout reduced to the remaining time. */
   #late(running: RunningCall): Received {
     running.endsAt = running.deadline
     return { ...running.call, timeoutMs: Math.max(1, running.deadline - performance.now()) }
   }
 
-  /** The call was not answered, for its deadline or the end of its wire. */
+  /** Whether the call still needs a response. It does not once it has expired or its wire has closed. */
   #isOpen(running: RunningCall): boolean {
     return this.#calls.get(running.id) === running
   }
@@ -253,7 +258,7 @@ export class CallServer {
     this.#stop(running, new CallError('DeadlineExceeded', text))
   }
 
-  /** A call that has not started is answered at once. A running one is aborted, and answers when it ends. */
+  /** Cancels a call. A queued call gets its response immediately. A running call is aborted and responds when it finishes. */
   #cancel(id: number): void {
     const running = this.#calls.get(id)
     const error = new CallError('Cancelled', 'cancelled by its caller')
@@ -266,12 +271,12 @@ export class CallServer {
     if (this.#isOpen(running)) this.#answer(running, [writeFrame(errorFrame(running.id, error))])
   }
 
-  /** The answer returns the caller's credit. */
+  /** Sends a response, which also releases the call's credit. */
   #answer(running: RunningCall, frame: Parts): void {
     this.#forget(running)
     this.#batch.push(frame)
     if (this.#batch.bytes > MAX_UNREAD_BYTES) this.#wire.abort(`${this.#batch.bytes} bytes of answers are not read`)
-    // A caller that does not read its answers may not send more calls.
+    // Stop reading calls from a caller that is not reading its responses.
     else if (!this.#batch.isWritable) this.#wire.pause()
   }
 

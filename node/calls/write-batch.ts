@@ -1,6 +1,7 @@
 /**
- * Sends the frames of one tick in one write (SPEC N8), since a write costs an encryption and a system call. Before them go, whenever
- * they have changed, the sender's log head and digest of statements (N10), and in a private fleet the caller's ticket (A7).
+ * Combines the frames of one tick into a single write, because each write costs an encryption and a system call (SPEC N8). The
+ * sender's upgrade log head and statement digest are prepended whenever they have changed (N10). In a private fleet, so is the
+ * caller's ticket (A7).
  */
 import type { Head } from '../../src/upgrade/log.ts'
 import type { Parts } from '../encoding/frames.ts'
@@ -9,18 +10,18 @@ import { writeFrame } from './messages.ts'
 
 /** A larger batch is written in parts. */
 const MAX_JOINED_BYTES = 128 * 1024
-/** A frame of this size is not copied into a batch: a write of its own costs less. */
+/** A frame of at least this size is written separately, which is cheaper than copying it into a batch. */
 const LARGE_BYTES = 16 * 1024
 
 interface Item {
   bytes: Uint8Array
-  /** The first part of a frame: others may be written before it. */
+  /** Whether this is the first part of its frame. Header frames may be inserted only before a first part. */
   isFirst: boolean
-  /** Marked as sent with this last part of its frame. */
+  /** The object to mark as sent when this item is written. It is set only on the last part of a frame. */
   owner: Sendable | undefined
 }
 
-/** `sent` becomes true when the last part is written: from then on the frame may arrive. */
+/** `sent` becomes true when the last part of the frame is written. From then on, the remote end may have received the frame. */
 export interface Sendable {
   sent: boolean
 }
@@ -42,7 +43,7 @@ export class WriteBatch {
     return this.#isWritable
   }
 
-  /** Bytes that are not written yet. */
+  /** The number of bytes that have not been written yet. */
   get bytes(): number {
     return this.#bytes
   }
@@ -77,7 +78,7 @@ export class WriteBatch {
     }
   }
 
-  /** The next frame, and the small ones after it if it is small. */
+  /** Dequeues the items for the next write: either one large item or a run of small items. */
   #part(): Item[] {
     const items = this.#items
     const size = (index: number): number => items[index]?.bytes.byteLength ?? LARGE_BYTES
@@ -95,13 +96,16 @@ export class WriteBatch {
   }
 }
 
-/** Called at every write, so it must be cheap. Undefined for a program that is no peer. */
+/**
+ * Returns the upgrade log head and the statement digest, or undefined in a program that is not a peer. It is called on every
+ * write, so it must be cheap.
+ */
 export type HeadSource = () => { head: Head; statements: string } | undefined
-/** Undefined in an open fleet. */
+/** Returns the caller's ticket, or undefined in an open fleet. */
 export type TicketSource = () => string | undefined
 export type HeadSeen = (from: string, head: Head, statements: string) => void
 
-/** What was sent last on one wire, and what must be sent next. */
+/** Remembers the ticket and upgrade log head last sent on a wire, and produces new frames when they change. */
 export class LogHeadHeader {
   readonly #source: HeadSource
   readonly #tickets: TicketSource
