@@ -1,4 +1,7 @@
-/** Splits a body into pieces that fit into calls (SPEC Y9). Small chunks are joined, but a chunk does not wait long for others. */
+/**
+ * Splits an HTTP body into pieces that fit into calls (SPEC Y9). Small chunks are combined, but are delayed only briefly for
+ * that purpose.
+ */
 import { allowedBytes, MAX_PIECE_BYTES, MIN_PIECE_BYTES, WaitingBytes } from './body-memory.ts'
 import type { Body, Headers } from './message.ts'
 
@@ -6,28 +9,35 @@ export interface BodyChunk {
   body: Uint8Array
   /** Whether more chunks follow. */
   more: boolean
-  /** With the last chunk. */
+  /** The trailers, which only the last chunk can have. */
   trailers?: Headers
 }
 
-/** A piece waits 5 ms for each further chunk, and 50 ms in all, since a source may never pause. */
+/** A piece waits up to 5 ms for each additional chunk. The total wait is limited to 50 ms, because a source may never pause. */
 const [CHUNK_WAIT_MS, MAX_WAIT_MS] = [5, 50]
-/** A piece is as long as its reader needs for it, going by the last one. A slow reader of long pieces would count as disconnected. */
+/**
+ * A piece is sized so that the reader can consume it in this time, judging by the previous piece. A slow reader of large pieces
+ * would otherwise be mistaken for a disconnected client.
+ */
 const READER_MS = 1_000
 
 export const EMPTY_BODY: BodyChunk = { body: new Uint8Array(), more: false }
 
+/**
+ * Reads a body one piece at a time, sizing each piece to the reader's speed and the process's memory budget. Buffered bytes
+ * count against that budget until the body ends or is cancelled.
+ */
 export class BodyChunks {
   readonly #body: Body | null
   #reading: Promise<Uint8Array | null> | null = null
-  /** What was read and exceeds a piece. */
+  /** Bytes that were read but did not fit into the previous piece. */
   #rest: Uint8Array | null = null
-  /** Bytes that the sender has announced and that were not read yet. */
+  /** How many bytes of the declared length have not been read yet. */
   #expected: number
-  /** Of the last piece, until the reader asks for the next, and of what was read for that. */
+  /** Accounts for the current piece and any leftover bytes until the reader asks for the next piece. */
   readonly #waiting = new WaitingBytes()
   #isCancelled = false
-  /** Length of the last piece, and when the reader got it. */
+  /** The length of the previous piece and the time at which the reader received it. */
   #last = { bytes: Number.POSITIVE_INFINITY, at: 0 }
 
   constructor(body: Body | null) {
@@ -35,7 +45,7 @@ export class BodyChunks {
     this.#expected = body?.length ?? Number.POSITIVE_INFINITY
   }
 
-  /** Waits at most `timeoutMs` for the first chunk. Without one the piece is empty. @param most its length */
+  /** Returns the next piece. The piece is empty if no data arrives within `timeoutMs`. @param most The maximum length of the piece. */
   async next(timeoutMs: number, most = MAX_PIECE_BYTES): Promise<BodyChunk> {
     if (this.#body === null) return EMPTY_BODY
     const { bytes, at } = this.#last
@@ -61,7 +71,7 @@ export class BodyChunks {
       const read = await this.#next(size === 0 ? timeoutMs : CHUNK_WAIT_MS)
       if (read === undefined) break
       if (read === null) return this.#end(chunks, size)
-      // The source has waited in vain, and so has the reader.
+      // An empty read means that the source has timed out, so return an empty piece instead of waiting again.
       if (read.length === 0 && size === 0) break
       if (end === 0) end = performance.now() + MAX_WAIT_MS
       const part = read.subarray(0, room)
@@ -84,7 +94,7 @@ export class BodyChunks {
     return { body: joined(chunks, size), more: false, ...(trailers === undefined ? {} : { trailers }) }
   }
 
-  /** Undefined after the timeout. */
+  /** Reads the next chunk. Returns null at the end of the body, or undefined on a timeout. */
   #next(timeoutMs: number): Uint8Array | null | Promise<Uint8Array | null | undefined> {
     const rest = this.#rest
     this.#rest = null
@@ -114,7 +124,7 @@ export class BodyChunks {
 const joined = (chunks: Uint8Array[], size: number): Uint8Array =>
   chunks.length === 1 ? chunks[0]! : Buffer.concat(chunks, size)
 
-/** Undefined after the timeout. */
+/** Resolves with the promise's value, or with undefined on a timeout. */
 function withTimeout<T>(promise: Promise<T>, ms: number): Promise<T | undefined> {
   if (!Number.isFinite(ms)) return promise
   return new Promise((resolve, reject) => {
@@ -129,7 +139,7 @@ function withTimeout<T>(promise: Promise<T>, ms: number): Promise<T | undefined>
   })
 }
 
-/** The body of a request that arrives in pieces. A piece is accepted when the service reads it. */
+/** A request body that arrives in pieces. Each write resolves only when the service has read its piece, which provides backpressure. */
 export class WrittenBody implements Body {
   length: number | undefined
   trailers: Headers | undefined
@@ -138,7 +148,7 @@ export class WrittenBody implements Body {
   #isEnded = false
   #failure: Error | null = null
 
-  /** @returns whether the service still reads */
+  /** Queues a piece. Resolves with whether the service is still reading the body. */
   write({ body, more, trailers }: BodyChunk): Promise<boolean> {
     if (this.#failure !== null) return Promise.resolve(false)
     return new Promise((resolve) => {
@@ -170,7 +180,7 @@ export class WrittenBody implements Body {
     reader.resolve(piece?.bytes ?? null)
   }
 
-  /** Ends the body for both sides. */
+  /** Fails the reader and releases all pending writers. */
   cancel(reason: Error): void {
     this.#failure ??= reason
     for (const { taken } of this.#pieces.splice(0)) taken(false)

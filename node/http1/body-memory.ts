@@ -1,16 +1,23 @@
 /**
- * Limits the bytes of bodies that wait in this process, for a slow client or for a slow service (SPEC Y9). The more there are, the less
- * each body may add. So a few have as much room as speed needs, thousands share it, and none waits for another.
+ * Limits the memory used by HTTP bodies that are buffered for a slow client or service (SPEC Y9). The more bytes the process
+ * has buffered, the smaller each body's allowance becomes. A few bodies therefore get enough memory to run at full speed,
+ * thousands of bodies share the budget, and no body has to wait for another.
  */
 
-/** Of all bodies together, apart from the least that each may have. Less than the calls that a hosted process accepts at once. */
+/**
+ * The budget for all bodies together, although each body is always allowed MIN_PIECE_BYTES. It is smaller than the total size
+ * of the calls that a hosted process accepts at once.
+ */
 const MAX_BYTES = 24 * 1024 * 1024
-/** A body may have this part of what is free. */
+/** The fraction of the remaining budget that one body may use. */
 const SHARE = 1 / 16
-/** Of one body. */
+/** The minimum and maximum allowance of one body. */
 export const [MIN_PIECE_BYTES, MAX_PIECE_BYTES] = [32 * 1024, 1024 * 1024]
 
-/** Each upgrade brings a copy of this module. All copies in a process count together, those of later releases included. */
+/**
+ * Each upgrade includes its own copy of this module. This global symbol lets all copies in a process share one counter, even
+ * across releases.
+ */
 const NAME = Symbol.for('upstart-peer.waitingBytes')
 const shared = globalThis as { [NAME]?: { bytes: number } }
 shared[NAME] ??= { bytes: 0 }
@@ -18,13 +25,13 @@ const waiting = shared[NAME]
 
 export const waitingBytes = (): number => waiting.bytes
 
-/** How many bytes a body may have now. */
+/** Returns how many bytes a body may buffer right now. */
 export function allowedBytes(): number {
   const share = Math.floor((MAX_BYTES - waiting.bytes) * SHARE)
   return Math.min(MAX_PIECE_BYTES, Math.max(MIN_PIECE_BYTES, share))
 }
 
-/** The bytes of one body. The counter of them sets 0 when the body ends, whatever its end. */
+/** Tracks one body's share of the budget. Its owner must set the count to 0 when the body completes, fails or is cancelled. */
 export class WaitingBytes {
   #count = 0
 

@@ -1,27 +1,28 @@
 /**
- * How long a client neither sends nor takes anything (SPEC Y9, D29). An object that stops for an upgrade does not wait long for one that
- * stands still, since others wait for the object. A slow client, which paused before, gets more time.
+ * Tracks how long a client has neither sent nor received data (SPEC Y9, D29). An object that is stopping for an upgrade waits
+ * only briefly for a stalled client, because other clients are waiting for the object. A slow client that has paused before is
+ * given more time.
  */
 
-/** Longest pause of a client while its object stops, ms. */
+/** How long a client may stall by default while its object is stopping. */
 export const STOPPING_IDLE_MS = 2_000
 
 export class ClientPauses {
   #movedAt: number
   #longestMs = 0
 
-  /** Times are of any clock, in ms. */
+  /** All times are in milliseconds and may come from any one clock. */
   constructor(now: number) {
     this.#movedAt = now
   }
 
-  /** The client has sent or taken something. */
+  /** Records that the client has sent or received data. */
   move(now: number): void {
     this.#longestMs = Math.max(this.#longestMs, now - this.#movedAt)
     this.#movedAt = now
   }
 
-  /** What has passed was no pause of the client. */
+  /** Restarts the timer without counting the elapsed time as a pause of the client. */
   restart(now: number): void {
     this.#movedAt = now
   }
@@ -30,7 +31,7 @@ export class ClientPauses {
     return now - this.#movedAt
   }
 
-  /** After this time an object that stops does not wait for the client. */
+  /** Returns how long a stopping object should wait for this client. */
   patienceMs(leastMs = STOPPING_IDLE_MS): number {
     return Math.max(leastMs, 2 * this.#longestMs)
   }

@@ -1,4 +1,7 @@
-/** The connection between a listener and whatever responds to its requests: a socket, or a pair of streams within one process (SPEC Y8). */
+/**
+ * The connection between a listener and the code that handles its requests (SPEC Y8). It is either a socket or a pair of
+ * in-process streams.
+ */
 import { Socket } from 'node:net'
 import { Duplex } from 'node:stream'
 import { withReusedBuffer } from './reused-buffer.ts'
@@ -6,9 +9,9 @@ import { withReusedBuffer } from './reused-buffer.ts'
 export type Connection = Duplex & Pick<Socket, 'destroySoon'>
 
 /**
- * Takes over a connection from which nothing has been read. It stays paused.
- * @param onRead returns whether `bytes` are still used after the call
- * @returns the connection to use from now on
+ * Takes over a connection from which nothing has been read. The connection stays paused.
+ * @param onRead Receives the data, and returns whether it keeps a reference to `bytes`.
+ * @returns The connection to use from now on.
  */
 export function readFrom(received: Connection, onRead: (connection: Connection, bytes: Buffer) => boolean): Connection {
   if (received instanceof Socket) return withReusedBuffer(received, onRead).setNoDelay(true)
@@ -16,8 +19,8 @@ export function readFrom(received: Connection, onRead: (connection: Connection, 
 }
 
 /**
- * Two ends of a connection within this process. Unlike node's `duplexPair` they behave like sockets in three ways. Bytes never arrive
- * during the call that writes them. A writer waits while the reader is paused. Destroying one end closes the other.
+ * Creates the two ends of an in-process connection. Unlike Node's `duplexPair`, they behave like sockets in three ways. Bytes
+ * are never delivered synchronously. A writer waits while the reader is paused. Destroying one end closes the other.
  */
 export function connectionPair(): [Connection, Connection] {
   const [one, other] = [new PairedEnd(), new PairedEnd()]
@@ -28,7 +31,7 @@ export function connectionPair(): [Connection, Connection] {
 
 class PairedEnd extends Duplex {
   other!: PairedEnd
-  /** Completes the write that has filled this end. */
+  /** The callback of the write that is waiting for this end to resume. */
   #onResumed: (() => void) | undefined
 
   constructor() {
@@ -60,7 +63,7 @@ class PairedEnd extends Duplex {
 
   override _destroy(error: Error | null, done: (error: Error | null) => void): void {
     const { other } = this
-    // After an orderly close the other end still reads what it has received.
+    // After a graceful close, let the other end finish reading what it has received.
     if (this.writableFinished && !other.readableEnded) other.once('end', () => other.destroy())
     else queueMicrotask(() => other.destroy())
     done(error)

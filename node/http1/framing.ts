@@ -1,16 +1,16 @@
 /**
- * The framing of HTTP/1 messages (RFC 9112) for all that receive them (SPEC Y8): where a head and a body end, and which headers are about
- * one connection only. Requests are read strictly, since one that two readers understand differently can hide another. Answers are read
- * as nginx does, since clients that ask the service directly get them, too.
+ * Parses the framing of HTTP/1 messages (RFC 9112, SPEC Y8): where the head and the body end, and which headers are hop-by-hop.
+ * Requests are parsed strictly, because an ambiguous request could be used to smuggle a second request. Responses are parsed as
+ * leniently as nginx parses them, because clients that talk to the service directly accept them too.
  */
 import { type Headers, tokensIn, trimSpace } from './message.ts'
 
-/** Longest head, and longest trailers of a body, bytes. */
+/** The maximum size of a message's head, and separately of its trailers. */
 export const MAX_HEAD_BYTES = 64 * 1024
-/** Longest line with the size of a chunk, bytes. */
+/** The maximum length of a chunk-size line, in bytes. */
 const MAX_SIZE_LINE = 4096
 
-/** A message that has no single meaning. `status` is the answer to a client that sent it. */
+/** Thrown for a malformed or ambiguous message. `status` is the status code to send to the client. */
 export class FramingError extends Error {
   readonly status: number
   constructor(message: string, status = 400) {
@@ -38,7 +38,7 @@ const HOST = /^(?:\[[\w.:%~-]+\]|[\w.~!$&'()*+,;=%-]*)(?::\d*)?$/
 /** The type of the first record that a TLS client sends. */
 const TLS_HANDSHAKE = 0x16
 const RESPONSE = new RegExp(`^HTTP/1\\.([01]) ([1-9]\\d\\d)( [\\t\\x20-\\x7e\\x80-\\xff]*)?\\r\\n${FIELDS}`)
-/** The headers that decide about framing, or that are about one connection. */
+/** The headers that affect framing or are hop-by-hop. */
 const NOTED: ReadonlySet<string> = new Set([
   ...['host', 'content-length', 'transfer-encoding', 'expect'],
   ...['connection', 'keep-alive', 'proxy-connection', 'te', 'upgrade']
@@ -49,30 +49,30 @@ const NOTED_LENGTHS: boolean[] = Array.from({ length: 18 }, (_, length) =>
 const HEAD_END = '\r\n\r\n'
 const TRAILER = new RegExp(`^${TOKEN}:[\\t\\x20-\\x7e\\x80-\\xff]*$`)
 const CHUNK_SIZE = /^0*([0-9a-f]{1,13})(?:[\t ]*;[\t\x20-\x7e\x80-\xff]*)?$/i
-/** The same in answers. No text that passes on may hold a NUL or a CR. */
+/** Lenient patterns for responses. Forwarded text still must not contain a NUL or a CR. */
 const LOOSE_END = /\n\r?\n/
 const LOOSE_FIELD = /^([^\0-\x20\x7f:]+)[\t ]*:([^\0\r]*)$/
 const LOOSE_SIZE = /^[\t ]*0*([0-9a-f]{1,13})[\t ]*(?:;[^\0\r]*)?$/i
 
 interface Fields {
-  /** The headers to pass on, unchanged and in their order. */
+  /** The headers to forward, unchanged and in their original order. */
   text: string
   host: string | undefined
   length: number | undefined
-  /** The codings of `transfer-encoding`, in lower case; empty if there is none. */
+  /** The value of `transfer-encoding` in lower case, or an empty string if the header is absent. */
   coding: string
   /** The names in `connection`, in lower case. */
   connection: Set<string>
   upgrade: string | undefined
-  /** The client accepts trailers. */
+  /** Whether the client accepts trailers. */
   hasTrailers: boolean
-  /** The client sends its body only after an answer `100`. */
+  /** Whether the client waits for `100 Continue` before it sends the body. */
   expects: boolean
-  /** A length that is repeated is refused. */
+  /** Whether a duplicate `content-length` header is rejected even if the values match. */
   readonly isStrict: boolean
 }
 
-/** What most messages say of their connection. These two sets are shared, and never change. */
+/** The two most common values of `connection`. These sets are shared and must not be modified. */
 const [NO_NAMES, KEEP_ALIVE] = [new Set<string>(), new Set(['keep-alive'])]
 
 function readFields(text: string, isStrict: boolean): Fields {
@@ -92,7 +92,7 @@ function readFields(text: string, isStrict: boolean): Fields {
   for (let at = 0; at < text.length; ) {
     const colon = text.indexOf(':', at)
     const end = text.indexOf('\r\n', colon) + 2
-    // Most headers are told apart by the length of their names.
+    // Most headers can be ruled out by the length of their name alone.
     if (NOTED_LENGTHS[colon - at] === true) {
       const name = text.slice(at, colon).toLowerCase()
       if (NOTED.has(name) && !note(fields, name, trimSpace(text.slice(colon + 1, end - 2)))) {
@@ -104,14 +104,14 @@ function readFields(text: string, isStrict: boolean): Fields {
   }
   if (from > 0) fields.text = kept + text.slice(from)
   if (fields.connection !== NO_NAMES && fields.connection !== KEEP_ALIVE) {
-    // A header that `connection` names is for the next host only.
+    // Headers listed in `connection` are hop-by-hop and must not be forwarded.
     const named = [...fields.connection].filter((name) => !NEVER_NAMED.has(name))
     if (named.length > 0) fields.text = without(fields.text, named)
   }
   return fields
 }
 
-/** @returns whether the header is passed on */
+/** Records a header in `fields`, and returns whether the header should be forwarded. */
 function note(fields: Fields, name: string, value: string): boolean {
   switch (name) {
     case 'host':
@@ -152,17 +152,17 @@ function note(fields: Fields, name: string, value: string): boolean {
   }
 }
 
-/** Headers that frame the message, or that every request needs: `connection` cannot remove them. */
+/** Names that `connection` cannot remove, because they frame the message, are required, or are handled separately. */
 const NEVER_NAMED = new Set(['', 'close', 'keep-alive', 'upgrade', 'te', 'host', 'content-length', 'transfer-encoding'])
 
-/** Removes headers from the text of a head, in one pass however many they are. @param names in lower case */
+/** Removes headers from the text of a head in a single pass. @param names The header names, in lower case. */
 export function without(text: string, names: readonly string[]): string {
   const removed = new Set(names)
   const lines = text.split('\r\n')
   return lines.filter((line) => !removed.has(line.slice(0, Math.max(0, line.indexOf(':'))).toLowerCase())).join('\r\n')
 }
 
-/** The headers in the text of a head, as pairs. */
+/** Parses the headers in the text of a head into name-value pairs. */
 export function pairsIn(text: string): Headers {
   const pairs: Headers = []
   for (let at = text.indexOf('\r\n') + 2; at < text.length; ) {
@@ -177,21 +177,21 @@ export function pairsIn(text: string): Headers {
 
 export interface RequestHead {
   method: string
-  /** Of the body, if it was declared. */
+  /** The length of the body, if it was declared. */
   length: number | undefined
-  /** As the client wrote it, without the origin that clients of a forward proxy send. */
+  /** The target as the client sent it, except that an absolute URL is reduced to its path and query. */
   target: string
-  /** The header as the client sent it. */
+  /** The `Host` header as the client sent it. */
   host: string | undefined
-  /** The head for the service. */
+  /** The head to forward to the service. */
   text: string
   body: BodyReader
-  /** The protocol that the client wants to change to. */
+  /** The protocol that the client wants to upgrade to. */
   upgrade: string | undefined
-  /** Whether the connection stays open after the answer, and whether its client must be told so, as with HTTP/1.0. */
+  /** Whether the connection stays open after the response. An HTTP/1.0 client (`isOld`) must be told so explicitly. */
   keepsAlive: boolean
   isOld: boolean
-  /** The client sends its body only after an answer `100`. */
+  /** Whether the client waits for `100 Continue` before it sends the body. */
   expects: boolean
 }
 
@@ -203,9 +203,9 @@ export function withoutEmptyLines(bytes: Buffer): Buffer {
 }
 
 /**
- * @param bytes begin with a request of a client
- * @returns the length of its head, with the empty line; undefined while a part of the head is missing
- * @throws FramingError if the head will never be complete
+ * Returns the length of a request's head including the empty line, or undefined if the head is incomplete.
+ * @param bytes The received data, starting at the beginning of the request.
+ * @throws FramingError if the head can never become valid.
  */
 export function requestHeadLength(bytes: Buffer): number | undefined {
   if (bytes[0] === TLS_HANDSHAKE) throw new ProtocolError('TLS')
@@ -220,14 +220,14 @@ export function requestHeadLength(bytes: Buffer): number | undefined {
   return undefined
 }
 
-/** @param text a whole head, with the empty line @throws FramingError */
+/** Parses and validates the head of a request. @param text The complete head, including the empty line. @throws FramingError */
 export function readRequestHead(text: string): RequestHead {
   const match = REQUEST.exec(text)
   if (match === null) throw new FramingError('its first line or a header is malformed')
   const [, method, whole, version, lines] = match as unknown as [string, string, string, string, string]
   if (version === '2.0') throw new ProtocolError('HTTP/2')
   if (version[0] !== '1') throw new FramingError(`HTTP/${version} is not supported; use HTTP/1.1`, 505)
-  // A later minor version is read as the latest known one (RFC 9110, 2.5).
+  // A higher minor version is treated as the highest version that we know (RFC 9110, 2.5).
   const isOld = version === '1.0'
   const { host, length, coding, connection, upgrade, hasTrailers, expects, text: kept } = readFields(lines, true)
   if (host === undefined && !isOld) throw new FramingError('it has no "Host" header')
@@ -239,7 +239,7 @@ export function readRequestHead(text: string): RequestHead {
   const { target, authority } = readTarget(method, whole)
   // The host in the target overrides the header (RFC 9112, 3.2.2).
   const passed = authority === undefined ? kept : `Host: ${authority}\r\n${without(kept, ['host'])}`
-  // A connection that changed to HTTP/2 would carry requests that are not checked.
+  // Ignore upgrades to HTTP/2, because we could not check the requests on such a connection.
   const wanted = connection.has('upgrade') && !isOld && !/\bh2c?\b/i.test(upgrade ?? '') ? upgrade : undefined
   const keepsAlive = isOld ? connection.has('keep-alive') : !connection.has('close')
   const names = [...(wanted === undefined ? [] : ['Upgrade']), ...(hasTrailers ? ['TE'] : [])]
@@ -261,7 +261,10 @@ export function readRequestHead(text: string): RequestHead {
   }
 }
 
-/** Without a final `chunked` the body has no known end (RFC 9112, 6.3). Other codings are valid, but not supported (6.1). */
+/**
+ * Returns the error for a transfer coding other than plain `chunked`. If the last coding is not `chunked`, the body has no
+ * known end (RFC 9112, 6.3). Other combinations are valid but unsupported (6.1).
+ */
 function codingError(coding: string): FramingError {
   const codings = tokensIn(coding)
   if (codings.indexOf('chunked') === codings.length - 1 && !codings.includes(''))
@@ -269,7 +272,7 @@ function codingError(coding: string): FramingError {
   return new FramingError('its "Transfer-Encoding" does not end in a single "chunked"')
 }
 
-/** The four forms of a target (RFC 9112, 3.2). @returns `authority` if the target is a whole URL */
+/** Parses any of the four forms of a request target (RFC 9112, 3.2). `authority` is set only if the target is an absolute URL. */
 function readTarget(method: string, whole: string): { target: string; authority?: string } {
   if (whole[0] === '/' || method === 'CONNECT' || (method === 'OPTIONS' && whole === '*')) return { target: whole }
   const [, authority, rest] = /^https?:\/\/([^/?#:][^/?#]*)(.*)$/is.exec(whole) ?? []
@@ -283,33 +286,33 @@ export interface ResponseHead {
   status: number
   /** Reason phrase. */
   reason: string
-  /** First line and headers, without those about the connection and without the empty line. */
+  /** The status line and headers, without hop-by-hop headers and without the final empty line. */
   text: string
-  /** Whether there can be a body, which its length does not show. */
+  /** Whether the response is allowed to have a body. A length of 0 does not tell this. */
   hasBody: boolean
-  /** Of the body, if it was declared. */
+  /** The length of the body, if it was declared. */
   length: number | undefined
-  /** The codings of `transfer-encoding`, in lower case; empty if there is none. */
+  /** The value of `transfer-encoding` in lower case, or an empty string if the header is absent. */
   coding: string
   body: BodyReader
-  /** The service keeps its connection open. */
+  /** Whether the service keeps the connection open. */
   keepsAlive: boolean
-  /** The protocol that it changes to, or requires. */
+  /** The protocol that the service switches to or requires. */
   upgrade: string | undefined
-  /** Name of the error of a simulation object. */
+  /** The name of the error, if a simulation object responded with an error. */
   failure: string | undefined
 }
 
-/** The name of the error with which a simulation object has answered, for the listener of the peer. Its clients do not get it. */
+/** The header in which a simulation object reports the name of its error to the peer's listener. It is not forwarded to clients. */
 export const ERROR_HEADER = 'upstart-error'
 
-/** Event streams do not end by themselves, and their clients reconnect. */
+/** Whether the response is an event stream. Such a stream never ends by itself, and its client reconnects if it is closed. */
 export const isEventStream = ({ text }: ResponseHead): boolean => /^content-type:[\t ]*text\/event-stream/im.test(text)
 
 /**
- * Reads the head of an answer that begins at `from`.
- * @param method of the request
- * @returns undefined while a part of the head is missing; `end` is the index after its empty line
+ * Parses the head of a response that starts at offset `from`.
+ * @param method The method of the request.
+ * @returns The head and the offset just past its empty line, or undefined if the head is incomplete.
  * @throws FramingError
  */
 export function readResponseHead(
@@ -324,7 +327,7 @@ export function readResponseHead(
     return { response: responseOf({ minor, code, reason, lines }, method), end: end + HEAD_END.length }
   }
   const text = bytes.toString('latin1', from, from + MAX_HEAD_BYTES + 1)
-  // Without this a service that does not speak HTTP would be waited for.
+  // Fail early if the service does not speak HTTP, instead of waiting for the end of a head that never comes.
   if (!text.startsWith('HTTP/1.') && !'HTTP/1.'.startsWith(text))
     throw new FramingError('it does not begin as HTTP/1 does')
   const found = LOOSE_END.exec(text)
@@ -339,13 +342,13 @@ export function readResponseHead(
 interface ResponseParts {
   minor: string
   code: string
-  /** With the space before it. */
+  /** The reason phrase, including the leading space. */
   reason: string | undefined
-  /** Each with its line end. */
+  /** The header lines, each with its line ending. */
   lines: string
 }
 
-/** Lines that end in LF alone, folded lines, a space before the colon. */
+/** Parses a head leniently, accepting bare LF line endings, folded lines and whitespace before the colon. */
 function looseParts(head: string): ResponseParts {
   const [first, ...fields] = head.replaceAll(/\r?\n[\t ]+/g, ' ').split(/\r?\n/)
   const [, minor, code, reason] = /^HTTP\/1\.([01]) +([1-9]\d\d)( [^\0\r]*)?$/.exec(first!.replace(/\r$/, '')) ?? []
@@ -365,7 +368,8 @@ function responseOf({ minor, code, reason = ' ', lines }: ResponseParts, method:
   const isBodiless = method === 'HEAD' || status < 200 || status === 204 || status === 304
   const isChunked = /(?:^|[, \t])chunked$/.test(coding)
   const framing = isBodiless ? 0 : isChunked ? 'chunked' : coding === '' ? (length ?? 'until close') : 'until close'
-  // The coding counts (RFC 9112, "Message Body Length"), and the next reader need not know that.
+  // `transfer-encoding` overrides `content-length` (RFC 9112, "Message Body Length"). Drop the length in case the next
+  // recipient does not follow that rule.
   const passed = coding !== '' && length !== undefined ? without(text, ['content-length']) : text
   return {
     status,
@@ -383,21 +387,21 @@ function responseOf({ minor, code, reason = ' ', lines }: ResponseParts, method:
 
 const failureIn = (lines: string): string | undefined => /^upstart-error:[\t ]*(\w+)/im.exec(lines)?.[1]
 
-/** Follows a body through the pieces in which it arrives. */
+/** An incremental parser that finds the end of a body and strips its chunked framing. The input may be split at any byte. */
 export class BodyReader {
   isOver: boolean
-  /** Only the end of the connection ends the body. */
+  /** Whether the body is terminated only by the closing of the connection. */
   readonly endsWithConnection: boolean
-  /** What the next bytes are. `gap`: the line end after the data of a chunk. */
+  /** What the parser expects next. `gap` is the line ending after a chunk's data. */
   #part: 'data' | 'size' | 'gap' | 'trailers'
-  /** Bytes of data that remain, of the body or of the chunk. */
+  /** The number of data bytes remaining in the body or the current chunk. */
   #left: number
   readonly #isChunked: boolean
-  /** The begin of a line that is not complete. */
+  /** The part of the current line that has been received so far. */
   #line = ''
   #trailerBytes = 0
   readonly #isStrict: boolean
-  /** Known when the body is over. */
+  /** The trailers, which are available once the body is complete. */
   readonly trailers: Headers = []
 
   constructor(framing: number | 'chunked' | 'until close', isStrict = true) {
@@ -409,15 +413,19 @@ export class BodyReader {
     this.isOver = framing === 0
   }
 
-  /** What ends the body now, before its time, without looking cut; undefined if only a reset is honest. */
+  /**
+   * The text that would terminate the body cleanly at this point, or undefined if the body cannot end here and the connection
+   * has to be reset.
+   */
   get ending(): string | undefined {
     if (this.endsWithConnection) return ''
     return this.#isChunked && this.#part === 'size' && this.#line === '' ? '0\r\n\r\n' : undefined
   }
 
   /**
-   * @param take receives the data without their framing
-   * @returns index after the last byte of `piece` that belongs to the body
+   * Consumes body bytes from `piece`, starting at offset `from`.
+   * @param take Receives the data without its framing.
+   * @returns The offset just past the last byte of `piece` that belongs to the body.
    * @throws FramingError
    */
   read(piece: Buffer, from: number, take?: (data: Buffer) => void): number {

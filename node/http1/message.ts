@@ -1,6 +1,7 @@
 /**
- * HTTP messages as they were received (SPEC Y8). The classes of `fetch` normalise targets and join repeated headers, and have no place for
- * lengths and trailers, so these messages travel between peers, and only simulation objects see a `Request`.
+ * Represents HTTP messages exactly as they were received (SPEC Y8). The classes of the Fetch API normalise targets, merge
+ * repeated headers, and cannot hold lengths or trailers. Peers therefore exchange the types in this file, and only simulation
+ * objects see a `Request`.
  */
 import type { Writable } from 'node:stream'
 
@@ -12,20 +13,20 @@ export interface HttpRequest {
   target: string
   headers: Headers
   body: Body | null
-  /** Aborted when the answer is not wanted any more. It is not either when the client disconnects. */
+  /** Aborted when the response is no longer needed. A disconnect of the client is signalled separately, through `client`. */
   signal?: AbortSignal | undefined
-  /** For whom the request is made. Undefined if its connection is not known. */
+  /** The client on whose behalf the request is made, or undefined if its connection is unknown. */
   client?: Client | undefined
 }
 
 export interface Client {
-  /** Aborted when its connection closes, on which it may send further requests. */
+  /** Aborted when the client's connection closes. The connection may carry several requests. */
   readonly connection: AbortSignal
-  /** Aborted when it disconnects before its request is over. Made when it is asked for, since it takes longer than most code. */
+  /** Aborted if the client disconnects before this request completes. The signal is created lazily because creating it is expensive. */
   readonly disconnected: AbortSignal
 }
 
-/** Aborted when the answer is not wanted any more, for whatever reason. */
+/** Returns a signal that aborts when the request is cancelled or its client disconnects. */
 export function signalOf({ signal, client }: HttpRequest): AbortSignal | undefined {
   if (signal === undefined || client === undefined) return signal ?? client?.disconnected
   return AbortSignal.any([signal, client.disconnected])
@@ -40,21 +41,24 @@ export interface HttpResponse {
 }
 
 export interface Body {
-  /** As the sender declared it; undefined for a body in chunks. */
+  /** The length that the sender declared, or undefined for a chunked body. */
   readonly length: number | undefined
-  /** The next bytes, at once if they are there; null after the last. Not called again before the promise is settled. */
+  /**
+   * Returns the next bytes, synchronously if they are available, or null at the end. It must not be called again while a
+   * returned promise is pending.
+   */
   read(): Uint8Array | null | Promise<Uint8Array | null>
-  /** The reader needs no more: for it the body ends here. */
+  /** Tells the source that the reader does not need the rest of the body. */
   cancel(reason: Error): void
-  /** Known when `read` has returned null. */
+  /** The trailers, which are available once `read` has returned null. */
   readonly trailers?: Headers | undefined
 }
 
 const isSpace = (code: number): boolean => code === 32 || code === 9
 
 /**
- * Removes the spaces and tabs around a field value (RFC 9110, 5.5). `String.trim` would also remove 0xA0, which is the last byte of
- * many characters in UTF-8, and which must not make `chunked` out of a coding that the service reads as another one.
+ * Removes the spaces and tabs around a field value (RFC 9110, 5.5). `String.trim` would also remove 0xA0, which is the last
+ * byte of many UTF-8 characters. Removing it could also make us read a coding as `chunked` when the service does not.
  */
 export function trimSpace(text: string): string {
   let [from, end] = [0, text.length]
@@ -66,33 +70,36 @@ export function trimSpace(text: string): string {
 /** The elements of a list in a field value, in lower case (RFC 9110, 5.6.1). */
 export const tokensIn = (value: string): string[] => value.toLowerCase().split(',').map(trimSpace)
 
-/** Headers about one connection. Those that frame a body are made again by each sender. */
+/** Hop-by-hop headers. They include the headers that frame the body, which each sender generates anew. */
 const HOP_HEADERS: ReadonlySet<string> = new Set([
   ...['connection', 'keep-alive', 'proxy-connection', 'transfer-encoding', 'upgrade', 'content-length']
 ])
 
-/** The headers to pass on, without those that `Connection` names. An answer to HEAD keeps the length that its body would have. */
+/**
+ * Returns the headers to forward, omitting hop-by-hop headers and any that `Connection` lists. A response to HEAD keeps its
+ * `content-length`.
+ */
 export function endToEndHeaders(headers: Headers, method = ''): Headers {
   let named: string[] = []
   for (const [name, value] of headers)
     if (name.length === 10 && name.toLowerCase() === 'connection') named = named.concat(tokensIn(value))
   return headers.filter(([name, value]) => {
     const lower = name.toLowerCase()
-    // Each receiver of a request tells its own sender to continue.
+    // Each hop sends its own `100 Continue`, so that expectation is not forwarded.
     if (lower === 'expect') return !tokensIn(value).includes('100-continue')
     if (lower === 'te') return /\btrailers\b/i.test(value)
     return (!HOP_HEADERS.has(lower) && !named.includes(lower)) || (method === 'HEAD' && lower === 'content-length')
   })
 }
 
-/** Only a body in chunks can have trailers, and their announcement. */
+/** Removes the `Trailer` header, which is valid only for a chunked body. */
 export const withoutTrailer = (headers: Headers): Headers => headers.filter(([name]) => !/^trailer$/i.test(name))
 
-/** Event streams do not end by themselves, and their clients reconnect. */
+/** Whether the headers describe an event stream. Such a stream never ends by itself, and its client reconnects if it is closed. */
 export const isEndless = (headers: Headers): boolean =>
   headers.some(([name, value]) => /^content-type$/i.test(name) && /^text\/event-stream/i.test(value))
 
-/** Whether an answer has no body. */
+/** Whether a response with this status to this method has no body. */
 export const isBodiless = (method: string, status: number): boolean =>
   method === 'HEAD' || status === 204 || status === 205 || status === 304
 
@@ -118,13 +125,16 @@ export class BytesBody implements Body {
 }
 
 /**
- * The bytes of a body that is there as a whole, and has no trailers. It may be an object of another copy of this module, since each version
- * of an object brings its own.
+ * Returns the bytes of a body that is entirely in memory and has no trailers. This avoids `instanceof`, because each version of
+ * an object has its own copy of this module.
  */
 export const bytesOf = (body: Body): Uint8Array | undefined =>
   body.trailers === undefined ? (body as Partial<BytesBody>).bytes : undefined
 
-/** The length of a request. These methods need none without a body; for others services expect it. */
+/**
+ * Returns the `Content-Length` header for a request. If there is no body, the header is omitted for the methods listed below.
+ * Services expect it for all other methods.
+ */
 export function lengthOf(method: string, body: Body | null): Headers {
   if (body === null && ['GET', 'HEAD', 'DELETE', 'OPTIONS'].includes(method)) return []
   return [['Content-Length', String(body?.length ?? 0)]]

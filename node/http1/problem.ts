@@ -1,4 +1,4 @@
-/** Errors in answers over HTTP, as problem details (RFC 9457). */
+/** Converts errors to HTTP responses in the problem details format (RFC 9457). */
 import { type ServerResponse, STATUS_CODES } from 'node:http'
 import type { FastifyError } from 'fastify'
 import { CallError, type CallErrorName, type Executed, encodeError } from '../../src/errors.ts'
@@ -6,12 +6,12 @@ import { tokensIn } from './message.ts'
 
 export interface Problem {
   status: number
-  /** Name of the error, as in `CallErrorName` and `RefusalName`. Undefined: the status says all. */
+  /** The name of the error, a `CallErrorName` or `RefusalName`. It is omitted if the status says enough. */
   title?: string
-  /** Cause and fix. */
+  /** The cause of the error and how to fix it. */
   detail: string
   retryAfterMs?: number
-  /** Of a failed call. */
+  /** For a failed call, whether it was executed. */
   executed?: Executed
 }
 
@@ -25,7 +25,7 @@ export class HttpError extends Error {
   }
 }
 
-/** The pause that a client is asked for where the error names none. */
+/** The retry delay suggested to the client if the error does not specify a delay. */
 const RETRY_MS = 1_000
 
 export const headersOf = ({
@@ -39,7 +39,10 @@ export const headersOf = ({
   ...(retryAfterMs === undefined ? {} : { 'retry-after': String(Math.ceil(retryAfterMs / 1000)) })
 })
 
-/** Clients read the name of an error in `title`, so its type is one of ours: under `about:blank` the title is that of the status. */
+/**
+ * Serializes a problem. Clients read the error's name from `title`, which requires our own problem type. With the type
+ * `about:blank`, the title has to be the status text.
+ */
 export function bodyText({ title, ...rest }: Problem): string {
   const kind =
     title === undefined
@@ -48,7 +51,7 @@ export function bodyText({ title, ...rest }: Problem): string {
   return `${JSON.stringify({ ...kind, ...rest })}\n`
 }
 
-/** A whole response in HTTP/1.1. @param method of the request @param more further headers */
+/** Builds a complete HTTP/1.1 response for a problem. @param method The method of the request. @param more Additional headers. */
 export function problemResponse(problem: Problem, method: string, more: Record<string, string> = {}): Buffer {
   const body = bodyText(problem)
   const own = { date: new Date().toUTCString(), 'content-length': Buffer.byteLength(body) }
@@ -64,7 +67,7 @@ export function sendProblem(response: ServerResponse, problem: Problem, headers:
   else response.writeHead(problem.status, { ...headersOf(problem), ...headers }).end(bodyText(problem))
 }
 
-/** 503 only if the call was not executed: clients and proxies repeat such requests. */
+/** The status for each call error. 503 is used only if the call was not executed, because clients and proxies retry on that status. */
 const STATUS: Readonly<Record<CallErrorName, number>> = {
   ApplicationError: 422,
   Disallowed: 409,
@@ -82,7 +85,7 @@ const STATUS: Readonly<Record<CallErrorName, number>> = {
   NotStateless: 500
 }
 
-/** Undefined for an error that is no refusal and no failed call. */
+/** Converts a Refusal or CallError to a problem. Returns undefined for any other error. */
 export function refusedProblem(error: unknown): Problem | undefined {
   const { family, name: title, message: detail, retryAfterMs } = encodeError(error)
   if (family === 'refusal') return { status: title === 'Oversize' ? 413 : 400, title, detail }
@@ -105,7 +108,10 @@ export function problemOf(error: unknown): Problem {
   return refusedProblem(error) ?? INTERNAL_ERROR
 }
 
-/** For clients of a service (SPEC Y8): an exception of a simulation object is what one of the service would be. */
+/**
+ * Converts an error to a problem for a service's clients (SPEC Y8). An exception in a simulation object becomes a 500, just
+ * like an exception in the service itself.
+ */
 export function serviceProblemOf(error: unknown): Problem {
   const problem = problemOf(error)
   return problem.title === 'ApplicationError' ? { ...problem, status: 500 } : problem
@@ -114,7 +120,7 @@ export function serviceProblemOf(error: unknown): Problem {
 /** Methods are case-sensitive, but the class `Request` turns these into upper case, or throws. */
 const NORMALIZED_METHOD = /^(?:connect|delete|get|head|options|post|put|trace|track)$/i
 
-/** Why no simulation object, and no other peer, can get a request. */
+/** Returns a problem if the request cannot be passed to a simulation object or to another peer. */
 export function untranslatable(method: string, hasBody: boolean, upgrade: string | undefined): Problem | undefined {
   if (method !== method.toUpperCase() && NORMALIZED_METHOD.test(method))
     return { status: 501, title: 'Usage', detail: `the method ${method} is not known; use ${method.toUpperCase()}` }
@@ -122,7 +128,7 @@ export function untranslatable(method: string, hasBody: boolean, upgrade: string
     const detail = `${method} with a body cannot be translated between versions`
     return { status: 501, title: 'Usage', detail }
   }
-  // Servers may ignore other upgrades of the protocol, but a WebSocket client cannot read a plain answer.
+  // Servers may ignore other protocol upgrades, but a WebSocket client cannot handle an ordinary response.
   if (upgrade === undefined || !tokensIn(upgrade).includes('websocket')) return undefined
   const detail = 'WebSockets are passed on only while this peer runs the version of the listener; use its listener'
   return { status: 501, title: 'Usage', detail }

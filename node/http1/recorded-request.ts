@@ -1,6 +1,6 @@
 /**
- * Requests of a service as `--record-requests` writes them and `upstart rehearse` sends them again (SPEC Y24): a line of JSON each.
- * Credentials in headers are placeholders.
+ * The file format in which `--record-requests` records a service's requests for `upstart rehearse` to replay (SPEC Y24). Each
+ * request is one line of JSON. Credentials in headers are replaced with placeholders.
  */
 import { isUtf8 } from 'node:buffer'
 import { z } from 'zod'
@@ -8,7 +8,7 @@ import { explain } from '../../src/canonical-json.ts'
 import { Refusal } from '../../src/errors.ts'
 import { trimSpace } from './message.ts'
 
-/** Where an answer has a credential: in a cookie, or at a place in its JSON, such as ['user', 'token']. */
+/** The location of a credential in a response: either a cookie or a path into the JSON body, such as ['user', 'token']. */
 const sourceSchema = z.strictObject({
   answer: z.string(),
   cookie: z.string().optional(),
@@ -23,9 +23,9 @@ const requestSchema = z.object({
   target: z.string(),
   headers: z.array(z.tuple([z.string(), z.string()])),
   body: z.union([z.string(), z.strictObject({ base64: z.string() })]).optional(),
-  /** Of the answer. */
+  /** The status of the response. */
   status: z.int(),
-  /** Placeholder → the earlier answer that gave the client its value. */
+  /** Maps each placeholder to the earlier response from which the client got its value. */
   given: z.record(z.string(), sourceSchema).default({})
 })
 
@@ -36,7 +36,7 @@ const PLACEHOLDER = /\{\{(\w+)\}\}/g
 
 export const placeholderOf = (name: string): string => `{{${name}}}`
 
-/** @returns undefined if `valueFor` does not know one */
+/** Replaces the placeholders in a string. Returns undefined if `valueFor` has no value for any one of them. */
 export function filledIn(text: string, valueFor: (name: string) => string | undefined): string | undefined {
   let isKnown = true
   const filled = text.replaceAll(PLACEHOLDER, (_, name: string) => {
@@ -55,10 +55,10 @@ export const writtenBody = (bytes: Buffer): RecordedRequest['body'] =>
 export const readBody = (body: RecordedRequest['body']): Buffer | undefined =>
   body === undefined ? undefined : typeof body === 'string' ? Buffer.from(body) : Buffer.from(body.base64, 'base64')
 
-/** @param path in messages @throws Refusal Malformed */
+/** Parses a file of recorded requests. @param path The file's path, for error messages. @throws Refusal Malformed */
 export function parseRequests(text: string, path: string): RecordedRequest[] {
   const lines = text.split('\n')
-  // The last one is not complete if the peer was killed while it wrote.
+  // Drop the text after the last newline, which is an incomplete line if the peer was killed while writing.
   lines.pop()
   return lines.map((line, at) => {
     const malformed = (why: string): Refusal =>
@@ -77,7 +77,7 @@ export function parseRequests(text: string, path: string): RecordedRequest[] {
   })
 }
 
-/** The value that an answer gives; undefined if it has none there. */
+/** Extracts a credential from a response. Returns undefined if there is none at the given location. */
 export function valueIn(
   { cookie, path }: CredentialSource,
   answer: { cookies: readonly string[]; body: Buffer }
@@ -88,7 +88,7 @@ export function valueIn(
   return typeof at === 'string' ? at : undefined
 }
 
-/** Name → value, of headers `Set-Cookie`. */
+/** Parses `Set-Cookie` headers into a map from cookie names to values. */
 export function cookiesIn(headers: readonly string[]): Map<string, string> {
   return new Map(
     headers.flatMap((header) => {

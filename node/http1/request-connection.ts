@@ -1,6 +1,7 @@
 /**
- * Answers the requests of one connection, one after another (SPEC Y8). The other end has checked them: it is the listener of a peer, which
- * also bounds the time of its clients. Responses are in HTTP/1.1, and the listener adapts them for older clients.
+ * Serves the requests on one connection sequentially (SPEC Y8). The other end is a peer's listener, which has already validated
+ * the requests and enforces timeouts on its clients. Responses always use HTTP/1.1, and the listener converts them for older
+ * clients.
  */
 import { STATUS_CODES } from 'node:http'
 import { type Connection, readFrom } from './connection.ts'
@@ -19,18 +20,18 @@ import { HttpError, type Problem, problemResponse, serviceProblemOf, untranslata
 import { lasting } from './reused-buffer.ts'
 import { StreamedBody } from './streamed-body.ts'
 
-/** Sends an answer. Resolves when the client has taken it. */
+/** Sends a response. Resolves when the client has accepted all of it. */
 export type Respond = (response: HttpResponse) => Promise<void> | undefined
-/** Resolves when everything about the request is over. */
+/** Handles a request. Resolves when all work for the request is finished. */
 export type Responder = (request: HttpRequest, respond: Respond) => Promise<unknown>
 
-/** Pause between two interim answers to a client that has ended its request. */
+/** The interval between interim responses that probe a client which has half-closed its connection. */
 const PROBE_MS = 1_000
 const HEAD_END = '\r\n\r\n'
 const EMPTY = Buffer.alloc(0)
 const ANSWERED = new Error('the response was sent before the body of the request had been read')
 
-/** A client whose request is being answered. */
+/** A client that is waiting for a response. */
 class WaitingClient implements Client {
   readonly connection: AbortSignal
   #disconnected: AbortController | undefined
@@ -52,30 +53,34 @@ class WaitingClient implements Client {
   }
 }
 
+/**
+ * Handles one request at a time. The next request starts only after the current request has been handled and its body has been
+ * read to the end.
+ */
 export class RequestConnection {
   readonly #socket: Connection
   readonly #responder: Responder
-  /** What has arrived and belongs to no body. */
+  /** Received bytes that are not part of the current body and have not been parsed yet. */
   #unread: Buffer = EMPTY
-  /** Follows the body of the request, also after its answer. */
+  /** Parses the body of the current request, even after the response has been sent. */
   #reader: BodyReader | null = null
   #body: StreamedBody | null = null
-  /** Of the request that is being answered. */
+  /** The client of the request that is being handled, or null between requests. */
   #client: WaitingClient | null = null
   #isAnswered = false
   readonly #closed = new AbortController()
-  /** What was read last is needed longer. */
+  /** Whether the data of the last read is still referenced, so that its buffer cannot be reused. */
   #isBufferUsed = false
   #probe: NodeJS.Timeout | undefined
 
-  /** @param accepted nothing of it was read */
+  /** @param accepted A connection from which nothing has been read. */
   constructor(accepted: Connection, responder: Responder) {
     const socket = readFrom(accepted, (_, bytes) => {
       this.#isBufferUsed = false
       try {
         this.#receive(bytes)
       } catch {
-        // The listener sends nothing that is malformed.
+        // The listener never forwards malformed requests, so there is no need for an error response.
         socket.destroy()
       }
       return this.#isBufferUsed
@@ -103,8 +108,8 @@ export class RequestConnection {
   }
 
   /**
-   * The client may wait for its answer, or be gone. An interim answer is ignored by the one and closes the connection of the other, which
-   * the next write shows.
+   * Handles a half-close. The client may still be waiting for its response, or it may be gone. To find out, we send interim
+   * responses. A waiting client ignores them. If the client is gone, the connection is closed and the next write fails.
    */
   #onEnd(): void {
     if (this.#client === null) return void this.#socket.destroySoon()
@@ -132,7 +137,7 @@ export class RequestConnection {
     if (this.#unread.buffer === bytes.buffer) this.#unread = this.#lasting(this.#unread)
   }
 
-  /** Answers the next request, if its head is there. */
+  /** Starts handling the next request if its head has arrived. */
   #next(): void {
     const bytes = this.#unread
     if (bytes.length === 0) return
@@ -153,7 +158,8 @@ export class RequestConnection {
       body = new BytesBody(this.#lasting(rest.subarray(0, length)))
       this.#unread = rest.subarray(length)
     } else if (!reader.isOver) {
-      // The rest of a request that has its answer is read and discarded: many clients read the answer only after they have sent everything.
+      // Once the response has been sent, the rest of the body is read and discarded. Many clients read the response only after
+      // they have sent everything.
       this.#body = new StreamedBody(this.#socket, length, () => this.#socket.resume())
       body = this.#body
       if (expects) this.#socket.write('HTTP/1.1 100 Continue\r\n\r\n')
@@ -187,7 +193,7 @@ export class RequestConnection {
   #refuse(method: string, error: unknown): void {
     const problem = serviceProblemOf(error)
     const { title = 'Fault' } = problem
-    // For the listener, which counts the failures of objects.
+    // The extra header tells the listener the error's name, so that it can count the object's failures.
     this.#socket.write(problemResponse(problem, method, { connection: ERROR_HEADER, [ERROR_HEADER]: title }))
   }
 
@@ -207,7 +213,7 @@ export class RequestConnection {
 
   async #sendBody(head: string, body: Body, isChunked: boolean): Promise<void> {
     const socket = this.#socket
-    // The first bytes of an event stream may come much later.
+    // Send the head immediately, because the first bytes of an event stream may come much later.
     socket.write(head, 'latin1')
     try {
       for (let bytes = await body.read(); bytes !== null; bytes = await body.read()) {
@@ -233,7 +239,7 @@ export class RequestConnection {
     this.#socket.uncork()
   }
 
-  /** One write, which the listener passes on as one packet. */
+  /** Sends the head and body in a single write, so that the listener can forward them in one packet. */
   #write(head: string, body: Uint8Array): void {
     const bytes = Buffer.allocUnsafe(head.length + body.length)
     bytes.write(head, 'latin1')

@@ -1,16 +1,16 @@
 /**
- * Reads a connection into a buffer that is used again. Node allocates one for each read, so that most of them are not in a cache of the
- * processor: a download took twice the processor time.
+ * Reads from a socket into a reusable buffer. By default, Node allocates a new buffer for each read. The resulting CPU cache
+ * misses double the CPU time of a download.
  */
 import { Socket, type SocketConstructorOpts } from 'node:net'
 
-/** Of one read. Messages that are longer than the first get the second. */
+/** The initial and maximum buffer sizes. The buffer grows to the maximum once a read fills it. */
 const [FIRST_BYTES, MAX_BYTES] = [16 * 1024, 64 * 1024]
 
-/** Receives what was read. @returns whether `bytes` are still used after it */
+/** Receives the data of a read. Returns true if it keeps a reference to `bytes`, in which case the buffer is not reused. */
 export type OnRead = (bytes: Buffer) => boolean
 
-/** For the constructor of a socket, whose data then arrive by `onRead` and not by the event `data`. */
+/** Returns the `onread` option for a socket. The socket then delivers data to `onRead` instead of emitting `data` events. */
 export function reusedBuffer(onRead: OnRead): NonNullable<SocketConstructorOpts['onread']> {
   let buffer = Buffer.allocUnsafeSlow(FIRST_BYTES)
   return {
@@ -24,9 +24,9 @@ export function reusedBuffer(onRead: OnRead): NonNullable<SocketConstructorOpts[
   }
 }
 
-/** Takes over a connection of which nothing was read yet. */
+/** Takes over a socket from which nothing has been read, and returns a replacement that uses a reusable buffer. */
 export function withReusedBuffer(received: Socket, onRead: (socket: Socket, bytes: Buffer) => boolean): Socket {
-  // Node sets the buffer only in this constructor, and has no public way to pass a connection on.
+  // Node accepts a buffer only in the constructor, and has no public API for moving a connection to a new socket.
   const { _handle: handle } = received as unknown as { _handle: SocketConstructorOpts['handle'] }
   Object.assign(received, { _handle: null })
   const socket: Socket = new Socket({
@@ -37,9 +37,9 @@ export function withReusedBuffer(received: Socket, onRead: (socket: Socket, byte
   return socket
 }
 
-/** Shorter pieces are copied, so that the buffer can be read into again. */
+/** Data up to this size is copied, so that the buffer can be reused. */
 const MAX_COPIED_BYTES = 4096
 
-/** @returns bytes that may be used after `OnRead`, and whether they are still in the buffer */
+/** Returns bytes that remain valid after `OnRead` returns, and whether they still refer to the read buffer. */
 export const lasting = (bytes: Buffer): [bytes: Buffer, isInBuffer: boolean] =>
   bytes.length <= MAX_COPIED_BYTES ? [Buffer.from(bytes), false] : [bytes, true]

@@ -1,4 +1,7 @@
-/** Connections to a service on this host. One that listens on `localhost` has the address that its resolver names first, of either family. */
+/**
+ * Connects to a service on this host. A service that listens on `localhost` binds to the first address from its resolver, which
+ * may be IPv4 or IPv6, so we try both.
+ */
 import { connect, type LookupFunction, Socket } from 'node:net'
 import { type OnRead, reusedBuffer } from './reused-buffer.ts'
 
@@ -12,18 +15,19 @@ const FAMILIES = [
 const EITHER_FAMILY = {
   host: 'localhost',
   autoSelectFamily: true,
-  // This host refuses at once where no program listens. By default a busy process takes its own pauses for an address that does not answer.
+  // Loopback connections are refused immediately if nothing is listening, so a long timeout costs nothing. With the default
+  // timeout, a busy process would mistake its own stalls for an unresponsive address.
   autoSelectFamilyAttemptTimeout: 10_000,
-  // The types have no list here, which is what `autoSelectFamily` asks for.
+  // The cast is needed because `autoSelectFamily` expects a list of addresses, which the type does not allow here.
   lookup: ((_name: string, _options: object, found: (error: null, all: typeof FAMILIES) => void) =>
     found(null, FAMILIES)) as unknown as LookupFunction
 }
-/** Where each port was reached last: to try both families takes longer. */
+/** The address at which each port was last reached. Using it is faster than trying both families. */
 const known = new Map<number, string>()
 
 /**
- * `connectFailure` has the cause of its errors.
- * @param onRead receives the data in place of the event `data`
+ * Connects to a service. Pass the socket's errors to `connectFailure` to get their cause.
+ * @param onRead Receives the data instead of `data` events.
  */
 export function connectTo(address: ServiceAddress, onRead?: OnRead): Socket {
   const reading = onRead === undefined ? {} : { onread: reusedBuffer(onRead) }
@@ -37,13 +41,13 @@ export function connectTo(address: ServiceAddress, onRead?: OnRead): Socket {
   return socket
 }
 
-/** What has kept `connectTo` from connecting. */
+/** Returns the underlying cause of a connection error from `connectTo`. */
 export const connectFailure = (error: Error): Error =>
   error instanceof AggregateError && error.errors[0] instanceof Error ? error.errors[0] : error
 
 /**
- * A service may answer and close before it has read the whole request. Further writes then fail, and node would close the connection
- * before the answer is read.
+ * Ignores writes that fail because the service has closed the connection. A service may respond and close before it has read
+ * the whole request. Node would then destroy the socket before we could read the response.
  */
 export function ignoreFailedWrites(socket: Socket): void {
   const { _write, _writev } = Socket.prototype

@@ -1,6 +1,6 @@
 /**
- * One connection to a service (SPEC Y4), with at most one request at a time. Its HTTP is written and read here: node's client takes five
- * times as long for an answer of one packet, and refuses answers that browsers and nginx read.
+ * An HTTP/1.1 client connection to a service, which carries at most one request at a time (SPEC Y4). We do not use Node's HTTP
+ * client, because it takes five times as long for a small response and rejects responses that browsers and nginx accept.
  */
 import type { Socket } from 'node:net'
 import { type BodyReader, pairsIn, readResponseHead } from './framing.ts'
@@ -26,13 +26,13 @@ const TARGET = /^[\x21-\x7e\x80-\xff]+$/
 const VALUE = /^[\t\x20-\x7e\x80-\xff]*$/
 const EMPTY = Buffer.alloc(0)
 
-/** The service closed a connection that had been used before, perhaps before it received the request. */
+/** Thrown when the service closes a reused connection, possibly before it received the request. */
 export class StaleConnection extends Error {}
 
 export interface ConnectionOwner {
-  /** The head of an answer has arrived. */
+  /** Called when the head of a response has arrived. */
   answers?(): void
-  /** The connection can take the next request. @default it is closed */
+  /** Called when the connection is ready for another request. If this callback is omitted, the connection is closed instead. */
   free?(): void
   closed?(): void
 }
@@ -47,10 +47,10 @@ export class ServiceConnection {
   #partial: Buffer = EMPTY
   #reader: BodyReader | null = null
   #body: StreamedBody | null = null
-  /** What is still being sent of the request. */
+  /** The request body, while it is still being sent. */
   #sending: Body | null = null
   #keepsAlive = false
-  /** What was read last is needed longer. */
+  /** Whether the data of the last read is still referenced, so that its buffer cannot be reused. */
   #isBufferUsed = false
 
   constructor(connect: (onRead: OnRead) => Socket, owner: ConnectionOwner = {}) {
@@ -66,7 +66,7 @@ export class ServiceConnection {
     this.#socket = socket
     this.#owner = owner
     socket.on('end', () => {
-      // Only the end of the connection ends such a body.
+      // A body without a length or chunked framing is complete when the connection closes.
       if (this.#reader?.endsWithConnection === true) this.#endAnswer(false)
     })
     socket.on('error', (error) => this.#fail(connectFailure(error)))
@@ -78,8 +78,10 @@ export class ServiceConnection {
   }
 
   /**
-   * @param keepsOpen the service is asked to leave the connection open, and its owner closes it with that of the client
-   * @throws StaleConnection; Error
+   * Sends a request and resolves when the head of the response has arrived.
+   * @param keepsOpen Whether to ask the service to keep the connection open. The owner then closes it together with the
+   * client's connection.
+   * @throws StaleConnection, or another Error
    */
   request(request: HttpRequest, keepsOpen = false): Promise<HttpResponse> {
     const { method, target, headers, body } = request
@@ -97,7 +99,8 @@ export class ServiceConnection {
     this.#answered = Promise.withResolvers()
     const { promise } = this.#answered
     if (this.#socket.destroyed) this.#fail(new Error('the connection is closed'))
-    // One write: the service may answer and close after it, and another write would then discard the answer.
+    // Use a single write. The service may respond and close after the first write, and a second write would then discard the
+    // response.
     else if (body === null) this.#socket.write(text, 'latin1')
     else {
       const bytes = bytesOf(body)
@@ -153,7 +156,7 @@ export class ServiceConnection {
 
   #receive(piece: Buffer): void {
     if (this.#reader !== null) return this.#receiveBody(this.#reader, piece)
-    // A service has nothing to say without a request.
+    // The service sent data although no request is pending.
     if (this.#answered === null) return void this.#socket.destroy()
     const bytes = this.#partial.length === 0 ? piece : Buffer.concat([this.#partial, piece])
     const found = readResponseHead(bytes, 0, this.#method)
@@ -190,19 +193,19 @@ export class ServiceConnection {
     if (reader.isOver) this.#endAnswer(end === bytes.length)
   }
 
-  /** @param isExact no bytes follow the answer */
+  /** @param isExact Whether the received data ended exactly at the end of the response. */
   #endAnswer(isExact: boolean): void {
     this.#body?.end(this.#reader!.trailers)
     this.#body = null
     this.#reader = null
     if (!isExact) this.#keepsAlive = false
-    // The service may still read a request that it has answered.
+    // The service may still be reading the request body after it has responded.
     if (this.#sending === null || !this.#keepsAlive) this.#free()
   }
 
   #free(): void {
     const isFree = this.#keepsAlive && this.#owner.free !== undefined
-    // Making an error takes longer than the rest of this function.
+    // Create the error only when it is needed, because that costs more than the rest of this function.
     if (this.#sending !== null) this.#stopSending(new Error('the service needs no more of the body'))
     if (isFree) this.#owner.free!()
     else this.#socket.destroy()
@@ -211,7 +214,7 @@ export class ServiceConnection {
 
 const linesOf = (headers: Headers): string => headers.map(([name, value]) => `${name}: ${value}\r\n`).join('')
 
-/** First line and headers. @throws Error for characters that would end a line */
+/** Formats the request line and headers. @throws Error if they contain invalid characters, such as line breaks. */
 function headOf(method: string, target: string, headers: Headers): string {
   if (!METHOD.test(method) || !TARGET.test(target))
     throw new Error('its method or target has characters that no request may have')

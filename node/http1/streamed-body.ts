@@ -1,4 +1,7 @@
-/** A body that arrives on a connection after its head, in bounded memory (SPEC Y9). */
+/**
+ * A body that is streamed from a connection. The connection is paused when too much data is buffered, which bounds memory use
+ * (SPEC Y9).
+ */
 import type { Readable } from 'node:stream'
 import { allowedBytes, WaitingBytes } from './body-memory.ts'
 import type { Body, Headers } from './message.ts'
@@ -14,16 +17,16 @@ export class StreamedBody implements Body {
   #failure: Error | null = null
   #reader: (() => void) | null = null
 
-  /** @param onCancel the reader needs no more, and the body is not over */
+  /** @param onCancel Called if the reader cancels before the body is complete. */
   constructor(socket: Readable, length: number | undefined, onCancel: () => void) {
     this.#socket = socket
     this.length = length
     this.#onCancel = onCancel
   }
 
-  /** @param piece is not used again by the caller */
+  /** Appends data. The caller must not reuse `piece` afterwards. */
   push(piece: Uint8Array): void {
-    // The reader has cancelled it.
+    // The reader has cancelled the body.
     if (this.#isOver) return
     this.#pieces.push(piece)
     this.#waiting.count += piece.length
@@ -50,7 +53,8 @@ export class StreamedBody implements Body {
   read(): Uint8Array | null | Promise<Uint8Array | null> {
     const piece = this.#pieces.shift()
     if (piece !== undefined) {
-      // The reader still has this piece, so where room is scarce the sender waits until the next is wanted.
+      // Check the limit before subtracting this piece, since the reader still holds it. When memory is scarce, the socket stays
+      // paused until the next read.
       if (!this.#isOver && this.#waiting.count < allowedBytes()) this.#socket.resume()
       this.#waiting.count -= piece.length
       return piece
@@ -63,7 +67,10 @@ export class StreamedBody implements Body {
     }).then(() => this.read())
   }
 
-  /** Discards the rest. A reader that is still there gets the error, so that it cannot take a part for the whole body. */
+  /**
+   * Discards the rest of the body. Any further read throws the error, so that a reader cannot mistake a partial body for a
+   * complete one.
+   */
   discard(error: Error): void {
     this.cancel()
     this.#failure = error

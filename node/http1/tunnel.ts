@@ -1,7 +1,8 @@
 /**
- * Carries HTTP requests over ordinary calls (SPEC Y8, Y9). `forward` turns a request into calls of the method `http`, and
- * `HttpTunnels` turns these back into a request. A small request is one call. Long bodies are sent in pieces to the same peer,
- * independently in both directions. Between the two ends is the network, or a simulation object and its delegate.
+ * Tunnels HTTP requests through ordinary calls (SPEC Y8, Y9). `forward` turns a request into calls of the method `http`, and
+ * `HttpTunnels` turns those calls back into a request. A small request takes a single call. Large bodies are sent in pieces to
+ * the same peer, independently in each direction. The tunnel runs either between two peers or between a simulation object and
+ * its delegate.
  */
 import { randomUUID } from 'node:crypto'
 import { CallError } from '../../src/errors.ts'
@@ -22,42 +23,48 @@ import {
 } from './message.ts'
 import type { Respond } from './request-connection.ts'
 
-/** The argument of the method `http`. Ends of earlier releases send no `length` and `trailers`, and ignore them. */
+/** The argument of the method `http`. Earlier releases neither send nor read `length` and `trailers`. */
 export type Step =
   | ({ step: 'begin'; id: string } & Origin)
   | ({ step: 'open'; id: string; method: string; path: string; headers: Headers; length?: number } & BodyChunk & Origin)
   | ({ step: 'write'; id: string } & BodyChunk)
   | { step: 'read'; id: string }
   | { step: 'cancel'; id: string }
-  /** Sent by the host before the object stops. Returns when all running requests have ended. */
+  /** Sent by the host before the object stops. The call returns when all running requests have finished. */
   | { step: 'drain' }
-  /** Sent by the host when it stops waiting. Returns the ids of the requests that were cut. */
+  /** Sent by the host when it gives up waiting. The call returns the ids of the interrupted requests. */
   | { step: 'cut' }
-  /** Asked by the host, and by simulation objects in its process. Returns whether the step `answer` is known; earlier releases: undefined. */
+  /**
+   * Sent by the host and by simulation objects in its process to ask whether the step `answer` is supported. Earlier releases
+   * return undefined.
+   */
   | { step: 'accepts' }
-  /** A whole request within one process. Returns when the client has taken the answer. */
+  /** Passes a whole request within one process. The call returns when the client has accepted the response. */
   | { step: 'answer'; request: HttpRequest; respond: Respond }
 
 interface Origin {
-  /** A simulation object makes the request for that of a client, which is counted already. */
+  /** Whether a simulation object is making this request on behalf of a client's request, which is already counted. */
   inner?: boolean
 }
 
 /**
- * Result of `open`: the head, the first piece of the body, and the peer that has the others. Ends of earlier releases send no `reason`,
- * `length` and `trailers`, and ignore them.
+ * The result of `open`: the response head, the first piece of the body, and the peer that holds the remaining pieces. Earlier
+ * releases neither send nor read `reason`, `length` and `trailers`.
  */
 type Opened = { peer: string; status: number; reason?: string; headers: Headers; length?: number } & BodyChunk
 
-/** Makes a call. `peer` is null if any peer may answer. */
+/** Makes a call. `peer` is null if any peer may handle it. */
 export type Caller = (step: Step, peer: string | null) => Promise<Value>
 export type Answer = (request: HttpRequest) => Promise<HttpResponse>
 
-/** `open` waits so long for the first piece of the body, which is short: whether the client takes an answer fast shows only then. */
+/**
+ * How long `open` waits for the first piece of the response body, and the maximum size of that piece. It is small because the
+ * client's speed is not known yet.
+ */
 const [HEAD_MS, HEAD_BYTES] = [20, 64 * 1024]
-/** A call that reads returns after this time without data, and is then repeated. */
+/** A `read` call returns an empty piece after this long without data, and the reader then calls again. */
 const READ_MS = 20_000
-/** Without a call for this time the client counts as disconnected. */
+/** A client that makes no call for this long is considered disconnected. */
 const IDLE_MS = 60_000
 const MAX_EXCHANGES = 1024
 
@@ -67,10 +74,10 @@ const lengthOf = (body: Body | null): { length?: number } => (body?.length === u
 export async function forward(request: HttpRequest, call: Caller, origin: Origin = {}): Promise<HttpResponse> {
   const { method, target, headers, body } = request
   const signal = signalOf(request)
-  // Not to be guessed: by it other callers of the object could read the answer.
+  // The id must be unguessable, because any caller of the object who knows it could read the response.
   const id = randomUUID()
   const sent = new BodyChunks(body)
-  // The first piece stays with its call until the answer, so that of a long body is empty.
+  // The first piece stays in memory until the response arrives, so a large body starts with an empty piece.
   const isLong = body?.length !== undefined && body.length > MAX_PIECE_BYTES
   const first = isLong ? { ...EMPTY_BODY, more: true } : await sent.next(Number.POSITIVE_INFINITY)
   const waiting = new WaitingBytes()
@@ -86,11 +93,11 @@ export async function forward(request: HttpRequest, call: Caller, origin: Origin
     : { peer: null }
   const head = { method, path: target, headers: endToEndHeaders(headers), ...lengthOf(body) }
   const opening = call({ step: 'open', id, ...origin, ...head, ...first }, peer) as Promise<unknown> as Promise<Opened>
-  // A service may answer, for example with a refusal, before it has read the whole body.
+  // Write concurrently, because a service may respond before it has read the whole body, for example to reject it.
   const writing = first.more ? writeRest(sent, (piece) => call({ step: 'write', id, ...piece }, peer)) : undefined
-  // Ends the work of the service for a client that has disconnected.
+  // Stops the service's work if the client disconnects.
   const cancel = (): void => {
-    // An unreachable peer is reported by the call that waits for its answer.
+    // An unreachable peer is reported by the call that is waiting for the response.
     call({ step: 'cancel', id }, peer).catch(() => undefined)
   }
   signal?.addEventListener('abort', cancel)
@@ -123,7 +130,8 @@ function answeredBody(opened: Opened, method: string, id: string, call: Caller):
       first = null
       if (begin !== null) return begin
       if (isOver) return null
-      // One call for each read, even if it brings no data: an adapter may call its delegate only while its own reader's call runs.
+      // Make exactly one call per read, even if it returns no data. An adapter may call its delegate only while its own
+      // reader's call is running.
       const piece = (await call({ step: 'read', id }, peer)) as unknown as BodyChunk
       isOver = !piece.more
       rest.trailers = piece.trailers
@@ -147,32 +155,36 @@ async function writeRest(sent: BodyChunks, write: (piece: BodyChunk) => Promise<
 }
 
 interface Exchange {
-  /** The body that the client writes. */
+  /** The request body, which the client writes in pieces. */
   readonly body: WrittenBody
   answer: BodyChunks | null
   /** Whether the client has sent the whole body. */
   isSent: boolean
   isInner: boolean
-  /** Running calls of this exchange, and those of them that write. */
+  /** The number of running calls for this exchange. `writes` counts the `write` calls among them. */
   calls: number
   writes: number
-  /** Between calls. */
+  /** Tracks the client's pauses between calls. */
   readonly pauses: ClientPauses
   timer: NodeJS.Timeout | undefined
 }
 
-/** The receiving end: makes requests of steps, and has them answered. */
+/**
+ * The receiving end of the tunnel. It reassembles requests from steps, passes them to a handler, and returns the responses in
+ * pieces. A request that spans several calls is tracked as an exchange until it completes or its client times out. A `drain`
+ * step resolves only when no request is left.
+ */
 export class HttpTunnels {
   readonly #peer: string
   readonly #respond: Answer
   readonly #open = new Map<string, Exchange>()
-  /** Requests without an answer yet. */
+  /** The requests that have no response yet. */
   readonly #unanswered = new Map<string, { disconnected: AbortController; isInner: boolean }>()
-  /** Event streams, which are ended when the object stops. */
+  /** Event streams, which are closed when the object stops. */
   readonly #endless = new Map<string, BodyChunks>()
-  /** Set while the object stops. Several links of a chain may wait for it. */
+  /** Set while the object is stopping. Several links of the version chain may wait for it. */
   #drained: PromiseWithResolvers<undefined> | undefined
-  /** Requests of clients that were cut while the object stopped. */
+  /** The ids of client requests that were interrupted because the object stopped. */
   readonly #cutRequests = new Set<string>()
 
   constructor(peer: string, respond: Answer) {
@@ -215,7 +227,7 @@ export class HttpTunnels {
     return [...this.#cutRequests]
   }
 
-  /** Counts a request of a client. Event streams do not count. */
+  /** Records an interrupted request, unless it is an inner request or an event stream. */
   #countCut(id: string, isInner: boolean): void {
     if (!isInner && !this.#endless.has(id)) this.#cutRequests.add(id)
   }
@@ -234,7 +246,7 @@ export class HttpTunnels {
       case 'open':
         return this.#answer(step, exchange)
       case 'write':
-        // After the answer the rest of the body is not needed.
+        // If the exchange has finished, the rest of the request body is not needed.
         return exchange !== undefined && write(exchange, step)
       case 'read':
         return this.#read(step.id, exchange)
@@ -251,7 +263,7 @@ export class HttpTunnels {
       exchange.body.length = length
       void write(exchange, opening)
     }
-    // A body may be empty, too, which its length shows.
+    // A declared length distinguishes an empty body from a missing body.
     const whole =
       body.length === 0 && length === undefined && trailers === undefined ? null : new BytesBody(body, trailers)
     const disconnected = new AbortController()
@@ -263,11 +275,11 @@ export class HttpTunnels {
       const { status, reason } = response
       pieces = new BodyChunks(response.body)
       const first = response.body === null ? EMPTY_BODY : await pieces.next(HEAD_MS, HEAD_BYTES)
-      // No reader is left for the rest.
+      // If the client has gone, nobody will read the rest of the response.
       const isLeft = signal.aborted || (exchange !== undefined && this.#open.get(id) !== exchange)
       if (first.more && isLeft) throw new Error('the client has disconnected')
       if (first.more) (exchange ?? this.#begin(id, { isSent: true, isInner })).answer = pieces
-      // Making an error takes longer than the rest of this function.
+      // Create the error only when it is needed, because that costs more than the rest of this function.
       else if (exchange !== undefined) this.#end(id, new Error('the response has ended'))
       if (first.more && isEndless(response.headers)) this.#endless.set(id, pieces)
       if (this.#drained !== undefined) this.#endless.get(id)?.cancel(new Error('the object stops'))
@@ -311,18 +323,19 @@ export class HttpTunnels {
     return exchange
   }
 
-  /** Restarts the time limit of the exchange. */
+  /** Restarts the idle timeout of the exchange. */
   #restartTimer(id: string, exchange: Exchange): void {
     clearTimeout(exchange.timer)
     const stops = this.#drained !== undefined
     const onTimeout = (): void => {
-      // Without a running call the client is idle. While the object stops, it is also idle if it does not send the rest of its body.
+      // The client is idle if it has no running call. While the object is stopping, the client is also idle if it has stopped
+      // sending its body.
       const isIdle = exchange.calls === 0 || (stops && !exchange.isSent && exchange.writes === 0)
       if (!isIdle) this.#restartTimer(id, exchange)
       else if (stops) this.#cutIdle(id, exchange)
       else this.#end(id, new Error('the client has disconnected'))
     }
-    // The inner request of a simulation object ends with that of the client, or a little later.
+    // A simulation object's inner request gets more time, so that the client's request times out first.
     const leastMs = exchange.isInner ? 2 * STOPPING_IDLE_MS : STOPPING_IDLE_MS
     exchange.timer = setTimeout(onTimeout, stops ? exchange.pauses.patienceMs(leastMs) : IDLE_MS).unref()
   }
@@ -347,15 +360,15 @@ export class HttpTunnels {
   }
 }
 
-/** The request may have had effects before the restart. */
+/** The error for a request that was lost in a restart. The request may already have had effects. */
 const lost = (): Error =>
   new CallError('OutcomeUnknown', 'the object was restarted and no longer knows this request; repeat it')
 
-/** @returns whether the service still reads the body */
+/** Writes a piece of the request body, and resolves with whether the service is still reading it. */
 async function write(exchange: Exchange, piece: BodyChunk): Promise<boolean> {
   if (!piece.more) exchange.isSent = true
   const isTaken = await exchange.body.write(piece)
-  // The service stopped reading, and its answer says why.
+  // The service has stopped reading. Its response will explain why.
   if (!isTaken) exchange.isSent = true
   return isTaken
 }
