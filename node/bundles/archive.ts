@@ -1,6 +1,7 @@
 /**
- * The canonical archive of a bundle (SPEC U2). Equal files give equal bytes: names are sorted, times, owners and modes are fixed, and
- * links, directories and special names are excluded. The reader trusts only the hash in the entry.
+ * Writes and reads the canonical tar archive of a bundle (SPEC U2). The same files always produce the same bytes: names are
+ * sorted, and times, owners and modes are fixed. Links, directories and special names are not allowed. The reader trusts
+ * nothing but the hash in the signed entry.
  */
 
 import { createHash } from 'node:crypto'
@@ -19,12 +20,15 @@ import { syncOne } from '../files/file-sync.ts'
 import { removeTree } from '../files/removed-trees.ts'
 import { PARTIAL } from '../files/whole-file.ts'
 
-/** Far more files than bundles have. Bounds the work for a bundle that was made to be slow. */
+/** This limit is far above what real bundles need. It bounds the work that a malicious bundle can cause. */
 export const MAX_FILES = 4096
 
 const FIXED = { mode: 0o644, uid: 0, gid: 0, uname: '', gname: '', mtime: new Date(0), type: 'file' } as const
 
-/** Refuses names that collide, also on file systems that ignore case, and files in place of a directory of others. */
+/**
+ * Validates the file names of an archive. It rejects unsafe paths, names that differ only in case, and names used for both a
+ * file and a directory.
+ */
 class Names {
   readonly #files = new Set<string>()
   readonly #directories = new Set<string>()
@@ -50,19 +54,19 @@ class Names {
   }
 }
 
-/** 'a/b/c' → 'a/b', 'a'. */
+/** Returns the parent directories of a path. For 'a/b/c', these are 'a/b' and 'a'. */
 function parents(path: string): string[] {
   const segments = path.split('/').slice(0, -1)
   return segments.map((_, at) => segments.slice(0, at + 1).join('/')).reverse()
 }
 
-/** The archive of these files; equal files give equal bytes. */
+/** Creates the archive of these files. The same files always produce the same bytes. */
 export async function createArchive(files: ReadonlyMap<string, Uint8Array>): Promise<Uint8Array> {
   const names = new Names()
   const archive = tarPack()
   for (const name of [...files.keys()].sort()) {
     names.add(name)
-    // No copy: archives in the bundle may be large.
+    // Avoid a copy, because a bundle may contain large archives.
     const { buffer, byteOffset, byteLength } = files.get(name)!
     archive.entry({ ...FIXED, name }, Buffer.from(buffer, byteOffset, byteLength))
   }
@@ -73,12 +77,12 @@ export async function createArchive(files: ReadonlyMap<string, Uint8Array>): Pro
   return new Uint8Array(buffer, byteOffset, byteLength)
 }
 
-/** A header of the fixed form, for other archives that this project writes. */
+/** Returns a tar header with the same fixed metadata, for the project's other archives. */
 export function fixedHeader(name: string, size: number): Pick<Header, 'name' | 'size'> {
   return { ...FIXED, name, size }
 }
 
-/** @returns the sha-256 of the written bytes */
+/** Writes and syncs a file, and returns the SHA-256 of its contents. */
 async function writeEntry(entry: AsyncIterable<Uint8Array>, path: string): Promise<string> {
   await mkdir(dirname(path), { recursive: true })
   const digest = createHash('sha256')
@@ -113,17 +117,17 @@ async function* measured(source: Chunks, table: BundleTable): AsyncGenerator<Uin
   }
 }
 
-/** A file of an archive, written to the disk. */
+/** A file that has been extracted from an archive. */
 export interface WrittenFile {
   sha256: string
-  /** Where its bytes begin in the archive. */
+  /** The offset of the file's contents in the archive. */
   offset: number
   length: number
 }
 
 interface Written {
   directories: Set<string>
-  /** By name, in the order of the archive. */
+  /** The files by name, in archive order. */
   files: Map<string, WrittenFile>
 }
 
@@ -133,7 +137,7 @@ async function writeFiles(extract: Extract, directory: string, table: BundleTabl
   const directories = new Set<string>([directory])
   const files = new Map<string, WrittenFile>()
   for await (const entry of extract) {
-    // The library tells the position, but its types do not.
+    // The library provides `byteOffset`, but its types do not declare it.
     const { name, type, size = 0, byteOffset } = entry.header as Header & { byteOffset: number }
     if (type !== 'file') {
       throw new Refusal('UnsafePath', `bundle: ${JSON.stringify(name)} is a ${type}; only files are allowed`)
@@ -149,7 +153,10 @@ async function writeFiles(extract: Extract, directory: string, table: BundleTabl
   return { directories, files }
 }
 
-/** Passes the archive to its reader. If one of them fails, the other fails as a consequence, and only the first error is reported. */
+/**
+ * Pipes the archive into the extractor. A failure on either side makes the other side fail too, so only the most specific error
+ * is thrown.
+ */
 async function extractInto(source: Chunks, directory: string, table: BundleTable): Promise<Written> {
   const extract = tarExtract()
   // By default sixteen chunks would be read ahead, each of up to 4 MiB.
@@ -164,11 +171,12 @@ async function extractInto(source: Chunks, directory: string, table: BundleTable
 }
 
 /**
- * Unpacks a bundle atomically: its files are written to another directory, synced, and renamed to `directory`. An existing directory is
- * complete, and left unchanged. Hash and length must be those in `table`.
+ * Unpacks a bundle atomically. The files are written to a temporary directory, which is synced and then renamed to `directory`.
+ * If `directory` already exists, it is assumed to be complete and left unchanged. The archive's hash and length must match
+ * `table`.
  *
- * @returns the files written, by their names
- * @throws Refusal WrongBundle, UnsafePath, Malformed or Oversize; and errors of the file system
+ * @returns The written files by name.
+ * @throws Refusal WrongBundle, UnsafePath, Malformed or Oversize, or a file system error.
  */
 export async function unpackBundle(
   source: string | Uint8Array | AsyncIterable<Uint8Array>,

@@ -1,11 +1,11 @@
 /**
- * The bundles on a peer's disk, in pieces and unpacked (SPEC D8 to D12). Files in the directory:
- *   ⟨hash⟩.pieces/⟨index⟩-⟨sha-256⟩   a piece; a file with such a name is verified and durable
+ * Stores bundles on a peer's disk, both as pieces and unpacked (SPEC D8 to D12). The directory contains:
+ *   ⟨hash⟩.pieces/⟨index⟩-⟨sha-256⟩   a piece, which gets this name only once it is verified and durable
  *   ⟨hash⟩/                           the unpacked bundle
- *   ⟨hash⟩.files                      its table of pieces and the hashes of its files
- *   ⟨hash⟩.layout                     what the archive has beside the files; with it pieces are read from them
- * A large bundle loses the files of its pieces when it is unpacked, so that it takes its size once. Small ones keep them: damage is
- * repaired from there, without other peers.
+ *   ⟨hash⟩.files                      the record: the bundle's piece table and the hashes of its files
+ *   ⟨hash⟩.layout                     the tar headers and padding needed to rebuild pieces from the unpacked files
+ * A large bundle's piece files are deleted after unpacking, so that it is stored only once. A small bundle keeps its piece
+ * files, so that damage can be repaired without other peers.
  */
 
 import { lstat, mkdir, open, readdir, readFile, rename, rm, stat, statfs } from 'node:fs/promises'
@@ -19,64 +19,70 @@ import { Pool } from './pool.ts'
 import { DRAFT, formerName, layoutName, type PieceSource, piecesName, recordName } from './worker-messages.ts'
 
 export interface BundlesInit {
-  /** Limit on pieces and unpacked bundles together, bytes. @default 16 GiB */
+  /** The maximum total size of pieces and unpacked bundles, in bytes. @default 16 GiB */
   quotaBytes?: number
-  /** Free disk space that must remain for other data, bytes. @default 64 MiB */
+  /** The disk space that must remain free for other data, in bytes. @default 64 MiB */
   reserveBytes?: number
-  /** Threads that hash and write. With two, pieces are stored and sent while a bundle is unpacked. @default 2 */
+  /** The number of worker threads. With two threads, pieces can be stored and sent while a bundle is being unpacked. @default 2 */
   threads?: number
-  /** Bundles up to this size keep the files of their pieces when they are unpacked, bytes. @default 16 MiB */
+  /** Bundles of up to this many bytes keep their piece files after unpacking. @default 16 MiB */
   keepPiecesBytes?: number
-  /** Paths of the small files in bundles for `textIn`. @default none */
+  /** The paths of small files in bundles that are cached for `textIn`. @default none */
   texts?: readonly string[]
 }
 
 export interface HeldBundle {
   bundle: string
-  /** Bit field of the stored pieces; the lowest bit of the first byte is piece 0. */
+  /** A bit field of the stored pieces. The lowest bit of the first byte is piece 0. */
   pieces: Uint8Array
   unpacked: boolean
 }
 
-/** Bundles are named by the sha-256 of their archive, which is `sha256` in their table. */
+/** The bundle store. A bundle is identified by the SHA-256 of its archive, which is the field `sha256` of its table. */
 export interface Bundles {
-  /** Disk space that all bundles take, bytes. */
+  /** The disk space used by all bundles, in bytes. */
   readonly usedBytes: number
-  /** All bundles on the disk, which the core needs at the start. */
+  /** Lists all bundles on disk. The core needs this list at startup. */
   held(): HeldBundle[]
-  /** Bit field of the durable pieces of a bundle. */
+  /** Returns a bit field of the bundle's durably stored pieces. */
   has(bundle: string): Uint8Array
   /**
-   * Verifies a piece and stores it. Resolves with true when the piece is durable, and with false if its hash is wrong. Bytes that have a
-   * buffer of their own are transferred to another thread, so that the caller must not use them afterwards. Rejects with Refusal
-   * `NoSpace`, or with the error of the disk.
+   * Verifies and stores a piece. Resolves with true once the piece is durable, or with false if its hash is wrong. The caller
+   * must not use `bytes` afterwards, because an unshared buffer is transferred to a worker thread. Rejects with Refusal
+   * `NoSpace` or an I/O error.
    */
   store(table: BundleTable, index: number, bytes: Uint8Array): Promise<boolean>
   /**
-   * Reuses pieces that other stored bundles have in common with this one. They are verified again, and take no further disk space.
-   * Resolves with the bit field of the pieces stored now, even if some could not be reused.
+   * Reuses the pieces that this bundle shares with other stored bundles. The pieces are verified again and hard-linked where
+   * possible. Resolves with the updated bit field, even if some pieces could not be reused.
    */
   reuse(table: BundleTable): Promise<Uint8Array>
   /**
-   * Reads a stored piece, into a buffer of its own, and verifies it again. Rejects with `WrongBundle` if it is missing or damaged; it then
-   * counts as missing.
+   * Reads a stored piece into a new buffer and verifies it. Rejects with `WrongBundle` if the piece is missing or damaged. A
+   * damaged piece is treated as missing from then on.
    */
   read(bundle: string, index: number): Promise<Uint8Array>
-  /** Verifies and unpacks a bundle unless that was done; resolves with the directory. Rejects with `WrongBundle`, `NoSpace` … */
+  /**
+   * Verifies and unpacks a bundle if necessary, and resolves with its directory. Rejects with a Refusal such as `WrongBundle`
+   * or `NoSpace`.
+   */
   unpack(table: BundleTable): Promise<string>
   /**
-   * The directory of an unpacked bundle. It is compared with its record, and repaired from the pieces if it differs. Rejects with
-   * `WrongBundle` if pieces are damaged, too, which `has` then omits.
+   * Returns the directory of an unpacked bundle. The files are checked against the bundle's record and repaired from the pieces
+   * if they differ. Rejects with `WrongBundle` if pieces are damaged too. `has` then omits those pieces.
    */
   path(bundle: string): Promise<string>
-  /** The text of one of the files `texts` in an unpacked bundle; null: there is none; undefined: the bundle is not unpacked here. */
+  /**
+   * Returns the contents of a file listed in `texts`. Returns null if the bundle has no such file, and undefined if the bundle
+   * is not unpacked on this peer.
+   */
   textIn(bundle: string, path: string): string | null | undefined
   /**
-   * Deletes a bundle. `held` omits it at once, and its files have no names any more when this resolves. Pieces that are stored later are
-   * not affected.
+   * Deletes a bundle. It disappears from `held` immediately, and its files are unlinked by the time the promise resolves.
+   * Pieces that are stored later are not affected.
    */
   remove(bundle: string): Promise<void>
-  /** Ends the threads. Idempotent. */
+  /** Stops the worker threads. It is safe to call this more than once. */
   close(): Promise<void>
 }
 
@@ -98,26 +104,31 @@ export async function openBundles(directory: string, init: BundlesInit = {}): Pr
 }
 
 const HASH = /^[0-9a-f]{64}$/
-/** Bytes that are written before the free space of the disk is asked for again, if there is much more than that. */
+/** While the disk has plenty of free space, this many bytes may be written between checks of the free space. */
 const TRUSTED_BYTES = 64 * 2 ** 20
 
+/**
+ * Implements `Bundles` with an in-memory index that is rebuilt from file names at startup. A piece enters the index only once
+ * it is verified and durable. An unpacked bundle is checked against its record before this process first uses it. Hashing and
+ * bulk I/O run on worker threads.
+ */
 class DiskBundles implements Bundles {
   readonly #directory: string
   readonly #init: Required<BundlesInit>
   readonly #pool: Pool
   readonly #pieces = new HeldPieces()
-  /** bundle → upper bound of the size of its unpacked files, bytes. */
+  /** Maps each unpacked bundle to an upper bound on the size of its files, in bytes. */
   readonly #unpacked = new Map<string, number>()
-  /** bundle → path → text. */
+  /** The cached contents of the files in `texts`, by bundle and path. */
   readonly #texts = new Map<string, Map<string, string | null>>()
-  /** Bundles that this process has unpacked or compared, or is about to: bundle → directory. */
+  /** The directories of bundles that this process has unpacked or checked. A promise is pending while that work is in progress. */
   readonly #ready = new Map<string, Promise<string>>()
   readonly #removals = new Map<string, Promise<void>>()
-  /** Bytes of running writes. */
+  /** The total size of the writes in progress, in bytes. */
   #writing = 0
-  /** Bundles whose pieces are on the disk twice, since the process died after it had unpacked them. */
+  /** Bundles whose piece files still have to be deleted, because the previous process died right after unpacking them. */
   readonly #unreleased = new Map<string, BundleTable>()
-  /** Bytes that may be written before the free space of the disk is asked for again. */
+  /** How many more bytes may be written before the free space is checked again. */
   #trustedBytes = 0
 
   constructor(directory: string, init: Required<BundlesInit>) {
@@ -126,7 +137,7 @@ class DiskBundles implements Bundles {
     this.#pool = new Pool(init.threads)
   }
 
-  /** Finds the stored bundles by the names of files, and removes what a crash left behind. */
+  /** Builds the index from the file names on disk, and cleans up after a crash. */
   async survey(): Promise<void> {
     const names = new Set(await readdir(this.#directory))
     const remove = async (name: string): Promise<void> => {
@@ -137,7 +148,7 @@ class DiskBundles implements Bundles {
       const bundle = name.slice(0, 64)
       if (name.includes(DRAFT)) await remove(name)
       else if (name === formerName(bundle)) {
-        // The process died while a repaired directory replaced this one.
+        // The process died while it was replacing this directory with a repaired copy.
         if (names.has(bundle)) await remove(name)
         else {
           await rename(join(this.#directory, name), this.#location(bundle))
@@ -147,7 +158,7 @@ class DiskBundles implements Bundles {
       } else if (name === piecesName(bundle) && HASH.test(bundle)) await this.#surveyPieces(bundle)
     }
     for (const name of names) {
-      // The record is durable before the directory gets its name, so a directory without a record is not a bundle.
+      // The record is made durable before the directory is renamed into place, so a directory without a record is not a bundle.
       if (HASH.test(name) && names.has(recordName(name))) {
         if (names.has(layoutName(name))) await this.#surveyFiles(name)
         await this.#readTexts(name)
@@ -160,7 +171,7 @@ class DiskBundles implements Bundles {
     }
   }
 
-  /** Starts a thread in advance, since unpacked bundles are compared before their objects start. */
+  /** Starts a worker thread early, because unpacked bundles have to be checked before their objects start. */
   expect(): void {
     if (this.#unpacked.size > 0) this.#pool.begin()
   }
@@ -203,7 +214,7 @@ class DiskBundles implements Bundles {
     for (const bundle of this.#pieces.bundles())
       for (const piece of this.#pieces.of(bundle).values()) {
         const hash = hashOf(piece)
-        // One with a file of its own is linked, the others are copied.
+        // Prefer a source that has its own file, because it can be hard-linked instead of copied.
         if (piece.offset === null || !sources.has(hash)) sources.set(hash, this.#source(bundle, piece))
       }
     const own = this.#pieces.of(table.sha256)
@@ -230,7 +241,7 @@ class DiskBundles implements Bundles {
     const from = this.#source(bundle, piece)
     const bytes = await this.#pool.run({ kind: 'read', from, sha256: hashOf(piece) })
     if (bytes !== null) return asUnshared(bytes)
-    // Meanwhile the bundle may have been unpacked, and the file of the piece deleted.
+    // In the meantime, the bundle may have been unpacked and the piece file deleted.
     if (this.#pieces.of(bundle).get(index) !== piece) return await this.read(bundle, index)
     await this.#discard(bundle, index, piece)
     const place = 'file' in from ? from.file : `piece ${index} in ${this.#location(bundle)}`
@@ -240,7 +251,7 @@ class DiskBundles implements Bundles {
   async #discard(bundle: string, index: number, piece: HeldPiece): Promise<void> {
     this.#pieces.delete(bundle, index)
     if (piece.offset === null) await rm(this.#file(bundle, piece.name), { force: true })
-    // The unpacked files are damaged: they are compared again before they are next used.
+    // The unpacked files are damaged, so check them again before their next use.
     else this.#ready.delete(bundle)
   }
 
@@ -275,7 +286,8 @@ class DiskBundles implements Bundles {
     const texts = new Map<string, string | null>()
     for (const path of this.#init.texts) {
       const file = join(this.#location(bundle), path)
-      // What is damaged is found when the bundle is next compared. To read a pipe would take for ever.
+      // Read only regular files, since reading a FIFO would block forever. Any damage is detected when the bundle is next
+      // checked.
       const isFile = await lstat(file).then(
         (found) => found.isFile(),
         () => false
@@ -301,11 +313,12 @@ class DiskBundles implements Bundles {
   }
 
   async #delete(bundle: string): Promise<void> {
-    // The directory first: after a crash in between, only pieces remain, and no unpacked bundle that could not be repaired.
+    // Delete the directory first. A crash then leaves only pieces behind, rather than an unpacked bundle that cannot be
+    // repaired.
     await this.#deleteNames([bundle, recordName(bundle), layoutName(bundle), piecesName(bundle)])
   }
 
-  /** The names go first, in this order. */
+  /** Renames the entries to drafts in the given order, syncs the directory, and then deletes the drafts. */
   async #deleteNames(names: readonly string[]): Promise<void> {
     const drafts: string[] = []
     for (const name of names) {
@@ -322,7 +335,7 @@ class DiskBundles implements Bundles {
     for (const draft of drafts) await rm(draft, { recursive: true, force: true })
   }
 
-  /** Waits for a running removal before the bundle is stored again. Its caller receives the error if it fails. */
+  /** Waits for a pending removal before the bundle is stored again. If the removal fails, the caller of `remove` receives the error. */
   async #settled(bundle: string): Promise<void> {
     await Promise.allSettled([this.#removals.get(bundle)])
   }
@@ -339,7 +352,7 @@ class DiskBundles implements Bundles {
       throw new Refusal('WrongBundle', `bundle ${bundle} lacks piece ${index}`, { fix: 'fetch it' })
     })
     const pieces = held.map((piece) => this.#source(bundle, piece))
-    // Once pieces are read from the files there is no way back, whatever the limit is.
+    // Once any piece is read from the unpacked files, the layout is required regardless of the size limit.
     const withLayout = table.length > this.#init.keepPiecesBytes || held.some(({ offset }) => offset !== null)
     const work = { kind: 'unpack', root: this.#directory, table, pieces, withLayout } as const
     await this.#settled(bundle)
@@ -362,7 +375,10 @@ class DiskBundles implements Bundles {
     return this.#location(bundle)
   }
 
-  /** Finds the damaged pieces of a bundle that could not be unpacked, so that only they are fetched again. @returns whether there are any */
+  /**
+   * Discards the damaged pieces of a bundle that failed to unpack, so that only those pieces are fetched again. Returns whether
+   * any were damaged.
+   */
   async #discardDamaged(bundle: string, held: readonly HeldPiece[]): Promise<boolean> {
     const areGood = await this.#verify(bundle, held)
     for (const [index, piece] of held.entries()) if (!areGood[index]) await this.#discard(bundle, index, piece)
@@ -374,13 +390,13 @@ class DiskBundles implements Bundles {
     return this.#pool.run({ kind: 'verify', pieces })
   }
 
-  /** From now on reads the pieces of a bundle from its unpacked files, and deletes their own. */
+  /** Switches to reading a bundle's pieces from its unpacked files, and deletes the piece files. */
   async #releasePieces(bundle: string, inFiles: readonly HeldPiece[]): Promise<void> {
     for (const [index, piece] of inFiles.entries()) this.#pieces.set(bundle, index, piece)
     await this.#deleteNames([piecesName(bundle)])
   }
 
-  /** Runs an action once for each bundle, and again after a failure. */
+  /** Runs an action once per bundle and caches its result. A failure is not cached. */
   #once(bundle: string, action: () => Promise<string>): Promise<string> {
     const known = this.#ready.get(bundle)
     if (known !== undefined) return known
@@ -406,12 +422,12 @@ class DiskBundles implements Bundles {
 
   async #hold(bundle: string, index: number, piece: HeldPiece): Promise<void> {
     const earlier = this.#pieces.set(bundle, index, piece)
-    // Two entries may cut the same bundle into different pieces. The last one is used.
+    // Two entries may split the same bundle into different pieces. The piece stored last wins.
     if (earlier !== undefined && earlier.offset === null && earlier.name !== piece.name)
       await rm(this.#file(bundle, earlier.name), { force: true })
   }
 
-  /** Runs a write that keeps within the quota, and leaves the reserve of the disk free. */
+  /** Runs a write after checking that it fits within the quota and leaves the reserved disk space free. */
   async #writingBytes<T>(bytes: number, write: () => Promise<T>): Promise<T> {
     const { quotaBytes, reserveBytes } = this.#init
     if (this.usedBytes + this.#writing + bytes > quotaBytes) {
@@ -439,7 +455,7 @@ class DiskBundles implements Bundles {
     if (freeBytes - this.#writing > reserveBytes + 16 * TRUSTED_BYTES) this.#trustedBytes = TRUSTED_BYTES
   }
 
-  /** The pieces of an unpacked bundle that have no files of their own. Without a readable record they are fetched again. */
+  /** Indexes the pieces of an unpacked bundle that have no piece files. If the record is unreadable, those pieces are fetched again. */
   async #surveyFiles(bundle: string): Promise<void> {
     const table = tableIn(await readFile(join(this.#directory, recordName(bundle)), 'utf8'))
     if (table === undefined) return
@@ -474,7 +490,7 @@ class DiskBundles implements Bundles {
   }
 }
 
-/** All pieces of a bundle, read from its unpacked files. */
+/** Describes all pieces of a bundle as ranges to be read from its unpacked files. */
 function piecesInFiles(table: BundleTable): HeldPiece[] {
   return table.pieces.map((sha256, index) => {
     const { offset, length } = pieceRange(table, index)
@@ -482,7 +498,7 @@ function piecesInFiles(table: BundleTable): HeldPiece[] {
   })
 }
 
-/** The table in a record; undefined: the record is damaged. */
+/** Returns the piece table in a record, or undefined if the record is damaged. */
 function tableIn(record: string): BundleTable | undefined {
   try {
     return bundleSchema.parse((JSON.parse(record) as { table?: unknown }).table)
@@ -492,10 +508,10 @@ function tableIn(record: string): BundleTable | undefined {
 }
 
 interface HeldPiece {
-  /** ⟨index⟩-⟨sha-256⟩, also of a piece that has no file of its own. */
+  /** The name ⟨index⟩-⟨sha-256⟩, even if the piece has no file of its own. */
   name: string
   bytes: number
-  /** Where it begins in the archive, if it is read from the unpacked files; null: it has a file of its own. */
+  /** The piece's offset in the archive if it is read from the unpacked files, or null if it has its own file. */
   offset: number | null
 }
 
@@ -504,12 +520,12 @@ const hashOf = ({ name }: HeldPiece): string => name.slice(name.indexOf('-') + 1
 
 const NONE: ReadonlyMap<number, HeldPiece> = new Map()
 
-/** The pieces on the disk, and the space that they take. */
+/** An index of the stored pieces that also tracks their disk usage. */
 class HeldPieces {
-  /** Space of the pieces with files of their own. Bundles share the file of a common piece. */
+  /** The total size of the piece files. A piece shared by several bundles is counted once. */
   bytes = 0
   readonly #bundles = new Map<string, Map<number, HeldPiece>>()
-  /** By sha-256, how many bundles have a file of this piece. */
+  /** The number of references to each piece file, by SHA-256. */
   readonly #files = new Map<string, number>()
 
   bundles(): IterableIterator<string> {
@@ -520,7 +536,7 @@ class HeldPieces {
     return this.#bundles.get(bundle) ?? NONE
   }
 
-  /** @returns the piece that had this place, if another one */
+  /** Adds a piece, and returns the piece that it replaces, if any. */
   set(bundle: string, index: number, piece: HeldPiece): HeldPiece | undefined {
     const pieces = this.#bundles.get(bundle) ?? new Map<number, HeldPiece>()
     this.#bundles.set(bundle, pieces)

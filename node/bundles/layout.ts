@@ -1,6 +1,6 @@
 /**
- * Reads parts of a bundle's archive from its unpacked files (SPEC D9). The layout of an archive, stored beside the files, says
- * where each file lies in it and has all other bytes: headers and padding. So a large bundle needs no second copy on the disk.
+ * Reconstructs ranges of a bundle's archive from its unpacked files (SPEC D9), so that a large bundle is stored only once. The
+ * layout file records the position of each file in the archive, together with all remaining bytes (the headers and padding).
  */
 
 import { constants, readFileSync } from 'node:fs'
@@ -22,14 +22,14 @@ const layoutSchema = z.strictObject({
   length: lengthSchema,
   /** Name, offset in the archive, and length of each file, in the order of the archive. */
   files: z.array(z.tuple([pathSchema, lengthSchema, lengthSchema])),
-  /** The bytes between the files, one after another, compressed, in base64. */
+  /** The bytes between the files, concatenated, compressed and encoded in base64. */
   between: z.string()
 })
 
-/** A part of an archive that lies in one place. */
+/** A contiguous range of an archive, backed by either an unpacked file or bytes from the layout. */
 type Part = { offset: number; length: number } & ({ path: string } | { bytes: Uint8Array })
 
-/** The parts of each bundle read last. An archive never changes, and neither does its layout. */
+/** An LRU cache of decoded layouts. It needs no invalidation because archives are immutable. */
 const known = new Map<string, readonly Part[]>()
 const MAX_KNOWN = 4
 
@@ -48,7 +48,7 @@ function rangesBetween(
   return ranges
 }
 
-/** @param read reads a part of the archive */
+/** Builds the layout file of an archive. @param read Reads a range of the archive. */
 export function encodeLayout(
   files: ReadonlyMap<string, WrittenFile>,
   length: number,
@@ -88,10 +88,13 @@ function partsOf(root: string, bundle: string): readonly Part[] {
   return parts
 }
 
-/** What a changed tree leads to, as opposed to a failing disk. */
+/** Error codes that indicate modified files rather than a failing disk. */
 const OF_CHANGES = new Set(['ENOENT', 'ENOTDIR', 'EISDIR', 'ELOOP', 'ENXIO', 'ESPIPE', 'EACCES'])
 
-/** Reads a part of a bundle's archive, unverified; null if files or layout were changed so that it cannot be read. */
+/**
+ * Reads a range of a bundle's archive without verifying it. Returns null if the files or the layout have been modified so that
+ * the range cannot be read.
+ */
 export function readUnpacked(root: string, bundle: string, offset: number, length: number): Uint8Array | null {
   const target = new Uint8Array(Buffer.allocUnsafeSlow(length).buffer)
   try {
@@ -112,13 +115,13 @@ export function readUnpacked(root: string, bundle: string, offset: number, lengt
     return target
   } catch (error) {
     const code = errorCode(error)
-    // Errors without a system call are those of a damaged layout.
+    // An error that does not come from a system call means that the layout is damaged.
     if (!isSystemError(error) || OF_CHANGES.has(code ?? '')) return null
     throw error
   }
 }
 
-/** The last part that begins at `offset` or before. */
+/** Returns the index of the last part that starts at or before `offset`. */
 function firstWith(parts: readonly Part[], offset: number): number {
   let [low, high] = [0, parts.length - 1]
   while (low < high) {
@@ -126,6 +129,6 @@ function firstWith(parts: readonly Part[], offset: number): number {
     if (parts[middle]!.offset <= offset) low = middle
     else high = middle - 1
   }
-  // Empty parts share their offset with the next one, so the last of them is right.
+  // An empty part has the same offset as the next part, so taking the last match skips it.
   return low
 }

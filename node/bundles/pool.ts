@@ -1,4 +1,4 @@
-/** Worker threads for bundles, each with a queue, which all peers of a process share (SPEC D12). */
+/** A pool of worker threads for bundle I/O (SPEC D12). Each thread has its own queue, and all peers in a process share the threads. */
 
 import { getCompileCacheDir } from 'node:module'
 import { dirname, extname } from 'node:path'
@@ -14,13 +14,13 @@ interface Waiting {
   reject(error: Error): void
 }
 
-/** One thread, which is started by its first work at the latest, and again after it has died. */
+/** A worker thread that is started on demand, and restarted on demand if it dies. Unfinished work is rejected when the thread exits. */
 class Thread {
   #worker: Worker | null = null
   readonly #waiting = new Map<number, Waiting>()
   #next = 0
 
-  /** What its unfinished work costs. */
+  /** The total cost of the thread's unfinished work. */
   get load(): number {
     let load = 0
     for (const { cost } of this.#waiting.values()) load += cost
@@ -41,13 +41,13 @@ class Thread {
     const id = this.#next++
     const { promise, resolve, reject } = Promise.withResolvers<unknown>()
     this.#waiting.set(id, { cost: costOf(work), resolve, reject })
-    // An idle thread does not keep the process alive.
+    // Keep the process alive only while the thread has work.
     this.#worker!.ref()
     this.#worker!.postMessage({ id, work } satisfies Request, transfer)
     return promise
   }
 
-  /** Ends the thread. Later work starts a new one. */
+  /** Terminates the thread. Later work starts a new thread. */
   async close(): Promise<void> {
     const worker = this.#worker
     const lost = this.#reset()
@@ -55,7 +55,7 @@ class Thread {
     fail(lost)
   }
 
-  /** @returns the unfinished work of the thread */
+  /** Forgets the worker and returns its unfinished work. */
   #reset(): Waiting[] {
     this.#worker = null
     const lost = [...this.#waiting.values()]
@@ -91,10 +91,10 @@ class Thread {
   }
 }
 
-/** Threads find compiled code only by a variable of the environment. */
+/** Returns the environment for a worker. An environment variable is the only way to point a worker at the compile cache. */
 function sharingCompiled(): NodeJS.ProcessEnv {
   const compiled = getCompileCacheDir()
-  // Node adds a folder for its own version.
+  // Pass the parent directory, because Node appends a subdirectory for its own version.
   return compiled === undefined ? process.env : { ...process.env, NODE_COMPILE_CACHE: dirname(compiled) }
 }
 
@@ -102,32 +102,36 @@ function fail(lost: readonly Waiting[], cause?: Error): void {
   for (const { reject } of lost) reject(new Error('the thread for bundles ended during its work', { cause }))
 }
 
-/** How long work takes, in pieces that are stored or read. Of an unpacked bundle only the name is known. */
+/**
+ * Estimates the cost of a job, where storing or reading one piece costs 1. `inspect` has a fixed cost because the bundle's size
+ * is unknown here.
+ */
 function costOf(work: Work): number {
   if (work.kind === 'unpack') return 2 * work.pieces.length
   if (work.kind === 'verify' || work.kind === 'reuse') return work.pieces.length
   return work.kind === 'inspect' ? WORTH_A_THREAD / 4 : 1
 }
 
-/** Work that takes as long as starting a thread, which also needs 10 MB: below it, no further thread is started. */
+/** The cost of starting a thread, which also takes 10 MB of memory. Another thread is started only if the backlog exceeds this cost. */
 const WORTH_A_THREAD = 64
 
 const threads: Thread[] = []
 let pools = 0
 
+/** A handle on the shared threads. It sends each job to the thread that can start it soonest. */
 export class Pool {
   readonly #most: number
   readonly #running = new Set<Promise<unknown>>()
   #isClosed = false
 
-  /** @param most number of threads that may share the work */
+  /** @param most The maximum number of threads to use. */
   constructor(most: number) {
     this.#most = most
     pools += 1
     while (threads.length < most) threads.push(new Thread())
   }
 
-  /** Starts a thread for expected work on unpacked bundles. If the host refuses it, that work tries again. */
+  /** Starts a thread ahead of expected work on unpacked bundles. If the system cannot start the thread now, the first job tries again. */
   begin(): void {
     try {
       threads[0]!.begin({ isForUnpacked: true })
@@ -148,7 +152,7 @@ export class Pool {
     }
   }
 
-  /** The last pool ends the threads, which rejects its running work. Other pools wait for theirs. */
+  /** Closing the last pool terminates the threads and rejects any running work. Closing any other pool waits for its work to finish. */
   async close(): Promise<void> {
     if (this.#isClosed) return
     this.#isClosed = true

@@ -1,6 +1,6 @@
 /**
- * The rollback of an upgrade, which travels in its bundle (SPEC U12). It lies there under fixed names, since manifests of all releases
- * have the same fields.
+ * Reads the rollback that is included in an upgrade's bundle (SPEC U12). It is stored under fixed paths, because adding a field
+ * to the manifest would break earlier releases.
  */
 import { canonicalHash } from '../../src/canonical-json.ts'
 import { attempt, Refusal } from '../../src/errors.ts'
@@ -10,7 +10,7 @@ import { findServer } from '../../src/upgrade/server.ts'
 
 export const ROLLBACK_MANIFEST = 'undo/manifest.json'
 export const ROLLBACK_BUNDLE = 'undo/bundle.tar'
-/** Stands for the hash of the upgrade in the manifest of its rollback. */
+/** A placeholder for the upgrade's hash in the manifest of its rollback. */
 export const THIS_UPGRADE = '0'.repeat(64)
 
 export interface Hashed {
@@ -18,7 +18,7 @@ export interface Hashed {
   content: Manifest
 }
 
-/** Undefined for a text that is no JSON. */
+/** Parses JSON, or returns undefined if the text is not valid JSON. */
 export function jsonIn(text: string): unknown {
   try {
     return JSON.parse(text)
@@ -27,7 +27,10 @@ export function jsonIn(text: string): unknown {
   }
 }
 
-/** The rollback of this upgrade, with what was not known when it was packed. @param text `ROLLBACK_MANIFEST` */
+/**
+ * Returns the manifest of an upgrade's rollback with the upgrade's hash filled in, which was not known at packing time.
+ * @param text The contents of `ROLLBACK_MANIFEST`.
+ */
 export function completedRollback(text: string, { hash, content }: Hashed): Manifest {
   const known = manifestSchema.safeParse(jsonIn(text))
   if (!known.success || known.data.parent !== THIS_UPGRADE || known.data.version !== content.version + 1)
@@ -39,19 +42,19 @@ export function completedRollback(text: string, { hash, content }: Hashed): Mani
   return guarded({ ...data, parent: hash, replaces })
 }
 
-/** Earlier releases packed rollbacks without a guard. */
+/** Adds the guard to each schedule, because earlier releases packed rollbacks without it. */
 const guarded = (rollback: Manifest): Manifest => ({
   ...rollback,
   classes: rollback.classes.map((one) => ({ ...one, schedule: withGuard(one.schedule) }))
 })
 
-/** Whether an upgrade is this completed rollback. If an earlier release signed it, it lacks the guard. */
+/** Whether an upgrade is the given completed rollback. A missing guard is ignored, since an earlier release may have signed the upgrade. */
 export const isSameRollback = (rollback: Manifest, upgrade: Manifest): boolean =>
   canonicalHash(rollback) === canonicalHash(guarded(upgrade))
 
 /**
- * Whether a version only corrects the code of the one that it replaced, and so inherits its rollback: its classes have the same state and
- * methods, and no author has ruled out a downgrade.
+ * Whether a version only fixes the code of the version that it replaced, and therefore inherits that version's rollback. Its
+ * classes must have the same state and methods, and none may forbid a downgrade.
  */
 export function corrects(upgrade: Manifest, replaced: Manifest): boolean {
   const before = new Map(replaced.classes.map((one) => [one.to, one]))
@@ -69,9 +72,11 @@ export function corrects(upgrade: Manifest, replaced: Manifest): boolean {
 }
 
 /**
- * Whether `upstart undo` can roll back an upgrade: it has a rollback, or only corrects the one before, which has one.
- * @param before the version that it replaced, if that is the one before
- * @param read the rollback's manifest in the bundle of an upgrade; null: it has none; undefined: the bundle is not here
+ * Whether `upstart undo` can roll back an upgrade. It can if the upgrade includes a rollback or inherits the previous version's
+ * rollback. Returns undefined if a required bundle is not available.
+ * @param before The previous version, if the upgrade replaced it.
+ * @param read Returns the rollback manifest in an upgrade's bundle, null if there is none, or undefined if the bundle is not
+ * available.
  */
 export function canRollBack(
   upgrade: Hashed,
@@ -85,6 +90,6 @@ export function canRollBack(
   const text = read(before)
   if (text == null) return text === null ? false : undefined
   const rollback = attempt(() => completedRollback(text, before))
-  // A rollback has none of its own.
+  // A rollback cannot itself be rolled back.
   return !(rollback instanceof Refusal) && !isSameRollback(rollback, upgrade.content)
 }

@@ -1,10 +1,10 @@
 /** Splits a built module into the parts that came from the author's source files. */
 
-/** The compiler names the source of each part in a comment before it. */
+/** Matches the comment that the bundler emits before the code of each source file. */
 const HEADING = /^\/\/ (\S+\.(?:[cm]?[jt]sx?|json))$/m
 const FOREIGN = /^(upstart-peer:|generated:|program:)|node_modules\//
 
-/** @returns path of a source file, relative to `upgrade.ts` → the code that was built from it */
+/** Returns a map from each source file's path, relative to `upgrade.ts`, to the code built from that file. */
 export function sourceParts(module: string): Map<string, string> {
   const [, ...pieces] = module.replace(/^export \{\n[^}]*\};\n(\/\/# sourceMappingURL=.*\n)?$/m, '').split(HEADING)
   const parts = new Map<string, string>()

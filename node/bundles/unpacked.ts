@@ -1,4 +1,7 @@
-/** Unpacks bundles atomically, with a record of their files (SPEC D9), and compares them with the record later (SPEC D10). */
+/**
+ * Unpacks bundles atomically and writes a record of their files (SPEC D9). The files can later be checked against that record
+ * (SPEC D10).
+ */
 import { chmodSync, existsSync, lstatSync, readFileSync } from 'node:fs'
 import { join, relative } from 'node:path'
 import { z } from 'zod'
@@ -32,15 +35,15 @@ const recordSchema: z.ZodType<UnpackRecord> = z.strictObject({
   files: z.record(pathSchema, hashSchema)
 })
 
-/** Reads a part of a piece, unverified; null if it is missing. */
+/** Reads a range of a piece without verifying it. Returns null if the piece is missing. */
 export function readPiece(from: PieceSource, offset = 0, length?: number): Uint8Array | null {
   if ('file' in from) return readPieceFile(from.file, offset, length)
   return readUnpacked(from.root, from.bundle, from.offset + offset, length ?? from.length - offset)
 }
 
-/** A piece that is missing or damaged is found by the hash of the whole bundle. */
+/** Yields the pieces in order. A missing or damaged piece is detected later, by the hash of the whole bundle. */
 async function* concatenated(pieces: readonly PieceSource[]): AsyncGenerator<Uint8Array> {
-  // Each piece is read at once: it has at most 4 MiB, and the reader needs only one at a time.
+  // Reading a whole piece is fine, because it is at most 4 MiB and only one is needed at a time.
   for (const from of pieces) yield readPiece(from) ?? new Uint8Array()
 }
 
@@ -82,13 +85,13 @@ export async function unpack({ root, table, pieces, withLayout }: Extract<Work, 
     moveDurably(draft, directory)
     removeTreeSync(former)
   } catch (error) {
-    // It would take the last room of a full disk.
+    // Remove the draft, which may be using the last free space on a full disk.
     removeTreeSync(draft)
     throw error
   }
 }
 
-/** Describes the first difference between an unpacked bundle and its record; null if there is none. */
+/** Describes the first difference between an unpacked bundle and its record, or returns null if they match. */
 export function inspect(root: string, bundle: string): string | null {
   const directory = join(root, bundle)
   const files = filesRecorded(root, bundle)

@@ -1,6 +1,7 @@
 /**
- * An upgrade file, `NAME.upgrade` (SPEC U8): a tar of `entry.json` and then `bundle.tar`. Any tar tool shows it; the
- * bundle lies in it at one offset, so pieces are read in place, whatever its size.
+ * Reads and writes upgrade files, named `NAME.upgrade` (SPEC U8). An upgrade file is a tar archive that contains `entry.json`
+ * followed by `bundle.tar`, so any tar tool can list it. The bundle is stored contiguously, so pieces can be read in place
+ * however large it is.
  */
 
 import { type FileHandle, open } from 'node:fs/promises'
@@ -24,19 +25,19 @@ const padded = (size: number): number => Math.ceil(size / BLOCK) * BLOCK
 
 export interface UpgradeFile extends AsyncDisposable {
   readonly path: string
-  /** Its form is checked, its signatures are not. */
+  /** The signed entry. Its structure has been validated, but its signatures have not been verified. */
   readonly envelope: Envelope<Manifest>
   readonly bundleLength: number
   /** The bytes of the bundle in chunks of at most 1 MiB. */
   bundle(): AsyncGenerator<Uint8Array>
-  /** One piece, as the entry's table cuts the bundle; not verified. */
+  /** Reads one piece, as defined by the entry's piece table, without verifying it. */
   piece(index: number): Promise<Uint8Array>
   /** Reads the bundle once and compares it with the entry. @throws Refusal WrongBundle */
   verify(): Promise<void>
   close(): Promise<void>
 }
 
-/** What is read of a file, so that bytes in memory can stand in for one. */
+/** The subset of `FileHandle` that is used here, so that an in-memory buffer can stand in for a file. */
 type Source = Pick<FileHandle, 'close'> & {
   stat(): Promise<{ size: number }>
   read(buffer: Uint8Array, offset: number, length: number, position: number): Promise<{ bytesRead: number }>
@@ -114,7 +115,7 @@ async function readable(handle: Source, path: string): Promise<Layout> {
 /**
  * Opens an upgrade file. Every size is checked before memory of that size is allocated.
  *
- * @param file its path, or its bytes, which errors call `upgrade file`
+ * @param file The file's path or its contents. If it is the contents, error messages refer to it as `upgrade file`.
  */
 export async function openUpgradeFile(file: string | Uint8Array): Promise<UpgradeFile> {
   const path = typeof file === 'string' ? file : 'upgrade file'
@@ -182,7 +183,7 @@ export async function readEntry(path: string): Promise<Envelope<Manifest>> {
   return file.envelope
 }
 
-/** Writes an upgrade file atomically, and replaces an existing one. */
+/** Writes an upgrade file atomically, replacing any existing file. */
 export async function writeUpgradeFile(
   path: string,
   entry: Uint8Array,

@@ -2,21 +2,21 @@
 import type { ErrorFields } from '../../src/errors.ts'
 import type { BundleTable } from '../../src/upgrade/manifest.ts'
 
-/** Where the bytes of a piece are: in a file of its own, or in the unpacked files of a bundle. */
+/** The location of a piece: either its own file or a range within an unpacked bundle. */
 export type PieceSource = { file: string } | { root: string; bundle: string; offset: number; length: number }
 
 export type Work =
-  /** Verify `bytes` and write them durably to `file`. Result: whether their hash is right. */
+  /** Verifies `bytes` and writes them durably to `file`. Returns whether the hash matched. */
   | { kind: 'store'; file: string; bytes: Uint8Array; sha256: string }
-  /** Verify pieces and give them another name, or copy them. Result: for each, whether it is durable under that name. */
+  /** Verifies pieces and hard-links or copies each to `file`. Returns whether each piece is now durable there. */
   | { kind: 'reuse'; pieces: { from: PieceSource; file: string; sha256: string }[] }
-  /** Read a piece. Result: its bytes, or null if it is missing or its hash is wrong. */
+  /** Reads a piece. Returns its bytes, or null if it is missing or its hash is wrong. */
   | { kind: 'read'; from: PieceSource; sha256: string }
-  /** Result: for each piece, whether it is there with the right hash. */
+  /** Returns whether each piece exists and has the expected hash. */
   | { kind: 'verify'; pieces: { from: PieceSource; sha256: string }[] }
-  /** Verify a bundle and unpack it to `root`/⟨hash⟩ from its pieces, which are in order, `withLayout` if they will be deleted. */
+  /** Verifies a bundle and unpacks it to `root`/⟨hash⟩. `pieces` must be in order. Set `withLayout` if the piece files will be deleted. */
   | { kind: 'unpack'; root: string; table: BundleTable; pieces: PieceSource[]; withLayout: boolean }
-  /** Compare an unpacked bundle with its record. Result: the first difference, or null. */
+  /** Checks an unpacked bundle against its record. Returns the first difference, or null if there is none. */
   | { kind: 'inspect'; root: string; bundle: string }
   | { kind: 'record'; root: string; bundle: string }
 
@@ -30,9 +30,9 @@ export interface WorkResult {
   record: UnpackRecord
 }
 
-/** What a thread is started with. */
+/** The startup data of a worker thread. */
 export interface ThreadData {
-  /** Unpacked bundles are its first work. */
+  /** Whether the thread should preload the code for unpacked bundles, because its first job will need it. */
   isForUnpacked: boolean
 }
 
@@ -41,20 +41,20 @@ export type Answer =
   | { id: number; ok: true; result: WorkResult[Work['kind']] }
   | { id: number; ok: false; error: ErrorFields }
 
-/** A record of the unpacked files beside their directory, by which damage is found and repaired. */
+/** A list of a bundle's unpacked files, stored next to their directory. It is used to detect and repair damage. */
 export interface UnpackRecord {
   format: 1
   table: BundleTable
-  /** Relative path → sha-256. */
+  /** Maps each file's relative path to its SHA-256. */
   files: Record<string, string>
 }
 
 export const recordName = (bundle: string): string => `${bundle}.files`
 export const piecesName = (bundle: string): string => `${bundle}.pieces`
 export const layoutName = (bundle: string): string => `${bundle}.layout`
-/** The directory that a repaired one replaces, until that has its name. */
+/** The temporary name of a damaged directory while its repaired copy is being moved into place. */
 export const formerName = (bundle: string): string => `${bundle}.former`
 /** Suffix of incomplete files, which are removed when the store is opened. */
 export const DRAFT = '.draft'
-/** How pieces and records are written. */
+/** The options for writing pieces and records. */
 export const PRIVATE_FILE = { mode: 0o600, suffix: DRAFT } as const

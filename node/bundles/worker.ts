@@ -27,7 +27,10 @@ type Store = Extract<Work, { kind: 'store' }>
 const port = parentPort
 if (port === null) throw new Error('this module is the entry of a worker thread')
 
-/** It loads the schemas of upgrades, for several times as long as the rest of a thread that only stores and sends pieces. */
+/**
+ * Imported lazily, because this module loads the upgrade schemas. That takes several times as long as starting a thread that
+ * only stores and sends pieces.
+ */
 const forUnpacked = () => import('./unpacked.ts')
 if ((workerData as ThreadData).isForUnpacked) void forUnpacked()
 
@@ -36,7 +39,7 @@ interface Waiting {
   work: Store
 }
 
-/** A piece that is written, but not durable yet. */
+/** A piece that has been written but is not durable yet. */
 interface Written {
   draft: Draft
   waiting: Waiting[]
@@ -58,8 +61,8 @@ const fail = (id: number, thrown: unknown) => {
 }
 
 /**
- * Makes the directory of a piece, and adds to `directories` those that must be synced before the piece is durable. These include the
- * parent, since a thread or process that made the directory may have died before it synced the parent.
+ * Creates a piece's directory, and adds it and its parent to the `directories` that must be synced. The parent is always
+ * included, because whoever created the directory may have died before syncing it.
  */
 const makeDirectory = (file: string, directories: Set<string>) => {
   const directory = dirname(file)
@@ -78,8 +81,8 @@ const storeAll = async () => {
 }
 
 /**
- * A piece gets its name when it is verified and durable. Until then it is a draft, which is never read. The syncs of the files run in
- * parallel, since they mostly wait.
+ * Stores a batch of pieces. Each piece is written as a draft, which is never read, and is renamed once it is verified and
+ * synced. The syncs run in parallel because they mostly wait for the disk.
  */
 const storeBatch = async (batch: readonly Waiting[]) => {
   const directories = new Set<string>()
@@ -113,7 +116,7 @@ const storeBatch = async (batch: readonly Waiting[]) => {
       return []
     }
   }
-  // The written bytes are freed now. Left to the collector, they would make it run often.
+  // Free the written buffers now to avoid frequent garbage collections.
   for (const { work } of batch) (work.bytes.buffer as ArrayBuffer).transfer(0)
   const stored = (await Promise.all([...drafts.values()].map(settle))).flat()
   try {
@@ -129,7 +132,7 @@ const read = async (from: PieceSource, sha256: string): Promise<Uint8Array | nul
   return bytes !== null && sha256Of(bytes) === sha256 ? bytes : null
 }
 
-/** Links pieces that have files of their own, which takes no space, and copies the others. */
+/** Hard-links the pieces that have their own files, which uses no extra space, and copies the rest. */
 const reuse = async (pieces: Extract<Work, { kind: 'reuse' }>['pieces']): Promise<boolean[]> => {
   const directories = new Set<string>()
   const reused: boolean[] = []
@@ -152,7 +155,7 @@ const reuse = async (pieces: Extract<Work, { kind: 'reuse' }>['pieces']): Promis
   return reused
 }
 
-/** Copies if the file system has no links, or the name exists already. */
+/** Creates a hard link. Falls back to a copy if the file system does not support hard links or the name already exists. */
 const linkOrCopy = (from: string, file: string, bytes: Uint8Array): void => {
   try {
     linkSync(from, file)
