@@ -1,7 +1,7 @@
 /**
- * Entry point of a hosted process (SPEC H4). The cache of compiled code saves most of the time that the process needs
- * before it can take over from another; it must be on before anything else is imported. Plain JavaScript: a source with
- * types, read before the cache is on, would load node's remover of types, which takes as long as all the rest.
+ * Entry point of a hosted process (SPEC H4). The compile cache saves most of the startup time, so it is enabled
+ * before anything else is imported. This file is plain JavaScript, because reading TypeScript before the cache is enabled
+ * would load Node's type stripper, which takes as long as the rest of the startup.
  */
 import { enableCompileCache } from 'node:module'
 import { start } from './start.js'

@@ -1,4 +1,4 @@
-// Plain JavaScript that every node with modules can parse, so that an old one says in one line what it lacks.
+// This file uses only syntax that every Node version with ES modules can parse, so that an old version prints a clear error.
 import { existsSync, mkdirSync, statSync } from 'node:fs'
 import * as module from 'node:module'
 import { basename, dirname, join } from 'node:path'
@@ -6,15 +6,15 @@ import { fileURLToPath } from 'node:url'
 
 const COMPILED = fileURLToPath(new URL('../../node_modules/.compiled', import.meta.url))
 const PACKAGE = dirname(dirname(dirname(fileURLToPath(import.meta.url))))
-/** The node of the lock file, and the systems for which npm has it. */
+/** The Node version in the lock file, and the platforms for which npm provides it. */
 const LOCKED = { version: '26.10.0', systems: ['darwin-x64', 'linux-arm64', 'linux-x64'] }
 
 /**
- * Runs a program of this package: its sources in a checkout, its build in an installed package.
+ * Runs one of this package's programs, from source in a checkout and from the build output in an installed package.
  *
- * @param {string} name how the user called it
- * @param {string} program path under node/, without extension
- * @param {() => string} [compiled] names the directory for compiled code; a checkout has its own, for all programs
+ * @param {string} name The program's name, for error messages.
+ * @param {string} program The module's path under node/, without its extension.
+ * @param {() => string} [compiled] Returns the compile cache directory. In a checkout, all programs share a fixed directory.
  */
 export function start(name, program, compiled) {
   const [major, minor] = process.versions.node.split('.').map(Number)
@@ -37,7 +37,7 @@ export function start(name, program, compiled) {
   load('startup/bundled-dependencies').then(() => load(program))
 }
 
-/** How to get a node that is new enough. `exec-node` looks for it in the places that these commands install it to. */
+/** Returns advice on installing a recent enough Node. `exec-node` searches the directories that these commands install into. */
 function adviseNode() {
   const system = process.platform + '-' + process.arch
   if (!LOCKED.systems.includes(system)) return 'Install a newer node.'
@@ -49,7 +49,7 @@ function adviseNode() {
       quote(PACKAGE) +
       ' && npm ci && export PATH="$PWD/node_modules/.bin:$PATH"'
     )
-  // A global installation of the binary would replace the node of the machine, so it gets a directory of its own.
+  // Installing the binary globally would replace the system's Node, so it is installed into a separate directory.
   const place = existsSync(join(modules, '../package.json'))
     ? quote(dirname(modules)) + ' --save-optional --save-exact'
     : quote(join(modules, '.upstart-node'))
@@ -57,18 +57,18 @@ function adviseNode() {
   return 'This command adds one next to upstart-peer, which then uses it:\n    ' + command
 }
 
-/** Half of a start is compiling: what was compiled before is taken from there (SPEC D28). */
+/** Enables the compile cache, because compiling accounts for half of the startup time (SPEC D28). */
 function keepCompiled(place) {
   if (process.env.NODE_COMPILE_CACHE !== undefined || module.getCompileCacheDir() !== undefined) return
   try {
     const directory = place()
     mkdirSync(directory, { recursive: true, mode: 0o700 })
     const { uid, mode } = statSync(directory)
-    // What others can write there would run here.
+    // Use the directory only if no other user can write to it, because we execute its contents.
     if (process.getuid !== undefined && uid === process.getuid() && (mode & 0o022) === 0)
       module.enableCompileCache(directory)
   } catch {
-    // Nowhere to keep it: a start takes longer, and nothing else changes.
+    // The cache is optional. Without it, startup is merely slower.
     return
   }
 }

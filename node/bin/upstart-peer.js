@@ -4,19 +4,19 @@
 import { setFlagsFromString } from 'node:v8'
 import { start } from './start.js'
 
-// V8 refuses code that was compiled under other flags. Set before the cache of compiled code is chosen, they give this program one
-// apart from that of `upstart`; else each would compile again what the other had left.
+// V8 rejects cached code that was compiled with different flags. Setting the flags before the compile cache is enabled gives this
+// program a separate cache from `upstart`. Otherwise the two programs would keep invalidating each other's cache.
 //
-// A start allocates much and drops it at once. Without this flag V8 keeps the room it adds for that, which an idle peer wastes.
+// Startup allocates many short-lived objects. Without this flag, V8 grows the heap for them and an idle peer wastes that memory.
 setFlagsFromString('--semi-space-growth-factor=1')
-// Without this flag every 64 MB of short-lived buffers, as bundles need them, cause a collection of the whole heap.
+// Bundle transfers allocate many short-lived buffers. Without this flag, every 64 MB of them triggers a full garbage collection.
 setFlagsFromString('--external-memory-accounted-in-global-limit')
-// By default buffers may grow by 30 % between two collections, which then are most of what a bundle costs. The V8 of node 24 does not know
-// this flag, and would write an error to stderr.
+// By default, a collection runs whenever buffer memory has grown by 30%, which dominates the cost of a bundle transfer. The V8 in
+// Node 24 does not know this flag and would write an error to stderr.
 if (Number.parseInt(process.versions.v8, 10) >= 14) setFlagsFromString('--external-memory-max-growing-factor=4')
 
-// Process 1 of a container gets only signals that it handles. Until the peer serves and handles them itself there is nothing to
-// end: its directory is as after a crash, from which every start begins.
+// PID 1 in a container receives only the signals that it handles. Until the peer installs its own handlers, it is safe to exit
+// immediately, because every start recovers the data directory as if after a crash.
 if (process.pid === 1)
   for (const signal of ['SIGTERM', 'SIGINT'])
     process.on(signal, () => {

@@ -5,5 +5,5 @@ import { homedir } from 'node:os'
 import { join } from 'node:path'
 import { start } from './start.js'
 
-// Not every user has a home.
+// The directory is computed lazily because `homedir` throws for a user without a home directory.
 start('upstart', 'cli/main', () => join(process.env.XDG_CACHE_HOME || join(homedir(), '.cache'), 'upstart-peer'))
