@@ -103,10 +103,10 @@ export class AdoptionRequests {
     for (const [value, { step, failure }] of core.adoptions) {
       const first = core.log.schema.lineageOf(value) ?? value
       if (first !== value)
-        yield { source: '--adopt', value, grade: 'bad', cause: `version 1 calls it ${first}`, fix: `write ${first}` }
+        yield { source: '--adopt', value, grade: 'bad', cause: `the class is named ${first} in version 1`, fix: `write ${first}` }
       if (step === 'given' || first !== value) continue
       const fix = `run: upstart adopt ${value} --data ${data}`
-      const last = failure === undefined ? '' : `; the last try failed: ${failure.replaceAll('; ', ', ')}`
+      const last = failure === undefined ? '' : `; the last attempt failed: ${failure.replaceAll('; ', ', ')}`
       yield step !== 'returned'
         ? {
             source: '--adopt',
@@ -114,7 +114,7 @@ export class AdoptionRequests {
             ...(this.#isInterrupted?.(data, value) === true
               ? {
                   grade: 'bad',
-                  cause: '"upstart adopt" was interrupted: perhaps neither the service nor its class runs'
+                  cause: '"upstart adopt" was interrupted: possibly neither the service nor its class is running'
                 }
               : { grade: 'poor', cause: `it waits for the data of the service on this host${last}` }),
             fix
@@ -123,7 +123,7 @@ export class AdoptionRequests {
             source: '--adopt',
             value,
             grade: 'bad',
-            cause: 'its data returns to the service',
+            cause: 'its data is being returned to the service',
             fix: `${fix} --undo`
           }
     }
@@ -136,7 +136,7 @@ export class AdoptionRequests {
       for (const name of core.adoptions.keys())
         if (await answerRequest(data, name, (request) => this.#obey(name, request))) this.#askedAt = performance.now()
     } catch (error) {
-      log.error({ error }, 'a request of "upstart adopt" could not be answered')
+      log.error({ error }, 'could not handle a request from "upstart adopt"')
     }
     if (this.#isClosed) return
     this.#endPreparations()
@@ -155,7 +155,7 @@ export class AdoptionRequests {
       this.#askedAt = performance.now()
       this.#init.loop
         .adopt(name, 'cancel')
-        .catch((error: unknown) => this.#init.log.warn({ error }, 'it stays prepared'))
+        .catch((error: unknown) => this.#init.log.warn({ error }, 'could not cancel an abandoned adoption'))
     }
   }
 
@@ -174,7 +174,7 @@ export class AdoptionRequests {
       case 'listen':
         await this.#loadListeners()
         this.#acquirePorts(name).catch((error: unknown) =>
-          this.#init.log.error({ error }, 'the ports of an adopted class could not be taken')
+          this.#init.log.error({ error }, 'could not take over the ports of an adopted class')
         )
         break
       case 'vacate':
@@ -375,5 +375,5 @@ const isForbidden = ({ cause }: Refusal): boolean => hasCode(cause, 'EACCES')
 /** The fix suggests a sysctl rather than a capability, because bubblewrap refuses to start with capabilities. */
 const lowPort = (port: number): Refusal =>
   new Refusal('Usage', `only root may listen on port ${port}`, {
-    fix: `allow it to the user of this peer: sysctl -w net.ipv4.ip_unprivileged_port_start=${port}, and the same in /etc/sysctl.d`
+    fix: `allow unprivileged users to use the port: sysctl -w net.ipv4.ip_unprivileged_port_start=${port}, and add the same setting to /etc/sysctl.d`
   })

@@ -109,7 +109,7 @@ export class BundleEffects {
   async #reuse(bundle: string): Promise<void> {
     const { bundles, log, post } = this.#init
     const pieces = await bundles.reuse(this.#table(bundle)).catch((error: unknown) => {
-      log.warn({ bundle, error }, 'pieces of other bundles could not be reused; they are fetched')
+      log.warn({ bundle, error }, 'could not reuse pieces of other bundles; fetching them instead')
       return bundles.has(bundle)
     })
     post({ type: 'pieces-reused', bundle, pieces })

@@ -123,7 +123,7 @@ export class CallerSideCalls {
     const simulated = known?.versions.find((one) => one.version === simulates)
     const mayRun = simulates > version || (known !== undefined && this.#init.mayHost(known.versions, simulates))
     if (known === undefined || simulated === undefined || !mayRun)
-      throw new CallError('Misplaced', `${className} ${simulates} may not be simulated here; not executed`)
+      throw new CallError('Misplaced', `${className} ${simulates} may not be served by an adapter on this peer; not executed`)
     const { object } = known
     const value = await this.#init.calls.call(candidate.peer, candidate.addresses, { ...call, object })
     this.#count(object, simulated.className, simulates, version)
@@ -158,7 +158,7 @@ export class CallerSideCalls {
     const { method, args, callId, held, signal } = call
     for (const { version, entry, simulation } of placement.links)
       if (simulation !== 'subtype' && !this.#init.isReady(entry.manifest.bundle.sha256))
-        throw unavailable(`${nameOf(call)}: the bundle that simulates version ${version} is not here yet`)
+        throw unavailable(`${nameOf(call)}: the bundle with the adapter for version ${version} is not here yet`)
     const lease = await this.#processes.acquire(object, placement, leftMs(placeable), signal)
     const number = ++this.#lastRun
     const run: Run = { placeable, placement, lease, ended: new AbortController(), sent: false, failure: undefined }
@@ -182,7 +182,7 @@ export class CallerSideCalls {
   /** Makes the delegate call of a run (SPEC G5). The SO chooses only the method and the arguments, and may make only one such call. */
   async #delegate(lease: ProcessLease, { run: number, method, args, timeoutMs }: PassedDelegateCall): Promise<Encoded> {
     const run = this.#runs.get(number)
-    if (run?.lease !== lease) throw new CallError('Cancelled', 'the call that made this one has ended')
+    if (run?.lease !== lease) throw new CallError('Cancelled', 'the call that started this nested call has already finished')
     const { placeable, placement } = run
     const { className, version, entry, upgrade } = placement.delegate
     const { call, candidate, object } = placeable
@@ -220,7 +220,7 @@ export class CallerSideCalls {
       this.#notStateless.add(claimOf(versions, call))
       this.#init.log.error(
         { call: what, reason: error.message },
-        'a method is declared stateless and is not; from now on the callee runs it'
+        'an adapter method is declared stateless but is not; the callee will run it from now on'
       )
     }
     const isNotExecuted = !sent && (error.name === 'NotStateless' || error.name === 'OutcomeUnknown')
@@ -245,7 +245,7 @@ export class CallerSideCalls {
     this.#movedAt.set(key, now)
     const needs = placement.links.map((link) => link.needs)
     place(by, plan, needs).catch((error: unknown) =>
-      log.debug({ object: by, reason: errorMessage(error) }, 'simulation objects stay in a process of their own')
+      log.debug({ object: by, reason: errorMessage(error) }, 'could not move adapters into the calling object; they stay in a separate process')
     )
   }
 

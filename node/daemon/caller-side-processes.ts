@@ -83,13 +83,13 @@ export class CallerSideProcesses {
     pooled.calls += 1
     try {
       const late = () =>
-        unavailable(`the simulation objects of ${object} did not start within ${exactDuration(Math.round(timeoutMs))}`)
+        unavailable(`the adapters of ${object} did not start within ${exactDuration(Math.round(timeoutMs))}`)
       return await unlessAborted(within(pooled.ready, timeoutMs, late), signal)
     } catch (error) {
       pooled.calls -= 1
       throw error instanceof CallError
         ? error
-        : unavailable(`the simulation objects of ${object}: ${errorMessage(error)}`)
+        : unavailable(`the adapters of ${object}: ${errorMessage(error)}`)
     }
   }
 
@@ -100,7 +100,7 @@ export class CallerSideProcesses {
   }
 
   #start(key: string, object: string, placement: CallerPlacement): PooledProcess {
-    if (this.#isClosed) throw unavailable('this peer stops')
+    if (this.#isClosed) throw unavailable('this peer is shutting down')
     const failed = this.#failed.get(key)
     if (failed !== undefined && performance.now() < failed.retryAt) throw unavailable(failed.reason)
     this.#failed.delete(key)
@@ -116,9 +116,9 @@ export class CallerSideProcesses {
       this.#processes.delete(key)
       // These errors are not caused by the code, so the next call may retry immediately.
       if (error instanceof Interrupted || error instanceof NotStarted) return
-      const reason = `the simulation objects of ${object} did not start on their caller's peer: ${errorMessage(error)}`
+      const reason = `the adapters of ${object} did not start on their caller's peer: ${errorMessage(error)}`
       this.#failed.set(key, { retryAt: performance.now() + RESTART_MS, reason })
-      this.#init.log.warn({ object, reason: errorMessage(error) }, 'simulation objects for callers did not start')
+      this.#init.log.warn({ object, reason: errorMessage(error) }, 'caller-side adapters did not start')
     })
     return pooled
   }
@@ -144,11 +144,11 @@ export class CallerSideProcesses {
     const lease: ProcessLease = { process, plan, release }
     if (pooled === undefined || this.#isClosed) {
       await process.kill()
-      throw unavailable('this peer stops')
+      throw unavailable('this peer is shutting down')
     }
     pooled.process = process
     void process.ended.then((reason) => {
-      log.debug({ object, reason }, 'simulation objects for callers ended')
+      log.debug({ object, reason }, 'the process of caller-side adapters exited')
       if (this.#processes.get(key) === pooled) this.#processes.delete(key)
     })
     return lease
@@ -160,7 +160,7 @@ export class CallerSideProcesses {
     const idle = [...this.#processes].filter(([, pooled]) => isIdle(pooled))
     const [longest] = idle.sort(([, one], [, other]) => one.idleSince - other.idleSince)
     if (longest === undefined)
-      throw unavailable(`all ${MAX_PROCESSES} processes for simulation objects of callers are in use`)
+      throw unavailable(`all ${MAX_PROCESSES} processes for caller-side adapters are in use`)
     this.#end(longest)
   }
 

@@ -27,7 +27,7 @@ async function pastLink(schema: Schema, object: string, version: number, path: B
   const successor = schema.next(object, version)
   const past = successor?.upgrade.past ?? null
   if (successor === undefined || past === null)
-    throw new Error(`${object} has no past simulation object of version ${version}`)
+    throw new Error(`${object} has no adapter for the older version ${version}`)
   if (past === 'subtype')
     return { version, className, role: 'past', module: null, interface: own.interface, intercepts: [] }
   const module = join(await path(successor.entry.manifest.bundle.sha256), past.module)
@@ -37,7 +37,7 @@ async function pastLink(schema: Schema, object: string, version: number, path: B
 export async function futureLink(schema: Schema, object: string, version: number, path: BundlePath): Promise<LinkPlan> {
   const { className, upgrade, entry } = known(schema, object, version)
   const { future } = upgrade
-  if (future === null) throw new Error(`${object} has no future simulation object of version ${version}`)
+  if (future === null) throw new Error(`${object} has no adapter for the newer version ${version}`)
   const module = join(await path(entry.manifest.bundle.sha256), future.module)
   return { version, className, role: 'future', module, interface: future.interface, intercepts: future.intercepts }
 }
@@ -68,7 +68,7 @@ export async function transformPlan(
 > {
   const target = known(schemas.new, object, to)
   const way = schemas.new.wayTo(object, target, known(schemas.old, object, version).entry.hash)
-  if (way === undefined) throw new Error(`${object}: version ${to} brings no transform from version ${version}`)
+  if (way === undefined) throw new Error(`${object}: version ${to} has no migration from version ${version}`)
   const { transform } = way
   const module = transform === null ? null : join(await path(target.entry.manifest.bundle.sha256), transform)
   // A past simulation object keeps its state only if its code is unchanged. After a fork, a different upgrade may supply the

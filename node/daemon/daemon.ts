@@ -202,7 +202,7 @@ class Daemon implements StartedPeer {
     log.warn({ data }, `this peer has left its fleet; to return it: upstart return --data ${data}`)
     const { watchReturn } = await import('./return-request.ts')
     this.#stopWatchingReturn = watchReturn(data, () => {
-      log.info('this peer takes part in its fleet again')
+      log.info('this peer has rejoined its fleet')
       this.#join()
       listeners.start().catch((error: unknown) => log.error({ error }, 'the listeners did not open'))
     })
@@ -219,7 +219,7 @@ class Daemon implements StartedPeer {
       await stopObjects()
       await network.withdraw([CALL_PROTOCOL])
     }
-    withdraw().catch((error: unknown) => options.log.error({ error }, 'not all that it served has ended'))
+    withdraw().catch((error: unknown) => options.log.error({ error }, 'could not stop serving cleanly after yielding to another process'))
   }
 
   /** Shuts down, so that the service manager restarts the peer from the newly installed files. */
@@ -239,7 +239,7 @@ class Daemon implements StartedPeer {
 
   /** The peer must not keep running after its core or its store has failed. */
   #onFailed(error: unknown): void {
-    this.#parts.options.log.fatal({ error }, 'the core or its store failed; the peer stops')
+    this.#parts.options.log.fatal({ error }, 'the core or its store failed; the peer is shutting down')
     this.#fail(error)
   }
 
@@ -251,7 +251,7 @@ class Daemon implements StartedPeer {
   }
 
   #closeInBackground(): void {
-    this.close().catch((error: unknown) => this.#parts.options.log.error({ error }, 'did not end cleanly'))
+    this.close().catch((error: unknown) => this.#parts.options.log.error({ error }, 'did not shut down cleanly'))
   }
 
   close(): Promise<void> {

@@ -57,8 +57,8 @@ export class DashboardPort {
     if ('path' in place || host === undefined || isIP(place.host) !== 0 || isOwnHost(place)) return []
     if (!isOwnHost({ host, port: place.port })) return []
     // Debian's /etc/hosts maps the name of the host to 127.0.1.1.
-    const cause = `on this host the name ${place.host} means ${host}, which other hosts cannot reach`
-    return [{ source, value, grade: 'poor', cause, fix: `write the IP address of the host, or 0.0.0.0:${place.port}` }]
+    const cause = `on this host the name ${place.host} resolves to ${host}, which other hosts cannot reach`
+    return [{ source, value, grade: 'poor', cause, fix: `use the IP address of the host, or 0.0.0.0:${place.port}` }]
   }
 
   async close(): Promise<void> {

@@ -110,7 +110,7 @@ export class Listening {
     if (this.addresses.join() === before.join()) return
     this.#init.log.info(
       { before, now: this.addresses },
-      'the addresses of this host changed: the peer listens on the new ones'
+      'the addresses of this host changed; the peer now listens on the new addresses'
     )
     await listener.listen(this.addresses)
   }
@@ -129,7 +129,7 @@ export class Listening {
     )
     if (port !== known) store.commit({ put: [[PORT_KEY, port]], delete: [] })
     if (known !== undefined && port !== known)
-      log.warn({ before: known, now: port }, 'another program uses the port of this peer, which listens on a new one')
+      log.warn({ before: known, now: port }, 'another program is using the previous port of this peer; the peer now listens on a new port')
     this.addresses = hosts.map((host) => `${multiaddrOf(host)}/tcp/${port}`)
   }
 }
@@ -139,7 +139,7 @@ export function ownAddress(peer: string, address: string): string {
   const [plain = '', id = peer] = address.split('/p2p/')
   if (id === peer) return plain
   throw new Refusal('Usage', `--announce ${address} ends in the id of another peer`, {
-    fix: `this one is ${peer}: leave the id out`
+    fix: `remove the id from the address (the id of this peer is ${peer})`
   })
 }
 

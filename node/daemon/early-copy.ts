@@ -220,7 +220,7 @@ export class EarlyCopy {
     return this.#object
   }
   #checkOpen(): void {
-    if (this.#isOver) throw new Error('the copy does not follow the object any more')
+    if (this.#isOver) throw new Error('the copy no longer tracks the changes of the object')
   }
   get #isOver(): boolean {
     return this.#phase === 'complete' || this.#phase === 'refused' || this.#phase === 'ended'

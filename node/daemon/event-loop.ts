@@ -266,7 +266,7 @@ export class EventLoop {
     const movedMs = aheadMs - this.#aheadMs
     if (Math.abs(movedMs) < LEAST_MOVED_MS) return []
     this.#aheadMs = aheadMs
-    this.#init.logs.overlay.info({ movedMs }, "the host's clock was set, or the host slept")
+    this.#init.logs.overlay.info({ movedMs }, "the host's clock was set, or the host was suspended")
     return [{ type: 'clock', aheadMs }]
   }
 
@@ -284,7 +284,7 @@ export class EventLoop {
         return void network.relays?.reserve(effect.relay)
       case 'disconnect':
         if (effect.blame)
-          logs.network.warn({ peer: effect.peer, reason: effect.reason }, 'a peer broke a rule; its session is closed')
+          logs.network.warn({ peer: effect.peer, reason: effect.reason }, 'a peer broke a rule of the protocol and was disconnected')
         return network.disconnect(effect.peer, effect.reason, effect.blame)
       case 'send-piece':
       case 'store-piece':
@@ -365,7 +365,7 @@ export class EventLoop {
 
 const notStored = (outcome: string): Refusal =>
   new Refusal('NoSpace', `the disk of this peer is full, and ${outcome}`, {
-    fix: 'free space there, or give the command to another peer'
+    fix: 'free space there, or send the command to another peer'
   })
 
-const stopping = (): Refusal => new Refusal('Unreachable', 'this peer is stopping', { fix: 'inject at another' })
+const stopping = (): Refusal => new Refusal('Unreachable', 'this peer is stopping', { fix: 'send the command to another peer' })

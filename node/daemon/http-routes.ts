@@ -116,7 +116,7 @@ export class HttpRoutes {
     const resolved = peer.resolve(className, version)
     if (resolved === undefined) return unavailable(`this peer knows no version ${version} of ${className}`)
     if (resolved.upgrade.interface.methods[HTTP_METHOD] === undefined) {
-      const text = `${className} ${version} takes no raw requests; its upgrade must have "http: true"`
+      const text = `${className} ${version} does not accept HTTP requests; its upgrade must have "http: true"`
       return { by: 'refusal', refusal: new CallError('NoSuchMethod', text) }
     }
     try {
@@ -127,7 +127,7 @@ export class HttpRoutes {
     const hosted = peer.objects.get(resolved.object)
     if (hosted !== undefined && !hosted.isElsewhere) return this.#planOwn(resolved, hosted)
     if (candidates(peer, className, version, 'any').length > 0) return { by: 'calls', peer: null }
-    return unavailable(`no peer is known that hosts ${className}`)
+    return unavailable(`no known peer hosts ${className}`)
   }
 
   /** Routes to this peer's own object. There is no fallback to other peers, because each peer may hold different state. */
@@ -153,11 +153,11 @@ export class HttpRoutes {
     switch (service.step) {
       case 'stopping':
       case 'starting':
-        return waiting(`the data of ${object} returns to the service that had it`, Number.POSITIVE_INFINITY)
+        return waiting(`the data of ${object} is being returned to the original service`, Number.POSITIVE_INFINITY)
       case 'back':
         return { by: 'connection', service }
       case 'over':
-        return unavailable(`${object} has stopped here, and the service that had its data does not answer`)
+        return unavailable(`${object} has stopped here, and the original service does not respond`)
     }
   }
 

@@ -49,7 +49,7 @@ export class IdentityConflict {
     const { key, network, store, log, addressesOf } = init
     const form = attestationForm(network.fleet, key.seed)
     const failed = (error: unknown): void =>
-      log.error({ error }, 'a check whether another process runs failed on this host')
+      log.error({ error }, 'could not check whether another process has the identity of this peer')
     this.#duplicates = new OwnDuplicates({
       ...{ network, form, addressesOf, failed },
       hasYielded: store.read().get(HAS_YIELDED) === true,
@@ -121,7 +121,7 @@ export class IdentityConflict {
     if (role !== 'stopped')
       return `another process${elsewhere} has the identity of this one${own}; this one serves, and neither upgrades`
     if (others.length === 0)
-      return `another process had the identity of this one${own}, which serves no calls since; that one does not answer any more`
+      return `another process had the identity of this one${own}, so this process stopped serving; the other process no longer responds`
     return `another process${elsewhere} has the identity of this one${own}, and serves in its place`
   }
 
@@ -139,13 +139,13 @@ export class IdentityConflict {
     this.#isWithdrawn = true
     const kept = attempt(() => store.commit({ put: [[HAS_YIELDED, true]], delete: [] }))
     // Without this flag, the next start may displace the other process. Withdraw even if the flag could not be stored.
-    if (kept instanceof Refusal) log.warn({ reason: kept.message }, 'it is not stored that another process serves')
+    if (kept instanceof Refusal) log.warn({ reason: kept.message }, 'could not record that this process has yielded to another process')
     withdrawn(this.#reason, duplicates)
   }
 
   #found(peer: string, processes: ProcessPair): void {
     const [one, other] = processes.map((process) =>
-      process === undefined ? 'one of a release that cannot be asked' : `one${at(process.addresses)}`
+      process === undefined ? 'one that runs an earlier release' : `one${at(process.addresses)}`
     )
     this.#init.alarm(ALARM, `two processes have the identity of peer ${peer}: ${one}, and ${other}`)
   }
@@ -156,4 +156,4 @@ const at = (addresses: readonly string[]): string =>
   addresses.length === 0 ? '' : ` at ${addresses.map((address) => address.replace(/\/p2p\/\w+$/, '')).join(', ')}`
 
 const fixOf = (directory: string): string =>
-  `stop the copy, move its data directory away (that of this process is ${directory}) and start it again: it is then a new peer without the state of the copy`
+  `stop the copy, move its data directory away (this process uses ${directory}) and start it again: it then joins as a new peer with an empty state`

@@ -175,7 +175,7 @@ export class IncomingCalls {
     const state =
       current === null
         ? `is not installed here yet${why}`
-        : `runs version ${current.version} here and does not simulate ${version} yet`
+        : `runs version ${current.version} here and has not started the adapter for version ${version} yet`
     throw new CallError('Unavailable', `${object} ${state}; not executed`, { retryAfterMs: 200 })
   }
 
@@ -227,7 +227,7 @@ function checkNotCancelled(signal: CallSignal): void {
 function checkMethod({ entry, upgrade }: Resolved, call: ReceivedCall): void {
   const { method, version } = call
   if (call.entry !== undefined && !entry.hash.startsWith(call.entry))
-    throw new CallError('Unavailable', `version ${version} of the caller is of another branch of the log`, {
+    throw new CallError('Unavailable', `version ${version} of the caller belongs to another branch of the upgrade log`, {
       retryAfterMs: 5_000
     })
   const { methods } = upgrade.interface
@@ -310,7 +310,7 @@ export class CallerAuthorization {
       return ticket
     }
     return new Refusal('NotAdmitted', `the ticket of ${from} has expired or was revoked`, {
-      fix: 'renew an expired one with "upstart renew", or write a new one with "upstart admit"'
+      fix: 'renew an expired ticket with "upstart renew", or issue a new ticket with "upstart admit"'
     })
   }
 }

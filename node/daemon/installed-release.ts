@@ -110,7 +110,7 @@ export class InstalledRelease {
   problems(): Problem[] {
     const cause = this.replaced()
     if (cause === undefined) return []
-    const text = `${cause}: this peer begins no upgrade, and ends when an object has to start`
+    const text = `${cause}: this peer starts no upgrades, and will exit when an object has to start`
     return [{ source: 'upstart-peer', value: '', grade: 'bad', cause: text, fix: 'restart the peer' }]
   }
 

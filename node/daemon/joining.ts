@@ -80,12 +80,12 @@ const LASTING: ReadonlySet<DialCause> = new Set<DialCause>(['other-peer', 'other
 
 const FIXES: Readonly<Record<DialCause, string>> = {
   'other-peer': 'correct the id at the end of the address',
-  'other-fleet': 'give the address of a peer of this fleet, or the root.json of that one',
-  'no-peer': 'give the address at which a peer listens; a peer that has just been started needs some seconds',
-  silent: 'start that host, open the port in the firewalls between, or give the address of another peer',
-  refused: 'start that peer, or give the address of another',
+  'other-fleet': 'give the address of a peer of this fleet, or use the root.json of the other fleet',
+  'no-peer': 'give the address at which a peer listens; a peer that has just been started needs a few seconds',
+  silent: 'start that host, open the port in any firewalls on the way, or give the address of another peer',
+  refused: 'start that peer, or give the address of another peer',
   'no-route': 'check the network of this host, or give the address of another peer',
-  'unknown-name': 'correct the name, or add it to the name service of this host',
+  'unknown-name': 'correct the name, or make sure that this host can resolve it',
   'no-address': 'give the address of another peer',
   other: 'give the address of another peer'
 }
@@ -196,7 +196,7 @@ export class Bootstrap {
     const right = withPeer(address, answering)
     if (answering === core.id)
       return {
-        cause: 'this peer itself answers there, with another id',
+        cause: 'the address leads to this peer itself, but has a different id',
         fix: `write ${right} or the address of another peer`
       }
     if (dials.failure(answering)?.cause === 'other-fleet')
@@ -304,7 +304,7 @@ export class Joining {
     if (this.isIn) return this.#settle.resolve()
     if (timeoutMs === null) return
     this.#timer = setTimeout(() => {
-      const text = `this peer ${this.obstacle}, and was to end after ${formatDuration(timeoutMs)} (--join-timeout)`
+      const text = `this peer ${this.obstacle}, and gave up after ${formatDuration(timeoutMs)} (--join-timeout)`
       const fix = 'correct --bootstrap, or start the peers that it names'
       this.#settle.reject(new Refusal('NotJoined', text, { fix }))
     }, timeoutMs)

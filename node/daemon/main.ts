@@ -109,7 +109,7 @@ async function print(text: string): Promise<void> {
 async function run(configuration: Configuration, sources: Sources, source?: ConfigurationSource): Promise<void> {
   const output = LogOutput.ofProcess()
   // By default this signal opens a debugger on loopback, which would expose the peer's key to every user of the host.
-  process.on('SIGUSR1', () => output.write('upstart-peer: no debugger is opened\n'))
+  process.on('SIGUSR1', () => output.write('upstart-peer: ignoring SIGUSR1, which would open a debugger\n'))
   // Compilation takes half of the startup time, so everything imported from here on is cached in the data directory.
   ownDirectory(configuration.data)
   enableCompileCache(compiledIn(configuration.data))
@@ -135,7 +135,7 @@ async function run(configuration: Configuration, sources: Sources, source?: Conf
     closed.then(
       () => exit(code),
       (error: unknown) => {
-        log.error({ error }, 'did not end cleanly')
+        log.error({ error }, 'did not shut down cleanly')
         return exit(1)
       }
     )
@@ -150,7 +150,7 @@ async function run(configuration: Configuration, sources: Sources, source?: Conf
   started.joined.catch(failed)
   peer = started
   process.stdout.on('error', (error) =>
-    log.warn({ reason: obstacle(error) }, 'standard output, which gets the addresses of this peer, cannot be written')
+    log.warn({ reason: obstacle(error) }, 'cannot write the addresses of this peer to standard output')
   )
   // The first line on stdout is for programs that start a peer. All other output is logged to stderr.
   process.stdout.write(`${JSON.stringify({ peer: peer.id, addresses: peer.addresses(), http: peer.http })}\n`)
@@ -161,7 +161,7 @@ async function run(configuration: Configuration, sources: Sources, source?: Conf
   setImmediate(flushCompileCache)
   for (const signal of ['SIGTERM', 'SIGINT'] as const) {
     process.on(signal, () => {
-      log.info({ signal }, 'ending')
+      log.info({ signal }, 'shutting down')
       end(0)
     })
   }

@@ -46,7 +46,7 @@ export function createMonitors(below: Resources & RunningCore): Monitors {
     grade: 'bad',
     cause: DISK_IS_FULL,
     fault: { kind: 'disk', fields: { full: true } },
-    fix: 'free space there; the peer then continues by itself'
+    fix: 'free up space on that disk; the peer then continues by itself'
   }
   settings.add(() => (loop.isHeld ? [fullDisk] : []))
 

@@ -90,7 +90,7 @@ export class CallQueue {
       const slot: SlotHolder = {
         holder: from,
         value: () => 0,
-        evict: () => waiter.refuse(this.#unavailable('too many calls wait for it'))
+        evict: () => waiter.refuse(this.#unavailable('too many calls are waiting for it'))
       }
       const cancel = () => waiter.refuse(notExecuted('Cancelled', 'cancelled by its caller; not executed'))
       const late = () => waiter.refuse(this.#unavailable('it is being upgraded or restarted'))
@@ -298,7 +298,7 @@ export class ObjectService {
       if (isLate && isContinued(call)) return await this.#continue(call)
       // Queueing a call from the object's own code would deadlock, because the drain and the commit both wait for that code.
       if (isLate && by === object)
-        throw new CallError('Unavailable', `${object} does not serve now, not even its own code`, { retryAfterMs: 100 })
+        throw new CallError('Unavailable', `${object} is not serving now, so calls from its own code are refused too`, { retryAfterMs: 100 })
       const boundMs = isLate && this.#init.isServedElsewhere?.(object) ? WAIT_BESIDE_OTHERS_MS : undefined
       try {
         if (isLate) left = await gate.wait(left, call.signal, from, boundMs)

@@ -148,7 +148,7 @@ function createSupervisor(
     mustEnd: (reason) => upcalls.emit('replaced', reason),
     isServedElsewhere: (object) => isServedElsewhere(core, object, (peer) => network.reachable(peer)),
     cut: (object, calls) =>
-      logs.objects.warn({ object, calls }, 'calls that ran longer than the drain allows were cut (OutcomeUnknown)')
+      logs.objects.warn({ object, calls }, 'calls that exceeded the drain timeout were aborted (OutcomeUnknown)')
   })
 }
 
@@ -247,7 +247,7 @@ export class LazyClassCounters {
         this.#loaded ??= new ClassCounters()
         this.#loaded.add(object, ...counted)
       },
-      (error) => this.#log.warn({ object, error: String(error) }, 'the counters of a class were not kept')
+      (error) => this.#log.warn({ object, error: String(error) }, 'could not record the counters of a class')
     )
   }
 }

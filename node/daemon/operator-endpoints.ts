@@ -139,7 +139,7 @@ export class OperatorEndpoints {
       admit: ({ peer, ticket }) => authorization.check(peer, ticket),
       status: () => this.status(),
       history: () => historyOf(core),
-      fault: (error) => options.log.error({ error }, 'a request of an operator failed here'),
+      fault: (error) => options.log.error({ error }, 'could not handle a request from an operator'),
       injectEntry: (bytes, client) => submissions.entry(bytes, client),
       injectPiece: (bundle, index, bytes, client) => submissions.piece(bundle, index, bytes, client),
       injectStatement: (bytes) => submissions.statement(bytes),

@@ -170,7 +170,7 @@ export class OwnAnnex {
     if (text === (this.#remembered.get(key) ?? JSON.stringify(snapshot.get(key) ?? initial))) return
     this.#remembered.set(key, text)
     const kept = attempted(() => store.commit({ put: [[key, value]], delete: [] }))
-    if (kept instanceof Refusal) log.warn({ key, reason: kept.message }, 'a value for the reports is not stored')
+    if (kept instanceof Refusal) log.warn({ key, reason: kept.message }, 'could not store a value for status reports')
   }
 
   /** Updates an object's health from an event that is posted to the core. */
@@ -328,7 +328,7 @@ export class OwnAnnex {
       if (name === before) continue
       this.#names.set(peer, name)
       if (before !== undefined && name !== undefined)
-        log.info({ peer, name, formerName: before }, 'a peer has another name')
+        log.info({ peer, name, formerName: before }, 'a peer was renamed')
     }
     for (const peer of this.#names.keys()) if (core.view.get(peer) === undefined) this.#names.delete(peer)
   }

@@ -31,7 +31,7 @@ export type Entitlement = Pick<Configuration, 'labels' | 'classes'> & { ticket?:
 /** Returns the entitlement of a peer in a private fleet. @throws Refusal NotAdmitted if the peer has no ticket */
 export async function entitlementOf(configuration: Configuration, trust: Trust, peer: string): Promise<Entitlement> {
   const { labels, classes, ticket: path } = configuration
-  const fix = `have an operator make one ("upstart admit ${peer}")`
+  const fix = `ask an operator to issue a ticket ("upstart admit ${peer}")`
   if (path === null) {
     const why = `this fleet is private, and peer ${peer} has no ticket`
     throw new Refusal('NotAdmitted', why, { fix: `${fix} and give it with --ticket FILE` })

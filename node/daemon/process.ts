@@ -27,9 +27,9 @@ function exitCodeOf(name: RefusalName, stage: StartupStage): 1 | 2 | 3 {
   return name === 'Usage' && stage === 'configuration' ? 2 : 1
 }
 
-const READ_ONLY = 'mount its file system for writing; if the kernel made it read-only, the disk has faults'
+const READ_ONLY = 'remount its file system read-write; if the kernel made it read-only, check the disk for errors'
 const NO_RIGHTS =
-  'give --data a directory that only this peer uses, and make the user that runs it its owner (chown -R)'
+  'give --data a directory that only this peer uses, and make the user who runs the peer its owner (chown -R)'
 
 export function startupErrorOf(thrown: unknown, stage: StartupStage): StartupError {
   const error = blamingDisk(thrown)
@@ -49,7 +49,7 @@ export function startupErrorOf(thrown: unknown, stage: StartupStage): StartupErr
 export function logProblems(obstacle: string | undefined): Problem[] {
   if (obstacle === undefined) return []
   const cause = `lines of this peer's log are dropped: ${obstacle}`
-  return [{ source: 'stderr', value: '', grade: 'poor', cause, fix: 'see where the log goes; the peer serves on' }]
+  return [{ source: 'stderr', value: '', grade: 'poor', cause, fix: 'check the destination of the log; the peer keeps serving in the meantime' }]
 }
 
 const NOTIFIER = 'systemd-notify'

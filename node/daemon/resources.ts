@@ -161,7 +161,7 @@ function checkFleet(snapshot: ReadonlyMap<string, unknown>, fleet: string, data:
   if (known === undefined || known === fleet) return
   throw new Refusal(
     'WrongFleet',
-    `${data} belongs to fleet ${String(known).slice(0, 16)}, the root file to ${fleet.slice(0, 16)}`,
+    `${data} belongs to fleet ${String(known).slice(0, 16)}, but the root file belongs to fleet ${fleet.slice(0, 16)}`,
     { fix: "give that fleet's root.json or another --data" }
   )
 }
@@ -182,7 +182,7 @@ async function openProcessHost(options: PeerOptions): Promise<Host> {
     logArguments: options.logArguments
   })
   const ended = await host.endSurvivors()
-  if (ended > 0) options.log.warn({ ended }, 'ended processes that an earlier daemon left behind')
+  if (ended > 0) options.log.warn({ ended }, 'killed processes that an earlier daemon left behind')
   return host
 }
 

@@ -73,4 +73,4 @@ async function requestReturn(data: string): Promise<void> {
 }
 
 const notAway = (data: string): Refusal =>
-  new Refusal('Usage', `the peer of ${data} has not left its fleet`, { fix: '"upstart leave" takes it out' })
+  new Refusal('Usage', `the peer of ${data} has not left its fleet`, { fix: 'only a peer that was removed with "upstart leave" can be returned' })

@@ -71,7 +71,7 @@ function listenerProblem(
     const fix = `change its clients to version ${newest.version} of ${newest.className}, and write ${newest.className}@${newest.version}`
     const fault = { kind: 'retired', fields: { object, class: newest.className, newest: newest.version, inUse } }
     return {
-      cause: `version ${version} of ${name} is retired: peers that run a newer one refuse its calls`,
+      cause: `version ${version} of ${name} is retired: peers that run a newer version refuse its calls`,
       fix,
       fault
     }
@@ -97,12 +97,12 @@ export function groupProblems(core: Peer, source: string, group: string | null):
   if (number > 0) {
     if (statements.roster(group, number)?.members.includes(core.id) !== false) return []
     const cause = `roster ${number} of the group does not name this peer, so it gets no permit for an upgrade`
-    return [{ source, value: group, grade: 'poor', cause, fix: `state the next one: upstart roster --group ${group}` }]
+    return [{ source, value: group, grade: 'poor', cause, fix: `sign a new roster: upstart roster --group ${group}` }]
   }
   const known = new Set([...statements.all()].flatMap(({ body }) => (body.what === 'roster' ? [body.group] : [])))
   if (known.size === 0) return []
   const meant = nearest(group, [...known])
-  const fix = `state its roster: upstart roster --group ${group}`
+  const fix = `sign its roster: upstart roster --group ${group}`
   const cause = `the group has no roster, so its members get no permits (known: ${[...known].slice(0, 8).join(', ')})`
   return [{ source, value: group, grade: 'bad', cause, fix: meant === null ? fix : `write ${meant}, or ${fix}` }]
 }
@@ -185,7 +185,7 @@ function pathObstacle(path: string): Pick<Problem, 'cause' | 'fix'> | undefined 
     accessSync(path, constants.R_OK)
     return undefined
   } catch {
-    return { cause: 'the user of the peer cannot read it', fix: `let it: chown or chmod ${path}` }
+    return { cause: 'the user of the peer cannot read it', fix: `grant read access: chown or chmod ${path}` }
   }
 }
 
@@ -207,7 +207,7 @@ export function ticketProblem(
 ): Omit<Problem, 'source' | 'value'> | undefined {
   const { own } = core.admission
   if (own === undefined) return undefined
-  const fix = `write a new one to that path: upstart admit ${core.id}; the file is read again when it changes`
+  const fix = `write a new ticket to that path: upstart admit ${core.id}; the file is read again when it changes`
   const bad = (cause: string) => ({ grade: 'bad' as const, cause, fix })
   if (now >= own.expires)
     return { ...bad(`it expired at ${new Date(own.expires).toISOString()}`), fix: `run "upstart renew", or ${fix}` }

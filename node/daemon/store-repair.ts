@@ -43,7 +43,7 @@ export async function repairStore(init: StoreRepairInit): Promise<void> {
   if (store.damaged.size === 0) return
   log.warn(
     { damaged: [...store.damaged] },
-    'entries, statements or roots in the store are damaged; they are fetched from other peers'
+    'entries, statements or roots in the store are damaged; fetching them from other peers'
   )
   const kept = (store.read().get('contacts') ?? []) as readonly Contact[]
   const ticket = init.ticket === null ? undefined : await readNewestTicket(init.ticket, dirname(file))
@@ -58,7 +58,7 @@ export async function repairStore(init: StoreRepairInit): Promise<void> {
     await network.close()
   }
   if (store.damaged.size === 0) return log.info('the store is repaired')
-  const fix = 'start it where it reaches another peer of the fleet (--bootstrap), from which it fetches them'
+  const fix = 'start the peer with a reachable --bootstrap address, so that it can fetch the damaged values from another peer'
   throw new Refusal('DamagedStore', `${file} is damaged (the values of ${[...store.damaged].join(', ')})`, { fix })
 }
 
@@ -96,7 +96,7 @@ class Repair {
       await this.#network.connect(peer, [...addresses])
     } catch (error) {
       if (!(error instanceof Refusal)) throw error
-      log.info({ peer, reason: error.message }, 'not reached')
+      log.info({ peer, reason: error.message }, 'could not reach a peer to repair the store')
       return
     }
     if (ticket !== undefined) this.#network.send(peer, { kind: 'ticket', ticket, ...this.#rootField })

@@ -44,7 +44,7 @@ export class TicketService {
       admit: (peer, credential) => authorization.check(peer, credential),
       list: () => this.#list(),
       deliver: (text, forward) => this.#deliver(text, forward),
-      fault: (error) => options.log.error({ error }, 'a request of the ticket protocol failed here')
+      fault: (error) => options.log.error({ error }, 'could not handle a ticket request')
     })
     this.#endPolls = repeat(POLL_MS, () => this.#publishOperators())
   }
@@ -152,7 +152,7 @@ export class TicketService {
     // Only warnings after a restart depend on this write, and the next poll tries it again.
     const refusal = attempt(() => store.commit({ put: [[OPERATORS, known]], delete: [] }))
     if (refusal instanceof Refusal)
-      options.log.debug({ reason: refusal.message }, 'the tickets of operators are not stored')
+      options.log.debug({ reason: refusal.message }, 'could not store the known operator tickets')
     else this.#stored = JSON.stringify(known)
   }
 }

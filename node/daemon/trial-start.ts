@@ -48,7 +48,7 @@ export class TrialStart implements Trial {
     const [copy, files, directory] = [copyOf(data, name), trialCopyOf(data, name), trialOf(data, name)]
     // Recover the copy in case an earlier daemon exited in the middle of a trial.
     if (!moveDirectory(files, copy)) await removeTree(directory)
-    if (!moveDirectory(copy, files)) throw new Error(`${copy} is missing; repeat the command`)
+    if (!moveDirectory(copy, files)) throw new Error(`${copy} is missing; run the command again`)
     let hosted: ObjectProcess | undefined
     try {
       hosted = await warm(directory)
@@ -72,7 +72,7 @@ export class TrialStart implements Trial {
     const opened = openFilesBelow(paths, true).find(({ pid }) => own.has(pid))
     if (opened === undefined) return
     throw new Error(
-      `it writes to ${opened.file}, which the service uses, and not its own copy; have it find its data by UPSTART_STATE`
+      `it writes to ${opened.file}, which the service uses, instead of its own copy; change it to locate its data through UPSTART_STATE`
     )
   }
 }

@@ -23,9 +23,9 @@ const MANNERS = ['following', 'following', 'once', 'none'] as const
 type Manner = (typeof MANNERS)[number]
 
 const AFTER_LOSS: Record<Manner, string> = {
-  following: 'it begins again',
-  once: 'it begins again, and is compared and converted when the object has stopped, which takes longer',
-  none: 'it is made when the object has stopped, which takes longer'
+  following: 'it will be restarted',
+  once: 'it will be restarted, but compared and converted only after the object has stopped, which increases the downtime',
+  none: 'the state will be copied after the object has stopped, which increases the downtime'
 }
 
 /**
@@ -136,7 +136,7 @@ export class UpgradeAttempt {
     const check = (): void => checkRoom(this.#directory, 0, reserveBytes)
     copy.keepUp(check, (error) => {
       if (!isPassing(error)) losses.count += 1
-      log('the copy of the state does not follow its object any more', { reason: error.message })
+      log('the copy of the state no longer tracks the changes of its object', { reason: error.message })
       copyLost()
     })
   }
@@ -199,7 +199,7 @@ export class UpgradeAttempt {
       if (!hasDied && this.#isFinal(outcome)) throw outcome
       losses.count += 1
       this.#checkWanted()
-      log(`the copy of the state has ended; ${AFTER_LOSS[this.#manner]}`, { reason: outcome.message })
+      log(`the copy of the state was lost; ${AFTER_LOSS[this.#manner]}`, { reason: outcome.message })
       await this.#discard()
       if (hasDied) return 0
     }
@@ -235,7 +235,7 @@ export class UpgradeAttempt {
       return await copy.catchUp(this.#init.progress)
     } catch (error) {
       if (!(error instanceof StoreHeld)) throw error
-      this.#init.log('the store is compared and converted when the object has stopped', { reason: error.message })
+      this.#init.log('the store will be compared and converted after the object has stopped', { reason: error.message })
       return undefined
     }
   }
@@ -266,7 +266,7 @@ export class UpgradeAttempt {
     if (this.#isAbandoned) return
     this.#enter({ name: reason === undefined ? 'caught up' : 'unfollowed', transform })
     if (reason !== undefined)
-      this.#init.log('the state is copied and converted as a whole, which takes longer', { reason })
+      this.#init.log('the whole state has to be copied and converted, which increases the downtime', { reason })
   }
 
   async transform(from: OldState): Promise<void> {
@@ -307,7 +307,7 @@ export class UpgradeAttempt {
   /** Advances the state of a copy. Throws if the copy was discarded in the meantime. */
   #advance(state: Extract<NewState, { transform: unknown }>): void {
     if (!('transform' in this.#state) || this.#state.transform !== state.transform)
-      throw new Error('the copy was ended')
+      throw new Error('the copy was discarded')
     this.#state = state
   }
   #enter(state: NewState): void {
@@ -323,7 +323,7 @@ function endTransform(state: NewState): Promise<void> | undefined {
 
 class ObjectDied extends Error {
   constructor(reason: string) {
-    super(`the process of the object has ended: ${reason}`)
+    super(`the process of the object has exited: ${reason}`)
   }
 }
 

@@ -26,7 +26,7 @@ export function createApplication({ place, flag, log, headersMs, requestMs }: Ap
     const problem = problemOf(error)
     // Do not log an error if the client has disconnected.
     if (problem === INTERNAL_ERROR && !reply.raw.destroyed)
-      log.error({ error, url: request.url }, 'a request could not be answered')
+      log.error({ error, url: request.url }, 'could not handle a request')
     const { connection, ...headers } = headersOf(problem)
     // Send a buffer. For a string, Fastify would add a charset parameter, which this content type does not allow.
     reply

@@ -68,13 +68,13 @@ export const FIGURES: readonly Figure[] = [
   },
   {
     name: 'upstart_object_version',
-    help: 'Version that an object of this peer runs; 0: none is installed',
+    help: 'Version that an object of this peer runs, or 0 if none is installed',
     labels: ['object'],
     read: ofObjects(({ version }, object) => [[{ object }, version]])
   },
   {
     name: 'upstart_object_serving',
-    help: 'Whether an object of this peer answers calls',
+    help: 'Whether an object of this peer is serving calls',
     labels: ['object'],
     read: ofObjects(({ serving }, object) => [[{ object }, Number(serving)]])
   },
@@ -86,7 +86,7 @@ export const FIGURES: readonly Figure[] = [
   },
   {
     name: 'upstart_object_unavailable_seconds_total',
-    help: 'Time in which an object of this peer did not answer calls because of upgrades',
+    help: 'Downtime of an object of this peer that upgrades caused',
     labels: ['object'],
     read: ofObjects(({ unavailableMs }, object) => [
       [{ object }, unavailableMs.reduce((sum, ms) => sum + ms, 0) / 1000]
@@ -94,13 +94,13 @@ export const FIGURES: readonly Figure[] = [
   },
   {
     name: 'upstart_calls_cut_total',
-    help: 'Calls that an upgrade ended because they ran longer than the drain time',
+    help: 'Calls that an upgrade aborted because they exceeded the drain timeout',
     labels: ['object'],
     read: ofObjects(({ cutCalls }, object) => [[{ object }, cutCalls]])
   },
   {
     name: 'upstart_fleet_peers',
-    help: 'Known peers that run a version, simulate it, or failed to upgrade to it',
+    help: 'Known peers that run a version, serve it through an adapter, or failed to upgrade to it',
     labels: ['object', 'version', 'state'],
     read: ({ tally }) =>
       tally.objects.flatMap(({ object, versions }) =>
@@ -119,19 +119,19 @@ export const FIGURES: readonly Figure[] = [
   },
   {
     name: 'upstart_fleet_restarts',
-    help: 'Crashes and other unplanned ends of the processes of a version within a day, on all known peers, rounded down',
+    help: 'Crashes and other unplanned process exits of a version within a day, on all known peers, rounded down',
     labels: ['object', 'version'],
     read: ofVersions(({ restarts }) => [[{}, restarts]])
   },
   {
     name: 'upstart_fleet_failing_calls_ratio',
-    help: 'Share of the calls of a version that fail because of its code: mean of the known peers that run it, rounded down',
+    help: 'Share of the calls of a version that fail because of its code, averaged over the known peers that run it, rounded down',
     labels: ['object', 'version'],
     read: ofVersions(({ failing }) => [[{}, failing]])
   },
   {
     name: 'upstart_concerns',
-    help: 'Conditions that need an operator, by kind: a failure (grade bad), a coming failure (poor), a decision to make (asks)',
+    help: 'Conditions that need an operator, by kind: a failure (grade bad), an impending failure (poor), a pending decision (asks)',
     labels: ['kind', 'grade'],
     read: ({ concerns = [] }) =>
       [...Map.groupBy(concerns, ({ kind, grade }) => `${kind} ${grade}`).values()].map((some) => {
@@ -153,7 +153,7 @@ export const FIGURES: readonly Figure[] = [
   },
   {
     name: 'upstart_calls_answered_total',
-    help: 'Calls that this peer answered, by called version, own version and version of the caller',
+    help: 'Calls that this peer served, by called version, running version and version of the caller',
     labels: ['object', 'version', 'running', 'caller'],
     read: ({ answered }) =>
       answered.map(({ count, caller, ...labels }) => [{ ...labels, caller: caller ?? 'client' }, count])

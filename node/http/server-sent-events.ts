@@ -49,7 +49,7 @@ export class Events {
 
   add(request: IncomingMessage, response: ServerResponse): void {
     if (this.#subscribers.size >= MAX_SUBSCRIBERS) {
-      const detail = `${MAX_SUBSCRIBERS} pages of this peer are open; close one`
+      const detail = `${MAX_SUBSCRIBERS} dashboards of this peer are already open; close one of them`
       return sendProblem(response, { status: 503, title: 'Unavailable', detail, retryAfterMs: 5_000 })
     }
     response.writeHead(200, { 'content-type': 'text/event-stream', 'cache-control': 'no-store' })

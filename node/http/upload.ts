@@ -103,8 +103,8 @@ async function injectUpgrade({ injection }: ObservedPeer, file: AsyncIterable<Ui
     if (error !== (await feeding)) throw error
   }
   const cause = await feeding
-  throw new Refusal('Malformed', 'the file is damaged or no upgrade file', {
-    fix: 'give one that "upstart pack" wrote',
+  throw new Refusal('Malformed', 'the file is damaged or is not an upgrade file', {
+    fix: 'upload a file that "upstart pack" created',
     cause
   })
 }
@@ -154,8 +154,8 @@ async function readAll(parts: AsyncIterable<Uint8Array>, most: number): Promise<
   for await (const part of parts) {
     length += part.length
     if (length > most)
-      throw new Refusal('Oversize', `the file has more than ${most} bytes, so it is no statement, root or entry`, {
-        fix: 'give a signed file'
+      throw new Refusal('Oversize', `the file has more than ${most} bytes, which is too large for a statement, root or log entry`, {
+        fix: 'upload a signed file'
       })
     held.push(part)
   }

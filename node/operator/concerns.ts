@@ -2,6 +2,7 @@
  * Collects the concerns, the list of everything that needs an operator's attention, with the most severe first (SPEC C42). The
  * CLI, the dashboard and the alert rules all use this list.
  */
+import { formatCount } from '../../src/format.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
 import { findDecisions } from './decision-concerns.ts'
 import { caseOf, explains } from './fleet-health.ts'
@@ -61,7 +62,7 @@ export function concernsOf(status: Known): Concern[] {
 function forkOf({ fork }: Known): Found[] {
   const [branch] = fork
   if (branch === undefined) return []
-  const text = `two upgrades were signed as version ${branch.version}, so no peer begins either`
+  const text = `two upgrades were signed as version ${branch.version}, so no peer will install either of them`
   return [
     {
       kind: 'fork',
@@ -84,8 +85,8 @@ function absencesOf(status: Known): Found[] {
   const cause = first.unreached?.text ?? null
   const peers = missed.map(({ peer }) => peer)
   if (missed.length > 1 && missed.length === others.length) {
-    const text = `the peer that was asked reaches none of the ${others.length} others`
-    const fix = 'see what keeps it from them: upstart doctor'
+    const text = `the peer that was asked cannot reach any of the ${others.length} other peers`
+    const fix = 'find the cause: upstart doctor'
     return [{ kind: 'isolated', grade: 'bad', text, cause, fix, peers, affectsClients: true }]
   }
   const text = `${namesIn(status, peers)} cannot be reached`
@@ -103,8 +104,8 @@ function lonelinessOf({ peers, rosters, peer, upMs }: Known): Found[] {
   const group = peers[0]?.group
   const others = rosters.find((one) => one.group === group)?.members.filter((member) => member !== peer) ?? []
   if (others.length === 0 || upMs < JOINING_MS) return []
-  const text = `the peer that was asked knows no other peer, and its group has ${others.length} more`
-  const fix = `start it with the address of one: upstart-peer --bootstrap ADDRESS; if they do not come back: upstart roster --group ${group} --members ${peer}`
+  const text = `the peer that was asked knows no other peer, although its group has ${formatCount(others.length, 'other member')}`
+  const fix = `start it with the address of another member: upstart-peer --bootstrap ADDRESS; if they do not come back: upstart roster --group ${group} --members ${peer}`
   return [{ kind: 'isolated', grade: 'bad', text, cause: null, fix, peers: others }]
 }
 
@@ -113,7 +114,7 @@ const ROOT_MS = 14 * 24 * 3_600_000
 function rootOf({ root, at, log }: Known): Found[] {
   const leftMs = Date.parse(root.expires) - Date.parse(at)
   const found: Found[] = []
-  const fix = 'make the next one: upstart root rotate'
+  const fix = 'sign a new root: upstart root rotate'
   if (leftMs <= 0)
     found.push({
       kind: 'root',
@@ -131,16 +132,16 @@ function rootOf({ root, at, log }: Known): Found[] {
       grade: 'poor',
       text,
       cause: null,
-      fix: `make a root that vouches for them: upstart root rotate; or one that leaves them out for good: upstart root rotate --lapse ${root.lapsed[0]!.slice(0, 16)}`
+      fix: `make a root that vouches for them: upstart root rotate; or drop them permanently: upstart root rotate --lapse ${root.lapsed[0]!.slice(0, 16)}`
     })
   }
   const [holder, ...others] = root.replaced ?? []
   if (holder !== undefined) {
     const keys =
       others.length === 0 ? 'a key that was replaced' : `each of ${others.length + 1} keys that were replaced`
-    const text = `${keys} may have a ticket, with which its holder still reads the status and calls objects`
-    const next = others.length === 0 ? '' : '; then the next one'
-    found.push({ kind: 'ticket', grade: 'asks', text, cause: null, fix: `end it: upstart revoke ${holder}${next}` })
+    const text = `${keys} may have a ticket, which still lets its holder read the status and call objects`
+    const next = others.length === 0 ? '' : '; then do the same for the next key'
+    found.push({ kind: 'ticket', grade: 'asks', text, cause: null, fix: `revoke the ticket: upstart revoke ${holder}${next}` })
   }
   return found
 }

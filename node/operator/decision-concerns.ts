@@ -45,16 +45,16 @@ function isHeld({ peer, group, kind, why, since }: Wait, { rosters, at }: Known)
 
 /** Builds the fix locally. The reason comes from another peer and cannot be trusted, and operators run the commands that they read. */
 function endOfHold({ kind, group }: Wait, { rosters }: Known): string {
-  if (kind === 'label') return 'give it to the peers that upgrade first (upstart-peer --label)'
+  if (kind === 'label') return 'add the label to the peers that should upgrade first (upstart-peer --label)'
   if (kind === 'unknown') return 'install a newer release of upstart-peer there'
   if (kind === 'allow')
-    return 'to allow it there, add it to "allow" in its configuration file, which the peer reads again, or restart it with --allow'
+    return 'to allow it there, add it to "allow" in the configuration file, which the peer reloads automatically, or restart the peer with --allow'
   if (group === null) return 'start it with --group'
   const roster = rosters.find((one) => one.group === group)
   if (roster?.disputed === true)
     return `sign the next roster, which ends the dispute once all members have it: upstart roster --group ${group}`
   const sign = `sign a roster that names its members: upstart roster --group ${group}`
-  return roster === undefined ? `if its --group is wrong, start it with the right one; else ${sign}` : sign
+  return roster === undefined ? `if its --group is wrong, start it with the correct group; otherwise ${sign}` : sign
 }
 
 /** Reports the aborts, pending approvals, holds, adoptions and pauses that are waiting for an operator. */
@@ -65,7 +65,7 @@ function decisionsOf(status: Known): Found[] {
   const end = newest === undefined ? undefined : endOf(status, newest)
   if (end?.by === 'abort') {
     const { version } = end
-    const also = version === newest?.version ? '' : ', and with it every later one that does not replace it'
+    const also = version === newest?.version ? '' : ', along with every later version that does not replace it'
     const text = `version ${version} is aborted${also}`
     const back = version === newest?.version && newest.rollback === true ? 'roll back: upstart undo; or ' : ''
     found.push({ kind: 'aborted', grade: 'asks', text, cause: null, fix: `to continue, ${back}${REPLACE_IT}`, version })
@@ -139,7 +139,7 @@ function findServerWaits(status: Known): Found[] {
     return {
       kind: 'held',
       grade: record.why?.kind === 'unfinished' ? 'asks' : 'poor',
-      text: `the upgrade of ${object} does not go on at ${namesIn(status, peers)}`,
+      text: `the upgrade of ${object} is blocked on ${namesIn(status, peers)}`,
       cause: record.reason,
       fix: fixForServer(record)![0],
       peers,

@@ -40,7 +40,7 @@ interface FaultKind<Fields> {
 /** Infers the type of the fields from their schema. */
 const kind = <Fields>(definition: FaultKind<Fields>): FaultKind<unknown> => definition
 
-const ASK_DOCTOR = 'see on its host what to do: upstart doctor --data DIR'
+const ASK_DOCTOR = 'for the fix, run this on its host: upstart doctor --data DIR'
 const NO_FIELDS = z.object({})
 /** A path or an address without characters that a shell would interpret. */
 const word = z.string().regex(/^[\w.:/@+[\]-]+$/)
@@ -64,7 +64,7 @@ const FAULT_KINDS: Readonly<Record<string, FaultKind<unknown>>> = {
   kept: kind({
     concern: 'host',
     fields: NO_FIELDS,
-    fix: () => 'see on its host where the state is, and how to delete it: upstart doctor --data DIR',
+    fix: () => 'to find the state and delete it, run this on its host: upstart doctor --data DIR',
     isListedLocally: true
   }),
   setting: kind({ concern: 'setting', fields: NO_FIELDS, fix: () => ASK_DOCTOR, isListedLocally: true }),

@@ -48,18 +48,18 @@ export function caseOf(
   const { recent = calls?.now, baseline = calls?.before, usual } = traffic?.[object] ?? {}
   if (recent !== undefined && baseline !== undefined && failsMore(recent, baseline)) {
     const [now, before] = [shareOf(recent), shareOf(baseline)]
-    return { peer, symptom: 'worse', reason: `${now} of its calls fail, before the upgrade ${before} did${failures}` }
+    return { peer, symptom: 'worse', reason: `${now} of its calls fail, compared with ${before} before the upgrade${failures}` }
   }
   const { restarts = 0, reason: last = '', failing = 0, recovered = false } = known ?? {}
   if (restarts >= MANY_RESTARTS && !recovered) {
     const why = last === '' ? '' : `, last: ${last}`
-    return { peer, symptom: 'restarting', reason: `its process ended ${restarts} times within a day${why}` }
+    return { peer, symptom: 'restarting', reason: `its process exited ${restarts} times within a day${why}` }
   }
   if (recent !== undefined && usual !== undefined && failsMore(recent, usual))
     return {
       peer,
       symptom: 'failing',
-      reason: `${shareOf(recent)} of its calls fail, usually ${shareOf(usual)} do${failures}`
+      reason: `${shareOf(recent)} of its calls fail, compared with the usual ${shareOf(usual)}${failures}`
     }
   const percent = traffic?.[object] === undefined ? failing : failingPercent(traffic[object].recent)
   if (percent >= MANY_FAILED) return { peer, symptom: 'failing', reason: `${percent} % of its calls fail${failures}` }

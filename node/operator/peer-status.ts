@@ -38,7 +38,7 @@ export function exclusionOf(peer: string, rosters: Status['rosters']): string {
   return group === undefined ? `upstart leave ${end}` : `upstart exclude ${end} --group ${group}`
 }
 
-export const ROOM_FIX = 'free some: an upgrade needs space for a second copy of the state and for its bundle'
+export const ROOM_FIX = 'free up disk space: an upgrade needs room for a second copy of the state and for its bundle'
 export const CLOCK_FIX = 'synchronize the clock of its host (chrony, systemd-timesyncd)'
 
 /** Appends the remaining time to each future timestamp in a reason. Reasons from earlier releases already include it. */

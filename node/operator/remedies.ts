@@ -54,7 +54,7 @@ export function faultyNext({ health = [], log }: Status, object: string, record:
 /** Never suggests hastening, which would spread the fault. The faulty version blocks later versions, and aborting it aborts them too. */
 function fixForFaultyNext({ version, fault, newest, isOfHost }: FaultyNext): string {
   if (isOfHost)
-    return `the roll-out of version ${version} is held up by a problem of a host (${fault}); see its fix: upstart status`
+    return `the roll-out of version ${version} is blocked by a problem on a host (${fault}); see its fix: upstart status`
   const behind = newest > version ? `, and version ${newest} waits behind it` : ''
   const all = newest > version ? `${version} to ${newest}` : `${version}`
   return `version ${version} is faulty (${fault})${behind}: upstart abort ${version}; then make an upgrade that \`replaces\` ${all}: upstart init --running`
@@ -106,11 +106,11 @@ export function remediesOf(
   }
   if (faulty !== undefined) remedies.push(fixForFaultyNext(faulty))
   // A migration has no time limit, because the state may be large.
-  if (phase === 'transforming' && !missed) remedies.push(`if it does not end, roll back: upstart abort ${target}`)
+  if (phase === 'transforming' && !missed) remedies.push(`if it does not finish, roll back: upstart abort ${target}`)
   if (statement !== null)
     remedies.push(`${isHold(statement) ? 'end the hold' : 'lift the pause'}: ${endOfPause(statement)}`)
   if (kind === 'manual' && faulty === undefined) remedies.push(`approve it: upstart approve ${target}`)
-  if (kind === 'leader') remedies.push('to let the leader go before a member that cannot upgrade: upstart hold MEMBER')
+  if (kind === 'leader') remedies.push('to let the leader upgrade before a member that cannot upgrade: upstart hold MEMBER')
   remedies.push(...(fixForServer(about) ?? []))
   if (kind === 'permit') {
     if (unreachable === undefined) remedies.push(`see why the other member is down: ${why}`)

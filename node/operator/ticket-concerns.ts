@@ -16,7 +16,7 @@ export function findExpiringTickets(status: Known): TicketConcern[] {
   const members = expiring.filter(({ as }) => as === 'member')
   const operators = expiring.filter(({ as }) => as === 'operator')
   const operatorFix =
-    'renew your own with "upstart renew", and that of another operator with "upstart renew --operator TICKETFILE"; revoke one that is no longer needed'
+    'renew your own ticket with "upstart renew", or the ticket of another operator with "upstart renew --operator TICKETFILE"; revoke any ticket that is no longer needed'
   return [
     ...describe(status, members, nameOfMember, 'sign and deliver new tickets: upstart renew'),
     ...describe(status, operators, (peer) => `operator ${shortPeer(peer)}`, operatorFix)

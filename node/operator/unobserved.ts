@@ -26,7 +26,7 @@ function incompleteReports(status: Status): Unobserved[] {
   const others = status.peers.filter((one) => !one.self && !isGone(one))
   const earlier = others.filter(({ reportsAll }) => reportsAll === undefined).map(({ peer }) => peer)
   const overflowing = others.filter(({ reportsAll }) => reportsAll === false).map(({ peer }) => peer)
-  const ask = 'ask there with "upstart status --peer ADDRESS"'
+  const ask = 'query them directly with "upstart status --peer ADDRESS"'
   const gaps: Unobserved[] = [
     {
       kind: 'release',

@@ -86,7 +86,7 @@ function chooseFix(status: Known, lineage: LineageHealth, health: VersionHealth,
   const search = fixForHost(object, peer === undefined ? 'a peer that runs it' : namesIn(status, [peer]))
   const rollback = fixForFaulty(version, status)
   if (isShared(status, lineage, health))
-    return `another version suffers too, so check what both use, such as a database; ${search}`
+    return `another version is affected too, so check what both use, such as a database; ${search}`
   const otherwise = `if the version is at fault: ${rollback}`
   if (haltOf(status, object, version)?.cause === 'no-baseline') return `${search}; ${otherwise}`
   const fixes: Record<Origin, string> = {
@@ -115,7 +115,7 @@ function fixForFaulty(version: number, { log }: Known): string {
   const faulty = log.find((one) => one.version === version)
   const successor = log.findLast(({ aborted, replaces }) => !aborted && replaces.includes(faulty?.hash ?? ''))
   if (successor !== undefined)
-    return `version ${successor.version} replaces it, and is on its way: upstart wait ${successor.version}`
+    return `version ${successor.version} replaces it and is being rolled out: upstart wait ${successor.version}`
   if (version === 1 || log.at(-1)?.version !== version) return REPLACE_IT
   if (faulty?.rollback === true) return 'roll back: upstart undo'
   const stop = faulty?.aborted === true ? '' : `upstart abort ${version}, then `

@@ -1,5 +1,5 @@
 # Alert rules for Prometheus: rule_files: [/etc/prometheus/upstart-alerts.yaml]. docs/operating.md says how to scrape peers, under the job name
-# upstart-peer. Each alert concerns the fleet once, however many peers tell it; "upstart status" then has names, cause and command.
+# upstart-peer. A fleet-wide alert fires once, however many peers report it. "upstart status" shows the peers, the cause and the fix.
 groups:
   - name: upstart-peer
     rules:
@@ -8,17 +8,17 @@ groups:
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: 'The peer at {{ $labels.instance }} does not answer'
+          summary: 'The peer at {{ $labels.instance }} does not respond'
           description: >-
-            Start it, or find the cause with upstart doctor --data DIR on its host. If it does not come back:
-            upstart exclude PEER --group GROUP, or upstart leave PEER without a group.
+            Start it, or find the cause with upstart doctor --data DIR on its host. If it will not come back, run
+            upstart exclude PEER --group GROUP, or upstart leave PEER if it has no group.
 
       - alert: UpstartPeerRestarts
         expr: changes(process_start_time_seconds{job="upstart-peer"}[1h]) >= 3
         labels: { severity: warning }
         annotations:
           summary: 'The peer at {{ $labels.instance }} started {{ $value }} times within an hour'
-          description: 'The last lines of its log have the reason. upstart doctor --data DIR checks disk, clock and settings of its host.'
+          description: 'Look for the reason in its log. Run upstart doctor --data DIR on its host to check the disk, the clock and the settings.'
 
       - alert: UpstartVersionUnwell
         expr: max by (job, object, version) (sum without (symptom) (upstart_fleet_unwell{symptom!="slow"})) > 0
@@ -46,7 +46,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: 'A guard has halted a roll-out, because calls fail or are slow'
-          description: 'upstart status says whether the old version suffers too, and shows the fix.'
+          description: 'upstart status says whether the old version is affected too, and shows the fix.'
 
       - alert: UpstartUpgradeFailed
         expr: max by (job) (upstart_concerns{kind="failed"}) > 0
@@ -54,7 +54,7 @@ groups:
         annotations:
           summary: 'Peers rolled back from a new version'
           description: >-
-            They serve the old one. upstart status shows the reason. Fix it and give upstart retry VERSION, or stop the version on
+            They serve the old version. upstart status shows the reason. Fix the cause and run upstart retry VERSION, or stop the version on
             all peers: upstart abort VERSION.
 
       - alert: UpstartUpgradeStuck
@@ -64,7 +64,7 @@ groups:
         annotations:
           summary: '{{ $labels.object }} at {{ $labels.instance }} has been {{ $labels.phase }} for an hour'
           description: >-
-            The conversion of a large state may take so long; the web page of the peer shows its progress. If it does not end,
+            Migrating a large state can take this long. The dashboard of the peer shows the progress. If it does not finish,
             upstart abort {{ $labels.target }} returns the peer to its old version.
 
       - alert: UpstartPeerUnreachable
@@ -72,7 +72,7 @@ groups:
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: 'Other peers cannot reach some peers'
+          summary: 'Some peers are unreachable'
           description: 'upstart status names them. upstart explain PEER shows whether the peer is down, has a wrong address, or is behind a firewall.'
 
       - alert: UpstartDisk
@@ -81,7 +81,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: 'A disk is full or almost full'
-          description: 'upstart status names the host. Free space there; the peer then continues within a minute.'
+          description: 'upstart status names the host. Free up disk space there; the peer then continues within a minute.'
 
       # All other failures: two upgrades of one version, the root, a ticket, a clock, a listener, or another setting.
       - alert: UpstartFault

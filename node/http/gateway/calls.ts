@@ -76,8 +76,8 @@ function openApi(className: string, version: number, { methods }: Interface): Re
     operationId: method,
     description:
       kind === 'observer'
-        ? 'Reads the state. It may be repeated.'
-        : 'Changes the state. Repeat it only with the same upstart-call-id.',
+        ? 'Reads the state. It is safe to retry.'
+        : 'Changes the state. Retry it only with the same upstart-call-id.',
     parameters,
     requestBody: {
       description: 'Array of the arguments.',
@@ -88,7 +88,7 @@ function openApi(className: string, version: number, { methods }: Interface): Re
         description: 'Result of the method.',
         content: { 'application/json': { schema: {} }, 'application/cbor': {} }
       },
-      default: { description: 'Error. "title" has its name.', content: problem }
+      default: { description: 'Error. "title" contains the name of the error.', content: problem }
     }
   })
   const paths = Object.entries(methods).map(([name, method]) => [

@@ -131,7 +131,7 @@ async function recorderFor(path: string, log: Logger): Promise<RequestRecorder> 
     return new RequestRecorder(path, log)
   } catch (cause) {
     const text = `--record-requests ${path}: ${(cause as Error).message}`
-    throw new Refusal('Usage', text, { fix: 'name a file that the peer may write', cause })
+    throw new Refusal('Usage', text, { fix: 'choose a file that the peer can write to', cause })
   }
 }
 
@@ -202,7 +202,7 @@ class PinnedListener implements Listed {
     if (!isOwnHost(place))
       this.#log.warn(
         { [this.flag]: place },
-        'every program that can reach this address can make calls with the rights of this peer'
+        'every program that can reach this address can make calls with the permissions of this peer'
       )
   }
 

@@ -22,7 +22,7 @@ export class MemoryBudget {
   /** Returns an error if this many more bytes would exceed the budget, and undefined otherwise. */
   refusalOf(bytes: number): CallError | undefined {
     if (this.#usedBytes + bytes <= this.#maxBytes) return undefined
-    const text = `running requests use all of the ${this.#maxBytes} bytes that they may, so this one was not executed; try again later`
+    const text = `running requests have reached the memory limit of ${this.#maxBytes} bytes, so this request was not executed; try again later`
     return new CallError('Unavailable', text, { retryAfterMs: 1_000 })
   }
 

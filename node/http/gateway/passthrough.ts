@@ -239,7 +239,7 @@ export class ProxyConnection implements PassedRequest {
   }
 
   cut(): void {
-    const text = 'the object stopped for an upgrade before the request had ended; repeat the request'
+    const text = 'the object stopped for an upgrade before the request had finished; retry the request'
     this.#fail(this.#exchange!, unknownOutcome(text))
   }
 
@@ -428,7 +428,7 @@ export class ProxyConnection implements PassedRequest {
       this.#send(exchange, socket)
     } catch (error) {
       if (this.#state !== exchange) return
-      const text = `the service accepts no connection: ${(error as Error).message}; not executed`
+      const text = `could not connect to the service: ${(error as Error).message}; not executed`
       this.#fail(exchange, new CallError('Unavailable', text, { retryAfterMs: 1_000 }))
     }
   }
@@ -499,7 +499,7 @@ export class ProxyConnection implements PassedRequest {
       else this.#passAnswer(exchange, exchange.response, bytes)
     } catch (error) {
       if (!(error instanceof FramingError)) throw error
-      this.#fail(exchange, unknownOutcome(`the answer of the service is malformed: ${error.message}`))
+      this.#fail(exchange, unknownOutcome(`the response from the service is malformed: ${error.message}`))
     }
   }
 
@@ -590,7 +590,7 @@ export class ProxyConnection implements PassedRequest {
   }
 
   #beginTunnel(exchange: Exchange, response: ResponseHead, rest: Buffer): void {
-    if (exchange.head.upgrade === undefined) throw new FramingError('it changes a protocol without being asked')
+    if (exchange.head.upgrade === undefined) throw new FramingError('it switches protocols although the client did not ask for that')
     exchange.phase = 'tunnel'
     exchange.response = response
     watchResponse(exchange, response)
@@ -617,12 +617,12 @@ export class ProxyConnection implements PassedRequest {
       exchange.socket = null
       exchange.isRepeatable = false
       if (isRepeatable && exchange.partial.length === 0) void this.#connect(exchange)
-      else this.#fail(exchange, unknownOutcome('the service closed the connection without an answer'), counted)
+      else this.#fail(exchange, unknownOutcome('the service closed the connection without responding'), counted)
     } else if (response.body.endsWithConnection && isClean) {
       if (exchange.head.body.isOver) exchange.tap?.end(response)
       this.#endEarly(exchange, '')
     } else if (!response.body.isOver)
-      this.#fail(exchange, unknownOutcome('the service closed the connection within its answer'), counted)
+      this.#fail(exchange, unknownOutcome('the service closed the connection in the middle of its response'), counted)
     else this.#discardBody()
   }
 

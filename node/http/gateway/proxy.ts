@@ -70,7 +70,7 @@ export class CalledService implements Service {
       await respond({ ...response, body })
     } catch (error) {
       if (!disconnected.aborted && problemOf(error) === INTERNAL_ERROR)
-        log.error({ error, url: request.target }, 'a request of a local program could not be answered')
+        log.error({ error, url: request.target }, 'could not handle a request to a --proxy listener')
       throw error
     } finally {
       setBytes(0)

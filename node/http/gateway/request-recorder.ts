@@ -61,8 +61,8 @@ export class RequestRecorder {
     this.#bytes = statSync(path).size
     this.#file = createWriteStream(path, { fd: descriptor })
     this.#file.on('error', (error) => this.#end(`it cannot be written: ${error.message}`))
-    const about = 'as secret as the state: it has the bodies of requests; delete it when it is not needed any more'
-    log.warn({ file: path }, `requests of clients are recorded in this file, which is ${about}`)
+    const about = 'as secret as the state because it contains request bodies; delete it when you no longer need it'
+    log.warn({ file: path }, `client requests are recorded in this file, which is ${about}`)
   }
 
   close(): Promise<void> {
@@ -100,14 +100,14 @@ export class RequestRecorder {
     if (this.#isOver) return
     const line = `${JSON.stringify(request)}\n`
     this.#bytes += Buffer.byteLength(line)
-    if (this.#bytes > MAX_FILE_BYTES) return this.#end(`it has ${MAX_FILE_BYTES / 1024 / 1024} MiB`)
+    if (this.#bytes > MAX_FILE_BYTES) return this.#end(`the file has reached ${MAX_FILE_BYTES / 1024 / 1024} MiB`)
     this.#file.write(line)
   }
 
   #end(reason: string): void {
     if (this.#isOver) return
     this.#isOver = true
-    this.#log.warn({ file: this.#path, reason }, 'no more requests are recorded')
+    this.#log.warn({ file: this.#path, reason }, 'stopped recording requests')
     this.#file.end()
   }
 

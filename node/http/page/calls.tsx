@@ -17,15 +17,15 @@ export function Calls({ calls, answered }: Pick<Status, 'calls' | 'answered'>) {
     .sort((a, b) => a.object.localeCompare(b.object) || a.version - b.version || a.running - b.running)
     .slice(0, MAX_ROWS)
   return (
-    <Card id="calls" title="Calls" note="of this peer, since its start">
+    <Card id="calls" title="Calls" note="on this peer, since it started">
       {made.length === 0 && across.length === 0 && <p class="quiet">None yet.</p>}
       {across.length > 0 && (
         <table>
-          <caption>Answered here</caption>
+          <caption>Served by this peer</caption>
           <thead>
             <tr>
-              <th scope="col">Called at version</th>
-              <th scope="col">while it ran</th>
+              <th scope="col">Version called</th>
+              <th scope="col">Version running</th>
               <th scope="col" class="count">
                 Calls
               </th>
@@ -39,7 +39,7 @@ export function Calls({ calls, answered }: Pick<Status, 'calls' | 'answered'>) {
                 </td>
                 <td>
                   <Version version={running} />
-                  {version !== running && <span class="quiet"> by a simulation object</span>}
+                  {version !== running && <span class="quiet"> through an adapter</span>}
                 </td>
                 <td class="count">{count.toLocaleString('en')}</td>
               </tr>

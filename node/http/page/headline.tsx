@@ -35,8 +35,8 @@ export function Headline({ status }: { status: Status }) {
         <p class="quiet">
           Version {newest.version}: {newest.description.split('\n')[0]}
           {lacksRollback(status) && ' · it has no rollback'}
-          {tally.by === 'census' && ` · counts by the census of the fleet, ± 5 %`}
-          {tally.by === 'sample' && ` · counts of the ${peers(tally.known)} known here`}
+          {tally.by === 'census' && ` · counts are estimates for the whole fleet, ± 5 %`}
+          {tally.by === 'sample' && ` · counts cover only the ${peers(tally.known)} known here`}
         </p>
       )}
     </section>
@@ -169,7 +169,7 @@ export function Alarms({ alarms, now }: { alarms: readonly Alarm[]; now: number 
   return (
     <details class="card alarms">
       <summary>
-        {newest.length === 1 ? '1 alarm of this peer,' : `${newest.length} alarms of this peer, the latest`}{' '}
+        {newest.length === 1 ? '1 alarm on this peer,' : `${newest.length} alarms on this peer, the latest`}{' '}
         <Ago at={Date.parse(newest[0]!.at)} now={now} />
       </summary>
       <ul>

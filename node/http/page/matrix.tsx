@@ -9,7 +9,7 @@ type Cell = ClassMatrix['rows'][number]['before']
 const CELLS: Record<Cell, [kind: string, words: string]> = {
   direct: ['ok', 'served'],
   intercepted: ['ok', 'served'],
-  delegated: ['ok', 'simulated'],
+  delegated: ['ok', 'via adapter'],
   'partly disallowed': ['refused', 'partly disallowed'],
   disallowed: ['refused', 'disallowed'],
   'not served': ['refused', 'not served'],
@@ -31,9 +31,9 @@ export function Matrix({ head, calls }: Pick<Status, 'head' | 'calls'>) {
       .reduce((sum, one) => sum + (one.outcome === 'Disallowed' ? one.count : 0), 0)
   return (
     <Card id="matrix" title="Methods during this upgrade" note="for callers of either version">
-      {failure !== '' && <p class="wrong">The peer did not answer: {failure}</p>}
+      {failure !== '' && <p class="wrong">The peer did not respond: {failure}</p>}
       {failure === '' && matrices.length === 0 && (
-        <p class="quiet">The newest version upgrades no class from an older one.</p>
+        <p class="quiet">The newest version does not upgrade any existing class.</p>
       )}
       {matrices.map((one) => (
         <Methods key={one.object} matrix={one} refused={refused} />
@@ -66,7 +66,7 @@ function Methods({ matrix: { object, from, to, rows }, refused }: MethodsProps) 
         <tr>
           {[from, to, from, to].map((running, index) => (
             <th key={`${running}${index}`} scope="col">
-              peer at {running}
+              peer on version {running}
             </th>
           ))}
         </tr>

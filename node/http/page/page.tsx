@@ -29,7 +29,7 @@ function Page() {
   return (
     <>
       <a class="skip" href="#peers">
-        To the peers
+        Skip to the peers
       </a>
       <header class="top">
         <img src="icon.svg" alt="" width="28" height="28" />

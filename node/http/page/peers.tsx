@@ -15,7 +15,7 @@ export function Peers({ rows, now, several }: { rows: readonly Row[]; now: numbe
   return (
     <Card id="peers" title="Peers, and why they wait">
       <label class="seek">
-        <span>Find a peer, a group, a reason</span>
+        <span>Search by peer, group or reason</span>
         <input type="search" value={query} onInput={(event) => setQuery(event.currentTarget.value)} />
       </label>
       <table class="peers">
@@ -73,7 +73,7 @@ function PeerRow({ row, now, several }: { row: Row; now: number; several: boolea
           <button type="button" class="plain" aria-expanded={isOpen} onClick={() => open(!isOpen)}>
             {nameOf(peer)}
           </button>
-          {peer.self && <span class="self">this one</span>}
+          {peer.self && <span class="self">this peer</span>}
         </th>
         <td data-label="group">{peer.group ?? '–'}</td>
         {several && <td data-label="object">{object}</td>}

@@ -57,16 +57,16 @@ export function OverTime({ samples, object, now, since }: OverTimeProps) {
   const last = counts.at(-1)?.[1].versions ?? {}
   const summary = versions.map((version) => `${last[version] ?? 0} at version ${version}`).join(', ')
   return (
-    <Card id="over-time" title="Over time" note="peers by version; below, how many wait or upgrade">
+    <Card id="over-time" title="Over time" note="peers by version; below, how many are waiting or upgrading">
       <div ref={place} class="plots" role="img" aria-label={`Peers by version over time; now ${summary || 'none'}`}>
         {isEmpty && <p class="quiet">Nothing has happened yet.</p>}
       </div>
       <ul class="legend">
         <li>
-          <i class="waits" /> wait
+          <i class="waits" /> waiting
         </li>
         <li>
-          <i class="moves" /> upgrade
+          <i class="moves" /> upgrading
         </li>
       </ul>
     </Card>

@@ -11,7 +11,7 @@ export function Steps({ status, object, now }: { status: Status; object: string;
   const { className, version, steps } = rollout
   const canaries = status.canaries?.find((one) => one.object === object && one.version === version)
   return (
-    <Card id="steps" title={`Steps to version ${version}`} note={`of ${className}, by its schedule`}>
+    <Card id="steps" title={`Steps to version ${version}`} note={`of ${className}, according to its schedule`}>
       <ol class="steps">
         {steps.map((step, at) => {
           const { text, state, peers, reason } = step

@@ -43,7 +43,7 @@ export function clockFindings(own: Clock, neighbours: readonly Clock[]): Finding
   }
   // Peers use their own clocks, but commands that are signed on this host are timestamped with this host's clock.
   if (agreed.votes > 1 && Math.abs(agreed.aheadMs) > POOR_MS) {
-    const text = `the clock of this host is ${offText(-agreed.aheadMs)} ${whom}: pauses that are signed here end at another time`
+    const text = `the clock of this host is ${offText(-agreed.aheadMs)} ${whom}: pauses that are signed here will expire at the wrong time`
     found.push(poor('clock', text, 'synchronize it (chrony, systemd-timesyncd)'))
   }
   return found
@@ -53,6 +53,6 @@ function finding(offMs: number, whose: string, whom: string): Finding {
   if (Math.abs(offMs) <= POOR_MS) return good('clock', `${whose} agrees with ${whom}`)
   const text = `${whose} is ${offText(offMs)} ${whom}`
   return Math.abs(offMs) > BAD_MS
-    ? bad('clock', `${text}: schedules that name times wait`, CLOCK_FIX)
+    ? bad('clock', `${text}: time-based schedules are blocked`, CLOCK_FIX)
     : poor('clock', text, CLOCK_FIX)
 }

@@ -59,11 +59,11 @@ function rightsOf(data: string): Finding {
 
 /** Warns if the peer runs as root. Root is never required, not even for a service on a low port. */
 function userOf(data: string): Finding {
-  if (statSync(data).uid !== 0) return good('user', 'the peer has a user of its own')
+  if (statSync(data).uid !== 0) return good('user', 'the peer does not run as root')
   return poor(
     'user',
-    'the peer runs as root, so that a fault in it, or in code that is not confined, reaches the whole host',
-    'give it a user of its own, as the unit in docs/deploying.md does, and the data directory to that user (chown -R)'
+    'the peer runs as root, so a bug in the peer or in unconfined code can affect the whole host',
+    'run it as a dedicated user, as the unit in docs/deploying.md does, and make that user the owner of the data directory (chown -R)'
   )
 }
 
@@ -82,7 +82,7 @@ function ownershipOf(data: string): Finding {
     return bad(
       'daemon',
       `no upstart-peer runs on ${data}`,
-      'start it; if it ends at once, its last line on stderr names the cause'
+      'start it; if it exits immediately, its last line on stderr names the cause'
     )
   } catch (error) {
     if (((error as { errcode?: number }).errcode ?? 0) % 256 === BUSY)
@@ -90,7 +90,7 @@ function ownershipOf(data: string): Finding {
     return bad(
       'daemon',
       `${file} cannot be read: ${obstacle(error)}`,
-      'start the peer: it changes nothing, and names the fix'
+      'start the peer, which will report the fix without changing anything'
     )
   }
 }
@@ -129,7 +129,7 @@ function roomOf(data: string): Finding {
 /** Warns if the optional native library for copying files is missing. */
 function copiesOf(): Finding[] {
   if (fileCalls() !== undefined) return []
-  const text = `copies of state lack extended attributes and access lists (ACL), and read holes like data: ${MISSING_LIBRARY}`
+  const text = `copies of state lose extended attributes and ACLs, and the holes in sparse files are read like data: ${MISSING_LIBRARY}`
   return [poor('copies', text, 'install upstart-peer again, without --omit=optional')]
 }
 
@@ -139,13 +139,13 @@ function syncOf(data: string): Finding {
     const times = syncTimes(probe)
     const median = times.sort((a, b) => a - b)[SYNCS / 2]!
     const text = `a sync takes ${median.toFixed(1)} ms (at most ${times.at(-1)!.toFixed(1)})`
-    const mend = 'every acknowledged write waits for one: put the data directory on a faster disk, not on a network'
+    const mend = 'every acknowledged write waits for a sync, so move the data directory to a faster local disk'
     return median > SLOW_SYNC_MS ? poor('sync', text, mend) : good('sync', text)
   } catch (error) {
     return bad(
       'sync',
       `nothing can be written to ${data}: ${obstacle(error)}`,
-      'remove that obstacle first: a peer that cannot write stops'
+      'fix this first, because a peer stops if it cannot write'
     )
   } finally {
     removeFile(probe)
@@ -170,6 +170,6 @@ function syncTimes(probe: string): number[] {
 async function confinementOf(): Promise<Finding> {
   const sandbox = await trySandbox()
   if (sandbox.bwrap !== null) return good('sandbox', 'bubblewrap works here')
-  const text = `${sandbox.reason}: the code of upgrades has all rights of the peer’s user`
+  const text = `${sandbox.reason}: the code of upgrades has all the permissions of the peer’s user`
   return poor('sandbox', text, sandbox.fix)
 }

@@ -31,8 +31,8 @@ function serviceOf(name: string, object: ExaminedObject): Finding[] {
     return isElsewhere ? [] : [poor(name, `it does not serve, because no version is installed yet${because}`, explain)]
   }
   if (phase !== 'idle' && phase !== 'waiting' && phase !== 'fetching')
-    return [poor(name, `it does not serve while it is upgraded (${phase})`, `if that lasts, ${explain}`)]
-  if (isDown(object) && reason === '') return [poor(name, 'it does not serve yet', `if that lasts, ${explain}`)]
+    return [poor(name, `it does not serve while it is being upgraded (${phase})`, `if this persists, ${explain}`)]
+  if (isDown(object) && reason === '') return [poor(name, 'it does not serve yet', `if this persists, ${explain}`)]
   return [bad(name, `it does not serve${because}`, `see its output: upstart logs ${name} --data DIR`)]
 }
 

@@ -67,7 +67,7 @@ function neighboursOf({ neighbours, peers, joined }: Status): Finding {
     return poor(
       'neighbours',
       'it knows no other peer',
-      'give --bootstrap ADDR of another one, unless this is the first peer'
+      'give --bootstrap with the address of another peer, unless this is the first peer'
     )
   return bad('neighbours', text, 'make the ports of other peers reachable from its host')
 }
@@ -106,8 +106,8 @@ async function portOf(address: string): Promise<Finding> {
     await once(socket, 'connect', { signal: AbortSignal.timeout(DIAL_MS) })
     return good('port', `${host} port ${port} answers`)
   } catch (error) {
-    const why = (error as Error).name === 'AbortError' ? 'no answer' : obstacle(error)
-    const mend = 'open it in the firewalls between, unless only this host is to be kept out'
+    const why = (error as Error).name === 'AbortError' ? 'no response' : obstacle(error)
+    const mend = 'open the port in any firewalls on the way, unless this host is blocked on purpose'
     return poor('port', `${host} port ${port} cannot be reached from this host: ${why}`, mend)
   } finally {
     socket.destroy()
@@ -141,7 +141,7 @@ function releasesOf({ release }: Status, neighbours: readonly Clock[], own: stri
   const others = [...new Set([own, ...neighbours.map(({ status }) => status.release)])].filter((one) => one !== release)
   const text = `upstart-peer ${release}, node ${process.versions.node} here`
   if (others.length === 0) return good('release', text)
-  const mend = 'releases work together; install the newest one everywhere at a convenient time'
+  const mend = 'different releases are compatible; install the newest release everywhere when convenient'
   return poor('release', `${text}; others have ${others.join(', ')}`, mend)
 }
 
@@ -149,7 +149,7 @@ const leftOf = (expires: string, at: string): number => Date.parse(expires) - Da
 
 function rootOf({ root, at }: Status): Finding {
   const leftMs = leftOf(root.expires, at)
-  const mend = 'sign the next one: upstart root rotate'
+  const mend = 'sign a new root: upstart root rotate'
   if (leftMs <= 0) return bad('root', `root ${root.version} expired at ${root.expires}: new upgrades are refused`, mend)
   const text = `root ${root.version} is valid until ${root.expires}`
   return leftMs < 30 * DAY_MS ? poor('root', text, mend) : good('root', text)
@@ -157,7 +157,7 @@ function rootOf({ root, at }: Status): Finding {
 
 function ticketOf({ ticket, at, peer }: Status): Finding | null {
   if (ticket === null) return null
-  const mend = `write a new one: upstart admit ${peer}; the file is read again when it changes`
+  const mend = `issue a new ticket: upstart admit ${peer}; the file is read again when it changes`
   if (!ticket.isGood) return bad('ticket', `ticket ${ticket.number} is no longer valid`, mend)
   const text = `ticket ${ticket.number} is valid until ${ticket.expires}`
   return leftOf(ticket.expires, at) < TICKET_WARNING_MS
@@ -168,7 +168,7 @@ function ticketOf({ ticket, at, peer }: Status): Finding | null {
 function confinementOf({ sandbox, unconfined }: Status): Finding {
   if (sandbox !== 'none') return good('confinement', `the code of upgrades is confined by ${sandbox}`)
   const { reason, fix } = unconfined ?? { reason: 'not confined', fix: 'install bubblewrap' }
-  const text = `the code of upgrades has all rights of the peer’s user: ${reason}`
+  const text = `the code of upgrades has all the permissions of the peer’s user: ${reason}`
   return poor('confinement', text, `${fix}; then restart the peer`)
 }
 

@@ -104,13 +104,13 @@ function explainReached(
   const places = addresses.map(hostAndPort)
   if (!addresses.some(isBeyondLoopback)) {
     const fix = `on its host give ${LISTEN}, with an address that others reach`
-    return { cause: 'loopback', text: `announces ${places[0]!.split(' ')[0]}, which leads to no other host`, fix }
+    return { cause: 'loopback', text: `announces ${places[0]!.split(' ')[0]}, which other hosts cannot reach`, fix }
   }
   const isShared = (place: string): boolean =>
     others.some((one) => one.peer !== peer && !isGone(one) && one.addresses.map(hostAndPort).includes(place))
   const shared = places.find((place, at) => isBeyondLoopback(addresses[at]!) && isShared(place))
   if (shared !== undefined) {
-    const fix = 'on its host give --announce with the outer address and port that lead to it'
+    const fix = 'on its host give --announce with the external address and port that lead to it'
     return { cause: 'shared-address', text: `announces ${shared}, as other members do`, fix }
   }
   const cause = failure?.cause ?? 'other'
@@ -118,10 +118,10 @@ function explainReached(
     return {
       cause,
       text: `does not receive packets to ${places.join(', ')}: they are dropped`,
-      fix: 'open that port in the firewalls between'
+      fix: 'open that port in any firewalls on the way'
     }
   const text = `cannot be reached${failure === undefined ? ` by ${missedBy.map(reasonName).join(', ')}` : `: ${failure.text}`}`
-  return { cause, text, fix: 'it runs: correct its --listen or --announce, the routes to it, or the forwarded port' }
+  return { cause, text, fix: 'it is running, so correct its --listen or --announce, the routes to it, or the forwarded port' }
 }
 
 function explainDown(

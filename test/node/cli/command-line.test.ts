@@ -296,7 +296,7 @@ describe('upstart', function () {
     assert.match(await idle('resume', 'd'.repeat(64)), /^no pause d+ is in force: /)
     entry!.aborted = true
     for (const order of ['approve', 'hasten', 'retry', 'pause'])
-      assert.match(await idle(order, '1'), /^version 1 is aborted, so no peer begins it; /, order)
+      assert.match(await idle(order, '1'), /^version 1 is aborted, so no peer will install it; /, order)
     const again = await json('abort', '1', ...rest.slice(0, -1))
     assert.deepEqual([again.already, again.what], [true, 'abort'])
     fleet.status.log.push({ ...entry!, version: 2, hash: 'c'.repeat(64), aborted: false, replaces: [entry!.hash] })

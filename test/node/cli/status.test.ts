@@ -333,7 +333,7 @@ describe('status and explain', () => {
     assert.match(await mends(why('pause', 'b'.repeat(64))), /upstart resume b{16}/)
     assert.match(await mends(why('manual')), /upstart approve 2/)
     assert.match(await mends(why('canary')), /upstart hasten 2/)
-    assert.match(await mends({ phase: 'transforming' }), /if it does not end.*upstart abort 2/)
+    assert.match(await mends({ phase: 'transforming' }), /roll back: upstart abort 2/)
     assert.match(
       await mends({ failed: [{ version: 2, reason: 'x' }] }),
       new RegExp(`upstart retry 2 --node ${SECOND.slice(-8)}$`, 'm')
@@ -396,7 +396,7 @@ describe('status and explain', () => {
     const { out } = await upstart('explain', 'web-2')
     assert.match(out, /^web-2 {2}12D3KooW/)
     assert.match(out, /^warning: little space is left; free some$/m)
-    assert.match(out, /^ {2}fault: its process ended 30 times within a day, last: out of memory$/m)
+    assert.match(out, /^ {2}fault: its process exited 30 times within a day, last: out of memory$/m)
   })
 
   it('C14: a peer that is not known there is looked for at its neighbours, else the refusal says where to ask', async () => {

@@ -88,7 +88,7 @@ describe('Z10: a trial beside the service', () => {
     assert.equal(await tryWith(join(data, 'elsewhere')), '')
     assert.match(
       await tryWith(join(data, 'live', 'notes.db')),
-      /it writes to .*live\/notes\.db, which the service uses/
+      /live\/notes\.db.*UPSTART_STATE/
     )
   })
 })

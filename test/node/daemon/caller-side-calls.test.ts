@@ -187,9 +187,9 @@ describe('calls whose SOs run at the caller (SPEC G)', () => {
     assert.equal(await call(1, 'insert', 1), 'direct')
     assert.equal(callee.asked.at(-1)!.object, undefined)
     ready.clear()
-    await assert.rejects(call(2, 'contains', 1), { name: 'Unavailable', message: /not here yet/ })
+    await assert.rejects(call(2, 'contains', 1), { name: 'Unavailable', message: /bundle .*version 2/ })
     callee.serves = [2, 2]
-    await assert.rejects(call(1, 'contains', 1), { name: 'Unavailable', message: /not here yet/ })
+    await assert.rejects(call(1, 'contains', 1), { name: 'Unavailable', message: /bundle .*version 1/ })
     await guests.close()
     make(callee, { mayHost: () => false })
     await assert.rejects(call(1, 'contains', 1), { name: 'Retired' })

@@ -96,7 +96,7 @@ describe('a member of a group that cannot get its permit yet', function () {
         () => readdirSync(state)
       )
       assert.deepEqual(
-        daemon.stderr.filter((line) => /takes longer|begins again/.test(line)),
+        daemon.stderr.filter((line) => /increases the downtime|the copy of the state was lost/.test(line)),
         []
       )
     } finally {

@@ -110,7 +110,7 @@ describe('late and returning peers (SPEC L1, L8, R6; real peers)', function () {
     await client.injectStatement(fleet.statement({ what: 'retire', target: fleet.entries[1]!.hash, callers: false }))
     await until('its past SOs are gone', () => at(stays).lowest === 3)
     const retired = { class: 'IntSet', version: 1, method: 'contains', args: [2], to: { peer: stays.id } }
-    await assert.rejects(client.call(retired), { name: 'Retired', message: /oldest version served is ColorSet@3/ })
+    await assert.rejects(client.call(retired), { name: 'Retired', message: /ColorSet@3/ })
 
     late = await fleet.embed('late', null, { bootstrap: addresses })
     await until('it is at version 3', settled(late, 3), 30_000, () => at(late))

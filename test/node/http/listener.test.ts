@@ -120,7 +120,7 @@ describe('the HTTP listener of a peer', () => {
       const { status, type, body } = await ask(url, { host: foreign })
       assert.equal(status, 421, foreign)
       assert.equal(type, 'application/problem+json')
-      assert.match((JSON.parse(body) as { detail: string }).detail, /give the name with --http/)
+      assert.match((JSON.parse(body) as { detail: string }).detail, /--http$/)
     }
     assert.equal((await ask(url, { origin: `http://${host}` })).status, 200)
     for (const origin of ['http://evil.example', 'null', `http://localhost:${port}`, `http://${host}.evil.example`])

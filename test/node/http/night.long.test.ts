@@ -133,7 +133,7 @@ describe('a night, played through with the page and the commands alone', functio
     await upstart('inject v2.upgrade')
     await shows(
       /^Version 2 is held at 6 peers\s+1 thing needs you · waits for domain ring=erly: no peer with this label/,
-      /To decide[\s\S]+give it to the peers that upgrade first \(upstart-peer --label\)/,
+      /To decide[\s\S]+\(upstart-peer --label\)/,
       /Steps to version 2[\s\S]+halted\s+peers with ring=erly\s+0 of 0 run it[\s\S]+next\s+all other peers/
     )
     await alerts('UpstartWaitsForOperator')
@@ -180,7 +180,7 @@ describe('a night, played through with the page and the commands alone', functio
     const disk = join(directory, SMALL)
     const { bavail, bsize } = await statfs(disk)
     await writeFile(join(disk, 'rubbish'), Buffer.alloc(bavail * bsize - 2 ** 20))
-    await shows(/^web-5 …\S+: the disk of \S+ is full\s+1 thing needs you/, /To fix[\s\S]+free some/)
+    await shows(/^web-5 …\S+: the disk of \S+ is full\s+1 thing needs you/, /To fix[\s\S]+free up disk space/)
     await alerts('UpstartDisk')
     await rm(join(disk, 'rubbish'))
     await shows(/^All 6 peers run version 3\s+Nothing needs you/)

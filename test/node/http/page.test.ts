@@ -94,7 +94,7 @@ describe('the page of a peer, in a real browser', function () {
     await page.getByText('was refused').waitFor()
     await drop(page, 'night.resume', peers.statement({ what: 'resume', lifts: parseStatement(pause).hash }))
     await headline('All 6 peers run version 2')
-    await page.getByRole('link', { name: 'To the peers' }).focus()
+    await page.getByRole('link', { name: 'Skip to the peers' }).focus()
     await page.keyboard.press('Enter')
     await page.keyboard.press('Tab')
     await page.keyboard.press('Tab')

@@ -36,7 +36,7 @@ describe('what needs an operator', () => {
 
   it('an aborted version stops the later ones that do not replace it', () => {
     status.log[0]!.aborted = true
-    assert.match(headline().text, /^version 1 is aborted, and with it every later one that does not replace it$/)
+    assert.match(headline().text, /^version 1 is aborted, along with every later version that does not replace it$/)
     status.log[1]!.replaces = [status.log[0]!.hash]
     assert.deepEqual(concerns(), [])
   })
@@ -64,12 +64,12 @@ describe('what needs an operator', () => {
       'fails more calls than before',
       (_, one) =>
         Object.assign(one, { calls: { now: { calls: 1000, failed: 90 }, before: { calls: 1000, failed: 1 } } }),
-      /9 % of its calls fail, before the upgrade 0.1 % did/
+      /9 % of its calls fail, compared with 0.1 % before the upgrade/
     ],
     [
       'restarts, and serves in between',
       (peer) => Object.assign(peer, { health: { IntSet: { version: 2, restarts: 20, reason: 'out of memory' } } }),
-      /its process ended 20 times within a day, last: out of memory/
+      /its process exited 20 times within a day, last: out of memory/
     ]
   ]
   for (const [what, change, cause] of SICK)
@@ -173,7 +173,7 @@ describe('what needs an operator', () => {
       concerns().map(({ kind, grade, text, cause }) => [kind, grade, text, cause]),
       [['held', 'asks', 'version 2 is held at 1 peer', 'waits for ring=erly: no peer has it']]
     )
-    assert.match(headline().fix!, /^give it to the peers that upgrade first .*upstart abort 2/)
+    assert.match(headline().fix!, /\(upstart-peer --label\); .*upstart abort 2/)
     assert.doesNotMatch(headline().fix!, /abort 1/, 'a command that another peer wrote')
     wait('permit', 'group g has no roster; sign one')
     assert.match(headline().fix!, /upstart roster --group/)
@@ -182,7 +182,7 @@ describe('what needs an operator', () => {
     assert.deepEqual(concerns(), [])
     wait('permit', 'roster 3 of group typo is not known')
     status.peers[1]!.group = 'typo'
-    assert.match(headline().fix!, /^if its --group is wrong, start it with the right one; .*--group typo; /)
+    assert.match(headline().fix!, /^if its --group is wrong, .*--group typo; /)
   })
 
   it('a version that needs what a peer does not allow needs an operator', () => {

@@ -62,7 +62,7 @@ describe('the status after a rotation', () => {
     core.inject('root', next(fleet.trust.root, 80, [LAPSE_ALL]))
     const id = idOf(fleet.operator)
     assert.deepEqual(root().replaced, [id])
-    assert.match(asked('ticket').join(), new RegExp(`end it: upstart revoke ${id}$`))
+    assert.match(asked('ticket').join(), new RegExp(`upstart revoke ${id}$`))
     const common = { format: 1 as const, fleet: fleet.trust.fleet, sequence: 1, note: '' }
     core.inject(
       'statement',

@@ -51,7 +51,7 @@ describe('upstart doctor (SPEC J4)', () => {
       assert.deepEqual(await clocks(0, 60), ['good its clock agrees', 'bad the clock of …EZ73FwWK is 60m ahead'])
       assert.deepEqual(await clocks(7, 7, 7), [
         'good its clock agrees',
-        'poor the clock of this host is 7m behind most of 3 peers: pauses that are signed here end at another time'
+        'poor the clock of this host is 7m behind most of 3 peers: pauses that are signed here will expire at the wrong time'
       ])
     })
 

@@ -70,13 +70,13 @@ describe('members that a peer cannot reach (SPEC J12)', () => {
     const unreached = { cause: 'refused' as const, text: '10.0.0.1 port 4001 refuses connections' }
     const own = statusOf(ONE, [HUB], { ...about, [TWO]: { missed: true, unreached } })
     const [alone] = unreachedMembers([own])
-    assert.match(alone!.fix, /^start it again; to see whether others reach it: upstart explain/)
+    assert.match(alone!.fix, /upstart explain \w+ --peer/)
     const [stranger] = unreachedMembers([own, statusOf(HUB, [ONE], about)])
     assert.match(stranger!.fix, /upstart leave two00001$/, 'it is on no roster, so it cannot be excluded')
     own.rosters = [{ group: 'g', number: 1, members: [ONE, TWO, HUB] }]
     const [member] = unreachedMembers([own, statusOf(HUB, [ONE], about)])
     assert.deepEqual([member?.isReached, member?.text], [false, `cannot be reached: ${unreached.text}`])
-    assert.match(member!.fix, /^start it again; if it will not return: upstart exclude two00001 --group g$/)
+    assert.match(member!.fix, /: upstart exclude two00001 --group g$/)
     assert.deepEqual(member!.missedBy, [ONE, HUB])
   })
 

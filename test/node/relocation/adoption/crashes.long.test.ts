@@ -59,7 +59,7 @@ describe('Z6: killed at any step, an adoption goes on or goes back when the comm
   for (const step of ['stopping', 'installing'] as const)
     it(`the whole host, while the command is ${step}`, async () => {
       await host.losePowerAt(step, host.service.flags)
-      const said = /interrupted: perhaps neither the service nor its class runs/
+      const said = /"upstart adopt" was interrupted: /
       await until('the peer goes on, or says that the command has to', async () => {
         const status = await host.client.status()
         return status.objects['Notes']?.version === 1 || said.test(JSON.stringify(status))
