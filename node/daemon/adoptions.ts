@@ -103,7 +103,13 @@ export class AdoptionRequests {
     for (const [value, { step, failure }] of core.adoptions) {
       const first = core.log.schema.lineageOf(value) ?? value
       if (first !== value)
-        yield { source: '--adopt', value, grade: 'bad', cause: `the class is named ${first} in version 1`, fix: `write ${first}` }
+        yield {
+          source: '--adopt',
+          value,
+          grade: 'bad',
+          cause: `the class is named ${first} in version 1`,
+          fix: `write ${first}`
+        }
       if (step === 'given' || first !== value) continue
       const fix = `run: upstart adopt ${value} --data ${data}`
       const last = failure === undefined ? '' : `; the last attempt failed: ${failure.replaceAll('; ', ', ')}`
@@ -134,7 +140,8 @@ export class AdoptionRequests {
     const { answerRequest, POLL_MS } = await import('../relocation/adoption/peer-requests.ts')
     try {
       for (const name of core.adoptions.keys())
-        if (await answerRequest(data, name, (request) => this.#obey(name, request))) this.#askedAt = performance.now()
+        if (await answerRequest(data, name, (request) => this.#execute(name, request)))
+          this.#askedAt = performance.now()
     } catch (error) {
       log.error({ error }, 'could not handle a request from "upstart adopt"')
     }
@@ -159,7 +166,7 @@ export class AdoptionRequests {
     }
   }
 
-  async #obey(name: string, request: Request): Promise<View> {
+  async #execute(name: string, request: Request): Promise<View> {
     const { order } = request
     if (order === 'look') return this.#view(name)
     this.#init.log.info({ class: name, order }, 'upstart adopt')

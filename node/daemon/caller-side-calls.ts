@@ -22,7 +22,7 @@ import type { BundlePath } from './chain-plan.ts'
 /** The maximum number of placements to try for one call if the callee keeps changing the versions that it serves. */
 const MAX_PLACEMENTS = 4
 /** The maximum number of entries in the caches of served versions and of moved SOs. */
-const MAX_REMEMBERED = 1_000
+const MAX_CACHE_ENTRIES = 1_000
 /** If an object does not use the SOs that were moved into its process, they are moved again after this many milliseconds. */
 const MOVE_AGAIN_MS = 10_000
 /** The suggested retry delay while a bundle is being fetched or the callee is changing versions, in milliseconds. */
@@ -112,7 +112,9 @@ export class CallerSideCalls {
     const known = this.#init.versions(call.class, call.version)
     if (call.simulates !== undefined) return this.#callSimulated(candidate, call, known)
     const isPlaceable =
-      known !== undefined && mayBePlaced(known.versions, call) && !this.#notStateless.has(claimOf(known.versions, call))
+      known !== undefined &&
+      mayBePlaced(known.versions, call) &&
+      !this.#notStateless.has(statelessKey(known.versions, call))
     if (!isPlaceable) return this.#init.calls.call(candidate.peer, candidate.addresses, call)
     return this.#callPlaced({ call, candidate, deadline: performance.now() + call.timeoutMs, ...known })
   }
@@ -123,7 +125,10 @@ export class CallerSideCalls {
     const simulated = known?.versions.find((one) => one.version === simulates)
     const mayRun = simulates > version || (known !== undefined && this.#init.mayHost(known.versions, simulates))
     if (known === undefined || simulated === undefined || !mayRun)
-      throw new CallError('Misplaced', `${className} ${simulates} may not be served by an adapter on this peer; not executed`)
+      throw new CallError(
+        'Misplaced',
+        `${className} ${simulates} may not be served by an adapter on this peer; not executed`
+      )
     const { object } = known
     const value = await this.#init.calls.call(candidate.peer, candidate.addresses, { ...call, object })
     this.#count(object, simulated.className, simulates, version)
@@ -171,7 +176,7 @@ export class CallerSideCalls {
       this.#moveToCaller(run)
       return value
     } catch (error) {
-      throw this.#errorOf(run, error)
+      throw this.#toCallerError(run, error)
     } finally {
       this.#runs.delete(number)
       run.ended.abort()
@@ -182,7 +187,8 @@ export class CallerSideCalls {
   /** Makes the delegate call of a run (SPEC G5). The SO chooses only the method and the arguments, and may make only one such call. */
   async #delegate(lease: ProcessLease, { run: number, method, args, timeoutMs }: PassedDelegateCall): Promise<Encoded> {
     const run = this.#runs.get(number)
-    if (run?.lease !== lease) throw new CallError('Cancelled', 'the call that started this nested call has already finished')
+    if (run?.lease !== lease)
+      throw new CallError('Cancelled', 'the call that started this nested call has already finished')
     const { placeable, placement } = run
     const { className, version, entry, upgrade } = placement.delegate
     const { call, candidate, object } = placeable
@@ -208,7 +214,7 @@ export class CallerSideCalls {
   }
 
   /** Returns the error that the caller receives when a run fails (SPEC G4, G7). */
-  #errorOf(run: Run, error: unknown): CallError {
+  #toCallerError(run: Run, error: unknown): CallError {
     const { placeable, failure, sent } = run
     const { call, versions } = placeable
     const what = nameOf(call)
@@ -217,7 +223,7 @@ export class CallerSideCalls {
     if (!(error instanceof CallError)) return new CallError('ApplicationError', `${what}: ${errorMessage(error)}`)
     if (error.name === 'Disallowed' || error.name === 'ApplicationError') this.#countRun(run)
     if (error.name === 'NotStateless') {
-      this.#notStateless.add(claimOf(versions, call))
+      this.#notStateless.add(statelessKey(versions, call))
       this.#init.log.error(
         { call: what, reason: error.message },
         'an adapter method is declared stateless but is not; the callee will run it from now on'
@@ -230,7 +236,8 @@ export class CallerSideCalls {
   #remember(key: string, serves: ServedRange): void {
     this.#servedInstead.delete(key)
     this.#servedInstead.set(key, serves)
-    if (this.#servedInstead.size > MAX_REMEMBERED) this.#servedInstead.delete(this.#servedInstead.keys().next().value!)
+    if (this.#servedInstead.size > MAX_CACHE_ENTRIES)
+      this.#servedInstead.delete(this.#servedInstead.keys().next().value!)
   }
 
   /** After a successful run, moves the SOs into the calling object's process if that is allowed. */
@@ -241,11 +248,14 @@ export class CallerSideCalls {
     const key = [by, plan.object, call.version, plan.delegate.version].join('\n')
     const now = performance.now()
     if (now - (this.#movedAt.get(key) ?? Number.NEGATIVE_INFINITY) < MOVE_AGAIN_MS) return
-    if (this.#movedAt.size >= MAX_REMEMBERED) this.#movedAt.clear()
+    if (this.#movedAt.size >= MAX_CACHE_ENTRIES) this.#movedAt.clear()
     this.#movedAt.set(key, now)
     const needs = placement.links.map((link) => link.needs)
     place(by, plan, needs).catch((error: unknown) =>
-      log.debug({ object: by, reason: errorMessage(error) }, 'could not move adapters into the calling object; they stay in a separate process')
+      log.debug(
+        { object: by, reason: errorMessage(error) },
+        'could not move adapters into the calling object; they stay in a separate process'
+      )
     )
   }
 
@@ -264,7 +274,7 @@ export class CallerSideCalls {
 const leftMs = ({ deadline }: PlaceableCall): number => Math.max(1, deadline - performance.now())
 
 /** Returns the key of an SO method in `#notStateless`. It uses the entry hash, because two branches can share a version number. */
-const claimOf = (versions: readonly LineageVersion[], { version, method }: Call): string =>
+const statelessKey = (versions: readonly LineageVersion[], { version, method }: Call): string =>
   `${versions.find((one) => one.version === version)?.entry.hash} ${method}`
 
 const unavailable = (message: string): CallError =>

@@ -87,9 +87,7 @@ export class CallerSideProcesses {
       return await unlessAborted(within(pooled.ready, timeoutMs, late), signal)
     } catch (error) {
       pooled.calls -= 1
-      throw error instanceof CallError
-        ? error
-        : unavailable(`the adapters of ${object}: ${errorMessage(error)}`)
+      throw error instanceof CallError ? error : unavailable(`the adapters of ${object}: ${errorMessage(error)}`)
     }
   }
 
@@ -159,8 +157,7 @@ export class CallerSideProcesses {
     if (this.#processes.size < MAX_PROCESSES) return
     const idle = [...this.#processes].filter(([, pooled]) => isIdle(pooled))
     const [longest] = idle.sort(([, one], [, other]) => one.idleSince - other.idleSince)
-    if (longest === undefined)
-      throw unavailable(`all ${MAX_PROCESSES} processes for caller-side adapters are in use`)
+    if (longest === undefined) throw unavailable(`all ${MAX_PROCESSES} processes for caller-side adapters are in use`)
     this.#end(longest)
   }
 

@@ -52,7 +52,10 @@ export class ConcernsFile {
       this.#isFailing = false
     } catch (error) {
       if (!this.#isFailing)
-        this.#log.warn({ reason: obstacle(error) }, `${FILE} cannot be written, so "upstart doctor --data" cannot check the objects or the fleet`)
+        this.#log.warn(
+          { reason: obstacle(error) },
+          `${FILE} cannot be written, so "upstart doctor --data" cannot check the objects or the fleet`
+        )
       this.#isFailing = true
     }
   }

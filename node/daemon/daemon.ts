@@ -219,7 +219,9 @@ class Daemon implements StartedPeer {
       await stopObjects()
       await network.withdraw([CALL_PROTOCOL])
     }
-    withdraw().catch((error: unknown) => options.log.error({ error }, 'could not stop serving cleanly after yielding to another process'))
+    withdraw().catch((error: unknown) =>
+      options.log.error({ error }, 'could not stop serving cleanly after yielding to another process')
+    )
   }
 
   /** Shuts down, so that the service manager restarts the peer from the newly installed files. */

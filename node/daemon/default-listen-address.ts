@@ -129,7 +129,10 @@ export class Listening {
     )
     if (port !== known) store.commit({ put: [[PORT_KEY, port]], delete: [] })
     if (known !== undefined && port !== known)
-      log.warn({ before: known, now: port }, 'another program is using the previous port of this peer; the peer now listens on a new port')
+      log.warn(
+        { before: known, now: port },
+        'another program is using the previous port of this peer; the peer now listens on a new port'
+      )
     this.addresses = hosts.map((host) => `${multiaddrOf(host)}/tcp/${port}`)
   }
 }

@@ -284,7 +284,10 @@ export class EventLoop {
         return void network.relays?.reserve(effect.relay)
       case 'disconnect':
         if (effect.blame)
-          logs.network.warn({ peer: effect.peer, reason: effect.reason }, 'a peer broke a rule of the protocol and was disconnected')
+          logs.network.warn(
+            { peer: effect.peer, reason: effect.reason },
+            'a peer broke a rule of the protocol and was disconnected'
+          )
         return network.disconnect(effect.peer, effect.reason, effect.blame)
       case 'send-piece':
       case 'store-piece':
@@ -368,4 +371,5 @@ const notStored = (outcome: string): Refusal =>
     fix: 'free space there, or send the command to another peer'
   })
 
-const stopping = (): Refusal => new Refusal('Unreachable', 'this peer is stopping', { fix: 'send the command to another peer' })
+const stopping = (): Refusal =>
+  new Refusal('Unreachable', 'this peer is stopping', { fix: 'send the command to another peer' })

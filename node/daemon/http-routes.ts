@@ -71,7 +71,7 @@ export class HttpRoutes {
       plan = this.#plan(className, version)
       this.#plans.set(key, plan)
     }
-    if (plan.by === 'returning') return this.#routeBack(plan.object, this.#init.returning(plan.object)!)
+    if (plan.by === 'returning') return this.#routeToReturningService(plan.object, this.#init.returning(plan.object)!)
     if (plan.by !== 'direct') return plan
     const running = objects.serving(plan.object)
     if (running === undefined) return waiting(`${plan.object} is being restarted`, RESTART_MS)
@@ -149,7 +149,7 @@ export class HttpRoutes {
     return { by: 'direct', object, isTranslated: this.#isTranslated(resolved, current) }
   }
 
-  #routeBack(object: string, service: ReturningService): Route {
+  #routeToReturningService(object: string, service: ReturningService): Route {
     switch (service.step) {
       case 'stopping':
       case 'starting':
@@ -231,9 +231,9 @@ class ObjectService implements Service {
 
 const RETRY_MS = 1_000
 
-const refusalOf = (text: string): CallError =>
+const unavailableError = (text: string): CallError =>
   new CallError('Unavailable', `${text}; not executed`, { retryAfterMs: RETRY_MS })
 
-const unavailable = (text: string): Route => ({ by: 'refusal', refusal: refusalOf(text) })
+const unavailable = (text: string): Route => ({ by: 'refusal', refusal: unavailableError(text) })
 
-const waiting = (text: string, maxMs: number): Route => ({ by: 'waiting', maxMs, refusal: refusalOf(text) })
+const waiting = (text: string, maxMs: number): Route => ({ by: 'waiting', maxMs, refusal: unavailableError(text) })

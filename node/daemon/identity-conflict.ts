@@ -139,7 +139,8 @@ export class IdentityConflict {
     this.#isWithdrawn = true
     const kept = attempt(() => store.commit({ put: [[HAS_YIELDED, true]], delete: [] }))
     // Without this flag, the next start may displace the other process. Withdraw even if the flag could not be stored.
-    if (kept instanceof Refusal) log.warn({ reason: kept.message }, 'could not record that this process has yielded to another process')
+    if (kept instanceof Refusal)
+      log.warn({ reason: kept.message }, 'could not record that this process has yielded to another process')
     withdrawn(this.#reason, duplicates)
   }
 

@@ -227,9 +227,13 @@ function checkNotCancelled(signal: CallSignal): void {
 function checkMethod({ entry, upgrade }: Resolved, call: ReceivedCall): void {
   const { method, version } = call
   if (call.entry !== undefined && !entry.hash.startsWith(call.entry))
-    throw new CallError('Unavailable', `version ${version} of the caller belongs to another branch of the upgrade log`, {
-      retryAfterMs: 5_000
-    })
+    throw new CallError(
+      'Unavailable',
+      `version ${version} of the caller belongs to another branch of the upgrade log`,
+      {
+        retryAfterMs: 5_000
+      }
+    )
   const { methods } = upgrade.interface
   const declared = methods[method]
   if (declared === undefined) {

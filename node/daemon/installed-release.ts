@@ -39,14 +39,14 @@ const stateOf = (file: URL): string | undefined => {
   return found === undefined ? undefined : `${found.dev} ${found.ino} ${found.size} ${found.mtimeMs}`
 }
 
-const sumOf = (text: Buffer): string => hash('sha256', text)
+const checksum = (text: Buffer): string => hash('sha256', text)
 
 function isUnchanged(file: URL, known: KnownFile): boolean {
   try {
     const state = stateOf(file)
     if (state === known.state) return true
     // The same release may have been installed again.
-    if (state === undefined || sumOf(readFileSync(file)) !== known.sum) return false
+    if (state === undefined || checksum(readFileSync(file)) !== known.sum) return false
     known.state = state
     return true
   } catch {
@@ -67,7 +67,7 @@ export class ProgramFiles {
       // The pattern also matches inside comments and strings, so the file may not exist.
       if (state === undefined || this.#files.has(file.href)) continue
       const text = readFileSync(file)
-      this.#files.set(file.href, { state, sum: sumOf(text) })
+      this.#files.set(file.href, { state, sum: checksum(text) })
       for (const [, name] of text.toString('latin1').matchAll(IMPORTS))
         if (name !== undefined) left.push(new URL(name, file))
     }

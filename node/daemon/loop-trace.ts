@@ -27,7 +27,7 @@ export const TURNS = 'upstart-peer:turn'
 export const turns = channel(TURNS)
 
 /** Returns the total CPU time of this thread, in milliseconds. */
-function processorMs(): number {
+function cpuTimeMs(): number {
   const { user, system } = process.threadCpuUsage()
   return (user + system) / 1000
 }
@@ -35,16 +35,16 @@ function processorMs(): number {
 /** Times one turn. */
 export class TurnWatch {
   readonly #begunAt = performance.now()
-  readonly #begunMs = processorMs()
+  readonly #begunMs = cpuTimeMs()
   #steppedMs = 0
   #durableMs = 0
   #durableAt = 0
 
   stepped(): void {
-    this.#steppedMs = processorMs()
+    this.#steppedMs = cpuTimeMs()
   }
   durable(): void {
-    this.#durableMs = processorMs()
+    this.#durableMs = cpuTimeMs()
     this.#durableAt = performance.now()
   }
   ended(peer: string, events: readonly Event[], put: readonly string[], effects: readonly Effect[]): Turn {

@@ -21,7 +21,7 @@ const MAX_WAITING = 1024
 const MAX_WAIT_MS = 5_000
 
 /** The longest wait if another member of the group is serving, since callers can use that member instead. */
-const WAIT_BESIDE_OTHERS_MS = 100
+const WAIT_WITH_REPLICAS_MS = 100
 
 /** The time reserved for the response, which must arrive before the caller's deadline. */
 const MARGIN_MS = 100
@@ -285,7 +285,7 @@ export class ObjectService {
         return value
       },
       (error) => {
-        const left = this.#leftAfter(running, error, call.timeoutMs - (performance.now() - begun), ended)
+        const left = this.#remainingForRetry(running, error, call.timeoutMs - (performance.now() - begun), ended)
         return this.#callLate({ ...call, timeoutMs: left }, by, from)
       }
     )
@@ -298,8 +298,10 @@ export class ObjectService {
       if (isLate && isContinued(call)) return await this.#continue(call)
       // Queueing a call from the object's own code would deadlock, because the drain and the commit both wait for that code.
       if (isLate && by === object)
-        throw new CallError('Unavailable', `${object} is not serving now, so calls from its own code are refused too`, { retryAfterMs: 100 })
-      const boundMs = isLate && this.#init.isServedElsewhere?.(object) ? WAIT_BESIDE_OTHERS_MS : undefined
+        throw new CallError('Unavailable', `${object} is not serving now, so calls from its own code are refused too`, {
+          retryAfterMs: 100
+        })
+      const boundMs = isLate && this.#init.isServedElsewhere?.(object) ? WAIT_WITH_REPLICAS_MS : undefined
       try {
         if (isLate) left = await gate.wait(left, call.signal, from, boundMs)
       } catch (error) {
@@ -317,7 +319,7 @@ export class ObjectService {
         ended?.(value)
         return value
       } catch (error) {
-        left = this.#leftAfter(running, error, left - (performance.now() - begun), ended)
+        left = this.#remainingForRetry(running, error, left - (performance.now() - begun), ended)
       } finally {
         if (isLate && --this.#late === 0) this.#caughtUp?.()
       }
@@ -328,7 +330,7 @@ export class ObjectService {
    * Returns the remaining time if the call can be retried, because its object stopped before executing it. Otherwise rethrows
    * the error.
    */
-  #leftAfter(called: Running, error: unknown, left: number, ended: OnEnded | undefined): number {
+  #remainingForRetry(called: Running, error: unknown, left: number, ended: OnEnded | undefined): number {
     const isStopped = this.running !== called && !this.#gate.isShut
     const waits = isStopped && error instanceof CallError && error.name === 'Unavailable' && left > 1
     ended?.(undefined, waits ? POSTPONED : error)

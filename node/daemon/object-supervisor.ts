@@ -278,7 +278,8 @@ export class ObjectSupervisor {
     const links = await chainLinks(known, () => known, object, versions, bundlePath)
     const { network, ...needs } = known.at(object, version)?.upgrade.needs ?? {}
     const granted = { ...needs, ...(hasNetwork && network ? { network } : {}) }
-    const call = () => Promise.reject(new CallError('Unavailable', `${object} is in a trial run and cannot call other objects`, {}))
+    const call = () =>
+      Promise.reject(new CallError('Unavailable', `${object} is in a trial run and cannot call other objects`, {}))
     const plan = { object, peer, group, attemptDirectory: directory, links, needs: granted }
     return await host.warm(plan, { ...outward(object), call, faulty: () => undefined })
   }
@@ -421,7 +422,8 @@ export class ObjectSupervisor {
     const next = hosted.next?.number === attempt ? hosted.next : undefined
     if (next !== undefined) hosted.next = undefined
     void next?.endHooks?.()
-    if (next?.process === undefined) throw new Error('the process of the new version is gone after passing its health check')
+    if (next?.process === undefined)
+      throw new Error('the process of the new version is gone after passing its health check')
     this.#activate(hosted, {
       attempt: next.stateNumber,
       version,

@@ -195,7 +195,7 @@ export class OwnAnnex {
     const gapMs = lastAt - (known?.lastAt ?? lastAt)
     const longestGapMs = recent.length === 0 ? 0 : Math.max(known?.longestGapMs ?? 0, gapMs)
     const { version } = current
-    this.#restarts.set(object, { version, hours: counts, reason: cutText(reason), lastAt, longestGapMs })
+    this.#restarts.set(object, { version, hours: counts, reason: truncateText(reason), lastAt, longestGapMs })
     this.remember(RESTARTS, Object.fromEntries(this.#restarts), {})
     this.publishChanges()
   }
@@ -239,7 +239,7 @@ export class OwnAnnex {
         if (current === null) return []
         const published = this.#published.health?.[object]
         const known = published?.version === current.version ? published : undefined
-        const restarts = this.#restartsOf(object, current.version, known)
+        const restarts = this.#restartFields(object, current.version, known)
         // Earlier releases read the failure rate here, since they do not know the field `traffic`.
         const { recent } = publishedTraffic ?? {}
         const percent = recent !== undefined && isConclusive(recent) ? stepOf(Math.floor(100 * failureRate(recent))) : 0
@@ -253,7 +253,7 @@ export class OwnAnnex {
   }
 
   /** Returns the restart fields. The published count changes only when the real count reaches a higher step or falls to half of it. */
-  #restartsOf(
+  #restartFields(
     object: string,
     version: number,
     published: ObjectHealth | undefined
@@ -285,11 +285,11 @@ export class OwnAnnex {
         ? now() - Date.parse(since) >= LASTING_MS
         : !measured.some(({ kind }) => kind === fault?.kind)
     return [
-      ...measured.map((one) => this.#keepUnchanged({ ...one, text: cutText(one.text) })),
-      ...problems().filter(isNews).map(faultOf),
+      ...measured.map((one) => this.#keepUnchanged({ ...one, text: truncateText(one.text) })),
+      ...problems().filter(isNews).map(toFault),
       ...this.#sources.flatMap((source) => source())
     ]
-      .map((one) => ({ ...one, text: cutText(one.text) }))
+      .map((one) => ({ ...one, text: truncateText(one.text) }))
       .sort((a, b) => Number(b.grade === 'bad') - Number(a.grade === 'bad'))
   }
 
@@ -327,21 +327,20 @@ export class OwnAnnex {
       const before = this.#names.get(peer)
       if (name === before) continue
       this.#names.set(peer, name)
-      if (before !== undefined && name !== undefined)
-        log.info({ peer, name, formerName: before }, 'a peer was renamed')
+      if (before !== undefined && name !== undefined) log.info({ peer, name, formerName: before }, 'a peer was renamed')
     }
     for (const peer of this.#names.keys()) if (core.view.get(peer) === undefined) this.#names.delete(peer)
   }
 }
 
-function faultOf(problem: SettingProblem): Fault {
+function toFault(problem: SettingProblem): Fault {
   const { source, value, grade, fault = { kind: 'setting' } } = problem
   if (source !== KEPT_STATE) return { ...fault, grade, text: causeOf(problem) }
   const text = `it has kept the state ${value} from a failed version, which may hold acknowledged writes`
   return { kind: 'kept', grade, text }
 }
 
-const cutText = (text: string): string => {
+const truncateText = (text: string): string => {
   const line = text.replaceAll(/\s+/g, ' ').trim()
   return line.length <= MAX_FAULT_TEXT ? line : `${line.slice(0, MAX_FAULT_TEXT - 1)}…`
 }

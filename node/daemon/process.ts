@@ -49,7 +49,15 @@ export function startupErrorOf(thrown: unknown, stage: StartupStage): StartupErr
 export function logProblems(obstacle: string | undefined): Problem[] {
   if (obstacle === undefined) return []
   const cause = `lines of this peer's log are dropped: ${obstacle}`
-  return [{ source: 'stderr', value: '', grade: 'poor', cause, fix: 'check the destination of the log; the peer keeps serving in the meantime' }]
+  return [
+    {
+      source: 'stderr',
+      value: '',
+      grade: 'poor',
+      cause,
+      fix: 'check the destination of the log; the peer keeps serving in the meantime'
+    }
+  ]
 }
 
 const NOTIFIER = 'systemd-notify'

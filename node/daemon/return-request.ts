@@ -73,4 +73,6 @@ async function requestReturn(data: string): Promise<void> {
 }
 
 const notAway = (data: string): Refusal =>
-  new Refusal('Usage', `the peer of ${data} has not left its fleet`, { fix: 'only a peer that was removed with "upstart leave" can be returned' })
+  new Refusal('Usage', `the peer of ${data} has not left its fleet`, {
+    fix: 'only a peer that was removed with "upstart leave" can be returned'
+  })

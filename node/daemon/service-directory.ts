@@ -17,7 +17,7 @@ export function candidates(
   const { schema } = peer.log
   const object = peer.resolve(className, version)?.object ?? schema.lineageOf(className)
   if (object === undefined) return []
-  const own = ownToCome(peer, object, to)
+  const own = pendingLocalCandidate(peer, object, to)
   if (own !== undefined) return [own]
   const found: Candidate[] = []
   for (const { record } of peer.view.all()) {
@@ -45,7 +45,7 @@ export function candidates(
  * being returned to a service. Calls then wait here. Each peer may have its own state, so writes sent elsewhere would be
  * missing on this peer.
  */
-function ownToCome(peer: Peer, object: string, to: NonNullable<CallTarget['to']>): Candidate | undefined {
+function pendingLocalCandidate(peer: Peer, object: string, to: NonNullable<CallTarget['to']>): Candidate | undefined {
   const isAddressed = to === 'any' || ('peer' in to && to.peer === peer.id)
   const hosted = peer.objects.get(object)
   const isReturned = peer.adoptions.get(object)?.step === 'returned'

@@ -215,13 +215,14 @@ export function ticketProblem(
   if (!core.admission.isGood(own)) return bad('the newest root does not list the key that signed it')
   if (refusing !== undefined)
     return bad(`${refusing} answers but does not admit this peer: the ticket may have been revoked`)
-  const refusal = content === own.text ? undefined : content instanceof Refusal ? content : refusalOf(core, content)
+  const refusal =
+    content === own.text ? undefined : content instanceof Refusal ? content : validateTicket(core, content)
   if (refusal === undefined) return undefined
   return { grade: 'poor', cause: `${refusal.problem}; the previous ticket remains in use`, fix }
 }
 
 /** Returns the reason why a new ticket cannot be used, or undefined if it is valid. */
-function refusalOf(core: Peer, text: string): Refusal | undefined {
+function validateTicket(core: Peer, text: string): Refusal | undefined {
   const labels = core.view.get(core.id)?.labels ?? {}
   const objects = Object.keys(core.objectRecords)
   const result = attempt(() => checkTicket(core.roots.trust.openTicket(text), { peer: core.id, labels, objects }))

@@ -18,9 +18,9 @@ import { readNewestTicket } from './own-ticket.ts'
 import { PeerChanges } from './peer-changes.ts'
 
 /** The timeout for one peer's response. A peer that does not have the item does not respond at all. */
-const ANSWER_MS = 3_000
+const RESPONSE_TIMEOUT_MS = 3_000
 /** The time limit for the whole repair. */
-const MOST_MS = 60_000
+const REPAIR_TIMEOUT_MS = 60_000
 /** The maximum number of log heads in one digest. */
 const MAX_TIPS = 16
 
@@ -58,7 +58,8 @@ export async function repairStore(init: StoreRepairInit): Promise<void> {
     await network.close()
   }
   if (store.damaged.size === 0) return log.info('the store is repaired')
-  const fix = 'start the peer with a reachable --bootstrap address, so that it can fetch the damaged values from another peer'
+  const fix =
+    'start the peer with a reachable --bootstrap address, so that it can fetch the damaged values from another peer'
   throw new Refusal('DamagedStore', `${file} is damaged (the values of ${[...store.damaged].join(', ')})`, { fix })
 }
 
@@ -104,14 +105,14 @@ class Repair {
     for (const key of keys) {
       if (this.#isOver) return
       if (!store.damaged.has(key)) continue
-      this.#network.send(peer, this.#question(key))
-      await this.#changes.until(() => (store.damaged.has(key) ? undefined : true), ANSWER_MS)
+      this.#network.send(peer, this.#digestRequesting(key))
+      await this.#changes.until(() => (store.damaged.has(key) ? undefined : true), RESPONSE_TIMEOUT_MS)
     }
   }
 
-  /** Resolves when nothing is damaged any more, or after `MOST_MS`. */
+  /** Resolves when nothing is damaged any more, or after `REPAIR_TIMEOUT_MS`. */
   async whole(): Promise<void> {
-    await this.#changes.until(() => (this.#init.store.damaged.size === 0 ? true : undefined), MOST_MS)
+    await this.#changes.until(() => (this.#init.store.damaged.size === 0 ? true : undefined), REPAIR_TIMEOUT_MS)
   }
 
   close(): void {
@@ -125,10 +126,12 @@ class Repair {
   }
 
   /** Builds a digest that makes a peer respond with this item, the items that follow it, and little else. */
-  #question(key: string): Message {
+  #digestRequesting(key: string): Message {
     const { store } = this.#init
-    const heads = [...store.read().keys(), ...store.damaged].filter((one) => one.startsWith('entry/')).map(headOf)
-    const { version, hash } = headOf(key)
+    const heads = [...store.read().keys(), ...store.damaged]
+      .filter((one) => one.startsWith('entry/'))
+      .map(parseStoreKey)
+    const { version, hash } = parseStoreKey(key)
     const last = key.startsWith('entry/') ? version - 1 : Math.max(0, ...heads.map((one) => one.version))
     return {
       kind: 'digest',
@@ -175,7 +178,7 @@ function opened<Item>(all: readonly Uint8Array[], open: (bytes: Uint8Array) => I
 }
 
 /** Parses the version and hash from a store key of the form `entry/0000002/⟨hash⟩` or `statement/⟨hash⟩`. */
-function headOf(key: string): Head {
+function parseStoreKey(key: string): Head {
   const [, version = '', hash] = key.split('/')
   return hash === undefined ? { version: 0, hash: version } : { version: Number(version), hash }
 }

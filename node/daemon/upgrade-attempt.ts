@@ -19,10 +19,10 @@ import type { Running } from './object-service.ts'
  * The copy strategy, indexed by the number of copies already lost for this version. The last strategy makes no early copy and
  * so cannot be lost. This way an object that keeps crashing still gets the version that may fix it.
  */
-const MANNERS = ['following', 'following', 'once', 'none'] as const
-type Manner = (typeof MANNERS)[number]
+const COPY_STRATEGIES = ['following', 'following', 'once', 'none'] as const
+type CopyStrategy = (typeof COPY_STRATEGIES)[number]
 
-const AFTER_LOSS: Record<Manner, string> = {
+const AFTER_LOSS: Record<CopyStrategy, string> = {
   following: 'it will be restarted',
   once: 'it will be restarted, but compared and converted only after the object has stopped, which increases the downtime',
   none: 'the state will be copied after the object has stopped, which increases the downtime'
@@ -150,7 +150,7 @@ export class UpgradeAttempt {
     await this.#copying
     const imported = await Promise.allSettled([
       this.#warmProcess(versions, old !== undefined),
-      old === undefined ? undefined : this.#transformBeside(old, future)
+      old === undefined ? undefined : this.#prepareTransform(old, future)
     ])
     for (const one of imported) if (one.status === 'rejected') throw one.reason
     return old === undefined ? 0 : await this.#copyState(old, future)
@@ -162,14 +162,14 @@ export class UpgradeAttempt {
     return this.#process
   }
 
-  async #transformBeside({ attempt, version }: Running, future: readonly number[]): Promise<TransformProcess> {
+  async #prepareTransform({ attempt, version }: Running, future: readonly number[]): Promise<TransformProcess> {
     const old = this.#init.directoryOf(attempt)
     // Check before the old version stops, so that a lack of space causes no downtime.
     if (this.#state.name === 'empty') await checkSpace(old, dirname(old), this.#init.reserveBytes)
-    return await this.#transformOf({ attempt, version, future })
+    return await this.#ensureTransform({ attempt, version, future })
   }
 
-  async #transformOf(from: OldState): Promise<TransformProcess> {
+  async #ensureTransform(from: OldState): Promise<TransformProcess> {
     if ('transform' in this.#state) return this.#state.transform
     this.#checkWanted()
     const transform = await this.#init.warmTransform(from)
@@ -190,7 +190,7 @@ export class UpgradeAttempt {
       return new ObjectDied(reason)
     })
     for (;;) {
-      const transform = await this.#transformBeside(old, future)
+      const transform = await this.#prepareTransform(old, future)
       if (isDead) return 0
       // Stop copying if the object dies. It cannot restart until this command returns, and the copy may take minutes.
       const outcome = await Promise.race([died, this.#copyOnce(transform, old).catch(asError)])
@@ -205,8 +205,8 @@ export class UpgradeAttempt {
     }
   }
 
-  get #manner(): Manner {
-    return MANNERS[this.#init.losses.count] ?? 'none'
+  get #manner(): CopyStrategy {
+    return COPY_STRATEGIES[this.#init.losses.count] ?? 'none'
   }
 
   async #copyOnce(transform: TransformProcess, old: Running): Promise<number> {
@@ -273,7 +273,7 @@ export class UpgradeAttempt {
     // If the copy is still tracking changes, the object died instead of stopping cleanly.
     if (this.#state.name === 'following') this.#state.copy.end()
     // The transform function has not written anything yet, so it is not to blame if the disk is full.
-    const transform = await this.#transformOf(from).catch(namingFullDisk)
+    const transform = await this.#ensureTransform(from).catch(namingFullDisk)
     this.#init.progress(0)
     await transform.run(this.#init.progress, this.#state.name === 'caught up')
     this.#enter({ name: 'transformed' })
@@ -329,7 +329,11 @@ class ObjectDied extends Error {
 
 export const asError = (error: unknown): Error => (error instanceof Error ? error : new Error(String(error)))
 
-const PASSING: ReadonlySet<string> = new Set<RefusalName | NotStarted['name']>(['NoSpace', 'WrongBundle', 'NotStarted'])
+const TRANSIENT_ERRORS: ReadonlySet<string> = new Set<RefusalName | NotStarted['name']>([
+  'NoSpace',
+  'WrongBundle',
+  'NotStarted'
+])
 
 /**
  * Returns true if a failure is transient and not the code's fault, so the command may be retried. That is the case if the disk
@@ -337,4 +341,6 @@ const PASSING: ReadonlySet<string> = new Set<RefusalName | NotStarted['name']>([
  * @param isTransform whether the error comes from a full run of a transform function, which is to blame if it fills the disk
  */
 export const isPassing = (failure: unknown, isTransform = false): boolean =>
-  (failure instanceof Error && PASSING.has(failure.name)) || isAtLimit(failure) || (!isTransform && lacksSpace(failure))
+  (failure instanceof Error && TRANSIENT_ERRORS.has(failure.name)) ||
+  isAtLimit(failure) ||
+  (!isTransform && lacksSpace(failure))

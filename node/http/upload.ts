@@ -154,9 +154,13 @@ async function readAll(parts: AsyncIterable<Uint8Array>, most: number): Promise<
   for await (const part of parts) {
     length += part.length
     if (length > most)
-      throw new Refusal('Oversize', `the file has more than ${most} bytes, which is too large for a statement, root or log entry`, {
-        fix: 'upload a signed file'
-      })
+      throw new Refusal(
+        'Oversize',
+        `the file has more than ${most} bytes, which is too large for a statement, root or log entry`,
+        {
+          fix: 'upload a signed file'
+        }
+      )
     held.push(part)
   }
   return new Uint8Array(Buffer.concat(held))

@@ -48,18 +48,18 @@ export function concernsOf(status: Known): Concern[] {
   const problems = hostProblemsOf(status)
   const found = [
     ...findVersionConcerns(status, problems),
-    ...forkOf(status),
-    ...absencesOf(status),
-    ...rootOf(status),
+    ...findFork(status),
+    ...findUnreachablePeers(status),
+    ...findRootConcerns(status),
     ...findExpiringTickets(status),
-    ...hostsOf(status, problems),
+    ...findHostConcerns(status, problems),
     ...findDecisions(status)
   ].map(concern)
   const rank = ({ grade, kind }: Concern): number => GRADES.indexOf(grade) * KINDS.length + KINDS.indexOf(kind)
   return found.sort((a, b) => rank(a) - rank(b))
 }
 
-function forkOf({ fork }: Known): Found[] {
+function findFork({ fork }: Known): Found[] {
   const [branch] = fork
   if (branch === undefined) return []
   const text = `two upgrades were signed as version ${branch.version}, so no peer will install either of them`
@@ -76,9 +76,9 @@ function forkOf({ fork }: Known): Found[] {
 }
 
 /** Reports the peers that are unreachable from the queried peer's point of view. */
-function absencesOf(status: Known): Found[] {
+function findUnreachablePeers(status: Known): Found[] {
   const others = status.peers.filter((one) => !one.self && !isGone(one))
-  if (status.peers.length === 1) return lonelinessOf(status)
+  if (status.peers.length === 1) return findIsolation(status)
   const missed = others.filter((one) => one.missed)
   if (missed.length === 0) return []
   const [first] = missed as [PeerStatus]
@@ -100,7 +100,7 @@ function absencesOf(status: Known): Found[] {
 const JOINING_MS = 60_000
 
 /** Reports a queried peer that knows no other peer although its group has more members. Its status then covers only itself. */
-function lonelinessOf({ peers, rosters, peer, upMs }: Known): Found[] {
+function findIsolation({ peers, rosters, peer, upMs }: Known): Found[] {
   const group = peers[0]?.group
   const others = rosters.find((one) => one.group === group)?.members.filter((member) => member !== peer) ?? []
   if (others.length === 0 || upMs < JOINING_MS) return []
@@ -111,7 +111,7 @@ function lonelinessOf({ peers, rosters, peer, upMs }: Known): Found[] {
 
 const ROOT_MS = 14 * 24 * 3_600_000
 
-function rootOf({ root, at, log }: Known): Found[] {
+function findRootConcerns({ root, at, log }: Known): Found[] {
   const leftMs = Date.parse(root.expires) - Date.parse(at)
   const found: Found[] = []
   const fix = 'sign a new root: upstart root rotate'
@@ -141,19 +141,25 @@ function rootOf({ root, at, log }: Known): Found[] {
       others.length === 0 ? 'a key that was replaced' : `each of ${others.length + 1} keys that were replaced`
     const text = `${keys} may have a ticket, which still lets its holder read the status and call objects`
     const next = others.length === 0 ? '' : '; then do the same for the next key'
-    found.push({ kind: 'ticket', grade: 'asks', text, cause: null, fix: `revoke the ticket: upstart revoke ${holder}${next}` })
+    found.push({
+      kind: 'ticket',
+      grade: 'asks',
+      text,
+      cause: null,
+      fix: `revoke the ticket: upstart revoke ${holder}${next}`
+    })
   }
   return found
 }
 
 /** Turns host problems into concerns. A problem that makes an object fail is graded `bad`, and its concern mentions the failure. */
-function hostsOf(status: Known, problems: readonly HostProblem[]): Found[] {
+function findHostConcerns(status: Known, problems: readonly HostProblem[]): Found[] {
   // Merge identical problems, because one cause can affect every host, such as a wrong address in a shared configuration.
   const alike = Map.groupBy(problems, ({ concern, grade, text, isLocal }) => `${concern} ${grade} ${isLocal} ${text}`)
   return [...alike.values()].map((some) => {
     const { concern: kind, grade, text, cause, fix, object, affectsClients, isLocal } = some[0]!
     const peers = some.map(({ peer }) => peer)
-    const [failure] = some.flatMap((problem) => failuresBy(problem, status))
+    const [failure] = some.flatMap((problem) => describeFailures(problem, status))
     const found = { kind, grade, cause, fix, peers, object, affectsClients }
     const named = isLocal ? text : `${namesIn(status, peers)}: ${text}`
     if (failure === undefined) return { ...found, text: named }
@@ -163,7 +169,7 @@ function hostsOf(status: Known, problems: readonly HostProblem[]): Found[] {
 }
 
 /** Describes each object failure that a host problem explains, one clause per object. */
-function failuresBy(problem: HostProblem, { peers }: Known): string[] {
+function describeFailures(problem: HostProblem, { peers }: Known): string[] {
   const host = peers.find(({ peer }) => peer === problem.peer)
   return Object.entries(host?.objects ?? {}).flatMap(([object, record]) => {
     const found = explains(problem, problem.peer, object) ? caseOf(host!, object, record) : undefined

@@ -21,7 +21,7 @@ interface Wait extends ObjectRecord {
 /** If any member could grant a permit, the permit request lists the members that it is waiting for within this time. */
 const ASKING_MS = 60_000
 
-export const findDecisions = (status: Known): Found[] => [...decisionsOf(status), ...findServerWaits(status)]
+export const findDecisions = (status: Known): Found[] => [...findPendingDecisions(status), ...findServerWaits(status)]
 
 const waitsIn = ({ peers }: Known): Wait[] =>
   peers
@@ -44,7 +44,7 @@ function isHeld({ peer, group, kind, why, since }: Wait, { rosters, at }: Known)
 }
 
 /** Builds the fix locally. The reason comes from another peer and cannot be trusted, and operators run the commands that they read. */
-function endOfHold({ kind, group }: Wait, { rosters }: Known): string {
+function fixForHold({ kind, group }: Wait, { rosters }: Known): string {
   if (kind === 'label') return 'add the label to the peers that should upgrade first (upstart-peer --label)'
   if (kind === 'unknown') return 'install a newer release of upstart-peer there'
   if (kind === 'allow')
@@ -58,7 +58,7 @@ function endOfHold({ kind, group }: Wait, { rosters }: Known): string {
 }
 
 /** Reports the aborts, pending approvals, holds, adoptions and pauses that are waiting for an operator. */
-function decisionsOf(status: Known): Found[] {
+function findPendingDecisions(status: Known): Found[] {
   const { log, pauses } = status
   const found: Found[] = []
   const newest = log.at(-1)
@@ -100,7 +100,7 @@ function decisionsOf(status: Known): Found[] {
       grade: 'asks',
       text: `version ${version} is held at ${isOfHosts ? namesIn(status, ids) : countPeers(some)}`,
       cause: splitReason(reason).problem,
-      fix: [endOfHold(some[0]!, status), ...otherwise].join('; '),
+      fix: [fixForHold(some[0]!, status), ...otherwise].join('; '),
       peers: ids,
       version
     })

@@ -47,8 +47,12 @@ export function caseOf(
   // Earlier releases report their calls only in the record, and only for a guard.
   const { recent = calls?.now, baseline = calls?.before, usual } = traffic?.[object] ?? {}
   if (recent !== undefined && baseline !== undefined && failsMore(recent, baseline)) {
-    const [now, before] = [shareOf(recent), shareOf(baseline)]
-    return { peer, symptom: 'worse', reason: `${now} of its calls fail, compared with ${before} before the upgrade${failures}` }
+    const [now, before] = [formatFailureRate(recent), formatFailureRate(baseline)]
+    return {
+      peer,
+      symptom: 'worse',
+      reason: `${now} of its calls fail, compared with ${before} before the upgrade${failures}`
+    }
   }
   const { restarts = 0, reason: last = '', failing = 0, recovered = false } = known ?? {}
   if (restarts >= MANY_RESTARTS && !recovered) {
@@ -59,18 +63,18 @@ export function caseOf(
     return {
       peer,
       symptom: 'failing',
-      reason: `${shareOf(recent)} of its calls fail, compared with the usual ${shareOf(usual)}${failures}`
+      reason: `${formatFailureRate(recent)} of its calls fail, compared with the usual ${formatFailureRate(usual)}${failures}`
     }
   const percent = traffic?.[object] === undefined ? failing : failingPercent(traffic[object].recent)
   if (percent >= MANY_FAILED) return { peer, symptom: 'failing', reason: `${percent} % of its calls fail${failures}` }
-  return slownessOf(peer, traffic?.[object])
+  return findSlowness(peer, traffic?.[object])
 }
 
 /** Returns the percentage of failed calls, rounded down, or 0 if there were too few calls to tell. */
 const failingPercent = (recent: CallCounts): number =>
   isConclusive(recent) ? Math.floor(100 * failureRate(recent)) : 0
 
-function slownessOf(peer: string, report: TrafficReport | undefined): Case | undefined {
+function findSlowness(peer: string, report: TrafficReport | undefined): Case | undefined {
   if (report === undefined) return undefined
   const { recent, usual, baseline } = report
   const before = [usual, baseline].find((one) => one !== undefined && isMuchSlower(recent, one))
@@ -102,7 +106,7 @@ export function faultOf(known: VersionHealth): string | undefined {
 const healthAt = (known: ObjectHealth | undefined, version: number): ObjectHealth | undefined =>
   known?.version === version ? known : undefined
 
-const shareOf = ({ calls, failed }: { calls: number; failed: number }): string =>
+const formatFailureRate = ({ calls, failed }: { calls: number; failed: number }): string =>
   `${Math.round((1000 * failed) / calls) / 10} %`
 
 /**
@@ -153,7 +157,7 @@ function versionHealth(
     version,
     run: running.length,
     unreachable: installed.length - running.length,
-    ...(cases.length + failed.length === 0 ? {} : { origin: originOf(affected, healthy, object) }),
+    ...(cases.length + failed.length === 0 ? {} : { origin: estimateOrigin(affected, healthy, object) }),
     well: running.length - cases.length,
     failed: failed.length,
     restarts: running.reduce((sum, { health }) => sum + (healthAt(health?.[object], version)?.restarts ?? 0), 0),
@@ -175,7 +179,7 @@ const rankOf = ({ symptom, isExplained }: Case): number =>
  * Estimates where a fault lies (SPEC C53). A healthy peer counts in the version's favour only if it did what the unhealthy peer
  * fails at. Every healthy peer has started the version, but an idle peer proves nothing about how the version handles calls.
  */
-function originOf(affected: readonly Affected[], healthy: readonly PeerStatus[], object: string): Origin {
+function estimateOrigin(affected: readonly Affected[], healthy: readonly PeerStatus[], object: string): Origin {
   const [first, second] = affected
   if (first === undefined) return 'host'
   if (second === undefined && healthy.length > 0) {

@@ -110,7 +110,8 @@ export function remediesOf(
   if (statement !== null)
     remedies.push(`${isHold(statement) ? 'end the hold' : 'lift the pause'}: ${endOfPause(statement)}`)
   if (kind === 'manual' && faulty === undefined) remedies.push(`approve it: upstart approve ${target}`)
-  if (kind === 'leader') remedies.push('to let the leader upgrade before a member that cannot upgrade: upstart hold MEMBER')
+  if (kind === 'leader')
+    remedies.push('to let the leader upgrade before a member that cannot upgrade: upstart hold MEMBER')
   remedies.push(...(fixForServer(about) ?? []))
   if (kind === 'permit') {
     if (unreachable === undefined) remedies.push(`see why the other member is down: ${why}`)

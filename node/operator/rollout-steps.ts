@@ -42,7 +42,7 @@ export function rolloutSteps(
     const { run = 0, unreachable = 0 } = versions.find((one) => one.version === newest?.version) ?? {}
     const isAborted = status.log.find((one) => one.version === newest?.version)?.aborted === true
     if (newest === undefined || isAborted || run + unreachable >= peers) return []
-    const steps = placed(core, object, newest, waitingOf(status, object, newest.version), { known: peers, run })
+    const steps = placed(core, object, newest, collectWaits(status, object, newest.version), { known: peers, run })
     const halt = status.halts?.find((one) => one.object === object && one.version === newest.version)
     // A guard halts the roll-out as soon as its evidence is known, even if the peers are still waiting for something else.
     const halted = (step: RolloutStep): RolloutStep =>
@@ -51,7 +51,7 @@ export function rolloutSteps(
   })
 }
 
-function waitingOf({ peers }: Pick<Status, 'peers'>, object: string, version: number): Waiting {
+function collectWaits({ peers }: Pick<Status, 'peers'>, object: string, version: number): Waiting {
   const known = peers.filter((peer) => !isGone(peer)).flatMap(({ objects }) => objects[object] ?? [])
   const reasons = new Map<string, string>()
   for (const { phase, target, why, reason } of known)
@@ -85,7 +85,7 @@ function placed(
   const kinds = new Set<string>(steps.map(({ kind }) => kind))
   const rest = [...reasons].find(([kind]) => !kinds.has(kind)) ?? ['', '']
   const standings = steps.map(
-    ({ cohort }) => cohort && cohortOf(cohort, view.judged.members(entry, object, cohort.filter))
+    ({ cohort }) => cohort && countCohort(cohort, view.judged.members(entry, object, cohort.filter))
   )
   let isReached = false
   /** The first step that is not done is the current one. */
@@ -120,7 +120,7 @@ function describeSoak(soakMs: number, minimumCalls = 0): string | undefined {
   return parts.length === 0 ? undefined : `soak for ${parts.join(' and ')}`
 }
 
-function cohortOf({ filter, membersOf, success }: Cohort, fitting: readonly Candidate[]): CohortCounts {
+function countCohort({ filter, membersOf, success }: Cohort, fitting: readonly Candidate[]): CohortCounts {
   const members = membersOf(fitting)
   const needed = Math.ceil((members.length * success) / MILLION)
   const count = (...states: Candidate['state'][]): number =>

@@ -150,11 +150,11 @@ function plainStatus(init: StatusInit): Status {
       ...(entry.hash === log.head.hash ? rollbackOf(entry, init) : {})
     })),
     fork: log.fork.map(({ version, hash }) => ({ version, hash })),
-    pauses: pausesOf(peer),
+    pauses: listPauses(peer),
     tally: init.tally,
     ...trafficStatusOf(peer),
     locks: peer.locks.map(({ name, reason, until }) => ({ name, reason, until: new Date(until).toISOString() })),
-    rosters: rostersOf(peer),
+    rosters: listRosters(peer),
     objects,
     ticket: ticketOf(peer),
     operators: init.operators ?? [],
@@ -224,7 +224,7 @@ function loggedUpgrade(peer: Peer, entry: Entry): LoggedUpgrade {
     replaces: manifest.replaces ?? [],
     aborted: log.schema.replaced.has(hash) || statements.abort(hash) !== undefined,
     retired: statements.retired(hash) !== undefined,
-    ordered: ordersFor(statements, entry),
+    ordered: listCommandsInEffect(statements, entry),
     servers: listServers(peer, entry),
     rehearsed: manifest.rehearsed ?? [],
     evidence: version < log.head.version ? versionUsage(peer, entry) : null,
@@ -254,7 +254,10 @@ function rollbackOf(entry: Entry, { peer, rollbackIn }: StatusInit): Pick<Logged
   return rollback === undefined ? {} : { rollback }
 }
 
-function ordersFor(statements: Peer['statements'], { hash, manifest }: Entry): NonNullable<LoggedUpgrade['ordered']> {
+function listCommandsInEffect(
+  statements: Peer['statements'],
+  { hash, manifest }: Entry
+): NonNullable<LoggedUpgrade['ordered']> {
   const retired = statements.retired(hash)?.body
   const orders = {
     approve: statements.approved(hash),
@@ -266,7 +269,7 @@ function ordersFor(statements: Peer['statements'], { hash, manifest }: Entry): N
   return (Object.keys(orders) as (keyof typeof orders)[]).filter((what) => orders[what])
 }
 
-function pausesOf(peer: Peer): PauseStatus[] {
+function listPauses(peer: Peer): PauseStatus[] {
   const { log, statements } = peer
   const time = peer.timeAt(peer.now)
   // Ignore pauses of replaced or aborted upgrades, because no peer starts those upgrades anyway.
@@ -345,7 +348,7 @@ function ownObjects(peer: Peer): Record<string, ObjectRecord> {
 }
 
 /** The newest roster of every group. */
-function rostersOf(peer: Peer): Status['rosters'] {
+function listRosters(peer: Peer): Status['rosters'] {
   const groups = new Set<string>()
   for (const { body } of peer.statements.all()) if (body.what === 'roster') groups.add(body.group)
   return [...groups].sort().map((group) => {

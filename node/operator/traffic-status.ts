@@ -89,7 +89,7 @@ export function trafficStatusOf(peer: Peer): TrafficStatus {
       const records = running.get(one.version) ?? []
       if (records.length > 0) status.traffic.push(versionTraffic(peer, object, one.version, records))
       if (one.version < oldest || replaced.has(one.entry.hash) || abortOf(peer, one.entry) !== undefined) continue
-      const canaries = canariesOf(peer, object, one, records)
+      const canaries = findCanaries(peer, object, one, records)
       if (canaries !== undefined) status.canaries.push(canaries)
       const halt = one.version > oldest ? peer.haltOf(one, object) : undefined
       if (halt === undefined) continue
@@ -144,7 +144,7 @@ function combine(all: readonly (Figures & { perSecond?: number | undefined })[])
 }
 
 /** @param running the records of the peers that run the version */
-function canariesOf(
+function findCanaries(
   peer: Peer,
   object: string,
   { version, entry, upgrade }: LineageVersion,

@@ -267,7 +267,7 @@ export class ProxyConnection implements PassedRequest {
   }
 
   #receive(bytes: Buffer): void {
-    this.#move()
+    this.#noteClientProgress()
     const state = this.#state
     if (state.is === 'refused') return
     if (state.is === 'passing' && state.socket !== null && this.#unread.length === 0 && takesMore(state)) {
@@ -276,7 +276,7 @@ export class ProxyConnection implements PassedRequest {
     }
     this.#unread = this.#unread.length === 0 ? bytes : Buffer.concat([this.#unread, bytes])
     if (!this.isBusy) this.#next()
-    this.#regulate()
+    this.#applyBackpressure()
   }
 
   readonly #onEnd = (): void => {
@@ -293,7 +293,7 @@ export class ProxyConnection implements PassedRequest {
   }
 
   readonly #onDrain = (): void => {
-    this.#move()
+    this.#noteClientProgress()
     this.#exchange?.watch?.onProgress(performance.now())
     this.#kept?.socket.resume()
   }
@@ -308,7 +308,7 @@ export class ProxyConnection implements PassedRequest {
     this.#dropService()
   }
 
-  #move(): void {
+  #noteClientProgress(): void {
     const now = performance.now()
     if (this.#state.is === 'passing') this.#pauses.move(now)
     // The timeout for a request head starts with its first byte.
@@ -316,7 +316,7 @@ export class ProxyConnection implements PassedRequest {
   }
 
   /** Applies backpressure. While a request is running, some input is still read, so that a disconnect is noticed. */
-  #regulate(): void {
+  #applyBackpressure(): void {
     const mustPause = this.#isServiceFull || (this.isBusy && this.#unread.length >= MAX_UNREAD_BYTES)
     if (mustPause === this.#isPaused) return
     this.#isPaused = mustPause
@@ -368,7 +368,7 @@ export class ProxyConnection implements PassedRequest {
     this.#state = READING
     if (this.#client.destroyed) return
     this.#follow(route, head, length)
-    this.#regulate()
+    this.#applyBackpressure()
   }
 
   /** Sends an error response and discards further input. Many clients read the response only after sending the whole request. */
@@ -382,7 +382,7 @@ export class ProxyConnection implements PassedRequest {
     this.#unread = EMPTY
     this.#isServiceFull = false
     this.#pauses.restart(performance.now())
-    this.#regulate()
+    this.#applyBackpressure()
   }
 
   // ---- Forwarding a request and its response
@@ -442,7 +442,7 @@ export class ProxyConnection implements PassedRequest {
       this.#isServiceFull = false
       // The service has caught up, so any stall from now on is the client's.
       this.#pauses.restart(performance.now())
-      this.#regulate()
+      this.#applyBackpressure()
     })
     socket.resume()
   }
@@ -469,7 +469,7 @@ export class ProxyConnection implements PassedRequest {
     this.#unread = end === bytes.length ? EMPTY : bytes.subarray(end)
     // If the service responded early, it may have closed the connection. The rest of the body is then discarded.
     if (socket!.writable) this.#isServiceFull = !socket!.write(bytes.subarray(0, end)) && socket!.writableLength > 0
-    this.#regulate()
+    this.#applyBackpressure()
     this.#endIfOver(exchange)
   }
 
@@ -481,14 +481,14 @@ export class ProxyConnection implements PassedRequest {
   /** Returns true if some of `bytes` is still queued for the client. */
   readonly #onServiceData = (socket: Connection, bytes: Buffer): boolean => {
     try {
-      this.#onAnswer(socket, bytes)
+      this.#onResponseData(socket, bytes)
     } catch (error) {
       this.#onFault(error)
     }
     return this.#client.writableLength > 0
   }
 
-  #onAnswer(socket: Connection, bytes: Buffer): void {
+  #onResponseData(socket: Connection, bytes: Buffer): void {
     const exchange = this.#exchange
     // Drop the connection if the service sends data without a request.
     if (exchange === null || exchange.socket !== socket) return void socket.destroy()
@@ -496,7 +496,7 @@ export class ProxyConnection implements PassedRequest {
     if (exchange.response?.body.isOver === true) return void socket.destroy()
     try {
       if (exchange.response === null) this.#readHead(exchange, bytes)
-      else this.#passAnswer(exchange, exchange.response, bytes)
+      else this.#passResponse(exchange, exchange.response, bytes)
     } catch (error) {
       if (!(error instanceof FramingError)) throw error
       this.#fail(exchange, unknownOutcome(`the response from the service is malformed: ${error.message}`))
@@ -516,14 +516,14 @@ export class ProxyConnection implements PassedRequest {
       const { response } = found
       at = found.end
       if (response.status === 101) return this.#beginTunnel(exchange, response, bytes.subarray(at))
-      if (response.status >= 200) return this.#answer(exchange, response, bytes.subarray(at))
+      if (response.status >= 200) return this.#beginResponse(exchange, response, bytes.subarray(at))
       // HTTP/1.0 has no interim responses.
       if (!isOld) this.#client.write(`${response.text}\r\n`, 'latin1')
       if (response.status === 100) exchange.head.expects = false
     }
   }
 
-  #answer(exchange: Exchange, response: ResponseHead, rest: Buffer): void {
+  #beginResponse(exchange: Exchange, response: ResponseHead, rest: Buffer): void {
     const { head, socket } = exchange
     exchange.phase = 'answering'
     exchange.response = response
@@ -549,7 +549,7 @@ export class ProxyConnection implements PassedRequest {
     const text = `${passed}${upgrade === undefined ? '' : `Upgrade: ${upgrade}\r\n`}${own}\r\n`
     if (exchange.isUnchunked) {
       this.#client.write(text, 'latin1')
-      return this.#passAnswer(exchange, response, rest)
+      return this.#passResponse(exchange, response, rest)
     }
     const end = response.body.read(rest, 0, exchange.tap?.received)
     if (end <= MAX_COPIED_BYTES) this.#write(socket!, joined(text, rest.subarray(0, end)))
@@ -557,10 +557,10 @@ export class ProxyConnection implements PassedRequest {
       this.#client.write(text, 'latin1')
       this.#write(socket!, rest.subarray(0, end))
     }
-    this.#onAnswered(exchange, response, end < rest.length)
+    this.#afterResponseData(exchange, response, end < rest.length)
   }
 
-  #passAnswer(exchange: Exchange, response: ResponseHead, bytes: Buffer): void {
+  #passResponse(exchange: Exchange, response: ResponseHead, bytes: Buffer): void {
     exchange.watch?.onProgress(performance.now())
     const { socket, tap, isUnchunked } = exchange
     const passData = (data: Buffer): void => {
@@ -569,11 +569,11 @@ export class ProxyConnection implements PassedRequest {
     }
     const end = response.body.read(bytes, 0, isUnchunked ? passData : tap?.received)
     if (!isUnchunked) this.#write(socket!, end === bytes.length ? bytes : bytes.subarray(0, end))
-    this.#onAnswered(exchange, response, end < bytes.length)
+    this.#afterResponseData(exchange, response, end < bytes.length)
   }
 
   /** @param hasMore whether the service sent extra bytes after its response */
-  #onAnswered(exchange: Exchange, response: ResponseHead, hasMore: boolean): void {
+  #afterResponseData(exchange: Exchange, response: ResponseHead, hasMore: boolean): void {
     if (!response.body.isOver) return
     if (hasMore || !response.keepsAlive) {
       exchange.socket!.destroySoon()
@@ -590,7 +590,8 @@ export class ProxyConnection implements PassedRequest {
   }
 
   #beginTunnel(exchange: Exchange, response: ResponseHead, rest: Buffer): void {
-    if (exchange.head.upgrade === undefined) throw new FramingError('it switches protocols although the client did not ask for that')
+    if (exchange.head.upgrade === undefined)
+      throw new FramingError('it switches protocols although the client did not ask for that')
     exchange.phase = 'tunnel'
     exchange.response = response
     watchResponse(exchange, response)
@@ -632,7 +633,7 @@ export class ProxyConnection implements PassedRequest {
    */
   #discardBody(): void {
     this.#isServiceFull = false
-    this.#regulate()
+    this.#applyBackpressure()
   }
 
   #endIfOver(exchange: Exchange): void {
@@ -645,7 +646,7 @@ export class ProxyConnection implements PassedRequest {
       this.#discardRest()
     } else if (this.#unread.length > 0) this.#next()
     else if (this.#hasEnded) this.#client.end()
-    this.#regulate()
+    this.#applyBackpressure()
   }
 
   /** Aborts a request before its response is complete. @param counted the error to count instead, if the service is not at fault */

@@ -66,7 +66,8 @@ export class ProxyServer implements ProxyListener {
   }
 
   problemOf({ method, host = '' }: Pick<RequestHead, 'method' | 'host'>): Problem | undefined {
-    if (REFUSED_METHODS.has(method)) return { status: 501, title: 'Usage', detail: `${method} is not supported by this proxy` }
+    if (REFUSED_METHODS.has(method))
+      return { status: 501, title: 'Usage', detail: `${method} is not supported by this proxy` }
     const { pinned, names } = this.#init
     // Only loopback listeners check the header, because the names by which other hosts reach a service are unknown.
     if (host === this.#knownHost || host === '' || !isOwnHost(pinned.place)) return undefined

@@ -20,7 +20,7 @@ import {
 import type { Tap } from './passthrough.ts'
 
 /** Size limits for the file, for a request body, and for a response that is searched for tokens. */
-const [MAX_FILE_BYTES, MAX_BODY_BYTES, MAX_ANSWER_BYTES] = [64 * 1024 * 1024, 1024 * 1024, 64 * 1024]
+const [MAX_FILE_BYTES, MAX_BODY_BYTES, MAX_RESPONSE_BYTES] = [64 * 1024 * 1024, 1024 * 1024, 64 * 1024]
 /** The maximum backlog of unwritten bytes. While a slow disk causes a larger backlog, requests are not recorded. */
 const MAX_WAITING_BYTES = 8 * 1024 * 1024
 /** The memory limit for the bodies of all running requests and responses. Requests that do not fit are not recorded. */
@@ -73,7 +73,7 @@ export class RequestRecorder {
   tap({ class: className, version }: Pinned, head: RequestHead): Tap | undefined {
     if (this.#isOver || head.upgrade !== undefined) return undefined
     const sent = new Collected(MAX_BODY_BYTES, this.#room)
-    const received = new Collected(MAX_ANSWER_BYTES, this.#room)
+    const received = new Collected(MAX_RESPONSE_BYTES, this.#room)
     this.#count += 1
     const id = `${this.#run}-${this.#count}`
     return {
@@ -142,17 +142,18 @@ export class RequestRecorder {
     for (const [cookie, value] of cookiesIn(set)) this.#give(value, { answer, cookie })
     const header = (wanted: RegExp): string => headers.find(([name]) => wanted.test(name))?.[1] ?? ''
     if (body === undefined || !/\bjson\b/i.test(header(/^content-type$/i))) return
-    this.#noteTexts(jsonIn(expanded(body, header(/^content-encoding$/i))), answer, [])
+    this.#noteStrings(jsonIn(decompress(body, header(/^content-encoding$/i))), answer, [])
   }
 
-  #noteTexts(value: unknown, answer: string, path: (string | number)[]): void {
+  #noteStrings(value: unknown, answer: string, path: (string | number)[]): void {
     if (typeof value === 'string') {
       const isToken = value.length >= LEAST_TOKEN && value.length <= LONGEST_TOKEN && !/\s/.test(value)
       if (isToken) this.#give(value, { answer, path })
     } else if (path.length === MAX_DEPTH) return
-    else if (Array.isArray(value)) for (const [at, one] of value.entries()) this.#noteTexts(one, answer, [...path, at])
+    else if (Array.isArray(value))
+      for (const [at, one] of value.entries()) this.#noteStrings(one, answer, [...path, at])
     else if (typeof value === 'object' && value !== null)
-      for (const [name, one] of Object.entries(value)) this.#noteTexts(one, answer, [...path, name])
+      for (const [name, one] of Object.entries(value)) this.#noteStrings(one, answer, [...path, name])
   }
 
   #give(value: string, source: CredentialSource): void {
@@ -166,10 +167,10 @@ export class RequestRecorder {
 const DECODERS = { gzip: gunzipSync, deflate: inflateSync, br: brotliDecompressSync, zstd: zstdDecompressSync }
 
 /** Decompresses a response body, since most clients ask for compression. */
-function expanded(body: Buffer, encoding: string): Buffer {
+function decompress(body: Buffer, encoding: string): Buffer {
   const decode = DECODERS[encoding.trim().toLowerCase() as keyof typeof DECODERS]
   try {
-    return decode?.(body, { maxOutputLength: MAX_ANSWER_BYTES }) ?? body
+    return decode?.(body, { maxOutputLength: MAX_RESPONSE_BYTES }) ?? body
   } catch {
     // The body is too large or corrupt, so it is not searched.
     return Buffer.of()

@@ -70,7 +70,8 @@ function send(file: File, report: (upload: Upload) => void): void {
   const { name } = file
   const request = new XMLHttpRequest()
   request.upload.onprogress = ({ loaded, total }) => report({ name, share: loaded / total })
-  request.onerror = () => report({ name, refused: 'The peer did not respond. Check that it is running, and try again.' })
+  request.onerror = () =>
+    report({ name, refused: 'The peer did not respond. Check that it is running, and try again.' })
   request.onload = () => {
     const answer = JSON.parse(request.responseText) as { accepted: string } | { title: string; detail: string }
     report({ name, ...('accepted' in answer ? answer : { refused: `${answer.title}: ${answer.detail}` }) })

@@ -30,23 +30,23 @@ export async function hostFindings(data: string, asked?: string): Promise<Findin
   // The trailing "/." makes the check fail if the path is a regular file.
   if (!existsSync(`${data}/.`))
     return [bad('data', `there is no directory ${data}`, 'name the --data directory of the peer')]
-  const daemon = ownershipOf(data)
-  const settings = settingsOf(data, daemon.grade === 'good')
+  const daemon = checkDaemon(data)
+  const settings = checkSettings(data, daemon.grade === 'good')
   return [
-    rightsOf(data),
-    userOf(data),
+    checkPermissions(data),
+    checkUser(data),
     daemon,
     ...settings,
     ...(await serverFindings(data)),
-    ...(daemon.grade === 'good' ? await reportedBy(data, asked) : []),
-    roomOf(data),
-    syncOf(data),
-    ...copiesOf(),
-    await confinementOf()
+    ...(daemon.grade === 'good' ? await readReportedFindings(data, asked) : []),
+    checkFreeSpace(data),
+    checkSyncSpeed(data),
+    ...checkCopyLibrary(),
+    await checkSandbox()
   ]
 }
 
-function rightsOf(data: string): Finding {
+function checkPermissions(data: string): Finding {
   try {
     // Root may check peers that run as other users.
     ownDirectory(data, process.getuid?.() === 0 ? statSync(data).uid : undefined)
@@ -58,7 +58,7 @@ function rightsOf(data: string): Finding {
 }
 
 /** Warns if the peer runs as root. Root is never required, not even for a service on a low port. */
-function userOf(data: string): Finding {
+function checkUser(data: string): Finding {
   if (statSync(data).uid !== 0) return good('user', 'the peer does not run as root')
   return poor(
     'user',
@@ -68,7 +68,7 @@ function userOf(data: string): Finding {
 }
 
 /** Checks whether a daemon is running, by testing the store lock that a daemon holds for its whole life (SPEC D3). */
-function ownershipOf(data: string): Finding {
+function checkDaemon(data: string): Finding {
   const file = storeFile(data)
   if (!existsSync(file))
     return poor('daemon', 'no peer was ever started in this directory', `start one: upstart-peer --data ${data} …`)
@@ -96,7 +96,7 @@ function ownershipOf(data: string): Finding {
 }
 
 /** Reads the problems that the peer wrote to its data directory, which works even if its port is unreachable. */
-function settingsOf(data: string, isRunning: boolean): Finding[] {
+function checkSettings(data: string, isRunning: boolean): Finding[] {
   // Skip kept states here. They are checked directly on disk, because an operator may have deleted them since.
   const problems = readProblems(data).filter(({ source }) => source !== KEPT_STATE)
   if (isRunning) return settingFindings(problems)
@@ -106,7 +106,7 @@ function settingsOf(data: string, isRunning: boolean): Finding[] {
 }
 
 /** Returns findings from the report that the running peer has written about its objects and its fleet. */
-async function reportedBy(data: string, asked: string | undefined): Promise<Finding[]> {
+async function readReportedFindings(data: string, asked: string | undefined): Promise<Finding[]> {
   const report = await readConcerns(data)
   if (report === undefined) {
     const text =
@@ -118,7 +118,7 @@ async function reportedBy(data: string, asked: string | undefined): Promise<Find
   return [...objectFindings(report), ...fleetFindings(report, isOwnDisk)]
 }
 
-function roomOf(data: string): Finding {
+function checkFreeSpace(data: string): Finding {
   // Use the same thresholds as the peer uses when it reports its disk to the fleet.
   const { grade, freeBytes, allBytes } = roomIn(data)
   const text = `${(freeBytes / GIB).toFixed(1)} GiB of ${(allBytes / GIB).toFixed(1)} GiB are free`
@@ -127,13 +127,13 @@ function roomOf(data: string): Finding {
 }
 
 /** Warns if the optional native library for copying files is missing. */
-function copiesOf(): Finding[] {
+function checkCopyLibrary(): Finding[] {
   if (fileCalls() !== undefined) return []
   const text = `copies of state lose extended attributes and ACLs, and the holes in sparse files are read like data: ${MISSING_LIBRARY}`
   return [poor('copies', text, 'install upstart-peer again, without --omit=optional')]
 }
 
-function syncOf(data: string): Finding {
+function checkSyncSpeed(data: string): Finding {
   const probe = join(data, `doctor.${process.pid}`)
   try {
     const times = syncTimes(probe)
@@ -167,7 +167,7 @@ function syncTimes(probe: string): number[] {
 }
 
 /** Bubblewrap may be installed but forbidden, in containers or by AppArmor. */
-async function confinementOf(): Promise<Finding> {
+async function checkSandbox(): Promise<Finding> {
   const sandbox = await trySandbox()
   if (sandbox.bwrap !== null) return good('sandbox', 'bubblewrap works here')
   const text = `${sandbox.reason}: the code of upgrades has all the permissions of the peer’s user`

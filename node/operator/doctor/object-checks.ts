@@ -14,11 +14,11 @@ export function objectFindings(report: ConcernsReport): Finding[] {
     // Servers are checked in `server-checks.ts`.
     if (object.entrance === 'server') return []
     const isReported = concerns.some((one) => one.affectsClients && one.object === name && one.peers.includes(peer))
-    return [...(isReported ? [] : serviceOf(name, object)), ...listenerOf(name, object)]
+    return [...(isReported ? [] : checkServing(name, object)), ...checkListener(name, object)]
   })
 }
 
-function serviceOf(name: string, object: ExaminedObject): Finding[] {
+function checkServing(name: string, object: ExaminedObject): Finding[] {
   const { version, phase, serving, reason, why, entrance } = object
   const because = reason === '' ? '' : `: ${reason}`
   const explain = 'see why, and what to do: upstart explain'
@@ -36,7 +36,7 @@ function serviceOf(name: string, object: ExaminedObject): Finding[] {
   return [bad(name, `it does not serve${because}`, `see its output: upstart logs ${name} --data DIR`)]
 }
 
-function listenerOf(name: string, { className, version, entrance }: ExaminedObject): Finding[] {
+function checkListener(name: string, { className, version, entrance }: ExaminedObject): Finding[] {
   if (entrance !== 'none' || version === 0) return []
   const fix = `add ${className}@${version}=HOST:PORT to "proxy" in the configuration file, or restart the peer with that --proxy`
   return [bad(name, 'it is an HTTP service without a listener, so no client can reach it on this host', fix)]

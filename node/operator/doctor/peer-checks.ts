@@ -38,26 +38,26 @@ export async function peerFindings({ own, neighbours, found = [], release }: Ask
   const findings = [
     ...settingFindings(status.problems ?? []),
     ...clockFindings(own, neighbours),
-    neighboursOf(status),
-    ...membersOf(members),
-    ...groupsOf(status),
-    ...(await Promise.all(status.addresses.map(portOf))),
-    reachOf(status),
-    releasesOf(status, neighbours, release),
-    rootOf(status),
-    ticketOf(status),
-    confinementOf(status),
-    bundlesOf(status),
+    checkNeighbours(status),
+    ...reportUnreachedMembers(members),
+    ...checkGroups(status),
+    ...(await Promise.all(status.addresses.map(checkPort))),
+    checkDialable(status),
+    checkReleases(status, neighbours, release),
+    checkRoot(status),
+    checkOwnTicket(status),
+    checkConfinement(status),
+    checkBundleQuota(status),
     ...waitFindings(status),
     ...objectFindings(status),
-    ...fleetOf(status, members, found),
-    ...alarmsOf(status)
+    ...reportFleetConcerns(status, members, found),
+    ...reportAlarms(status)
   ].filter((finding) => finding !== null)
   const named = namer(status.peers)
   return findings.map((one) => ({ ...one, text: named(one.text), mend: one.mend && named(one.mend) }))
 }
 
-function neighboursOf({ neighbours, peers, joined }: Status): Finding {
+function checkNeighbours({ neighbours, peers, joined }: Status): Finding {
   const known = peers.filter((one) => !isGone(one) && !one.self).length
   const text = `connected with ${neighbours.length} of ${known} other peers known`
   if (neighbours.length > 0) return good('neighbours', text)
@@ -76,7 +76,7 @@ function neighboursOf({ neighbours, peers, joined }: Status): Finding {
  * Checks each peer's group against the rosters. Permits depend on the roster, so a peer in the wrong group blocks others or is
  * not counted.
  */
-function groupsOf({ peers, rosters }: Status): Finding[] {
+function checkGroups({ peers, rosters }: Status): Finding[] {
   const here = peers.filter((one) => !isGone(one) && one.group !== null)
   const wrong = here.flatMap(({ peer, group }): [text: string, mend: string][] => {
     const own = rosters.find((one) => one.group === group)
@@ -97,7 +97,7 @@ function groupsOf({ peers, rosters }: Status): Finding[] {
 }
 
 /** Checks that this host can connect to an address of the peer. */
-async function portOf(address: string): Promise<Finding> {
+async function checkPort(address: string): Promise<Finding> {
   const [, host, port] = /^\/(?:ip[46]|dns[46]?)\/([^/]+)\/tcp\/(\d+)/.exec(address) ?? []
   if (host === undefined)
     return poor('port', `${address} cannot be checked from this host`, 'give the peer an address with /tcp/')
@@ -115,7 +115,7 @@ async function portOf(address: string): Promise<Finding> {
 }
 
 /** Checks that peers on other hosts can dial the examined peer. */
-function reachOf({ addresses, peers, problems }: Status): Finding | null {
+function checkDialable({ addresses, peers, problems }: Status): Finding | null {
   // Skip the check if the peer already reports this as a settings problem, which also suggests an address.
   if (problems?.some(({ cause }) => cause === ONLY_INWARD) === true) return null
   const isFar = peers.some((one) => !one.self && one.addresses.some(isBeyondLoopback))
@@ -126,7 +126,7 @@ function reachOf({ addresses, peers, problems }: Status): Finding | null {
 }
 
 /** Reports the members that other peers cannot reach, which makes their group wait (SPEC J12). */
-function membersOf(unreached: readonly UnreachedMember[]): Finding[] {
+function reportUnreachedMembers(unreached: readonly UnreachedMember[]): Finding[] {
   const alike = Map.groupBy(unreached, ({ peer, cause, text }) => (ANNOUNCING.has(cause) ? text : peer))
   return [...alike.values()].slice(0, MAX_FINDINGS).map((members) => {
     const names = members.map(({ peer }) => shortPeer(peer)).join(', ')
@@ -137,7 +137,7 @@ function membersOf(unreached: readonly UnreachedMember[]): Finding[] {
   })
 }
 
-function releasesOf({ release }: Status, neighbours: readonly Clock[], own: string): Finding {
+function checkReleases({ release }: Status, neighbours: readonly Clock[], own: string): Finding {
   const others = [...new Set([own, ...neighbours.map(({ status }) => status.release)])].filter((one) => one !== release)
   const text = `upstart-peer ${release}, node ${process.versions.node} here`
   if (others.length === 0) return good('release', text)
@@ -145,34 +145,34 @@ function releasesOf({ release }: Status, neighbours: readonly Clock[], own: stri
   return poor('release', `${text}; others have ${others.join(', ')}`, mend)
 }
 
-const leftOf = (expires: string, at: string): number => Date.parse(expires) - Date.parse(at)
+const msUntil = (expires: string, at: string): number => Date.parse(expires) - Date.parse(at)
 
-function rootOf({ root, at }: Status): Finding {
-  const leftMs = leftOf(root.expires, at)
+function checkRoot({ root, at }: Status): Finding {
+  const leftMs = msUntil(root.expires, at)
   const mend = 'sign a new root: upstart root rotate'
   if (leftMs <= 0) return bad('root', `root ${root.version} expired at ${root.expires}: new upgrades are refused`, mend)
   const text = `root ${root.version} is valid until ${root.expires}`
   return leftMs < 30 * DAY_MS ? poor('root', text, mend) : good('root', text)
 }
 
-function ticketOf({ ticket, at, peer }: Status): Finding | null {
+function checkOwnTicket({ ticket, at, peer }: Status): Finding | null {
   if (ticket === null) return null
   const mend = `issue a new ticket: upstart admit ${peer}; the file is read again when it changes`
   if (!ticket.isGood) return bad('ticket', `ticket ${ticket.number} is no longer valid`, mend)
   const text = `ticket ${ticket.number} is valid until ${ticket.expires}`
-  return leftOf(ticket.expires, at) < TICKET_WARNING_MS
+  return msUntil(ticket.expires, at) < TICKET_WARNING_MS
     ? poor('ticket', text, 'renew it: upstart renew')
     : good('ticket', text)
 }
 
-function confinementOf({ sandbox, unconfined }: Status): Finding {
+function checkConfinement({ sandbox, unconfined }: Status): Finding {
   if (sandbox !== 'none') return good('confinement', `the code of upgrades is confined by ${sandbox}`)
   const { reason, fix } = unconfined ?? { reason: 'not confined', fix: 'install bubblewrap' }
   const text = `the code of upgrades has all the permissions of the peer’s user: ${reason}`
   return poor('confinement', text, `${fix}; then restart the peer`)
 }
 
-function bundlesOf({ bundles: { usedBytes, quotaBytes } }: Status): Finding {
+function checkBundleQuota({ bundles: { usedBytes, quotaBytes } }: Status): Finding {
   const share = Math.round((100 * usedBytes) / quotaBytes)
   const text = `bundles take ${share} % of their quota`
   return share < 90
@@ -181,7 +181,7 @@ function bundlesOf({ bundles: { usedBytes, quotaBytes } }: Status): Finding {
 }
 
 /** Reports the concerns that no other check covers, and the concerns that unreachable members reported directly to this command. */
-function fleetOf(status: Status, members: readonly UnreachedMember[], found: readonly Status[]): Finding[] {
+function reportFleetConcerns(status: Status, members: readonly UnreachedMember[], found: readonly Status[]): Finding[] {
   const isCovered = ({ kind, peers, object }: Concern): boolean => {
     if (kind === 'peer' || kind === 'isolated') return peers.every((id) => members.some(({ peer }) => peer === id))
     const own = status.objects[object ?? '']
@@ -196,7 +196,7 @@ function fleetOf(status: Status, members: readonly UnreachedMember[], found: rea
 }
 
 /** Reports the newest alarm of each name. */
-function alarmsOf({ alarms }: Status): Finding[] {
+function reportAlarms({ alarms }: Status): Finding[] {
   const newest = new Map(alarms.map((alarm) => [alarm.name, alarm]))
   if (newest.size === 0) return [good('alarms', 'none since it started')]
   return [...newest.values()]

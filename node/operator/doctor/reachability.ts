@@ -39,10 +39,10 @@ export function unreachedMembers(statuses: readonly Status[]): UnreachedMember[]
     const missedBy = missing(statuses, peer)
     if (missedBy.length === 0 || isGone(member)) return []
     const isReached = statuses.some((status) => reaches(status, peer))
-    const failure = failureOf(statuses, missedBy, peer)
+    const failure = findDialFailure(statuses, missedBy, peer)
     const explained = isReached
       ? explainReached(member, [...known.values()], missedBy, failure)
-      : explainDown(member, failure, statuses[0]!.rosters, areJudges(statuses, known.size))
+      : explainDown(member, failure, statuses[0]!.rosters, hasEnoughWitnesses(statuses, known.size))
     return [{ peer, missedBy, isReached, ...explained }]
   })
   return [...found, ...neverSeen(statuses, known)]
@@ -78,7 +78,11 @@ const waitingFor = (statuses: readonly Status[], member: string, reason: 'unreac
 const reaches = ({ peer, peers }: Status, member: string): boolean =>
   peer === member || peers.some((one) => one.peer === member && one.connected)
 
-function failureOf(statuses: readonly Status[], missedBy: readonly string[], member: string): Unreached | undefined {
+function findDialFailure(
+  statuses: readonly Status[],
+  missedBy: readonly string[],
+  member: string
+): Unreached | undefined {
   const reported = statuses
     .filter(({ peer }) => missedBy.includes(peer))
     .map(({ peers }) => peers.find(({ peer }) => peer === member)?.unreached)
@@ -86,7 +90,7 @@ function failureOf(statuses: readonly Status[], missedBy: readonly string[], mem
 }
 
 /** Returns true if enough peers responded to conclude that a member is down. A single peer might itself be cut off. */
-function areJudges(statuses: readonly Status[], known: number): boolean {
+function hasEnoughWitnesses(statuses: readonly Status[], known: number): boolean {
   return known <= 2 || statuses.filter(({ neighbours }) => neighbours.length > 0).length > 1
 }
 
@@ -121,7 +125,11 @@ function explainReached(
       fix: 'open that port in any firewalls on the way'
     }
   const text = `cannot be reached${failure === undefined ? ` by ${missedBy.map(reasonName).join(', ')}` : `: ${failure.text}`}`
-  return { cause, text, fix: 'it is running, so correct its --listen or --announce, the routes to it, or the forwarded port' }
+  return {
+    cause,
+    text,
+    fix: 'it is running, so correct its --listen or --announce, the routes to it, or the forwarded port'
+  }
 }
 
 function explainDown(

@@ -19,9 +19,9 @@ export async function serverFindings(data: string): Promise<Finding[]> {
   if (report?.isCurrent !== true) return kept
   const findings: Finding[] = []
   for (const [name, server] of Object.entries(report.servers)) {
-    findings.push(...readinessOf(name, server), ...obstacleOf(name, server))
+    findings.push(...checkReadiness(name, server), ...checkObstacles(name, server))
     // Until the adoption, the original service is expected to hold the ports.
-    if (server.why?.kind !== 'adoption') findings.push(...(await takenPorts(name, server.ports, report.pid)))
+    if (server.why?.kind !== 'adoption') findings.push(...(await checkPorts(name, server.ports, report.pid)))
   }
   return [...findings, ...kept]
 }
@@ -32,11 +32,11 @@ export async function serverFindings(data: string): Promise<Finding[]> {
  */
 export const waitFindings = ({ objects }: Status): Finding[] =>
   Object.entries(objects).flatMap(([name, record]) => [
-    ...(isCatchingUp(record) ? readinessOf(name, record) : []),
-    ...obstacleOf(name, record)
+    ...(isCatchingUp(record) ? checkReadiness(name, record) : []),
+    ...checkObstacles(name, record)
   ])
 
-function readinessOf(name: string, member: Member): Finding[] {
+function checkReadiness(name: string, member: Member): Finding[] {
   const { version, serving, reason } = member
   if (version === 0) return []
   if (serving) return [good(name, `the server runs version ${version} and is ready`)]
@@ -47,7 +47,7 @@ function readinessOf(name: string, member: Member): Finding[] {
 }
 
 /** Reports what blocks the next version on this host until an operator acts, such as a missing `--allow` or a port that is in use. */
-function obstacleOf(name: string, member: Member): Finding[] {
+function checkObstacles(name: string, member: Member): Finding[] {
   const { target, phase, reason, why } = member
   const [ofServer] = fixForServer(member) ?? []
   if (ofServer !== undefined) return [poor(name, reason, ofServer)]
@@ -57,7 +57,7 @@ function obstacleOf(name: string, member: Member): Finding[] {
   return [bad(name, `version ${target} waits: ${problem}`, fix)]
 }
 
-async function takenPorts(name: string, ports: readonly number[], peer: number): Promise<Finding[]> {
+async function checkPorts(name: string, ports: readonly number[], peer: number): Promise<Finding[]> {
   // The owner of a port can be determined only on Linux.
   if (process.platform !== 'linux') return []
   const findings: Finding[] = []

@@ -86,9 +86,6 @@ describe('Z10: a trial beside the service', () => {
   it('fails if the program opens the data of the service in place of its copy', async function () {
     if (process.platform !== 'linux') this.skip() // lacks: the proc file system
     assert.equal(await tryWith(join(data, 'elsewhere')), '')
-    assert.match(
-      await tryWith(join(data, 'live', 'notes.db')),
-      /live\/notes\.db.*UPSTART_STATE/
-    )
+    assert.match(await tryWith(join(data, 'live', 'notes.db')), /live\/notes\.db.*UPSTART_STATE/)
   })
 })
