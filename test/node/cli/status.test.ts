@@ -371,7 +371,7 @@ describe('status and explain', () => {
     const mends = async () => (await json('explain', SECOND)).objects[0].mends.join('\n')
     assert.match(await mends(), new RegExp(`start it again; .*upstart exclude ${OTHER.slice(-8)} --group g`))
     Object.assign(elsewhere.peers[2]!, { connected: true, missed: false })
-    assert.match(await mends(), /^…\S+ cannot be reached by .*; it runs/)
+    assert.match(await mends(), /^…\S+ cannot be reached by .*; it is running/)
     assert.doesNotMatch(await mends(), /exclude/)
   })
 
