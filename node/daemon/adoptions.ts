@@ -108,7 +108,7 @@ export class AdoptionRequests {
           value,
           grade: 'bad',
           cause: `the class is named ${first} in version 1`,
-          fix: `write ${first}`
+          fix: `change it to ${first}`
         }
       if (step === 'given' || first !== value) continue
       const fix = `run: upstart adopt ${value} --data ${data}`

@@ -197,13 +197,13 @@ export class Bootstrap {
     if (answering === core.id)
       return {
         cause: 'the address leads to this peer itself, but has a different id',
-        fix: `write ${right} or the address of another peer`
+        fix: `change it to ${right} or to the address of another peer`
       }
     if (dials.failure(answering)?.cause === 'other-fleet')
       return { cause: `${text}, and belongs to another fleet`, fix: FIXES['other-fleet'] }
     if (core.view.get(answering) === undefined)
-      return { cause: text, fix: `if that is the intended peer, write ${right}` }
-    return { cause: `${text}, a member of this fleet: the configured id is outdated`, fix: `write ${right}` }
+      return { cause: text, fix: `if that is the intended peer, change the address to ${right}` }
+    return { cause: `${text}, a member of this fleet: the configured id is outdated`, fix: `change it to ${right}` }
   }
 }
 

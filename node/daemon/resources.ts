@@ -92,7 +92,7 @@ export class CloseStack {
  */
 export async function openResources(options: PeerOptions, opened: CloseStack): Promise<Resources> {
   const { data, labels, classes, log } = options
-  // Probe the sandbox concurrently with the rest of startup. The `await` below reports any failure.
+  // Probe the sandbox concurrently with the rest of startup. Any failure is reported by the `await` below.
   const probedSandbox = sandboxOf(options.sandbox)
   probedSandbox.catch(() => undefined)
 

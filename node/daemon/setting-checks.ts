@@ -22,7 +22,7 @@ function unknownClass(core: Peer, name: string): Pick<Problem, 'cause' | 'fix'> 
   const correction = meant === null ? `one of ${known.slice(0, 8).join(', ')}` : meant
   return {
     cause: `no upgrade of this fleet has a class ${name}`,
-    fix: `write ${correction}, or inject the upgrade that has it`
+    fix: `change it to ${correction}, or inject the upgrade that adds the class`
   }
 }
 
@@ -68,7 +68,7 @@ function listenerProblem(
     )
     if (!isRetired) return undefined
     const newest = versions.at(-1)!
-    const fix = `change its clients to version ${newest.version} of ${newest.className}, and write ${newest.className}@${newest.version}`
+    const fix = `change its clients to version ${newest.version} of ${newest.className}, and change the listener to ${newest.className}@${newest.version}`
     const fault = { kind: 'retired', fields: { object, class: newest.className, newest: newest.version, inUse } }
     return {
       cause: `version ${version} of ${name} is retired: peers that run a newer version refuse its calls`,
@@ -81,7 +81,7 @@ function listenerProblem(
   const known = core.log.schema.versions(lineage).map((one) => `${one.className}@${one.version}`)
   return {
     cause: `${name} has no version ${version} in this fleet`,
-    fix: `write one of ${known.slice(-8).join(', ')}, or inject the upgrade that has it`,
+    fix: `change it to one of ${known.slice(-8).join(', ')}, or inject the upgrade that adds that version`,
     fault: { kind: 'listener', fields: { object: lineage, newest: known.at(-1)!, inUse } }
   }
 }
@@ -104,7 +104,7 @@ export function groupProblems(core: Peer, source: string, group: string | null):
   const meant = nearest(group, [...known])
   const fix = `sign its roster: upstart roster --group ${group}`
   const cause = `the group has no roster, so its members get no permits (known: ${[...known].slice(0, 8).join(', ')})`
-  return [{ source, value: group, grade: 'bad', cause, fix: meant === null ? fix : `write ${meant}, or ${fix}` }]
+  return [{ source, value: group, grade: 'bad', cause, fix: meant === null ? fix : `change it to ${meant}, or ${fix}` }]
 }
 
 /** Converts a failure to listen into a problem. The refusal's message has the form `--gateway PLACE: cause; fix`. */

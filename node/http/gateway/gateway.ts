@@ -105,7 +105,7 @@ export async function openGateway(
     update(addresses) {
       const before = updating
       const updated = before.then(() => update(addresses, always))
-      // Ignore failures here, because the caller receives them through the returned promise.
+      // A failure is reported by the caller, which receives it through the returned promise.
       updating = updated.catch(() => undefined)
       return updated
     },

@@ -87,7 +87,7 @@ describe('how a peer joins its fleet (SPEC J10, J11, W7)', function () {
     const [problem, ...others] = peer.status().problems ?? []
     assert.deepEqual([problem?.value, problem?.grade, others], [address, 'poor', []])
     assert.match(problem!.cause, new RegExp(`another peer, ${renewed.id}, answers .* configured id is outdated`))
-    assert.equal(problem!.fix, `write ${port}/p2p/${renewed.id}`)
+    assert.equal(problem!.fix, `change it to ${port}/p2p/${renewed.id}`)
   })
 
   it('J11: with a time to join in, a peer that does not is ended, and says why', async () => {

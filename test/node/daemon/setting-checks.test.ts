@@ -20,7 +20,7 @@ describe('what is wrong with a setting (SPEC J9)', () => {
     assert.deepEqual(classProblems(lone.peer, '--class', ['Av1']), [])
     const [found] = classProblems(lone.peer, '--class', ['Ab1'])
     assert.deepEqual([found?.source, found?.value, found?.grade], ['--class', 'Ab1', 'bad'])
-    assert.match(found!.fix, /^write Av1,/)
+    assert.match(found!.fix, /^change it to Av1,/)
     lone.inject()
     assert.deepEqual(classProblems(lone.peer, '--class', ['Av1', 'Av2']), [])
   })
@@ -48,7 +48,7 @@ describe('what is wrong with a setting (SPEC J9)', () => {
     assert.match(problem()!.cause, /^roster 1 of the group does not name this peer/)
     lone.state({ what: 'roster', group: 'shop', number: 2, members: ['peerOther', lone.peer.id] })
     assert.equal(problem(), undefined)
-    assert.match(problem('shpo')!.fix, /^write shop, .*: upstart roster --group shpo$/)
+    assert.match(problem('shpo')!.fix, /^change it to shop, .*: upstart roster --group shpo$/)
   })
 
   it('J9: a path that is to be allowed exists', () => {
