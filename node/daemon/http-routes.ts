@@ -143,6 +143,8 @@ export class HttpRoutes {
       return unavailable(`${object} has stopped here: ${hosted.reason}`)
     if (hosted.service !== 'serving') return waiting(`${object} is being restarted`, RESTART_MS)
     if (version > hosted.record().highest) return this.#planFuture(resolved, hosted, current.version)
+    // A direct connection would still serve a retired version, whereas a call is refused with `Retired` (SPEC R6).
+    if (version < hosted.record().lowest) return { by: 'calls', peer: peer.id }
     // The object runs a different upgrade with the same version number as the upgrade that the clients know.
     const isReplaced = version === current.version && resolved.entry.hash !== current.entry
     if (isReplaced) return { by: 'calls', peer: peer.id }
